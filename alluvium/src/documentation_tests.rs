@@ -76,6 +76,7 @@ fn values(definition: &Definition) -> String {
         Kind::Encoding => "the name of an encoding".to_owned(),
         Kind::TimeZone => "time zone name, or hours".to_owned(),
         Kind::DateStyle => "ISO and MDY, DMY or YMD".to_owned(),
+        Kind::Words(words) => format!("a list of {}", words.join(", ")),
         Kind::SearchPath => "schema names".to_owned(),
     }
 }

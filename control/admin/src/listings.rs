@@ -29,11 +29,13 @@ pub fn roles(observed: &Observed) -> Result<Roles> {
             (role.replication, "REPLICATION"),
             (role.bypass_rls, "BYPASSRLS"),
         ];
+        // Several grantors may have granted the same role.
+        let granted = std::collections::BTreeSet::from_iter(role.member_of.iter().map(|membership| membership.role));
         Role {
             name: role.name.clone(),
             attributes: attributes.iter().filter(|(has, _)| *has).map(|(_, word)| (*word).to_owned()).collect(),
             has_password: role.password.is_some(),
-            member_of: role.member_of.iter().map(|membership| name_of(membership.role)).collect(),
+            member_of: granted.into_iter().map(name_of).collect(),
         }
     });
     let databases = catalog.databases().map(|database| Database {

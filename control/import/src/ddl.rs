@@ -25,8 +25,8 @@ pub(crate) fn start_capturing(source: &mut Server) -> Result<()> {
 }
 
 /// Fails unless all roles that can alter the source's tables are trusted. DDL by an untrusted role would stop reverse
-/// replication. The target's roles with CREATEROLE must be named too, since they can make themselves members of a
-/// trusted role.
+/// replication. The target's roles with CREATEROLE must be named too, since they can take the name of a
+/// trusted role that the target lacks.
 pub(crate) fn require_trusted_owners(
     source: &mut Server,
     target: &mut Server,

@@ -22,6 +22,9 @@ const ATTRIBUTES: &str = "(SELECT string_agg(CASE WHEN is_set THEN word ELSE 'NO
         (rolcanlogin, 'LOGIN'), (rolreplication, 'REPLICATION'), (rolbypassrls, 'BYPASSRLS')) a (is_set, word))
     || ' CONNECTION LIMIT ' || rolconnlimit";
 
+/// The first version in which a membership has the options INHERIT and SET, and CREATEROLE needs the ADMIN option.
+const MEMBERSHIP_OPTIONS_VERSION: u32 = 16;
+
 /// The record of a role or database property that has been applied.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Applied {
@@ -60,7 +63,8 @@ impl Globals {
         let catalog = if has_passwords { "pg_authid" } else { "pg_roles" };
         let mut globals = Self::default();
         for row in source.rows(&format!(
-            "SELECT rolname, {ATTRIBUTES}, rolpassword, rolcanlogin, rolvaliduntil FROM {catalog} WHERE rolname !~ '^(pg|alluvium_import)_'"
+            "SELECT rolname, {ATTRIBUTES}, rolpassword, rolcanlogin, rolvaliduntil, rolcreaterole AND NOT rolsuper
+             FROM {catalog} WHERE rolname !~ '^(pg|alluvium_import)_'"
         ))? {
             let name = row.text(0)?;
             let stored = row.optional(2)?;
@@ -69,9 +73,17 @@ impl Globals {
             if is_foreign(name) {
                 globals.warn(&label, "exists at the target, and keeps its password and attributes there");
                 if promoted.contains(name) {
-                    globals.warn(&label, "is a superuser only at the target, which its members, views and definer functions gain");
+                    globals.warn(
+                        &label,
+                        "is a superuser only at the target, which its members, views and definer functions gain",
+                    );
                 }
                 continue;
+            }
+            let needs_admin = target.version >= MEMBERSHIP_OPTIONS_VERSION;
+            if row.text(5)? == "t" && needs_admin != (source.version >= MEMBERSHIP_OPTIONS_VERSION) {
+                let managed = if needs_admin { "only the roles on which it has ADMIN" } else { "all ordinary roles" };
+                globals.warn(&label, &format!("has CREATEROLE, with which it manages {managed} at the target"));
             }
             let own = address.get("password").filter(|_| address.get("user") == Some(name));
             // The importing role's own password is known, so it gets a SCRAM verifier in place of its MD5 hash.
@@ -79,11 +91,13 @@ impl Globals {
             let verifier = stored.filter(|stored| stored.starts_with("SCRAM-SHA-256$")).or(hash);
             if !existing.contains(name) {
                 let own = own.filter(|_| verifier.is_none());
-                let password = own.map_or_else(|| "NULL".to_owned(), |own| escape_literal(&scram_sha_256(own.as_bytes())));
+                let password =
+                    own.map_or_else(|| "NULL".to_owned(), |own| escape_literal(&scram_sha_256(own.as_bytes())));
                 let sql = format!("CREATE ROLE {} PASSWORD {password}", escape_identifier(name));
                 globals.definitions.push(Definition { label: label.clone(), sql, ..Definition::default() });
                 if verifier.or(own).is_none() && row.text(3)? == "t" {
-                    let problem = stored.map_or("has no password", |_| "has a password that the importing role cannot read");
+                    let problem =
+                        stored.map_or("has no password", |_| "has a password that the importing role cannot read");
                     globals.warn(&label, &format!("{problem}; set one at the target"));
                 }
             }
@@ -95,7 +109,10 @@ impl Globals {
             }
             let label = format!("PASSWORD of {name}");
             if hash.is_some() {
-                globals.warn(&label, "is an MD5 hash; at the target it needs an access rule with the method md5, or set it anew");
+                globals.warn(
+                    &label,
+                    "is an MD5 hash; at the target it needs an access rule with the method md5, or set it anew",
+                );
             }
             if let Some(verifier) = verifier {
                 let sql = format!("{alter} PASSWORD {}", escape_literal(verifier));
@@ -111,10 +128,10 @@ impl Globals {
         }
         let database = escape_literal(target.database());
         let query = include_str!("sql/globals.sql");
-        let query = query.replace("pg_auth_members", memberships(source)?);
-        for row in
-            source.rows(&format!("WITH target (name) AS (VALUES ({database})) SELECT * FROM ({query}) globals"))?
-        {
+        let has_options = target.version >= MEMBERSHIP_OPTIONS_VERSION;
+        for row in source.rows(&format!(
+            "WITH target (name, has_options) AS (VALUES ({database}, {has_options})) SELECT * FROM ({query}) globals"
+        ))? {
             if !row.optional(3)?.is_some_and(is_foreign) {
                 let roles: Vec<&str> = row.optional(4)?.into_iter().chain(row.optional(5)?).collect();
                 globals.add(row.parse(0)?, &roles, row.parse(1)?, row.parse(2)?);
@@ -133,12 +150,6 @@ impl Globals {
     fn warn(&mut self, label: &str, message: &str) {
         self.findings.push(Finding::new(Level::Warning, label, message));
     }
-}
-
-/// The relation that has all memberships of a server, with their options. Alluvium's `pg_auth_members` omits the restricted ones.
-fn memberships(server: &mut Server) -> Result<&'static str> {
-    let is_alluvium = server.exists("SELECT 1 WHERE to_regclass('pg_catalog.alluvium_memberships') IS NOT NULL")?;
-    Ok(if is_alluvium { "pg_catalog.alluvium_memberships" } else { "pg_auth_members" })
 }
 
 /// Applies the definitions that are new or have changed at the source, and undoes those that are gone.
@@ -213,8 +224,10 @@ fn apply(
         old.iter().map(|(label, record)| (label, record.undo.clone())).collect();
     let mut statements = Vec::new();
     for Definition { label, sql, .. } in definitions {
-        // A role may not exist yet, and its definition sets every attribute.
-        let undo = undone.remove(label).filter(|_| !label.starts_with("ROLE ")).unwrap_or_default();
+        // These definitions set every attribute or option. A role may not exist yet, and others may depend on a membership.
+        let is_complete = label.starts_with("ROLE ")
+            || label.starts_with("MEMBERSHIP ") && server.version >= MEMBERSHIP_OPTIONS_VERSION;
+        let undo = undone.remove(label).filter(|_| !is_complete).unwrap_or_default();
         statements.push((label, format!("{undo};{sql}")));
     }
     server.run("BEGIN")?;
@@ -282,8 +295,7 @@ fn missing_roles(source: &mut Server, target: &mut Server, imported: &BTreeSet<S
     let ordinary = "SELECT rolname FROM pg_roles WHERE NOT rolsuper AND rolname !~ '^(pg|alluvium_import)_'";
     let candidates = &target.names(ordinary)? - &source.names("SELECT rolname FROM pg_roles")?;
     let mut missing = &candidates & &target.names(include_str!("sql/users.sql"))?;
-    let catalog = memberships(target)?;
-    let links = target.rows(&format!("SELECT pg_get_userbyid(member), pg_get_userbyid(roleid) FROM {catalog}"))?;
+    let links = target.rows("SELECT pg_get_userbyid(member), pg_get_userbyid(roleid) FROM pg_auth_members")?;
     loop {
         let count = missing.len();
         for link in &links {

@@ -75,7 +75,7 @@ pub(crate) fn lock_own_object(
         }
         ObjectKind::Role => {
             let role = work.role_named(&name_of(object)?.name)?;
-            work.require_superuser_or(|by| by.create_role, "permission denied to comment on role")?;
+            work.require_may_comment_on(&role)?;
             (class::ROLE, role.oid, 0)
         }
         ObjectKind::Function | ObjectKind::Procedure | ObjectKind::Routine | ObjectKind::Aggregate => {

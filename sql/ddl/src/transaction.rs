@@ -223,7 +223,7 @@ impl<'a> DdlTransaction<'a> {
             _ => return Ok(()),
         };
         if !known && privileges.is_empty() {
-            *privileges = self.initial_privileges(kind, owner, schema)?;
+            *privileges = self.catalog.privileges_of_new_object(kind, owner, schema)?;
         }
         Ok(())
     }
@@ -331,6 +331,10 @@ impl<'a> DdlTransaction<'a> {
             let table = if let Relation::Index(index) = found { index.table.oid } else { found.oid() };
             match work.catalog.has_privilege(work.context.role, table, Privilege::Maintain) {
                 true => Ok(()),
+                false if work.catalog.table(table).is_some() => {
+                    Err(alluvium_catalog::denied(found.kind_name(), found.name()))
+                }
+                // The caller tells the owner that this kind of relation cannot be maintained.
                 false => work.require_owner(found.owner(), found.kind_name(), found.name()),
             }
         })

@@ -13,7 +13,7 @@ pub fn join_arguments(name: &str, arguments: &[String]) -> Result<String> {
         (Some(Kind::SearchPath), _) => {
             Ok(arguments.iter().map(|name| quote_identifier(name)).collect::<Vec<_>>().join(", "))
         }
-        (Some(Kind::DateStyle), _) | (_, [_]) => Ok(arguments.join(", ")),
+        (Some(Kind::DateStyle | Kind::Words(_)), _) | (_, [_]) => Ok(arguments.join(", ")),
         _ => Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("SET {name} takes only one argument"))),
     }
 }

@@ -152,6 +152,12 @@ const OWN: &[Definition] = &[
         "notice",
         "Minimum severity of messages sent to the client.",
     ),
+    user(
+        "createrole_self_grant",
+        Kind::Words(&["inherit", "set"]),
+        "",
+        "The options with which a role with CREATEROLE becomes a member of the roles that it creates.",
+    ),
     reported(user("DateStyle", Kind::DateStyle, "ISO, MDY", "Output format and field order of dates.")),
     superuser(user(
         "deadlock_timeout",

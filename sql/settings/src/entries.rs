@@ -19,9 +19,13 @@ impl Settings {
                     Kind::Enum(words) => {
                         ("enum", None, None, None, words.iter().map(|&word| word.to_owned()).collect())
                     }
-                    Kind::Text | Kind::Lsn | Kind::Encoding | Kind::TimeZone | Kind::DateStyle | Kind::SearchPath => {
-                        ("string", None, None, None, Vec::new())
-                    }
+                    Kind::Text
+                    | Kind::Lsn
+                    | Kind::Encoding
+                    | Kind::TimeZone
+                    | Kind::DateStyle
+                    | Kind::SearchPath
+                    | Kind::Words(_) => ("string", None, None, None, Vec::new()),
                 };
                 let value = self.raw(definition.name);
                 Setting {

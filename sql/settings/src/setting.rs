@@ -23,6 +23,8 @@ pub enum Kind {
     TimeZone,
     DateStyle,
     SearchPath,
+    /// Any number of these words, separated by commas.
+    Words(&'static [&'static str]),
 }
 
 /// Units of whole numbers.

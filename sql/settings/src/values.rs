@@ -132,6 +132,14 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
         Kind::TimeZone if value.len() > MAX_TIME_ZONE_BYTES => return Err(invalid(definition, value)),
         Kind::TimeZone => return check_time_zone(definition, value),
         Kind::DateStyle => return check_date_style(definition, value),
+        Kind::Words(known) => {
+            let words = alluvium_types::text::split_identifiers(value, ',')
+                .ok_or_else(|| invalid(definition, value).with_detail("List syntax is invalid."))?;
+            if let Some(word) = words.iter().find(|word| !known.iter().any(|known| known.eq_ignore_ascii_case(word))) {
+                return Err(invalid(definition, value).with_detail(format!("Unrecognized key word: \"{word}\".")));
+            }
+            value.to_owned()
+        }
         Kind::SearchPath if value.len() > MAX_SEARCH_PATH_BYTES => return Err(path_too_long()),
         Kind::SearchPath => {
             let mut path = alluvium_types::text::split_identifiers(value, ',')

@@ -9,7 +9,8 @@ fn the_cutover_has_the_latest_roles() {
     run(
         import.source,
         "CREATE ROLE leaver LOGIN PASSWORD 'x' IN ROLE shop; GRANT CREATE ON DATABASE postgres TO readers;
-         SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'w'",
+         SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'w';
+         CREATE ROLE team ADMIN legacy; SET ROLE legacy; GRANT team TO shop",
     );
     import.ctl(&START);
     import.ctl(&["verify"]);
@@ -28,6 +29,10 @@ fn the_cutover_has_the_latest_roles() {
                      has_database_privilege(rolname, current_database(), 'CREATE')
                  FROM pg_authid a JOIN pg_roles USING (rolname) WHERE a.rolcanlogin AND NOT a.rolsuper ORDER BY 1";
     assert_eq!(import.at_target(roles), run(import.source, roles));
+    // Before version 16, the grantor of a membership has no meaning.
+    let has_grantors = run(import.source, "SELECT current_setting('server_version_num')::int >= 160000") == "t";
+    let grantor = "SELECT grantor::regrole FROM pg_auth_members WHERE roleid = 'team'::regrole AND NOT admin_option";
+    assert_eq!(import.at_target(grantor), if has_grantors { "legacy" } else { "postgres" });
 }
 
 #[test]

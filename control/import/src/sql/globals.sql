@@ -1,21 +1,39 @@
 -- Memberships, and the properties of the database: label, statement, the statement that undoes it, the role that must be an imported
--- one for it to apply, and up to two roles that it is about. The caller defines `target`, with the name of the new database.
-WITH db AS (SELECT d.*, target.name FROM pg_database d, target WHERE datname = current_database()),
+-- one for it to apply, and up to two roles that it is about. The caller defines `target`, with the name of the new database,
+-- and whether the memberships of its server have grantors and the options INHERIT and SET.
+WITH RECURSIVE db AS (SELECT d.*, target.name FROM pg_database d, target WHERE datname = current_database()),
 -- Without the role of the way back.
 grants AS (SELECT a.* FROM db, aclexplode(datacl) a WHERE grantee::regrole::text !~ '^alluvium_import_'),
+-- The last two options are NULL before version 16.
+links AS (
+    SELECT roleid, member, grantor, rolname, rolinherit, admin_option,
+        (to_jsonb(m) -> 'inherit_option')::bool AS inherit_option, (to_jsonb(m) -> 'set_option')::bool AS set_option
+    FROM pg_auth_members m JOIN pg_roles r ON r.oid = member WHERE rolname !~ '^(pg|alluvium_import)_'),
+-- The chains of grantors that begin at the bootstrap superuser. The grantor of any other membership is not kept.
+chains (roleid, admin, depth) AS (
+    SELECT roleid, member, 1 FROM links, target WHERE has_options AND set_option IS NOT NULL AND admin_option AND grantor = 10
+    UNION SELECT l.roleid, l.member, depth + 1 FROM chains c JOIN links l ON l.roleid = c.roleid AND l.grantor = c.admin
+    WHERE admin_option AND depth < 100),
+memberships AS (
+    SELECT l.roleid, member, rolname, rolinherit, ' GRANTED BY ' || c.admin::regrole::text AS granted_by, min(depth) AS depth,
+        bool_or(admin_option) AS is_admin, bool_or(coalesce(inherit_option, rolinherit)) AS is_inherited,
+        bool_or(coalesce(set_option, true)) AS may_set
+    FROM links l LEFT JOIN chains c ON c.roleid = l.roleid AND c.admin = l.grantor AND c.admin <> 10
+    GROUP BY l.roleid, member, rolname, rolinherit, c.admin),
 settings AS (
     SELECT setdatabase, rolname, split_part(setting, '=', 1) AS key, substr(setting, strpos(setting, '=') + 1) AS value
     FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) setting
     WHERE setdatabase IN (0, (SELECT oid FROM db))
         -- This one belongs to the fence.
         AND NOT (setrole = 0 AND setting ~ '^default_transaction_read_only='))
-SELECT format('MEMBERSHIP of %s in %s', member::regrole, roleid::regrole),
-    format('GRANT %s TO %s', roleid::regrole, member::regrole) || coalesce(' WITH ' || nullif(concat_ws(', ',
-        CASE WHEN admin_option THEN 'ADMIN OPTION' END,
-        CASE WHEN (to_jsonb(m) -> 'inherit_option')::bool <> rolinherit THEN 'INHERIT ' || (NOT rolinherit) END,
-        CASE WHEN NOT (to_jsonb(m) -> 'set_option')::bool THEN 'SET false' END), ''), ''),
-    format('REVOKE %s FROM %s', roleid::regrole, member::regrole), NULL::name, rolname, pg_get_userbyid(roleid)
-FROM pg_auth_members m JOIN pg_roles r ON r.oid = member WHERE rolname !~ '^(pg|alluvium_import)_'
+(SELECT format('MEMBERSHIP of %s in %s%s', member::regrole, roleid::regrole, granted_by),
+    -- An older target gets only the options that make a difference, and refuses the membership if it lacks one of them.
+    format('GRANT %s TO %s%s%s', roleid::regrole, member::regrole, ' WITH ' || nullif(concat_ws(', ',
+        CASE WHEN is_admin THEN 'ADMIN OPTION' WHEN has_options THEN 'ADMIN false' END,
+        CASE WHEN has_options OR is_inherited <> rolinherit THEN 'INHERIT ' || is_inherited END,
+        CASE WHEN has_options OR NOT may_set THEN 'SET ' || may_set END), ''), granted_by),
+    format('REVOKE %s FROM %s%s CASCADE', roleid::regrole, member::regrole, granted_by), NULL::name, rolname, pg_get_userbyid(roleid)
+    FROM memberships, target ORDER BY depth NULLS FIRST)
 UNION ALL SELECT 'OWNER of the database', format('ALTER DATABASE %I OWNER TO %s', name, datdba::regrole), '',
     NULL, pg_get_userbyid(datdba), NULL FROM db
 UNION ALL SELECT 'CONNECTION LIMIT of the database', format('ALTER DATABASE %I CONNECTION LIMIT %s', name, datconnlimit), '',

@@ -17,7 +17,7 @@ use crate::{Lane, MaintenanceService, StepRound, VectorStepper};
 /// The function catches every cancellation, and ends at once only for a writer or a negative number. Its lock shows that it runs.
 const SETUP: &str = "CREATE EXTENSION vector; CREATE ROLE keeper;
     CREATE FUNCTION stall(n int, v vector) RETURNS vector IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
-        WHILE n > 0 AND current_setting('search_path') = 'pg_catalog' LOOP
+        WHILE n > 0 AND current_setting('search_path') = 'pg_catalog, pg_temp' LOOP
             PERFORM pg_advisory_xact_lock_shared(1);
             BEGIN PERFORM pg_sleep(0.001); EXCEPTION WHEN query_canceled OR OTHERS THEN NULL; END;
         END LOOP;

@@ -7,6 +7,7 @@ use alluvium_types::text::quote_identifier;
 use alluvium_types::{DataType, Datum, Parts};
 
 use super::privilege_functions::{listed_oid, named_database};
+use crate::security::acl::{AclEntry, Privileges};
 use crate::system::{DEFAULT_TABLESPACE, TABLESPACES};
 use crate::{Catalog, Oid, Privilege, READ_ALL_STATS_OID, Relation, Table, denied};
 
@@ -18,6 +19,11 @@ pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContex
     let size = |size: Option<f64>| Ok(size.map_or(Datum::Null, |bytes| Datum::Int8(bytes as i64)));
     match (function, args) {
         (F::Acldefault, [Datum::Text(kind), Datum::Oid(owner)]) => default_acl(kind, *owner, catalog),
+        (F::Makeaclitem, [Datum::Oid(grantee), Datum::Oid(grantor), Datum::Text(list), Datum::Bool(is_grantable)]) => {
+            let held = super::privilege_functions::privileges_named(list)?;
+            let options = if *is_grantable { held } else { Privileges::NONE };
+            Ok(Datum::text(catalog.acl_item(AclEntry { grantee: *grantee, grantor: *grantor, held, options })))
+        }
         // A relation is no file.
         (F::PgRelationFilepath, [_]) => Ok(Datum::Null),
         (F::PgRelationFilenode, [Datum::Oid(oid)]) => Ok(match catalog.relation_by_oid(*oid) {
@@ -108,7 +114,7 @@ fn index_bytes(table: &Table, information: &dyn SystemInformation) -> f64 {
 fn default_acl(kind: &str, owner: Oid, catalog: &Catalog) -> Result<Datum> {
     let (public, own) = match kind {
         "c" => ("", ""),
-        "r" => ("", "arwdDxt"),
+        "r" => ("", "arwdDxtm"),
         "s" => ("", "rwU"),
         "d" => ("Tc", "CTc"),
         "f" => ("X", "X"),

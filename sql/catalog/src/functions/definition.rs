@@ -300,19 +300,21 @@ impl Catalog {
         if !stored.iter().any(|grant| grant.column == column) {
             return None;
         }
+        Some(Acl::of(kind, owner, stored, column).entries().map(|entry| self.acl_item(entry)).collect())
+    }
+
+    /// Returns an entry of an access control list as the text of an `aclitem`.
+    pub(super) fn acl_item(&self, entry: AclEntry) -> String {
         let name = |oid: Oid| match oid {
             0 => String::new(),
             oid => self.role(oid).map_or_else(|| oid.to_string(), |role| quote_identifier(&role.name)),
         };
-        let shown = |entry: &AclEntry| {
-            let letter = |privilege: Privilege| {
-                let option = if entry.options.contains(Privileges::of(&[privilege])) { "*" } else { "" };
-                format!("{}{option}", privilege.letter())
-            };
-            let letters: String = entry.held.iter().map(letter).collect();
-            format!("{}={letters}/{}", name(entry.grantee), name(entry.grantor))
+        let letter = |privilege: Privilege| {
+            let option = if entry.options.contains(Privileges::of(&[privilege])) { "*" } else { "" };
+            format!("{}{option}", privilege.letter())
         };
-        Some(Acl::of(kind, owner, stored, column).entries().map(|entry| shown(&entry)).collect())
+        let letters: String = entry.held.iter().map(letter).collect();
+        format!("{}={letters}/{}", name(entry.grantee), name(entry.grantor))
     }
 }
 

@@ -304,12 +304,15 @@ fn split_option(word: &str) -> (String, bool) {
 fn asked(kind: Securable, privileges: &str) -> Result<Vec<Asked>> {
     let one = |word: &str| {
         let (word, with_option) = split_option(word);
-        let known = Privilege::from_word(&word).filter(|known| kind.grantable().contains(Privileges::of(&[*known])));
+        let known = Privilege::from_word(&word).filter(|known| kind.all().contains(Privileges::of(&[*known])));
         known.map(|privilege| Asked { privilege, with_option }).ok_or_else(|| unrecognized(&word))
     };
-    // An obsolete privilege that no role has. Drivers still ask for it.
-    let is_rule = |word: &str| kind == Securable::Relation && split_option(word).0 == "RULE";
-    privileges.split(',').filter(|word| !is_rule(word)).map(one).collect()
+    privileges.split(',').map(one).collect()
+}
+
+/// Parses a list of privileges of any kinds, such as `SELECT, USAGE`.
+pub(super) fn privileges_named(list: &str) -> Result<Privileges> {
+    list.split(',').map(str::trim).map(|word| Privilege::from_word(word).ok_or_else(|| unrecognized(word))).collect()
 }
 
 fn unrecognized(word: &str) -> SqlError {

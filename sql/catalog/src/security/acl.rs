@@ -23,9 +23,6 @@ impl Privileges {
     /// No privilege.
     pub const NONE: Privileges = Privileges(0);
 
-    /// MAINTAIN, which PostgreSQL 15 does not have.
-    pub const MAINTAIN: Privileges = Privileges::of(&[Privilege::Maintain]);
-
     /// Returns the set of the given privileges.
     pub const fn of(privileges: &[Privilege]) -> Self {
         let mut bits = 0;
@@ -103,15 +100,12 @@ pub enum Securable {
 
 impl Securable {
     /// All privileges that can be granted on this kind of object.
-    pub const fn grantable(self) -> Privileges {
-        self.all().union(if matches!(self, Self::Relation) { Privileges::MAINTAIN } else { Privileges::NONE })
-    }
-
-    /// The privileges of GRANT ALL. They lack MAINTAIN, because `pg_dump` writes ALL for those of version 15.
     pub const fn all(self) -> Privileges {
         use Privilege::*;
         match self {
-            Self::Relation => Privileges::of(&[Select, Insert, Update, Delete, Truncate, References, Trigger]),
+            Self::Relation => {
+                Privileges::of(&[Select, Insert, Update, Delete, Truncate, References, Trigger, Maintain])
+            }
             Self::Column => Privileges::of(&[Select, Insert, Update, References]),
             Self::Sequence => Privileges::of(&[Select, Update, Usage]),
             Self::Schema => Privileges::of(&[Usage, Create]),
@@ -252,15 +246,9 @@ impl Acl {
         grants
     }
 
-    /// Returns the non-empty entries without MAINTAIN, as the catalogs of PostgreSQL 15 show them.
+    /// Returns the entries that grant any privilege.
     pub fn entries(&self) -> impl Iterator<Item = AclEntry> {
-        let shown = |entry: &AclEntry| AclEntry { held: entry.held.minus(Privileges::MAINTAIN), ..*entry };
-        self.entries.iter().map(shown).filter(|entry| !entry.held.is_empty())
-    }
-
-    /// Returns the ACL entries that grant the MAINTAIN privilege.
-    pub fn maintainers(&self) -> impl Iterator<Item = &AclEntry> {
-        self.entries.iter().filter(|entry| entry.held.contains(Privileges::MAINTAIN))
+        self.entries.iter().copied().filter(|entry| !entry.held.is_empty())
     }
 
     /// A role's privileges and grant options: its own, PUBLIC's and inherited ones.

@@ -24,6 +24,8 @@ pub const READ_SERVER_FILES_OID: Oid = 4569;
 pub const CHECKPOINT_OID: Oid = 4544;
 /// `pg_maintain`: has MAINTAIN on all tables.
 pub const MAINTAIN_OID: Oid = 6337;
+/// `pg_create_subscription`: may create subscriptions.
+pub const CREATE_SUBSCRIPTION_OID: Oid = 6304;
 /// `pg_read_history`, which PostgreSQL does not have: its members may set `alluvium.as_of`.
 pub const READ_HISTORY_OID: Oid = 9900;
 
@@ -39,13 +41,16 @@ const ROLES: &[(Oid, &str)] = &[
     (STAT_SCAN_TABLES_OID, "pg_stat_scan_tables"),
     (SIGNAL_BACKEND_OID, "pg_signal_backend"),
     (CHECKPOINT_OID, "pg_checkpoint"),
+    (4550, "pg_use_reserved_connections"),
     (READ_SERVER_FILES_OID, "pg_read_server_files"),
     (WRITE_SERVER_FILES_OID, "pg_write_server_files"),
     (4571, "pg_execute_server_program"),
     (DATABASE_OWNER_OID, "pg_database_owner"),
     (READ_ALL_DATA_OID, "pg_read_all_data"),
     (WRITE_ALL_DATA_OID, "pg_write_all_data"),
+    (CREATE_SUBSCRIPTION_OID, "pg_create_subscription"),
     (MAINTAIN_OID, "pg_maintain"),
+    (6392, "pg_signal_autovacuum_worker"),
     (READ_HISTORY_OID, "pg_read_history"),
 ];
 
@@ -57,9 +62,13 @@ pub fn is_predefined(role: Oid) -> bool {
 /// Returns all predefined roles.
 pub fn roles() -> impl Iterator<Item = Role> {
     ROLES.iter().map(|(oid, name)| {
-        let of = |role| Membership::new(role, BOOTSTRAP_ROLE_OID);
+        let of = |oid, role| Membership::new(oid, role, BOOTSTRAP_ROLE_OID);
         let member_of = match *oid {
-            MONITOR_OID => vec![of(READ_ALL_SETTINGS_OID), of(READ_ALL_STATS_OID), of(STAT_SCAN_TABLES_OID)],
+            MONITOR_OID => vec![
+                of(10_308, READ_ALL_SETTINGS_OID),
+                of(10_309, READ_ALL_STATS_OID),
+                of(10_310, STAT_SCAN_TABLES_OID),
+            ],
             _ => Vec::new(),
         };
         Role { member_of, ..Role::plain(*oid, *name) }

@@ -83,13 +83,12 @@ impl Catalog {
         seen
     }
 
-    /// Whether a role may grant membership in another.
+    /// Whether a role has the ADMIN option on another, itself or through any chain of memberships.
     pub fn is_admin_of(&self, role: Oid, of: Oid) -> bool {
         self.is_superuser(role)
             || self.roles().any(|member| {
                 let admin = |membership: &Membership| membership.role == of && membership.admin_option;
-                member.member_of.iter().any(admin)
-                    && (self.acts_as(role, member.oid) || self.can_set_role(role, member.oid))
+                member.member_of.iter().any(admin) && self.is_member(role, member.oid)
             })
     }
 
@@ -97,15 +96,13 @@ impl Catalog {
     /// `pg_database_owner`.
     fn memberships(&self, role: Oid, follow: Follow) -> impl Iterator<Item = Oid> + '_ {
         let owns_database = self.database(self.database_oid()).is_some_and(|database| database.owner == role);
-        let implied = owns_database.then(|| Membership::new(DATABASE_OWNER_OID, BOOTSTRAP_ROLE_OID));
-        self.role(role).into_iter().flat_map(move |member| {
-            let is_followed = move |membership: &Membership| match follow {
-                Follow::All => true,
-                Follow::Inherited => membership.is_inherited_by(member),
-                Follow::Settable => !membership.forbids_set,
-            };
-            member.member_of.iter().copied().chain(implied).filter(is_followed).map(|membership| membership.role)
-        })
+        let is_followed = move |membership: &&Membership| match follow {
+            Follow::All => true,
+            Follow::Inherited => membership.inherit_option,
+            Follow::Settable => membership.set_option,
+        };
+        let granted = self.role(role).into_iter().flat_map(|member| &member.member_of).filter(is_followed);
+        granted.map(|membership| membership.role).chain(owns_database.then_some(DATABASE_OWNER_OID))
     }
 
     fn reaches(&self, from: Oid, to: Oid, follow: Follow) -> bool {
@@ -164,12 +161,10 @@ impl Catalog {
             // The catalogs with passwords and values take a grant by name.
             let is_read = privilege == Privilege::Select && view.readable_by_all();
             return self.allows(role, Securable::Relation, BOOTSTRAP_ROLE_OID, self.system_privileges(view), privilege)
-                || is_read && self.acts_as(role, READ_ALL_DATA_OID)
-                || privilege == Privilege::Maintain && self.acts_as(role, BOOTSTRAP_ROLE_OID);
+                || is_read && self.acts_as(role, READ_ALL_DATA_OID);
         }
         self.allows(role, relation.securable(), relation.owner(), relation.privileges(), privilege)
             || self.has_by_role(role, relation.oid(), privilege)
-            || privilege == Privilege::Maintain && self.acts_as(role, relation.owner())
     }
 
     /// Whether `pg_read_all_data`, `pg_write_all_data` or `pg_maintain` gives the privilege.
@@ -440,4 +435,9 @@ impl Role {
 /// Creates the permission-denied error, 42501.
 pub fn denied(kind: &str, name: &str) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied for {kind} {name}"))
+}
+
+/// Creates error 42501 for an `action` such as `create role`. The `detail` says which roles may take that action.
+pub fn denied_action(action: &str, detail: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to {action}")).with_detail(detail.into())
 }

@@ -1,8 +1,10 @@
 //! Descriptors of roles, their memberships and their default privileges.
 
+use alluvium_base::error::Result;
 use serde::{Deserialize, Serialize};
 
-use crate::{Grant, Oid};
+use super::acl::{Acl, AclChange, Securable};
+use crate::{Catalog, Grant, Oid};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs)]
@@ -40,41 +42,31 @@ pub struct DefaultPrivileges {
     /// schemas and replace the built-in defaults.
     pub schema: Oid,
     /// Kind of object.
-    pub kind: super::acl::Securable,
+    pub kind: Securable,
     /// The initial privileges of a new object.
     pub privileges: Vec<Grant>,
 }
 
-/// A role membership, as `GRANT role TO role` creates it.
+/// A role membership, as `GRANT role TO member` creates it: a row of `pg_auth_members`. A member has one for each grantor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(missing_docs)]
 pub struct Membership {
+    pub oid: Oid,
+    /// The role that has been granted.
     pub role: Oid,
-    pub admin_option: bool,
+    /// The bootstrap superuser, or a member of `role` with the ADMIN option.
     pub grantor: Oid,
-    /// WITH INHERIT. `None`: the member's attribute decides, as in PostgreSQL 15.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub inherit_option: Option<bool>,
-    /// WITH SET FALSE.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub forbids_set: bool,
+    /// Whether the member may grant the role to others.
+    pub admin_option: bool,
+    /// Whether the member has the role's privileges without SET ROLE.
+    pub inherit_option: bool,
+    /// Whether the member may become the role, and give objects to it.
+    pub set_option: bool,
 }
 
 impl Membership {
-    /// A membership without options.
-    pub fn new(role: Oid, grantor: Oid) -> Self {
-        Self { role, admin_option: false, grantor, inherit_option: None, forbids_set: false }
-    }
-
-    /// Returns whether `member` has the role's privileges without SET ROLE.
-    pub fn is_inherited_by(&self, member: &Role) -> bool {
-        self.inherit_option.unwrap_or(member.inherit)
-    }
-
-    /// Returns whether this membership gives `member` less than a GRANT without the options INHERIT and SET would.
-    /// `pg_auth_members` can describe only such a plain GRANT.
-    pub fn is_restricted_for(&self, member: &Role) -> bool {
-        self.forbids_set || member.inherit && !self.is_inherited_by(member)
+    /// Returns a membership with the options INHERIT and SET.
+    pub fn new(oid: Oid, role: Oid, grantor: Oid) -> Self {
+        Self { oid, role, grantor, admin_option: false, inherit_option: true, set_option: true }
     }
 }
 
@@ -111,5 +103,31 @@ impl Role {
             bypass_rls: false,
             ..Self::superuser(oid, name)
         }
+    }
+}
+
+impl Catalog {
+    /// The privileges that a new object of the current database begins with.
+    pub fn privileges_of_new_object(&self, kind: Securable, owner: Oid, schema: Oid) -> Result<Vec<Grant>> {
+        let Some(role) = self.role(owner) else { return Ok(Vec::new()) };
+        let database = self.database_oid();
+        let find = |schema: Oid| {
+            let known =
+                |known: &&DefaultPrivileges| known.database == database && known.schema == schema && known.kind == kind;
+            role.default_privileges.iter().find(known)
+        };
+        let everywhere = find(0);
+        let here = if schema == 0 { None } else { find(schema) };
+        if everywhere.is_none() && here.is_none() {
+            return Ok(Vec::new());
+        }
+        let mut acl = Acl::of(kind, owner, everywhere.map_or(&[], |found| &found.privileges), None);
+        let added = Acl::of(Securable::Column, owner, here.map_or(&[], |found| &found.privileges), None);
+        for entry in added.entries() {
+            let change =
+                AclChange { grantee: entry.grantee, grantor: entry.grantor, held: entry.held, options: entry.options };
+            acl.grant(change, &|_, _| false)?;
+        }
+        Ok(if acl == Acl::of(kind, owner, &[], None) { Vec::new() } else { acl.grants(None) })
     }
 }

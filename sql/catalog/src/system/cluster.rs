@@ -126,10 +126,10 @@ fn pg_group(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 fn pg_auth_members(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for role in context.catalog.roles() {
-        // `pg_dumpall` would grant a restricted membership in full: see `alluvium_memberships`.
-        for member in role.member_of.iter().filter(|member| !member.is_restricted_for(role)) {
+        for member in &role.member_of {
             row!(rows,
-                roleid: member.role, member: role.oid, grantor: member.grantor, admin_option: member.admin_option);
+                oid: member.oid, roleid: member.role, member: role.oid, grantor: member.grantor,
+                admin_option: member.admin_option, inherit_option: member.inherit_option, set_option: member.set_option);
         }
     }
     Ok(())

@@ -29,7 +29,7 @@ const PREFETCH_ROWS: usize = 12;
 /// Analyzes a table, or skips it with a WARNING if the role may not or `wait` does not get the lock.
 pub(crate) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPolicy) -> Result<()> {
     if !super::may_maintain(work, table) {
-        work.warning(format!("skipping \"{}\" --- only table or database owner can analyze it", table.name));
+        work.warning(format!("permission denied to analyze \"{}\", skipping it", table.name));
         return Ok(());
     }
     work.note_target(table.oid);

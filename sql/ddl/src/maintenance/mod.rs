@@ -154,10 +154,12 @@ fn drain_indexes(work: &mut DdlTransaction<'_>, relations: &[Relation], options:
     Ok(has_any)
 }
 
-/// Whether the role has MAINTAIN on a table, or owns its database.
+/// Whether the role has MAINTAIN on a table, or owns the table or its database. Automatic ANALYZE runs as the table's
+/// owner, and must go on if the owner has revoked its own privileges.
 fn may_maintain(work: &DdlTransaction<'_>, table: &Table) -> bool {
     let database_owner = work.catalog.database(work.context.database).map(|database| database.owner);
     work.catalog.has_privilege(work.context.role, table.oid, Privilege::Maintain)
+        || work.catalog.acts_as(work.context.role, table.owner)
         || database_owner.is_some_and(|owner| work.catalog.acts_as(work.context.role, owner))
 }
 

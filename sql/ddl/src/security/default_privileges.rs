@@ -1,12 +1,12 @@
-//! ALTER DEFAULT PRIVILEGES, and the initial privileges of new objects.
+//! ALTER DEFAULT PRIVILEGES.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
-use alluvium_catalog::security::acl::{Acl, AclChange, Securable};
-use alluvium_catalog::{DefaultPrivileges, Grant, Oid, Role};
+use alluvium_catalog::security::acl::{Acl, Securable};
+use alluvium_catalog::{DefaultPrivileges, Oid, Role};
 use alluvium_syntax::ast::AlterDefaultPrivileges;
 
 use super::privilege::Change;
@@ -23,14 +23,13 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDefaultPrivi
         schemas => schemas.iter().map(|schema| work.schema(&schema.name)).collect::<Result<_>>()?,
     };
     let (change, kind) = Change::of_defaults(work, &statement.grant)?;
-    if kind == Securable::Schema && schemas != [0] {
-        let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
+    if matches!(kind, Securable::Schema | Securable::LargeObject) && schemas != [0] {
+        let message = format!("cannot use IN SCHEMA clause when using GRANT/REVOKE ON {}S", kind.word().to_uppercase());
         return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
     }
     for role in roles {
-        let name = work.catalog.role(role).map_or(String::new(), |role| role.name.clone());
-        if !work.catalog.acts_as(work.context.role, role) && !work.catalog.can_set_role(work.context.role, role) {
-            let message = format!("must be member of role \"{name}\"");
+        if !work.catalog.acts_as(work.context.role, role) {
+            let message = "permission denied to change default privileges";
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
         work.lock(role, TableLockMode::AccessExclusive)?;
@@ -86,29 +85,5 @@ impl DdlTransaction<'_> {
             self.put(Object::Role(changed))?;
         }
         Ok(())
-    }
-
-    /// The privileges that a new object of the current database begins with.
-    pub fn initial_privileges(&self, kind: Securable, owner: Oid, schema: Oid) -> Result<Vec<Grant>> {
-        let Some(role) = self.catalog.role(owner) else { return Ok(Vec::new()) };
-        let database = self.context.database;
-        let find = |schema: Oid| {
-            let known =
-                |known: &&DefaultPrivileges| known.database == database && known.schema == schema && known.kind == kind;
-            role.default_privileges.iter().find(known)
-        };
-        let everywhere = find(0);
-        let here = if schema == 0 { None } else { find(schema) };
-        if everywhere.is_none() && here.is_none() {
-            return Ok(Vec::new());
-        }
-        let mut acl = Acl::of(kind, owner, everywhere.map_or(&[], |found| &found.privileges), None);
-        let added = Acl::of(Securable::Column, owner, here.map_or(&[], |found| &found.privileges), None);
-        for entry in added.entries() {
-            let change =
-                AclChange { grantee: entry.grantee, grantor: entry.grantor, held: entry.held, options: entry.options };
-            acl.grant(change, &|_, _| false)?;
-        }
-        Ok(if acl == Acl::of(kind, owner, &[], None) { Vec::new() } else { acl.grants(None) })
     }
 }

@@ -9,5 +9,6 @@ mod parameter;
 pub(crate) mod policy;
 pub(crate) mod privilege;
 pub(crate) mod role;
+mod role_rights;
 mod row_type;
 mod store;

@@ -9,7 +9,7 @@ use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::security::acl::{Privileges, Securable, grants_of_new_owner};
 use alluvium_catalog::{
     Catalog, CustomType, DATABASE_OWNER_OID, Database, Extension, Function, Grant, Oid, Operator, Privilege, Relation,
-    Role, Schema, Sequence, Table, View, is_predefined,
+    Role, Schema, Sequence, Table, View, denied_action, is_predefined,
 };
 use alluvium_syntax::ast::{DropOwned, ReassignOwned, RoleSpec};
 use alluvium_types::text_search::objects::TextSearchObject;
@@ -23,7 +23,8 @@ pub(crate) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
     let from = roles(work, &statement.roles, "reassign")?;
     let to = work.role(&statement.to)?;
     if !work.catalog.acts_as(work.context.role, to.oid) {
-        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to reassign objects"));
+        let detail = format!("Only roles with privileges of role \"{}\" may reassign objects to it.", to.name);
+        return Err(denied_action("reassign objects", detail));
     }
     // A function or a view would run with the new owner's rights.
     work.require_new_owner(to.oid, 0)?;
@@ -106,6 +107,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     work.drop_targets(targets, statement.cascade)?;
     roles.iter().for_each(|role| work.disown_elsewhere(*role, None));
     work.remove_from_policies(&roles)?;
+    work.revoke_memberships_granted_by(&roles)?;
     work.revoke_stores(&roles)?;
     work.revoke_parameters(&roles)?;
     work.revoke_row_types(&roles)?;
@@ -187,8 +189,9 @@ fn roles(work: &DdlTransaction<'_>, names: &[RoleSpec], verb: &str) -> Result<Ve
         if work.catalog.acts_as(work.context.role, role) {
             return Ok(role);
         }
-        let message = format!("permission denied to {verb} objects");
-        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+        let name = work.role_name(role);
+        let detail = format!("Only roles with privileges of role \"{name}\" may {verb} objects owned by it.");
+        Err(denied_action(&format!("{verb} objects"), detail))
     };
     names.iter().map(role).collect()
 }
@@ -209,9 +212,7 @@ impl DdlTransaction<'_> {
             return Ok(());
         }
         if !self.catalog.can_set_role(role, owner) {
-            let name = self.catalog.role(owner).map_or(String::new(), |role| role.name.clone());
-            let needed = if self.catalog.is_member(role, owner) { "able to SET ROLE" } else { "member of role" };
-            let message = format!("must be {needed} \"{name}\"");
+            let message = format!("must be able to SET ROLE \"{}\"", self.role_name(owner));
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
         if schema == 0 { Ok(()) } else { self.catalog.require_schema_privilege(owner, schema, Privilege::Create) }
@@ -364,6 +365,12 @@ impl DdlTransaction<'_> {
                 if super::row_type::names_any(&relation, &[role]) {
                     found.push(format!("privileges for type {name}"));
                 }
+            }
+        }
+        for member in self.catalog.roles() {
+            for granted in member.member_of.iter().filter(|membership| membership.grantor == role) {
+                let group = self.role_name(granted.role);
+                found.push(format!("privileges for membership of role {} in role {group}", member.name));
             }
         }
         found.extend(self.parameters_naming(&[role]).iter().map(|name| format!("privileges for parameter {name}")));

@@ -225,9 +225,7 @@ impl Change {
         let items: Vec<_> = statement.privileges.iter().map(item).collect();
         let current = work.context.role;
         let granting = statement.grantor.as_ref().map_or(Ok(current), |role| work.role(role).map(|role| role.oid))?;
-        // A dump cannot change its role for a label, and names the grantor of MAINTAIN instead.
-        let may_name = || work.catalog.acts_as(current, granting) && work.catalog.can_set_role(current, granting);
-        if granting != current && !(items.iter().all(is_maintain) && may_name()) {
+        if granting != current {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
         }
         let grant = !statement.revoke;
@@ -267,11 +265,11 @@ impl Change {
     }
 
     fn privilege(&self, word: Option<&str>, kind: Securable) -> Result<Privileges> {
-        let Some(word) = word else { return Ok(if self.grant { kind.all() } else { kind.grantable() }) };
+        let Some(word) = word else { return Ok(kind.all()) };
         let privilege = Privilege::from_word(word)
             .ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized privilege type \"{word}\"")))?;
         let wanted = Privileges::of(&[privilege]);
-        if kind.grantable().contains(wanted) {
+        if kind.all().contains(wanted) {
             return Ok(wanted);
         }
         let usage_on_table = kind == Securable::Relation && privilege == Privilege::Usage;
@@ -432,9 +430,8 @@ impl Change {
         let relation = work.catalog.relation_by_oid(oid).filter(|_| kind == Securable::Relation);
         let effective = match &relation {
             Some(Relation::System(view)) if self.grant && view.is_table() => Privileges::of(&[Privilege::Select]),
-            Some(_) if self.grant => kind.all(),
             None if self.grant && kind == Securable::Schema => Privileges::of(&[Privilege::Usage]),
-            _ => kind.grantable(),
+            _ => kind.all(),
         };
         let (wanted, all) = self.wanted(kind)?;
         let mut changes = Vec::from_iter((!wanted.is_empty()).then_some((None, wanted, all)));
@@ -606,28 +603,11 @@ impl Change {
             GrantTarget::Future(ObjectClass::Types) => Securable::Type,
             GrantTarget::Future(ObjectClass::Schemas) => Securable::Schema,
             GrantTarget::Future(ObjectClass::Functions | ObjectClass::Routines) => Securable::Function,
-            GrantTarget::Future(other) => {
-                return Err(SqlError::unsupported(format!(
-                    "ALTER DEFAULT PRIVILEGES on {}",
-                    other.sql().to_lowercase()
-                )));
-            }
+            GrantTarget::Future(ObjectClass::LargeObjects) => Securable::LargeObject,
             _ => return Err(SqlError::internal("default privileges are granted on future objects")),
         };
-        let mut change = Self::new(work, statement)?;
-        // No dump could carry it, but those of PostgreSQL 17 and later list it among the others.
-        if kind == Securable::Relation && change.grant && change.items.iter().any(is_maintain) {
-            let message = "MAINTAIN was not granted: it cannot be a default privilege".to_owned();
-            work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, message);
-            change.items.retain(|item| !is_maintain(item));
-        }
-        Ok((change, kind))
+        Ok((Self::new(work, statement)?, kind))
     }
-}
-
-fn is_maintain(privilege: &(Option<String>, Vec<String>)) -> bool {
-    let (word, _) = privilege;
-    word.as_deref() == Some("maintain")
 }
 
 /// Returns the role in whose name `role` grants or revokes, and which of the `wanted` privileges it can grant. A role

@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::scram;
 use alluvium_catalog::persistence::object::{Object, ObjectKind};
-use alluvium_catalog::{Oid, Role, class, is_predefined};
+use alluvium_catalog::{Oid, Role, class, denied_action, is_predefined};
 use alluvium_syntax::ast::{
     AlterRole, CreateRole, DropRole, Ident, RoleAction, RoleAttribute, RoleOption, RoleOptionKind, RoleSpec,
 };
@@ -11,14 +11,16 @@ use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{DataType, Datum};
 use md5::{Digest, Md5};
 
-use super::membership::MembershipOptions;
+use super::membership::{MembershipChange, MembershipOptions};
 use crate::drop::missing;
 use crate::transaction::DdlTransaction;
 
 /// CREATE ROLE, USER or GROUP.
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRole) -> Result<()> {
     let name = statement.name.name.clone();
-    work.require_superuser_or(|role| role.create_role, "permission denied to create role")?;
+    if !work.has_create_role()? {
+        return Err(denied_action("create role", "Only roles with the CREATEROLE attribute may create roles."));
+    }
     refuse_reserved(&name)?;
     work.lock_name(0, &format!("role {name}"))?;
     if work.catalog.role_by_name(&name).is_some() {
@@ -26,18 +28,16 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRole) -> R
     }
     let plain = Role { login: statement.is_user, ..Role::plain(work.allocate_unique_oid()?, name) };
     let (role, members) = options(work, &statement.options, plain)?;
-    let creator = work.current_role()?;
-    for (wanted, what) in
-        [(role.superuser, "superusers"), (role.replication, "replication users"), (role.bypass_rls, "bypassrls users")]
-    {
-        if wanted {
-            creator.require_superuser(&format!("must be superuser to create {what}"))?;
-        }
-    }
+    work.require_attributes_of(&role)?;
     let oid = role.oid;
     work.put(Object::Role(role))?;
-    work.join(oid, &members)?;
-    Ok(())
+    for group in members.of.iter().copied() {
+        work.change_members(group, &[oid], MembershipChange::Grant(MembershipOptions::default()), None)?;
+    }
+    if !work.current_role()?.superuser {
+        work.grant_to_creator(oid)?;
+    }
+    work.add_listed_members(oid, &members)
 }
 
 fn refuse_reserved(name: &str) -> Result<()> {
@@ -76,7 +76,6 @@ struct Memberships {
 fn options(work: &DdlTransaction<'_>, options: &[RoleOption], mut role: Role) -> Result<(Role, Memberships)> {
     let mut memberships = Memberships::default();
     let mut given = Vec::new();
-    let oids = |roles: &[RoleSpec]| roles.iter().map(|role| Ok(work.role(role)?.oid)).collect::<Result<Vec<_>>>();
     for option in options {
         match &option.kind {
             RoleOptionKind::Attribute(attribute, value) => {
@@ -109,12 +108,12 @@ fn options(work: &DdlTransaction<'_>, options: &[RoleOption], mut role: Role) ->
             }
             RoleOptionKind::InRoles(roles) => {
                 note_option(&mut given, "IN ROLE")?;
-                memberships.of = oids(roles)?;
+                memberships.of = work.role_oids(roles)?;
             }
             RoleOptionKind::Members(roles) | RoleOptionKind::Admins(roles) => {
                 let admin = matches!(option.kind, RoleOptionKind::Admins(_));
                 note_option(&mut given, if admin { "ADMIN" } else { "ROLE" })?;
-                memberships.members.extend(oids(roles)?.into_iter().map(|member| (member, admin)));
+                memberships.members.extend(work.role_oids(roles)?.into_iter().map(|member| (member, admin)));
             }
             RoleOptionKind::SysId(_) => {
                 work.notice(SqlState::SUCCESSFUL_COMPLETION, "SYSID can no longer be specified")
@@ -125,15 +124,20 @@ fn options(work: &DdlTransaction<'_>, options: &[RoleOption], mut role: Role) ->
 }
 
 impl DdlTransaction<'_> {
-    /// Makes the memberships of a new or altered role.
-    fn join(&mut self, role: Oid, memberships: &Memberships) -> Result<()> {
-        for of in memberships.of.iter().copied() {
-            let found = self.catalog.role(of).cloned().ok_or_else(|| SqlError::internal("a role no longer exists"))?;
-            self.require_admin_of(&found)?;
-            self.add_member(of, role, MembershipOptions::default(), self.context.role)?;
-        }
-        memberships.members.iter().try_for_each(|(member, admin)| {
-            self.add_member(role, *member, MembershipOptions::admin(*admin), self.context.role)
+    /// Returns the name of a role, or its OID if it has been dropped.
+    pub(super) fn role_name(&self, role: Oid) -> String {
+        self.catalog.role(role).map_or_else(|| role.to_string(), |role| role.name.clone())
+    }
+
+    /// Resolves a list of roles. Fails with 42704 if one does not exist.
+    pub(super) fn role_oids(&self, roles: &[RoleSpec]) -> Result<Vec<Oid>> {
+        roles.iter().map(|role| Ok(self.role(role)?.oid)).collect()
+    }
+
+    /// Grants a new or altered role to the members that its statement lists.
+    fn add_listed_members(&mut self, role: Oid, memberships: &Memberships) -> Result<()> {
+        memberships.members.iter().try_for_each(|(member, is_admin)| {
+            self.change_members(role, &[*member], MembershipChange::Grant(MembershipOptions::admin(*is_admin)), None)
         })
     }
 }
@@ -166,18 +170,15 @@ fn password(work: &DdlTransaction<'_>, text: &str, role: &str) -> Result<Option<
 /// ALTER ROLE … RENAME TO.
 pub(crate) fn rename(work: &mut DdlTransaction<'_>, name: &str, to: &str) -> Result<()> {
     let mut role = lock(work, &RoleSpec::Name(Ident::new(name)))?;
-    refuse_predefined(&role, "Cannot rename")?;
-    if role.superuser {
-        work.current_role()?.require_superuser("must be superuser to rename superusers")?;
-    }
-    work.require_superuser_or(|role| role.create_role, "permission denied to rename role")?;
     if role.oid == work.context.session_role {
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "session user cannot be renamed"));
     }
     if role.oid == work.context.role {
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "current user cannot be renamed"));
     }
+    refuse_reserved(name)?;
     refuse_reserved(to)?;
+    work.require_manager_of(&role, "rename")?;
     work.lock_name(0, &format!("role {to}"))?;
     if work.catalog.role_by_name(to).is_some() {
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{to}\" already exists")));
@@ -192,22 +193,28 @@ pub(crate) fn rename(work: &mut DdlTransaction<'_>, name: &str, to: &str) -> Res
 /// Runs the forms of ALTER ROLE, USER or GROUP other than RENAME TO.
 pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterRole) -> Result<()> {
     let Some(role) = &statement.role else { return Err(SqlError::unsupported("ALTER ROLE ALL")) };
+    if matches!(&statement.action, RoleAction::Options(given) if given.is_empty()) {
+        // This form needs no privilege, so it must take no lock.
+        return work.require_may_alter(&*work.role(role)?, &[]);
+    }
     let mut role = lock(work, role)?;
+    if is_predefined(role.oid) {
+        return Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{}\" is reserved", role.name))
+            .with_detail("Cannot alter reserved roles."));
+    }
     match &statement.action {
         RoleAction::Members { remove, members } => {
-            work.require_admin_of(&role)?;
-            members.iter().try_for_each(|member| match (work.role(member)?.oid, remove) {
-                (member, true) => work.remove_member(role.oid, member, None),
-                (member, false) => work.add_member(role.oid, member, MembershipOptions::default(), work.context.role),
-            })
+            work.require_may_alter_members(&role)?;
+            let change = match remove {
+                true => MembershipChange::Revoke { options: None, cascade: false },
+                false => MembershipChange::Grant(MembershipOptions::default()),
+            };
+            work.change_members(role.oid, &work.role_oids(members)?, change, None)
         }
         RoleAction::Setting { database: Some(_), .. } => Err(SqlError::unsupported("ALTER ROLE … IN DATABASE")),
         RoleAction::Setting { database: None, clause } => {
-            refuse_predefined(&role, "Cannot alter")?;
-            if role.superuser {
-                work.current_role()?.require_superuser("must be superuser to alter superusers")?;
-            } else if role.oid != work.context.role {
-                work.require_superuser_or(|role| role.create_role, "permission denied")?;
+            if role.oid != work.context.role {
+                work.require_manager_of(&role, "alter")?;
             }
             crate::databases::stored_settings::change(work, &mut role.settings, clause)?;
             work.put(Object::Role(role))
@@ -217,40 +224,14 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterRole) -> Res
 }
 
 fn alter_options(work: &mut DdlTransaction<'_>, role: &Role, given: &[RoleOption]) -> Result<()> {
-    refuse_predefined(role, "Cannot alter")?;
-    let own = role.oid == work.context.role;
+    work.require_may_alter(role, given)?;
     let (changed, memberships) = options(work, given, role.clone())?;
-    let by = work.current_role()?;
-    if role.superuser || changed.superuser {
-        by.require_superuser("must be superuser to alter superuser roles or change superuser attribute")?;
-    } else if role.replication || changed.replication {
-        by.require_superuser("must be superuser to alter replication roles or change replication attribute")?;
-    } else if role.bypass_rls != changed.bypass_rls {
-        by.require_superuser("must be superuser to change bypassrls attribute")?;
-    } else if !(own && only_password_differs(role, &changed) && memberships.members.is_empty()) {
-        work.require_superuser_or(|by| by.create_role, "permission denied")?;
+    if role.oid == BOOTSTRAP_ROLE_OID && !changed.superuser {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "permission denied to alter role")
+            .with_detail("The bootstrap superuser must have the SUPERUSER attribute."));
     }
-    let oid = changed.oid;
     work.put(Object::Role(changed))?;
-    work.join(oid, &memberships)?;
-    Ok(())
-}
-
-/// Returns whether a change affects only the password. Every role may change its own password.
-fn only_password_differs(role: &Role, changed: &Role) -> bool {
-    let attributes = |role: &Role| {
-        let flags = [role.login, role.create_db, role.create_role, role.inherit];
-        (flags, role.connection_limit, role.valid_until_us)
-    };
-    role.password != changed.password && attributes(role) == attributes(changed)
-}
-
-fn refuse_predefined(role: &Role, what: &str) -> Result<()> {
-    if !is_predefined(role.oid) {
-        return Ok(());
-    }
-    Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{}\" is reserved", role.name))
-        .with_detail(format!("{what} reserved roles.")))
+    work.add_listed_members(role.oid, &memberships)
 }
 
 fn lock(work: &mut DdlTransaction<'_>, role: &RoleSpec) -> Result<Role> {
@@ -262,7 +243,12 @@ fn lock(work: &mut DdlTransaction<'_>, role: &RoleSpec) -> Result<Role> {
 
 /// DROP ROLE, USER or GROUP.
 pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropRole) -> Result<()> {
-    work.require_superuser_or(|role| role.create_role, "permission denied to drop role")?;
+    if !work.has_create_role()? {
+        let detail =
+            "Only roles with the CREATEROLE attribute and the ADMIN option on the target roles may drop roles.";
+        return Err(denied_action("drop role", detail));
+    }
+    let mut dropped: Vec<Role> = Vec::new();
     for role in &statement.roles {
         let RoleSpec::Name(Ident { name, .. }) = role else {
             return Err(SqlError::new(
@@ -281,13 +267,19 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropRole) -> Resul
         if role.oid == work.context.session_role {
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, "session user cannot be dropped"));
         }
-        if role.superuser {
-            work.current_role()?.require_superuser("must be superuser to drop superusers")?;
-        }
+        work.require_manager_of(&role, "drop")?;
         if role.oid == BOOTSTRAP_ROLE_OID || is_predefined(role.oid) {
             let message = format!("cannot drop role {name} because it is required by the database system");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
+        work.dissolve_memberships(&role)?;
+        if dropped.iter().all(|known| known.oid != role.oid) {
+            dropped.push(role);
+        }
+    }
+    // Dependencies are checked last, because one of the roles may have granted a membership to another.
+    for role in dropped {
+        let name = &role.name;
         let mut owned = work.dependents_of_role(role.oid)?;
         owned.extend(work.large_objects_of_role(role.oid)?);
         let schema = work.context.temporary.schema();
@@ -298,13 +290,6 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropRole) -> Resul
             let message = format!("role \"{name}\" cannot be dropped because some objects depend on it");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_detail(owned.join("\n")));
         }
-        let members: Vec<_> = work
-            .catalog
-            .roles()
-            .filter(|other| other.member_of.iter().any(|member| member.role == role.oid))
-            .map(|other| other.oid)
-            .collect();
-        members.into_iter().try_for_each(|member| work.remove_member(role.oid, member, None))?;
         work.delete_comments(class::ROLE, role.oid)?;
         work.delete(ObjectKind::Role, role.oid)?;
     }

@@ -69,13 +69,16 @@ fn privileges() {
                 "drop role team",
                 "2BP01 role \"team\" cannot be dropped because some objects depend on it (privileges for table t)",
             ),
-            ("grant team to bob", "GRANT ROLE [role \"bob\" is already a member of role \"team\"]"),
+            (
+                "grant team to bob",
+                "GRANT ROLE [role \"bob\" has already been granted membership in role \"team\" by role \"postgres\"]",
+            ),
         ],
     );
     assert!(may(&session, Privilege::Select) && may(&session, Privilege::Insert) && !may(&session, Privilege::Delete));
     let catalog = session.catalog();
     let table = catalog.relation(None, "t", &session.search_path).unwrap();
-    assert_eq!(catalog.acl(&table).unwrap(), ["postgres=arwdDxt/postgres", "team=ar/postgres"]);
+    assert_eq!(catalog.acl(&table).unwrap(), ["postgres=arwdDxtm/postgres", "team=ar/postgres"]);
     run(&mut session, &["revoke insert on t from team", "grant all on all tables in schema public to public"]);
     assert!(may(&session, Privilege::Delete));
     run(&mut session, &["revoke all on t from public"]);
@@ -86,7 +89,10 @@ fn privileges() {
         &[
             ("drop table t", "42501 must be owner of table t"),
             ("truncate t", "42501 permission denied for table t"),
-            ("create role eve", "42501 permission denied to create role"),
+            (
+                "create role eve",
+                "42501 permission denied to create role (Only roles with the CREATEROLE attribute may create roles.)",
+            ),
         ],
     );
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::{Column, Materialized, Relation, Table};
+use alluvium_catalog::{Column, Materialized, Oid, Relation, Table};
 use alluvium_syntax::ast::{CreateTableAs, Persistence, Refresh};
 
 use super::view::{define, name_columns};
@@ -38,7 +38,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     columns.iter().try_for_each(|(_, data_type)| work.require_type_usage(*data_type))?;
 
     let populated = statement.with_data;
-    let plan = if populated { Some(work.snapshot_plan(&query, work.context.creator)?) } else { None };
+    let creator = work.context.creator;
+    let plan = populated.then(|| as_owner(work, creator, |work| work.snapshot_plan(&query, creator))).transpose()?;
     let mut table = Table::new(work.allocate_oid_in(schema)?, schema, name, Vec::new(), work.create_tree_in(schema)?);
     table.owner = work.context.creator;
     table.options = options;
@@ -51,13 +52,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     work.prepare_storage(&mut table)?;
     let table = Arc::new(table);
     // Restricted as REFRESH is, so that a view which can be created can also be refreshed.
-    let session = work.context.eval.session.clone();
-    let mut plan = plan;
-    let mut rows = None;
-    session.as_owner(table.owner, &mut || {
-        rows = plan.take().map(|plan| work.fill(&table, plan)).transpose()?;
-        Ok(())
-    })?;
+    let rows = plan.map(|plan| as_owner(work, creator, |work| work.fill(&table, plan))).transpose()?;
     work.put_table(Table::clone(&table))?;
     Ok(rows)
 }
@@ -96,13 +91,26 @@ pub(crate) fn refresh(work: &mut DdlTransaction<'_>, statement: &Refresh) -> Res
         }
     }
     // The owner wrote the query: it must not run with the rights of a superuser that refreshes the view.
+    as_owner(work, table.owner, |work| replace_rows(work, &table, view, no_data, concurrently))
+}
+
+/// Plans or runs the query of a view with the rights of its owner, and with the search path of maintenance operations.
+fn as_owner<'a, T>(
+    work: &mut DdlTransaction<'a>,
+    owner: Oid,
+    run: impl FnOnce(&mut DdlTransaction<'a>) -> Result<T>,
+) -> Result<T> {
     let session = work.context.eval.session.clone();
-    session.as_owner(table.owner, &mut || {
-        // Inlined functions are bound along it.
+    let mut run = Some(run);
+    let mut result = None;
+    let outcome = session.as_owner(owner, &mut || {
+        // Inlined functions are bound along this path.
         work.owner_search_path = Some(session.system_information().search_path());
-        replace_rows(work, &table, view, no_data, concurrently)
-    })?;
-    Ok(())
+        result = run.take().map(|run| run(work)).transpose()?;
+        Ok(())
+    });
+    work.owner_search_path = None;
+    outcome.map(|()| result.expect("the session has run the operation"))
 }
 
 fn replace_rows(

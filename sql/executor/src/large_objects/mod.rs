@@ -12,7 +12,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_base::store::{OpenStatement, RowLockMode, StatementMode, Store, Transaction};
 use alluvium_catalog::persistence::large_object::{self, LargeObjects, MAX_BYTES, Metadata, undefined};
-use alluvium_catalog::{Catalog, Oid, Privilege, denied};
+use alluvium_catalog::security::acl::Securable;
+use alluvium_catalog::{Catalog, Grant, Oid, Privilege, denied};
 use alluvium_storage::TreeId;
 use alluvium_types::Datum;
 use alluvium_types::functions::{EvalContext, SessionFunction as F};
@@ -215,6 +216,21 @@ impl LargeObjectCall<'_> {
         Ok(())
     }
 
+    /// Returns the privileges of a new large object, and protects its owner and its grantees from DROP ROLE.
+    fn lock_initial_privileges(&self, owner: Oid) -> Result<Vec<Grant>> {
+        let current = || self.session.catalog()?.privileges_of_new_object(Securable::LargeObject, owner, 0);
+        loop {
+            let privileges = current()?;
+            for role in privileges.iter().map(|grant| grant.grantee).chain([owner]) {
+                large_object::lock_role(&*self.transaction.begin_query()?, self.store, role, RowLockMode::KeyShare)?;
+            }
+            // DROP OWNED may have changed the defaults during a wait.
+            if current()? == privileges {
+                return Ok(privileges);
+            }
+        }
+    }
+
     /// Creates a large object with these contents. With the OID 0 it gets a free one.
     fn create(&self, wanted: Oid, contents: &[u8]) -> Result<Oid> {
         self.require_writable()?;
@@ -222,7 +238,7 @@ impl LargeObjectCall<'_> {
         if self.session.catalog()?.large_objects().is_none() {
             self.session.create_tree()?;
         }
-        large_object::lock_role(&*self.transaction.begin_query()?, self.store, owner, RowLockMode::KeyShare)?;
+        let privileges = self.lock_initial_privileges(owner)?;
         let catalog = self.session.catalog()?;
         if catalog.role(owner).is_none() {
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, "the current role has been dropped"));
@@ -239,7 +255,7 @@ impl LargeObjectCall<'_> {
             let statement = self.begin_newest()?;
             let objects = LargeObjects { statement: &statement, tree };
             if objects.find(oid)?.is_none() {
-                objects.put_metadata(oid, &Metadata { owner, privileges: Vec::new() })?;
+                objects.put_metadata(oid, &Metadata { owner, privileges })?;
                 objects.write(oid, 0, contents)?;
                 statement.finish();
                 return Ok(oid);

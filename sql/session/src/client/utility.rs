@@ -291,8 +291,8 @@ impl Session {
     /// Executes CHECKPOINT, which only checks the privilege and reports to the client that there is nothing to write.
     pub(crate) fn checkpoint(&mut self) -> Result<Utility> {
         if !self.context.catalog()?.acts_as(self.context.role(), alluvium_catalog::CHECKPOINT_OID) {
-            let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+            let detail = "Only roles with privileges of the \"pg_checkpoint\" role may execute this command.";
+            return Err(alluvium_catalog::denied_action("execute CHECKPOINT command", detail));
         }
         let message = "CHECKPOINT has nothing to do: a restart replays nothing";
         let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)

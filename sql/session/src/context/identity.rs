@@ -128,16 +128,14 @@ impl SessionContext {
         Ok(Some(catalog.role_by_name(&name).ok_or_else(missing)?.oid))
     }
 
-    /// Runs table maintenance as a security-restricted operation of `owner`. If the caller lacks the owner's
-    /// privileges, its search path and temporary objects are ignored. Such a caller must not influence name resolution
+    /// Runs table maintenance as a security-restricted operation of `owner`, with a fixed search path. If the caller lacks
+    /// the owner's privileges, its temporary objects are ignored too. Such a caller must not influence name resolution
     /// in the owner's routines.
     pub(crate) fn maintain_as(&self, owner: Oid, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
-        if self.catalog()?.acts_as(self.role(), owner) {
-            return self.restricted(owner, run);
-        }
-        let _frame = self.enter(FrameKind::Delegated);
+        let is_delegated = !self.catalog()?.acts_as(self.role(), owner);
+        let _frame = is_delegated.then(|| self.enter(FrameKind::Delegated));
         self.restricted(owner, || {
-            self.set_setting("search_path", Some("pg_catalog"), Scope::Local)?;
+            self.set_setting("search_path", Some("pg_catalog, pg_temp"), Scope::Local)?;
             self.settings_changed();
             run()
         })
@@ -269,7 +267,10 @@ pub(crate) fn set_role(
         (catalog.can_set_role(session.oid, role.oid), format!("permission denied to set role \"{name}\""))
     } else {
         let login_is_superuser = catalog.is_superuser(login.oid);
-        (login_is_superuser || role.oid == login.oid, "permission denied to set session authorization".to_owned())
+        (
+            login_is_superuser || role.oid == login.oid,
+            format!("permission denied to set session authorization \"{name}\""),
+        )
     };
     if !allowed {
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, refusal));

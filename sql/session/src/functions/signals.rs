@@ -40,16 +40,21 @@ pub(crate) fn signal(context: &SessionContext, process: i32, reason: InterruptRe
 fn require_may_signal(context: &SessionContext, session: &SessionActivity, reason: InterruptReason) -> Result<()> {
     let catalog = context.catalog()?;
     let role = context.role();
-    let (superuser, other) = match reason {
-        InterruptReason::UserCancel => ("cancel superuser query", "query is being canceled"),
-        _ => ("terminate superuser process", "process is being terminated"),
+    let (verb, participle, noun, plural) = match reason {
+        InterruptReason::UserCancel => ("cancel", "canceled", "query", "queries"),
+        _ => ("terminate", "terminated", "process", "processes"),
     };
-    let refused = |message: String| Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    let refused = |detail: String| Err(alluvium_catalog::denied_action(&format!("{verb} {noun}"), detail));
     if catalog.is_superuser(session.role_oid) && !catalog.is_superuser(role) {
-        return refused(format!("must be a superuser to {superuser}"));
+        return refused(format!(
+            "Only roles with the SUPERUSER attribute may {verb} {plural} of roles with the SUPERUSER attribute."
+        ));
     }
     if !catalog.acts_as(role, session.role_oid) && !catalog.acts_as(role, SIGNAL_BACKEND_OID) {
-        return refused(format!("must be a member of the role whose {other} or member of pg_signal_backend"));
+        return refused(format!(
+            "Only roles with privileges of the role whose {noun} is being {participle} or with privileges of the \
+             \"pg_signal_backend\" role may {verb} this {noun}."
+        ));
     }
     Ok(())
 }

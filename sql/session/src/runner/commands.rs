@@ -124,8 +124,14 @@ impl Runner {
                     self.context.refuse_during_recovery("LOCK TABLE")?;
                 }
                 let enough: &[Privilege] = match mode {
-                    TableLockMode::AccessShare => &[Privilege::Select],
-                    TableLockMode::RowExclusive => {
+                    TableLockMode::AccessShare => &[
+                        Privilege::Select,
+                        Privilege::Insert,
+                        Privilege::Update,
+                        Privilege::Delete,
+                        Privilege::Truncate,
+                    ],
+                    TableLockMode::RowShare | TableLockMode::RowExclusive => {
                         &[Privilege::Insert, Privilege::Update, Privilege::Delete, Privilege::Truncate]
                     }
                     // Every role may delete its rows of `cron.job_run_details`, and must not stop the scheduler by that right.

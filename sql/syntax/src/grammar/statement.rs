@@ -103,17 +103,6 @@ impl Parser<'_> {
             }
             (Some(Kw::Create), Some(Kw::Policy)) => Statement::Ddl(Box::new(Ddl::CreatePolicy(self.create_policy()?))),
             (Some(Kw::Alter), Some(Kw::Policy)) => Statement::Ddl(Box::new(Ddl::AlterPolicy(self.alter_policy()?))),
-            (Some(Kw::Security), _) if self.at_label_for("alluvium_membership") => {
-                Statement::Ddl(Box::new(self.membership_label()?))
-            }
-            (Some(Kw::Security), _) if self.at_label_for("alluvium_maintain") => {
-                Statement::Ddl(Box::new(self.maintain_label()?))
-            }
-            (Some(Kw::Security), _)
-                if [Kw::Publication, Kw::Subscription].into_iter().any(|kind| self.at_offset(4, [Kw::On, kind])) =>
-            {
-                Statement::Ddl(Box::new(self.option_label()?))
-            }
             _ => Statement::Unsupported(Box::new(self.unsupported_statement()?)),
         })
     }

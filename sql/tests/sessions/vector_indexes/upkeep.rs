@@ -174,7 +174,8 @@ fn steps_run_as_the_owner_and_a_failing_row_holds_up_no_other() {
     bed.run(
         "create role keeper; alter table t owner to keeper;
          create function guarded(id int, v vector) returns vector immutable language plpgsql as $$ begin
-             if current_setting('search_path') = 'pg_catalog' and (current_user <> 'keeper' or id = 7) then
+             if current_setting('search_path') = 'pg_catalog, pg_temp'
+                 and (current_user <> 'keeper' or id = 7 and current_setting('app.mended', true) is null) then
                  raise 'row % as %', id, current_user;
              end if;
              return v;
@@ -188,10 +189,9 @@ fn steps_run_as_the_owner_and_a_failing_row_holds_up_no_other() {
     bed.run(&insertion("t", 301, 310));
     assert_eq!((settle(&stepper).failed, bed.counter(&query, "Pending Entries")), (0, 1));
     bed.search(&query);
-    bed.run("set search_path = pg_catalog");
     let warning = "WARNING:  some rows stay pending in a vector index: row 7 as keeper\nVACUUM";
     assert_eq!(answer(&mut bed.session, "vacuum public.t"), warning);
-    bed.run("reset search_path");
+    bed.run("set app.mended = yes");
     assert_eq!(bed.run("vacuum t"), "VACUUM");
     assert_eq!(bed.counter(&query, "Pending Entries"), 0);
     bed.check("t");
@@ -235,7 +235,7 @@ fn a_cancel_ends_the_steps_of_a_writer_but_not_its_commit() {
     let process = run(&mut writer, "select pg_backend_pid()").lines().next().unwrap().to_owned();
     bed.run(&format!(
         "create function cancels(v vector) returns vector immutable language plpgsql as $$ begin
-             if current_setting('search_path') = 'pg_catalog' then perform pg_cancel_backend({process}); end if;
+             if current_setting('search_path') = 'pg_catalog, pg_temp' then perform pg_cancel_backend({process}); end if;
              return v;
          end $$;
          create index on t using hnsw ((cancels(v)::vector(8)) vector_l2_ops); set enable_seqscan = off"

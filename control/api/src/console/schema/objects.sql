@@ -140,7 +140,8 @@ WITH lists (object, columns, owner, granted, standard) AS (
     FROM pg_database WHERE datacl IS NOT NULL AND datname = current_database()
     UNION ALL
     SELECT concat(format('DEFAULT PRIVILEGES FOR %I', pg_get_userbyid(d.defaclrole)), ' IN SCHEMA ' || quote_ident(n.nspname), ' ON ',
-        CASE d.defaclobjtype WHEN 'r' THEN 'TABLES' WHEN 'S' THEN 'SEQUENCES' WHEN 'f' THEN 'ROUTINES' WHEN 'T' THEN 'TYPES' ELSE 'SCHEMAS' END),
+        CASE d.defaclobjtype WHEN 'r' THEN 'TABLES' WHEN 'S' THEN 'SEQUENCES' WHEN 'f' THEN 'ROUTINES' WHEN 'T' THEN 'TYPES'
+            WHEN 'L' THEN 'LARGE OBJECTS' ELSE 'SCHEMAS' END),
         '', d.defaclrole, d.defaclacl,
         CASE WHEN n.oid IS NULL THEN acldefault(CASE d.defaclobjtype WHEN 'S' THEN 's' ELSE d.defaclobjtype::text END::"char", d.defaclrole) END
     FROM pg_default_acl d LEFT JOIN pg_namespace n ON n.oid = d.defaclnamespace
@@ -152,8 +153,6 @@ WITH lists (object, columns, owner, granted, standard) AS (
 )
 SELECT 'privileges', object, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(grantee)) END, privilege
 FROM ((TABLE granted EXCEPT TABLE standard)
-    UNION SELECT object, grantee, 'REVOKED ' || privilege FROM (TABLE standard EXCEPT TABLE granted) revoked
-    UNION SELECT relid::regclass::text, grantee, 'MAINTAIN' || CASE WHEN is_grantable THEN ' WITH GRANT OPTION' ELSE '' END
-    FROM alluvium_maintainers) differing
+    UNION SELECT object, grantee, 'REVOKED ' || privilege FROM (TABLE standard EXCEPT TABLE granted) revoked) differing
 ORDER BY privilege COLLATE "C";
 COMMIT;

@@ -10,7 +10,7 @@ use crate::server::{Server, Side};
 use crate::state::Registry;
 use crate::{Level, dump, failure, schema};
 
-/// The oldest PostgreSQL version that an export supports. A dump of Alluvium uses the syntax of this version.
+/// The oldest PostgreSQL version that an export supports. The check lists the definitions that a target is too old for.
 const MIN_VERSION: u32 = 15;
 /// The encoding clause for the new database. The PostgreSQL server's default encoding may lack some characters.
 const ENCODING: &str = " ENCODING 'UTF8'";

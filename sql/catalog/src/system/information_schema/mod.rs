@@ -456,7 +456,8 @@ fn table_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
         let acl = Acl::of(Securable::Relation, table.owner, &table.privileges, None);
         for entry in acl.entries() {
             let grantee = if entry.grantee == 0 { "PUBLIC".to_owned() } else { context.role_name(entry.grantee) };
-            for privilege in entry.held.iter() {
+            // MAINTAIN is not a privilege of the SQL standard.
+            for privilege in entry.held.iter().filter(|privilege| *privilege != Privilege::Maintain) {
                 row!(rows,
                     grantor: context.role_name(entry.grantor), grantee: &grantee,
                     table_catalog: context.database_name(), table_schema: schema(context, table.schema),

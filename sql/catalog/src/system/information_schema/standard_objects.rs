@@ -111,10 +111,12 @@ fn usage_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 fn add_roles(context: &SystemContext<'_>, rows: &mut Rows, only_grantable: bool) {
     let reader = context.information().current_role();
     for member in context.catalog.roles().filter(|role| context.catalog.is_member(reader, role.oid)) {
-        for membership in member.member_of.iter().filter(|found| found.admin_option || !only_grantable) {
-            row!(rows,
-                grantee: &member.name, role_name: context.role_name(membership.role),
-                is_grantable: yes_or_no(membership.admin_option));
+        let listed = member.member_of.iter().filter(|found| found.admin_option || !only_grantable);
+        // Several grantors may have granted the same role.
+        for (role, is_admin) in
+            std::collections::BTreeSet::from_iter(listed.map(|found| (found.role, found.admin_option)))
+        {
+            row!(rows, grantee: &member.name, role_name: context.role_name(role), is_grantable: yes_or_no(is_admin));
         }
     }
 }

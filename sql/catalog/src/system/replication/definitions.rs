@@ -1,19 +1,14 @@
-//! `pg_publication` with its related views, `pg_subscription`, and the security labels by which dumps keep their further options.
+//! `pg_publication` with its related views, and `pg_subscription`.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::system::subscription_status::IsDetached;
-use alluvium_types::text::quote_identifier;
 use alluvium_types::{Datum, Row};
 
 use crate::stored::{Definition, Deparser};
 use crate::system::SystemContext;
 use crate::system::listings::schema;
 use crate::system::rows::{Rows, ToDatum, int2_vector, name_array, row, system_views, text_array};
-use crate::system::security::privileges::maintain_labels;
-use crate::{Catalog, Oid, Privilege, PublishedActions, Relation, Table, class};
-
-/// The provider of the security labels that stand for grants of MAINTAIN.
-const MAINTAIN: &str = "alluvium_maintain";
+use crate::{Privilege, PublishedActions, Relation, Table, class};
 
 system_views! {
     pg_publication,
@@ -123,66 +118,6 @@ fn pg_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             subconninfo: if shows_connection { found.connection.0.as_str() } else { "" },
             subslotname: found.slot_name.as_ref(), subsynccommit: &found.synchronous_commit,
             subpublications: text_array(&found.publications));
-    }
-    Ok(())
-}
-
-/// An option that PostgreSQL 15 lacks. `pg_dump` does not read it, but writes the security labels of its object.
-struct OptionLabel<'a> {
-    /// The OID of the object's catalog, and its kind.
-    class: (Oid, &'static str),
-    oid: Oid,
-    name: &'a str,
-    provider: &'static str,
-    value: &'a str,
-}
-
-fn option_labels(catalog: &Catalog) -> Vec<OptionLabel<'_>> {
-    let mut labels = Vec::new();
-    for found in catalog.publications().filter(|found| found.ddl) {
-        let provider = "alluvium_ddl";
-        let value = "true";
-        labels.push(OptionLabel { class: (6104, "publication"), oid: found.oid, name: &found.name, provider, value });
-    }
-    for found in catalog.subscriptions().filter(|found| found.database == catalog.database_oid()) {
-        let origin = found.local_origin_only.then_some(("alluvium_origin", "none"));
-        let role = found.ddl_role.and_then(|oid| catalog.role(oid));
-        for (provider, value) in
-            [origin, role.map(|role| ("alluvium_ddl_role", role.name.as_str()))].into_iter().flatten()
-        {
-            labels.push(OptionLabel {
-                class: (6100, "subscription"),
-                oid: found.oid,
-                name: &found.name,
-                provider,
-                value,
-            });
-        }
-    }
-    labels
-}
-
-fn pg_seclabel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for OptionLabel { class, oid, provider, value, .. } in option_labels(context.catalog) {
-        row!(rows, objoid: oid, classoid: class.0, objsubid: 0_i32, provider: provider, label: value);
-    }
-    for (relation, label) in maintain_labels(context.catalog) {
-        row!(rows, objoid: relation.oid(), classoid: class::RELATION, objsubid: 0_i32, provider: MAINTAIN, label: label);
-    }
-    Ok(())
-}
-
-fn pg_seclabels(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for OptionLabel { class, oid, name, provider, value } in option_labels(context.catalog) {
-        row!(rows,
-            objoid: oid, classoid: class.0, objsubid: 0_i32, objtype: class.1, objnamespace: Datum::Null,
-            objname: quote_identifier(name), provider: provider, label: value);
-    }
-    for (relation, label) in maintain_labels(context.catalog) {
-        row!(rows,
-            objoid: relation.oid(), classoid: class::RELATION, objsubid: 0_i32, objtype: relation.kind_name(),
-            objnamespace: relation.schema(), objname: context.catalog.relation_name(relation.oid(), &context.search_path()),
-            provider: MAINTAIN, label: label);
     }
     Ok(())
 }

@@ -8,7 +8,6 @@ use crate::ast::{
 };
 use crate::keyword::{Category, Kw};
 use crate::parser::Parser;
-use crate::token::Tk;
 
 /// The words from GRANT or REVOKE up to ON, TO or FROM.
 struct Head {
@@ -32,50 +31,6 @@ impl Parser<'_> {
             return self.grant_privileges(head, Self::grant_target).map(Ddl::Grant);
         }
         self.grant_roles(head).map(Ddl::GrantRole)
-    }
-
-    /// Whether `SECURITY LABEL FOR provider` comes next.
-    pub(crate) fn at_label_for(&self, provider: &str) -> bool {
-        self.at([Kw::Security, Kw::Label, Kw::For]) && self.label_at(3).is_some_and(|found| found.name == provider)
-    }
-
-    /// Parses `SECURITY LABEL FOR alluvium_membership ON ROLE name IS 'role TO member WITH …'`. Dumps use this form in
-    /// place of GRANT.
-    pub(crate) fn membership_label(&mut self) -> Result<Ddl> {
-        self.skip(4);
-        self.expect([Kw::On, Kw::Role])?;
-        self.ident()?;
-        self.grant_in_label("GRANT", |parser| parser.grant_head().and_then(|head| parser.grant_roles(head)))
-            .map(Ddl::GrantRole)
-    }
-
-    /// Parses `SECURITY LABEL FOR alluvium_maintain ON { TABLE | [MATERIALIZED] VIEW } name IS 'role …'`. Dumps use
-    /// this form in place of GRANT MAINTAIN.
-    pub(crate) fn maintain_label(&mut self) -> Result<Ddl> {
-        self.skip(4);
-        self.expect(Kw::On)?;
-        if !self.eat([Kw::Materialized, Kw::View]) && !self.eat(Kw::View) {
-            self.expect(Kw::Table)?;
-        }
-        let target = GrantTarget::Objects(ObjectKind::Table, vec![self.object_address(ObjectKind::Table)?]);
-        let grant = self.grant_in_label("GRANT MAINTAIN ON placeholder TO", |parser| {
-            parser.grant_head().and_then(|head| parser.grant_privileges(head, |parser| parser.grant_target()))
-        })?;
-        Ok(Ddl::Grant(Grant { target, ..grant }))
-    }
-
-    /// Reads `IS 'words'`, and parses `head` followed by these words as one statement.
-    fn grant_in_label<T>(&mut self, head: &str, production: fn(&mut Parser<'_>) -> Result<T>) -> Result<T> {
-        self.expect(Kw::Is)?;
-        let pos = self.pos();
-        let label = self.string()?;
-        let text = format!("{head} {label}");
-        let parsed = Parser::new(&text).and_then(|mut parser| {
-            let statement = production(&mut parser)?;
-            parser.expect(Tk::End).map(|()| statement)
-        });
-        parsed
-            .map_err(|_| self.error(pos, SqlState::INVALID_NAME, format!("\"{label}\" is not a valid security label")))
     }
 
     fn grant_head(&mut self) -> Result<Head> {

@@ -1,10 +1,10 @@
 //! CREATE and ALTER of publications and subscriptions.
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::Result;
 
 use crate::ast::{
-    AlterPublication, AlterSubscription, CreatePublication, CreateSubscription, Ddl, Definition, DefinitionValue,
-    Literal, ObjectKind, PublicationAction, PublicationObject, PublicationTable, SubscriptionAction,
+    AlterPublication, AlterSubscription, CreatePublication, CreateSubscription, Ddl, ObjectKind, PublicationAction,
+    PublicationObject, PublicationTable, SubscriptionAction,
 };
 use crate::keyword::Kw;
 use crate::parser::Parser;
@@ -33,28 +33,6 @@ impl Parser<'_> {
             PublicationAction::Objects(self.expect_phrase()?, self.publication_objects()?)
         };
         Ok(Ddl::AlterPublication(AlterPublication { name, action }))
-    }
-
-    /// Parses `SECURITY LABEL FOR alluvium_option ON { PUBLICATION | SUBSCRIPTION } name IS
-    /// 'value'`. Dumps use this form in place of `ALTER … SET`.
-    pub(crate) fn option_label(&mut self) -> Result<Ddl> {
-        self.expect([Kw::Security, Kw::Label, Kw::For])?;
-        let mut option = self.ident()?;
-        let Some(known) = option.name.strip_prefix("alluvium_").map(str::to_owned) else {
-            return Err(SqlError::unsupported("SECURITY LABEL"));
-        };
-        option.name = known;
-        self.expect(Kw::On)?;
-        let is_publication = self.expect_one_of(&[(Kw::Publication, true), (Kw::Subscription, false)])?;
-        let name = self.ident()?;
-        self.expect(Kw::Is)?;
-        let value = Some(DefinitionValue::Literal(Literal::String(self.string()?)));
-        let options = vec![Definition { namespace: None, name: option, value }];
-        Ok(if is_publication {
-            Ddl::AlterPublication(AlterPublication { name, action: PublicationAction::Options(options) })
-        } else {
-            Ddl::AlterSubscription(AlterSubscription { name, action: SubscriptionAction::Options(options) })
-        })
     }
 
     /// Parses the object list of a publication. An entry without TABLE or TABLES IN SCHEMA has the same kind as the

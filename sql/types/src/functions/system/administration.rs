@@ -21,6 +21,7 @@ pub static NAME_CHARACTER: ScalarFunction =
 /// The signatures of the functions that pg_dump and administration tools call.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::Acldefault, &[T::INTERNAL_CHAR, T::OID], TEXTS),
+    session(F::Makeaclitem, &[T::OID, T::OID, T::TEXT, T::BOOL], T::TEXT),
     session(F::PgDescribeObject, &[T::OID, T::OID, T::INT4], T::TEXT),
     session(F::PgDropReplicationSlot, &[T::NAME], T::VOID).volatile(),
     session(F::PgReplicationOriginAdvance, &[T::TEXT, T::PG_LSN], T::VOID).volatile(),
@@ -267,6 +268,7 @@ fn privilege_word(letter: char) -> Option<&'static str> {
         'c' => "CONNECT",
         's' => "SET",
         'A' => "ALTER SYSTEM",
+        'm' => "MAINTAIN",
         _ => return None,
     })
 }

@@ -78,6 +78,7 @@ session_functions! {
     LoUnlink "lo_unlink",
     Loread "loread",
     Lowrite "lowrite",
+    Makeaclitem "makeaclitem",
     Nextval "nextval",
     ObjDescription "obj_description",
     PgAdvisoryLock "pg_advisory_lock",
