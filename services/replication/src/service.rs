@@ -92,7 +92,8 @@ fn call_other_function(context: &SessionContext, function: F, args: &[Datum]) ->
         }
         (F::AlluviumRelease, [Datum::Text(name)]) => release_subscription(context, name),
         (F::PgDropReplicationSlot, [name]) => drop_replication_slot(context, string(name)?),
-        (F::PgLogicalEmitMessage, [Datum::Bool(is_transactional), prefix, content]) => {
+        // The argument `flush` changes nothing, because a message outside a transaction is always flushed.
+        (F::PgLogicalEmitMessage, [Datum::Bool(is_transactional), prefix, content, ..]) => {
             emit_message(context, *is_transactional, prefix, content)
         }
         _ => Err(SqlError::internal(format!("unexpected arguments of {function}"))),

@@ -87,7 +87,7 @@ pub use relations::temporary::{OnCommit, TEMPORARY_SCHEMA_PREFIX, TemporaryObjec
 pub use relations::trigger::{BuiltinTrigger, Firing, Trigger, TriggerConstraint, TriggerEvent, TriggerTiming};
 pub use relations::tuning::{ColumnTuning, Locale, ReplicaIdentity, TableMarks};
 pub use replication::publication::{Publication, PublicationMember, Published, PublishedActions};
-pub use replication::subscription::{ConnectionString, Subscription, SubscriptionHome};
+pub use replication::subscription::{ConnectionString, Streaming, Subscription, SubscriptionHome};
 pub use routines::event_trigger::{DdlEvent, EventTrigger};
 pub use routines::function::{
     Aggregate, AggregateMode, Function, Language, Parameter, ParameterMode, RoutineKind, SqlBody,

@@ -98,6 +98,7 @@ impl DdlTransaction<'_> {
         let found: T = self.lock_standalone(name)?;
         match action {
             ObjectAction::Rename(to) => {
+                self.check_subscription_change(&found)?;
                 self.claim_standalone_name::<T>(&to.name)?;
                 self.put(found.changed(&to.name, found.owner()))
             }
@@ -137,6 +138,11 @@ impl DdlTransaction<'_> {
                 self.require_create_in_database(owner)?;
                 publication.all_tables || self.catalog.publication_members_of(publication.oid).any(|own| own.is_schema)
             }
+            None if T::CLASS == class::SUBSCRIPTION => {
+                self.check_subscription_change(found)?;
+                self.require_new_owner(owner, 0)?;
+                self.catalog.subscription(found.oid()).is_some_and(|subscription| subscription.needs_superuser())
+            }
             None => true,
         };
         if needs_superuser && !self.catalog.is_superuser(owner) {
@@ -145,6 +151,14 @@ impl DdlTransaction<'_> {
                 .with_hint(format!("The owner of this {} must be a superuser.", T::NOUN)));
         }
         self.put(found.changed(found.name(), owner))
+    }
+
+    /// Checks the rights beyond ownership that RENAME TO and OWNER TO need if the object is a subscription.
+    fn check_subscription_change<T: Standalone>(&self, found: &T) -> Result<()> {
+        let subscription = self.catalog.subscription(found.oid()).filter(|_| T::CLASS == class::SUBSCRIPTION);
+        let Some(subscription) = subscription else { return Ok(()) };
+        crate::replication::subscription::require_may_change(self, subscription)?;
+        self.require_create_in_database(self.context.role)
     }
 
     /// 42501 unless a role has the CREATE privilege on the current database.

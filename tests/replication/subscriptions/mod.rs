@@ -4,6 +4,7 @@ mod connections;
 mod control;
 mod copies;
 mod faults;
+mod options;
 mod rows;
 
 use std::net::SocketAddr;

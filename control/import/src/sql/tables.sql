@@ -3,8 +3,8 @@ SELECT r.name,
     CASE WHEN r.relpersistence = 'u' THEN 'is unlogged'
         WHEN EXISTS (
             SELECT FROM pg_attribute a WHERE a.attrelid = r.oid AND a.attgenerated <> '' AND NOT a.attisdropped
-                -- From version 18 on, a published table with such a column cannot be updated under the identity FULL.
-                AND coalesce(a.attnum = ANY (i.indkey), current_setting('server_version_num')::int >= 180000))
+                -- From PostgreSQL 18 on, a published table with such a column cannot be updated under the identity FULL.
+                AND coalesce(a.attnum = ANY (i.indkey), current_setting('server_version_num')::int >= 180000 AND version() !~ 'Alluvium'))
         THEN 'would have a generated column in its replica identity' END,
     CASE WHEN i.indrelid IS NOT NULL OR r.relreplident = 'f' THEN NULL WHEN r.relreplident = 'd' THEN 'DEFAULT' ELSE 'NOTHING' END,
     r.oid IN (SELECT k.confrelid FROM pg_constraint k JOIN pg_class c ON c.oid = k.conrelid WHERE c.relpersistence = 'p'),

@@ -15,6 +15,7 @@ mod ddl;
 mod parameters;
 mod read_ahead;
 mod relations;
+mod rights;
 pub(crate) mod session;
 pub(crate) mod target;
 #[cfg(test)]
@@ -71,8 +72,11 @@ impl Applier {
             // The error of a transaction stays until that transaction has been applied.
             statistics.last_error.take_if(|(last, _)| last.lsn.is_none());
         }
-        let relations =
-            Relations::new(std::mem::take(&mut worker.progress.tables), std::mem::take(&mut worker.routing));
+        let relations = Relations::new(
+            std::mem::take(&mut worker.progress.tables),
+            std::mem::take(&mut worker.routing),
+            worker.rights(),
+        );
         Ok(Self {
             worker,
             relations,

@@ -42,6 +42,11 @@ impl Applier {
         let runner = self.worker.runner()?;
         for (relation, lookups) in by_relation {
             if let Some(target) = self.relations.target_without_waiting(&runner, relation)? {
+                // Without the rights, the change itself fails if it is applied.
+                let Ok(frame) = self.worker.rights().frame(&target.table, &[], &*runner.context.catalog()?) else {
+                    continue;
+                };
+                let _writer = runner.context.enter(frame);
                 load(&runner, &target, &lookups)?;
             }
         }
@@ -62,7 +67,6 @@ fn lookup_of(message: Message<'_>) -> Option<(u32, Lookup<'_>)> {
 }
 
 fn load(runner: &Runner, target: &Target, lookups: &[Lookup<'_>]) -> Result<()> {
-    let _owner = runner.context.enter(target.owner_frame(&*runner.context.catalog()?));
     let table = &target.table;
     let eval = runner.context.eval_context();
     let indexed = table.indexes.iter().filter(|index| index.is_key()).flat_map(|index| &index.columns);

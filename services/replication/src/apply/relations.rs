@@ -1,17 +1,18 @@
 //! [`Relations`]: the tables that the source has described on one connection, with the writers of their local tables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::changes::DdlRow;
-use alluvium_catalog::{Catalog, Oid};
+use alluvium_catalog::{Catalog, Oid, Privilege};
 use alluvium_decoding::protocol::{Relation, Value};
 use alluvium_session::{FrameKind, Runner};
 use alluvium_storage::Lsn;
 use hashbrown::HashMap;
 
+use super::rights::ApplyRights;
 use super::target::{Target, local_table, lock_table, without_children};
 use super::violation;
 use super::writer::{RowChange, TableWriter};
@@ -102,6 +103,7 @@ impl Subscribed {
 pub(super) struct Relations {
     subscribed: Subscribed,
     routing: Routing,
+    rights: ApplyRights,
     /// The described tables, by their OID at the source.
     described: HashMap<u32, SourceTable>,
     described_bytes: usize,
@@ -115,8 +117,8 @@ pub(super) struct Relations {
 }
 
 impl Relations {
-    pub fn new(tables: BTreeMap<Oid, Option<Copied>>, routing: Routing) -> Self {
-        Self { subscribed: Subscribed(tables), routing, ..Self::default() }
+    pub fn new(tables: BTreeMap<Oid, Option<Copied>>, routing: Routing, rights: ApplyRights) -> Self {
+        Self { subscribed: Subscribed(tables), routing, rights, ..Self::default() }
     }
 
     pub fn routing(&self) -> &Routing {
@@ -216,7 +218,12 @@ impl Relations {
         if is_ambiguous && !matches!(change, RowChange::Insert { .. }) {
             return Err(refusal("a replica identity that is not unique", &target.table));
         }
-        let _owner = runner.context.enter(writer.target.owner_frame(&catalog));
+        let needed: &[Privilege] = match change {
+            RowChange::Insert { .. } => &[Privilege::Insert],
+            RowChange::Update { .. } => &[Privilege::Select, Privilege::Update],
+            RowChange::Delete { .. } => &[Privilege::Select, Privilege::Delete],
+        };
+        let _owner = runner.context.enter(self.rights.frame(&writer.target.table, needed, &catalog)?);
         let _apply = runner.context.enter(FrameKind::Apply);
         let prepared = writer.statement_count();
         let is_found = writer.write(runner, change)?;
@@ -241,24 +248,36 @@ impl Relations {
 
     /// Applies a TRUNCATE. The source names every table that a CASCADE has reached.
     pub fn truncate(&self, runner: &Runner, relations: &[u32], restart_identity: bool, commit: Lsn) -> Result<()> {
-        let mut names = BTreeMap::new();
+        let mut tables = BTreeSet::new();
+        let mut names_by_role = BTreeMap::<Option<Oid>, BTreeMap<Oid, String>>::new();
         for relation in relations.iter().filter(|relation| !self.is_ddl(**relation)) {
             runner.context.interrupt.check()?;
             let name = &self.described.get(relation).ok_or_else(|| undescribed(*relation))?.name;
             let oid = local_table(&*runner.context.catalog()?, name)?.oid;
             if self.subscribed.applies(oid, commit) {
-                names.insert(oid, without_children(&*lock_table(runner, oid, name)?, name));
+                let table = lock_table(runner, oid, name)?;
+                let catalog = runner.context.catalog()?;
+                let writer = self.rights.writer(&table, &[Privilege::Truncate], &catalog)?;
+                // If possible, one statement truncates all tables, so that they stay together for a further subscriber.
+                let other = (!catalog.acts_as(self.rights.owner, writer)).then_some(writer);
+                tables.insert(oid);
+                names_by_role.entry(other).or_default().insert(oid, without_children(&table, name));
             }
         }
-        if names.is_empty() {
+        if tables.is_empty() {
             return Ok(());
         }
-        self.routing
-            .wholly_affected("truncating", &*runner.context.catalog()?, |table| names.contains_key(&table.oid))?;
+        self.routing.wholly_affected("truncating", &*runner.context.catalog()?, |table| tables.contains(&table.oid))?;
         let identity = if restart_identity { "RESTART" } else { "CONTINUE" };
-        let text = format!("TRUNCATE {} {identity} IDENTITY", Vec::from_iter(names.into_values()).join(", "));
-        let _apply = runner.context.enter(FrameKind::Apply);
-        alluvium_syntax::parse(&text)?.iter().try_for_each(|parsed| runner.run_command(parsed).map(drop))
+        for (role, names) in names_by_role {
+            let text = format!("TRUNCATE {} {identity} IDENTITY", Vec::from_iter(names.into_values()).join(", "));
+            let run = || {
+                let _apply = runner.context.enter(FrameKind::Apply);
+                alluvium_syntax::parse(&text)?.iter().try_for_each(|parsed| runner.run_command(parsed).map(drop))
+            };
+            role.map_or_else(run, |role| runner.context.restricted(role, run))?;
+        }
+        Ok(())
     }
 
     /// The table and the key of a change, for a message.

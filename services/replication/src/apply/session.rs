@@ -8,7 +8,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::store::{Origin, TableLockMode, WaitPolicy};
-use alluvium_catalog::{Oid, Subscription};
+use alluvium_catalog::{Oid, Privilege, Subscription};
 use alluvium_executor::copy::{CopyIn, CopyOptions, CopyTarget};
 use alluvium_planner::plan::Node;
 use alluvium_session::{Runner, Server, Session};
@@ -18,6 +18,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::bulk::{lock_out_readers, renew_trees_if_empty};
+use super::rights::ApplyRights;
 use super::target::{Target, concurrent_rename, lock_table};
 use crate::service::ReplicationService;
 use crate::subscriptions::RelationName;
@@ -145,10 +146,18 @@ impl WorkerSession {
         let runner = self.runner()?;
         let is_subscribed = |oid| self.progress.tables.contains_key(&oid);
         let (destination, name) = &self.routing.destination(&*runner.context.catalog()?, *oid, name, is_subscribed)?;
-        let has_new_trees = renew_trees_if_empty(&runner, *destination)?;
+        // A bulk load locks out other sessions, which the privilege INSERT alone does not allow.
+        let catalog = runner.context.catalog()?;
+        let may_lock =
+            catalog.table(*destination).is_some_and(|found| catalog.can_set_role(self.subscription.owner, found.owner));
+        let has_new_trees = may_lock && renew_trees_if_empty(&runner, *destination)?;
         let target = Target::new(lock_table(&runner, *destination, name)?, name, columns, &[])?;
         let progress = {
-            let _frame = runner.context.enter(target.owner_frame(&*runner.context.catalog()?));
+            let _frame = runner.context.enter(self.rights().frame(
+                &target.table,
+                &[Privilege::Insert],
+                &*runner.context.catalog()?,
+            )?);
             let prepared = runner.prepare_private(&target.insert_text(), &[])?;
             let plan = runner.locked_plan(&prepared, &[])?;
             let into = match &plan.planned.plan.node {
@@ -193,6 +202,10 @@ impl WorkerSession {
     pub fn disable(mut self) -> Result<()> {
         self.alter(|subscription| subscription.enabled = false)?;
         self.commit()
+    }
+
+    pub(super) fn rights(&self) -> ApplyRights {
+        ApplyRights::of(&self.subscription)
     }
 
     /// The runner of the transaction, which is begun if there is none.
@@ -246,10 +259,10 @@ impl WorkerSession {
         if catalog.subscription(oid) != Some(&self.subscription) {
             return Err(changed(&runner.context.interrupt));
         }
-        if !catalog.is_superuser(self.subscription.owner) {
+        if self.subscription.needs_superuser() && !catalog.is_superuser(self.subscription.owner) {
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
-                "the owner of a subscription must be a superuser",
+                "the owner of a subscription with ddl_role or check_constraints = false must be a superuser",
             ));
         }
         Ok(runner)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::{Catalog, Column, Oid, Relation, Table};
-use alluvium_session::{FrameKind, FrameRole, Runner};
+use alluvium_session::Runner;
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{BaseType, DataType};
 
@@ -65,10 +65,10 @@ impl Target {
     /// Matches the source's columns to a local table. `identity` holds the fields of the source's replica identity.
     pub fn new(table: Arc<Table>, name: &RelationName, columns: &[String], identity: &[usize]) -> Result<Self> {
         let position = |column: &String| {
-            table.column(column).filter(|at| table.columns[*at].generated.is_none()).ok_or_else(|| {
-                let message = format!(
-                    "logical replication target relation \"{name}\" is missing replicated column: \"{column}\""
-                );
+            let found = table.column(column);
+            found.filter(|at| table.columns[*at].generated.is_none()).ok_or_else(|| {
+                let problem = if found.is_some() { "has incompatible generated" } else { "is missing replicated" };
+                let message = format!("logical replication target relation \"{name}\" {problem} column: \"{column}\"");
                 SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
             })
         };
@@ -77,13 +77,6 @@ impl Target {
         let is_unique = unique.is_some();
         let key = unique.unwrap_or_else(|| identity.to_vec());
         Ok(Self { table, name: name.clone(), positions, key, is_unique })
-    }
-
-    /// Returns the execution frame for anything that may run the table owner's code: input functions, planning and
-    /// execution. Deferred triggers would fire after the frame ends, so only tables of superusers may have them.
-    pub fn owner_frame(&self, catalog: &Catalog) -> FrameKind {
-        let owner = FrameRole::of(self.table.owner, catalog);
-        FrameKind::Restricted { is_confined: !owner.role.superuser, owner }
     }
 
     pub fn column(&self, field: usize) -> &Column {

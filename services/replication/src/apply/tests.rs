@@ -224,3 +224,26 @@ fn a_name_alone_does_not_give_the_rights_of_a_superuser() {
         }
     }
 }
+
+#[test]
+fn an_ordinary_owner_writes_only_within_its_rights() {
+    const SETUP: &str =
+        "CREATE ROLE mover; CREATE ROLE keeper; ALTER TABLE t OWNER TO keeper; ALTER SUBSCRIPTION s OWNER TO mover";
+    let truncate = || Message::Truncate { relations: vec![1], cascade: false, restart_identity: false };
+    let delete = || Message::Delete { relation: 1, old: OldRow::Key(vec![Value::Text(b"1")]) };
+    for (run_as_owner, rights, change, expected) in [
+        (false, "GRANT ALL ON t TO mover", insert(1, "1"), Some("42501")),
+        (false, "GRANT ALL ON t TO mover", truncate(), Some("42501")),
+        (false, "GRANT keeper TO mover WITH INHERIT FALSE", insert(1, "1"), None),
+        (false, "GRANT keeper TO mover WITH INHERIT FALSE", truncate(), None),
+        (true, "GRANT INSERT ON t TO mover", insert(1, "1"), None),
+        (true, "GRANT SELECT ON t TO mover", insert(1, "1"), Some("42501")),
+        (true, "GRANT SELECT, INSERT ON t TO mover", delete(), Some("42501")),
+        (true, "GRANT ALL ON t TO mover; ALTER TABLE t ENABLE ROW LEVEL SECURITY", insert(1, "1"), Some("0A000")),
+    ] {
+        let mut world =
+            World::after(&format!("{SETUP}; {rights}; ALTER SUBSCRIPTION s SET (run_as_owner = {run_as_owner})"));
+        let failure = world.send(&[begin(20), change, commit(20)]).err();
+        assert_eq!(failure.as_ref().map(|failure| failure.error.code()), expected, "{rights}");
+    }
+}

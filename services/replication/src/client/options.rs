@@ -9,9 +9,9 @@ use super::connection_string::{ConnectionString, invalid};
 
 const SUPPORTED: &str = "host hostaddr port user password dbname options application_name fallback_application_name \
     connect_timeout keepalives keepalives_idle keepalives_interval sslmode sslrootcert sslcert sslkey channel_binding \
-    target_session_attrs";
+    target_session_attrs require_auth";
 /// The libpq keywords that this client does not support.
-const UNSUPPORTED: &str = "passfile service client_encoding replication keepalives_count tcp_user_timeout require_auth \
+const UNSUPPORTED: &str = "passfile service client_encoding replication keepalives_count tcp_user_timeout \
     requiressl requirepeer sslnegotiation sslcompression sslpassword sslcertmode sslcrl sslcrldir sslsni \
     ssl_min_protocol_version ssl_max_protocol_version gssencmode gsslib gssdelegation krbsrvname load_balance_hosts";
 
@@ -52,6 +52,8 @@ pub(super) struct Options<'a> {
     /// The client's certificate and key as PEM.
     pub identity: Option<(&'a str, &'a str)>,
     pub binding: Binding,
+    /// `require_auth=!none`: whether the server must ask for the password.
+    pub requires_password: bool,
 }
 
 impl<'a> Options<'a> {
@@ -87,6 +89,13 @@ impl<'a> Options<'a> {
             ssl_mode: ssl_mode(string.get("sslmode"), trusts_system, roots.is_some())?,
             roots,
             identity: certificate.zip(key),
+            requires_password: match string.get("require_auth") {
+                None => false,
+                Some("!none") => true,
+                Some(_) => {
+                    return Err(SqlError::unsupported("connection option \"require_auth\" other than \"!none\""));
+                }
+            },
             binding: match string.get("channel_binding") {
                 Some("disable") => Binding::Disable,
                 Some("prefer") | None => Binding::Prefer,

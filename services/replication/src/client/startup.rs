@@ -97,6 +97,10 @@ impl Client {
         if options.binding == Binding::Require && code != SASL {
             return Err(no_binding());
         }
+        if code == OK && options.requires_password {
+            let message = "password is required, but the server did not request one";
+            return Err(SqlError::new(SqlState::PROHIBITED_SQL_STATEMENT_ATTEMPTED, message));
+        }
         if code == OK {
             return Ok(());
         }

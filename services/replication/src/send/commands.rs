@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{IsolationLevel, TransactionOptions};
-use alluvium_decoding::OutputPlugin;
-use alluvium_decoding::command::{Command, SnapshotAction};
+use alluvium_decoding::command::{Command, NewSlot, SnapshotAction};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_session::{Session, TransactionStatus};
 use alluvium_storage::Lsn;
@@ -14,7 +13,7 @@ use alluvium_types::{DataType, Datum, Row};
 
 use super::sender::Sender;
 use super::server::slots_of;
-use super::slots::{SessionSlots, create_slot, drop_slot, require_replication_role};
+use super::slots::{ReplicationAction, SessionSlots, alter_slot, create_slot, drop_slot, require_replication_role};
 
 /// The outcome of a replication command.
 pub enum ReplicationReply {
@@ -40,7 +39,7 @@ fn misplaced(snapshot: &str, rule: &str) -> SqlError {
 
 /// Makes a session that of a `replication=database` connection. 42501 without the REPLICATION attribute.
 pub fn begin_replication(session: &Session) -> Result<()> {
-    require_replication_role(session.context(), session.context().login_role.oid, "start walsender")?;
+    require_replication_role(session.context(), session.context().login_role.oid, ReplicationAction::StartSender)?;
     session.context().activity.now.lock().sender = Some(SenderProgress::default());
     Ok(())
 }
@@ -55,19 +54,23 @@ pub fn run_replication_command(session: &mut Session, text: &str) -> Result<Opti
     session.context().extension::<SessionSlots>().end_export();
     let Some(command) = Command::parse(text)? else { return Ok(None) };
     session.check_not_failed()?;
-    require_replication_role(session.context(), session.context().login_role.oid, "use replication slots")?;
+    require_replication_role(session.context(), session.context().login_role.oid, ReplicationAction::UseSlots)?;
     Ok(Some(match command {
         Command::IdentifySystem => identify_system(session)?,
         Command::TimelineHistory(timeline) => timeline_history(session, timeline)?,
-        Command::CreateSlot { name, plugin, is_temporary, snapshot } => {
-            let (point, exported) = create_slot_with(session, &name, plugin, is_temporary, snapshot)?;
+        Command::CreateSlot { slot, snapshot } => {
+            let (point, exported) = create_slot_with(session, &slot, snapshot)?;
             let values = [
-                ("slot_name", Datum::text(name)),
+                ("slot_name", Datum::text(slot.name)),
                 ("consistent_point", Datum::text(point.to_string())),
                 ("snapshot_name", exported),
-                ("output_plugin", Datum::text(plugin.name())),
+                ("output_plugin", Datum::text(slot.plugin.name())),
             ];
             complete("CREATE_REPLICATION_SLOT", values)
+        }
+        Command::AlterSlot { name, failover } => {
+            alter_slot(session.context(), &name, failover)?;
+            complete("ALTER_REPLICATION_SLOT", [])
         }
         Command::DropSlot { name, waits } => {
             drop_slot(session.context(), &name, waits)?;
@@ -107,22 +110,16 @@ fn timeline_history(session: &Session, timeline: u32) -> Result<ReplicationReply
 }
 
 /// Creates a slot. Returns its consistent point, and the name of the snapshot if one is exported.
-fn create_slot_with(
-    session: &mut Session,
-    name: &str,
-    plugin: OutputPlugin,
-    is_temporary: bool,
-    snapshot: SnapshotAction,
-) -> Result<(Lsn, Datum)> {
+fn create_slot_with(session: &mut Session, slot: &NewSlot, snapshot: SnapshotAction) -> Result<(Lsn, Datum)> {
     let context = Arc::clone(session.context());
     let isolation = IsolationLevel::RepeatableRead;
     match snapshot {
-        SnapshotAction::Nothing => Ok((create_slot(&context, name, plugin, is_temporary, None)?, Datum::Null)),
+        SnapshotAction::Nothing => Ok((create_slot(&context, slot, None)?, Datum::Null)),
         SnapshotAction::Export if !session.is_idle() => Err(misplaced("export", "not be called inside a transaction")),
         SnapshotAction::Export => {
             let exporter =
                 context.server.store.begin(TransactionOptions { isolation, read_only: true }, Arc::default())?;
-            let point = create_slot(&context, name, plugin, is_temporary, Some(&exporter))?;
+            let point = create_slot(&context, slot, Some(&exporter))?;
             let exports = context.server.begin_exports(context.database);
             let exported = Datum::text(exports.add(point, exporter.options())?);
             context.extension::<SessionSlots>().keep_export(exports, exporter);
@@ -143,7 +140,7 @@ fn create_slot_with(
             if reader.reads_history() {
                 return Err(misplaced("use", "not be called while alluvium.as_of is set"));
             }
-            let point = create_slot(&context, name, plugin, is_temporary, Some(&reader))?;
+            let point = create_slot(&context, slot, Some(&reader))?;
             context.pin_catalog(&reader)?;
             Ok((point, Datum::Null))
         }

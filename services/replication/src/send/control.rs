@@ -8,8 +8,8 @@ use alluvium_types::{Datum, Row};
 
 use super::server::slots_of;
 
-/// `pg_control_version` and `catalog_version_no` of PostgreSQL 15.
-const VERSIONS: (i32, i32) = (1300, 202_209_061);
+/// `pg_control_version` and `catalog_version_no` of PostgreSQL 18.
+const VERSIONS: (i32, i32) = (1800, 202_506_291);
 
 pub(super) fn control_system(context: &SessionContext) -> Result<Row> {
     let identifier = Datum::Int8(slots_of(&context.server)?.system_identifier()?);

@@ -1,6 +1,7 @@
 //! The SQL functions of replication slots.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_decoding::command::NewSlot;
 use alluvium_decoding::slots::Totals;
 use alluvium_decoding::{OutputPlugin, PluginOption, Record, Sink, Step};
 use alluvium_executor::Spool;
@@ -12,7 +13,7 @@ use alluvium_types::functions::{EvalContext, FunctionRows};
 use alluvium_types::{Datum, Row};
 
 use super::control::{control_checkpoint, control_system};
-use super::slots::{acquire_slot, create_slot, drop_slot, open_decoder, require_replication_role};
+use super::slots::{ReplicationAction, acquire_slot, create_slot, drop_slot, open_decoder, require_replication_role};
 
 /// The result of a function that reads changes. It spills beyond `work_mem`.
 struct ChangeRows<'a> {
@@ -68,7 +69,7 @@ pub(crate) fn call_replication(
     eval: &EvalContext,
 ) -> Result<FunctionRows> {
     if !matches!(function, F::ControlSystem | F::ControlCheckpoint) {
-        require_replication_role(context, context.role(), "use replication slots")?;
+        require_replication_role(context, context.role(), ReplicationAction::UseSlots)?;
     }
     let is_set = |at: usize| matches!(args.get(at), Some(Datum::Bool(true)));
     let row: Row = match function {
@@ -79,7 +80,9 @@ pub(crate) fn call_replication(
         F::CreateSlot if is_set(3) => return Err(SqlError::unsupported("decoding of prepared transactions")),
         F::CreateSlot => {
             let plugin = OutputPlugin::named(string(&args[1])?)?;
-            vec![args[0].clone(), Datum::PgLsn(create_slot(context, string(&args[0])?, plugin, is_set(2), None)?.0)]
+            let slot =
+                NewSlot { name: string(&args[0])?.to_owned(), plugin, is_temporary: is_set(2), failover: is_set(4) };
+            vec![args[0].clone(), Datum::PgLsn(create_slot(context, &slot, None)?.0)]
         }
         F::AdvanceSlot => vec![args[0].clone(), Datum::PgLsn(advance_slot(context, string(&args[0])?, &args[1])?.0)],
     };
@@ -88,7 +91,7 @@ pub(crate) fn call_replication(
 
 /// Implements `pg_drop_replication_slot`.
 pub(crate) fn drop_replication_slot(context: &SessionContext, name: &str) -> Result<Datum> {
-    require_replication_role(context, context.role(), "use replication slots")?;
+    require_replication_role(context, context.role(), ReplicationAction::UseSlots)?;
     drop_slot(context, name, false).map(|()| Datum::text(""))
 }
 

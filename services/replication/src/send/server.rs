@@ -38,6 +38,7 @@ pub(crate) fn slot_entries(server: &Server) -> Result<Vec<SlotEntry>> {
         database: status.slot.database,
         is_temporary: status.slot.is_temporary,
         is_lost: status.slot.lost.is_some(),
+        failover: status.slot.failover,
         process: status.slot.holder.map(|holder| holder.process),
         restart_lsn: status.restart_lsn.0,
         confirmed_lsn: status.slot.confirmed,

@@ -7,9 +7,10 @@ use std::time::Duration;
 use alluvium_base::blocking;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Transaction;
-use alluvium_catalog::Oid;
+use alluvium_catalog::{Oid, denied_action};
+use alluvium_decoding::command::NewSlot;
 use alluvium_decoding::slots::HeldSlot;
-use alluvium_decoding::{Decoder, OutputPlugin, PluginOption};
+use alluvium_decoding::{Decoder, PluginOption};
 use alluvium_session::{SessionContext, SessionExtension, SnapshotExports};
 use alluvium_storage::Lsn;
 use alluvium_types::functions::EvalContext;
@@ -79,24 +80,35 @@ pub(super) fn release(slot: Arc<HeldSlot>) {
     }
 }
 
+/// An action that needs the REPLICATION attribute.
+#[derive(Clone, Copy)]
+pub(super) enum ReplicationAction {
+    StartSender,
+    UseSlots,
+}
+
 /// Fails with 42501 unless a role may use replication.
-pub(super) fn require_replication_role(context: &SessionContext, role: Oid, action: &str) -> Result<()> {
+pub(super) fn require_replication_role(context: &SessionContext, role: Oid, action: ReplicationAction) -> Result<()> {
     let catalog = context.server.catalogs.committed(context.database)?;
     if catalog.role(role).is_some_and(|role| role.superuser || role.replication) {
         return Ok(());
     }
-    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("must be superuser or replication role to {action}")))
+    let (brief, full) = match action {
+        ReplicationAction::StartSender => ("start WAL sender", "start a WAL sender process"),
+        ReplicationAction::UseSlots => ("use replication slots", "use replication slots"),
+    };
+    Err(denied_action(brief, format!("Only roles with the REPLICATION attribute may {full}.")))
 }
 
 /// Creates a slot, and returns its consistent point. If `reader` is given, that point becomes its snapshot, so `reader`
 /// must not have a snapshot yet.
 pub(super) fn create_slot(
     context: &SessionContext,
-    name: &str,
-    plugin: OutputPlugin,
-    is_temporary: bool,
+    new: &NewSlot,
     reader: Option<&Arc<dyn Transaction>>,
 ) -> Result<Lsn> {
+    let NewSlot { ref name, plugin, is_temporary, failover } = *new;
+    check_failover(is_temporary, failover)?;
     if context.transaction_number().is_some() || context.has_changed_catalog() {
         let message = "cannot create logical replication slot in transaction that has performed writes";
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
@@ -118,6 +130,9 @@ pub(super) fn create_slot(
         }
         point = snapshot;
     }
+    if failover {
+        slot.set_failover(true)?;
+    }
     slot.complete(point, is_temporary)?;
     if is_temporary {
         context.extension::<SessionSlots>().temporary.lock().push(Arc::new(slot));
@@ -125,6 +140,23 @@ pub(super) fn create_slot(
         release(Arc::new(slot));
     }
     Ok(point)
+}
+
+/// Executes ALTER_REPLICATION_SLOT.
+pub(super) fn alter_slot(context: &SessionContext, name: &str, failover: Option<bool>) -> Result<()> {
+    // The sender of a subscription that has just been disabled may still hold the slot.
+    let slot = when_free(context, u64::MAX, || any_slot(context, name))?;
+    let Some(failover) = failover else { return Ok(()) };
+    check_failover(slot.readable()?.is_temporary, failover)?;
+    slot.set_failover(failover)
+}
+
+fn check_failover(is_temporary: bool, failover: bool) -> Result<()> {
+    if is_temporary && failover {
+        let message = "cannot enable failover for a temporary replication slot";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    Ok(())
 }
 
 fn any_slot(context: &SessionContext, name: &str) -> Result<Arc<HeldSlot>> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
-use alluvium_catalog::Subscription;
+use alluvium_catalog::{Catalog, Subscription};
 use alluvium_session::Server;
 use alluvium_storage::Lsn;
 use alluvium_types::functions::system::information::SequencePosition;
@@ -55,11 +55,15 @@ impl Source {
     pub fn connect(server: &Server, subscription: &Subscription, interrupt: &Arc<Interrupt>) -> Result<Self> {
         let unreachable = || SqlError::unsupported("connecting to a publisher from a server without a network");
         let network = ReplicationService::of(server).host.as_ref().ok_or_else(unreachable)?.network();
-        let mut string = ConnectionString::parse(&subscription.connection.0)?;
+        let mut string = connection_string(&*server.catalogs.committed(subscription.database)?, subscription)?;
         string.set("fallback_application_name", &subscription.name);
         let connected = Client::connect_in(&*network, &string, &PARAMETERS, interrupt);
         interrupt.check()?;
         let mut client = connected.map_err(|error| {
+            // Unlike a failed connection, a publisher that asks for no password is not a transient problem.
+            if error.state() == SqlState::PROHIBITED_SQL_STATEMENT_ATTEMPTED {
+                return password_required("Non-superuser cannot connect if the server does not request a password.");
+            }
             let message = format!("could not connect to the publisher: {}", error.message());
             let failure = SqlError::new(SqlState::CONNECTION_FAILURE, message);
             match &error.fields().detail {
@@ -86,6 +90,13 @@ impl Source {
         format!("pg_publication_tables WHERE pubname IN ({})", names.join(", "))
     }
 
+    fn require_failover_slots(&self) -> Result<()> {
+        if self.version < 17 {
+            return Err(SqlError::unsupported("the option failover with a publisher older than PostgreSQL 17"));
+        }
+        Ok(())
+    }
+
     fn relation_names(&mut self, query: &str) -> Result<Vec<RelationName>> {
         let name = |row: &Row| Ok(RelationName { schema: row.text(0)?.to_owned(), name: row.text(1)?.to_owned() });
         self.client.query(query)?.iter().map(name).collect()
@@ -102,6 +113,23 @@ impl Source {
         self.client.set_timeout(Some(COMMAND_TIMEOUT));
         result
     }
+}
+
+/// Returns the connection string of a subscription. Under `password_required`, it makes the client refuse a publisher that
+/// asks for no password. An ordinary role could otherwise use the trust that the publisher places in this server's address.
+pub(crate) fn connection_string(catalog: &Catalog, subscription: &Subscription) -> Result<ConnectionString> {
+    let mut string = ConnectionString::parse(&subscription.connection.0)?;
+    if subscription.password_required && !catalog.is_superuser(subscription.owner) {
+        if string.get("password").is_none() {
+            return Err(password_required("Non-superusers must provide a password in the connection string."));
+        }
+        string.set("require_auth", "!none");
+    }
+    Ok(string)
+}
+
+fn password_required(detail: &str) -> SqlError {
+    SqlError::new(SqlState::PROHIBITED_SQL_STATEMENT_ATTEMPTED, "password is required").with_detail(detail)
 }
 
 /// Returns a qualified name that is always quoted, since the source may have other keywords.
@@ -152,10 +180,23 @@ impl Publisher for Source {
         Ok(positions)
     }
 
-    fn create_slot(&mut self, slot: &str) -> Result<OriginProgress> {
-        let command = format!("CREATE_REPLICATION_SLOT {} LOGICAL pgoutput NOEXPORT_SNAPSHOT", escape_identifier(slot));
+    fn create_slot(&mut self, slot: &str, failover: bool) -> Result<OriginProgress> {
+        let options = if failover {
+            self.require_failover_slots()?;
+            "(SNAPSHOT 'nothing', FAILOVER)"
+        } else {
+            "NOEXPORT_SNAPSHOT"
+        };
+        let command = format!("CREATE_REPLICATION_SLOT {} LOGICAL pgoutput {options}", escape_identifier(slot));
         let lsn = self.without_timeout(|client| client.query_one(&command))?.parse(1)?;
         Ok(OriginProgress { system: self.system, lsn, last_commit: Lsn::ZERO })
+    }
+
+    fn alter_slot(&mut self, slot: &str, failover: bool) -> Result<()> {
+        self.require_failover_slots()?;
+        self.client
+            .query(&format!("ALTER_REPLICATION_SLOT {} (FAILOVER {failover})", escape_identifier(slot)))
+            .map(drop)
     }
 
     fn drop_slot(&mut self, slot: &str) -> Result<()> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::InterruptReason;
-use alluvium_catalog::{Oid, Relation, Subscription, Table};
+use alluvium_catalog::{Oid, Privilege, Relation, Subscription, Table};
 use alluvium_ddl::{SubscriptionSteps, update_subscription};
 use alluvium_session::{Runner, Severity, setval};
 use alluvium_storage::Lsn;
@@ -64,13 +64,18 @@ pub(crate) fn with_subscription_steps<T>(
     runner.with_ddl(|context| {
         update_subscription(subscription.oid, context, |stored| stored.clone_from(&subscription))
     })?;
+    if steps.alter_slot
+        && let Some(slot) = &subscription.slot_name
+    {
+        connect_to_publisher(runner, &subscription)?.alter_slot(slot, subscription.failover)?;
+    }
     if steps.refresh {
         let mut publisher = connect_to_publisher(runner, &subscription)?;
         refresh_tables(runner, &subscription, &mut *publisher, steps.copy_data)?;
         if steps.create_slot
             && let Some(slot) = &subscription.slot_name
         {
-            let origin = publisher.create_slot(slot)?;
+            let origin = publisher.create_slot(slot, subscription.failover)?;
             with_progress(runner, subscription.oid, |rows| rows.put_origin(origin))?;
             report_slot(runner, "created", slot);
         }
@@ -88,6 +93,7 @@ fn admit_subscription(runner: &Runner, subscription: &mut Subscription) -> Resul
 }
 
 fn check_connection(runner: &Runner, subscription: &Subscription) -> Result<()> {
+    crate::source::connection_string(&*runner.context.catalog()?, subscription)?;
     let host = ReplicationService::of(&runner.context.server).host.as_ref();
     host.map_or(Ok(()), |host| host.check_connection(&subscription.connection.0))
 }
@@ -120,9 +126,6 @@ fn check_skip(runner: &Runner, subscription: &Subscription) -> Result<()> {
 fn connect_to_publisher(runner: &Runner, subscription: &Subscription) -> Result<Box<dyn Publisher>> {
     let context = &runner.context;
     let server = &runner.context.server;
-    if !context.catalog()?.is_superuser(context.role()) {
-        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "must be superuser to connect to a publisher"));
-    }
     if is_detached(server, subscription)? {
         return Err(detached(subscription));
     }
@@ -170,6 +173,7 @@ fn refresh_sequences(runner: &Runner, subscription: &Subscription) -> Result<()>
         if let Some(Relation::Sequence(sequence)) = catalog.relation(Some(&name.schema), &name.name, &[])
             && sequence.owned_by.is_none_or(|(table, _)| is_subscribed(table))
         {
+            catalog.require_privilege(runner.context.role(), sequence.oid, Privilege::Update)?;
             oids.push(sequence.oid);
             names.push(name);
         }

@@ -62,7 +62,9 @@ pub trait Publisher {
     /// The position of each of these sequences.
     fn positions(&mut self, sequences: &[RelationName]) -> Result<Vec<SequencePosition>>;
     /// Creates a slot, and returns the start of its stream.
-    fn create_slot(&mut self, slot: &str) -> Result<OriginProgress>;
+    fn create_slot(&mut self, slot: &str, failover: bool) -> Result<OriginProgress>;
+    /// Changes the option FAILOVER of a slot.
+    fn alter_slot(&mut self, slot: &str, failover: bool) -> Result<()>;
     /// Drops a slot. 42704 if it does not exist.
     fn drop_slot(&mut self, slot: &str) -> Result<()>;
 }

@@ -32,7 +32,8 @@ impl Description {
             name: by.publication.name.clone(),
             actions: by.publication.actions,
             level: by.level,
-            columns: by.columns().map(|columns| columns.iter().copied().map(number).collect()),
+            columns: (by.columns().is_some() || by.publication.publishes_generated)
+                .then(|| by.sent_columns().into_iter().map(number).collect()),
             has_filter: by.filter().is_some(),
         });
         Ok(Self { table: own, ancestors, publications: publications.collect() })

@@ -52,7 +52,8 @@ pub struct Publishing {
     /// The level of the table under whose name changes are published: 0 for the table itself, 1 for its parent, and so
     /// on. See [`Description::at_level`].
     pub level: usize,
-    /// The publication's column list, as [`ColumnDescription::number`]s of the table at `level`.
+    /// The published columns, as [`ColumnDescription::number`]s of the table at `level`. `None` stands for all columns
+    /// that are not generated.
     pub columns: Option<Vec<u16>>,
     pub has_filter: bool,
 }

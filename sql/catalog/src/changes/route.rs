@@ -86,9 +86,10 @@ impl Route {
 }
 
 fn columns_of(description: &Description, by: &Publishing) -> Vec<(usize, usize)> {
-    let is_listed = |number: u16| by.columns.as_ref().is_none_or(|listed| listed.contains(&number));
     let in_change = |at: usize| by.level.checked_sub(1).map_or(at, |above| description.ancestors[above].positions[at]);
     let columns = description.at_level(by.level).columns.iter().enumerate();
-    let sent = columns.filter(|(_, column)| !column.is_generated && is_listed(column.number));
+    let sent = columns.filter(|(_, column)| {
+        by.columns.as_ref().map_or(!column.is_generated, |listed| listed.contains(&column.number))
+    });
     sent.map(|(at, _)| (at, in_change(at))).collect()
 }

@@ -22,6 +22,8 @@ pub struct Publication {
     pub actions: PublishedActions,
     /// The option `publish_via_partition_root`.
     pub via_root: bool,
+    /// The option `publish_generated_columns = stored`. It does not apply to a table with a column list.
+    pub publishes_generated: bool,
     /// Whether DDL statements are published too. Only with `all_tables`.
     pub ddl: bool,
     /// `postgres_encoding`: the encoding of a PostgreSQL database that subscribes. Rows that it could not hold are refused.
@@ -84,9 +86,21 @@ impl<'a> Published<'a> {
         self.member?.filter.as_ref()
     }
 
-    /// The column list, as positions in `root`. Without one, all columns that are not generated are published.
+    /// The column list, as positions in `root`.
     pub fn columns(&self) -> Option<&'a [usize]> {
         self.member?.columns.as_deref()
+    }
+
+    /// Returns the positions in `root` of the columns that are published, with or without a column list.
+    pub fn sent_columns(&self) -> Vec<usize> {
+        if let Some(listed) = self.columns() {
+            return listed.to_vec();
+        }
+        let sent = self
+            .root
+            .live_columns()
+            .filter(|(_, column)| column.generated.is_none() || self.publication.publishes_generated);
+        sent.map(|(position, _)| position).collect()
     }
 }
 

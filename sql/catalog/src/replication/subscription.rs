@@ -25,7 +25,13 @@ pub struct Subscription {
     /// The option `binary`. It is only a hint, and is kept for dumps.
     pub binary: bool,
     /// The option `streaming`. It is only a hint, and is kept for dumps.
-    pub streaming: bool,
+    pub streaming: Streaming,
+    /// Whether the publisher must ask for a password if the owner is not a superuser.
+    pub password_required: bool,
+    /// Whether rows are written as the subscription's owner, and not as the owner of their table.
+    pub run_as_owner: bool,
+    /// Whether the slot has the option FAILOVER at the publisher.
+    pub failover: bool,
     /// `origin = none`: changes that the source has itself received by replication are left out.
     pub local_origin_only: bool,
     pub disable_on_error: bool,
@@ -48,6 +54,25 @@ pub struct Subscription {
     pub home: Option<SubscriptionHome>,
 }
 
+/// The values of the option `streaming`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Streaming {
+    Off,
+    On,
+    Parallel,
+}
+
+impl Streaming {
+    /// Returns the value of `pg_subscription.substream`.
+    pub(crate) fn letter(self) -> &'static str {
+        match self {
+            Self::Off => "f",
+            Self::On => "t",
+            Self::Parallel => "p",
+        }
+    }
+}
+
 /// The branch that a subscription belongs to. Its copies in other branches and stores must not use its slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubscriptionHome {
@@ -67,6 +92,15 @@ impl std::fmt::Debug for ConnectionString {
 }
 
 impl Subscription {
+    /// The default of the option `copy_jobs`.
+    pub const DEFAULT_COPY_JOBS: u8 = 2;
+
+    /// Returns whether the owner must be a superuser. The owner chooses the publisher, and these options let the publisher
+    /// act beyond the owner's rights.
+    pub fn needs_superuser(&self) -> bool {
+        self.ddl_role.is_some() || self.skips_checks
+    }
+
     /// The name of the replication origin of the subscription with this OID.
     pub fn origin_name(oid: Oid) -> String {
         format!("pg_{oid}")

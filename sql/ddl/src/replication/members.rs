@@ -237,9 +237,6 @@ fn column_list(
             return Err(refused(SqlState::INVALID_COLUMN_REFERENCE, "cannot use system"));
         }
         let at = position(table, name)?;
-        if table.columns[at].generated.is_some() {
-            return Err(refused(SqlState::INVALID_COLUMN_REFERENCE, "cannot use generated"));
-        }
         if !positions.insert(at) {
             return Err(refused(SqlState::DUPLICATE_OBJECT, "duplicate"));
         }

@@ -32,6 +32,11 @@ impl Options {
         self.0.iter().find(|option| option.name.name == name)
     }
 
+    /// Returns whether an option is given.
+    pub fn has(&self, name: &str) -> bool {
+        self.find(name).is_some()
+    }
+
     /// The value of a Boolean option, or `default` if it is not given.
     pub fn boolean(&self, name: &str, default: bool) -> Result<bool> {
         self.find(name).map_or(Ok(default), UtilityOption::boolean)

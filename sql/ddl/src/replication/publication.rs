@@ -27,6 +27,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreatePublicatio
         all_tables: statement.all_tables,
         actions: PublishedActions::ALL,
         via_root: false,
+        publishes_generated: false,
         ddl: false,
         postgres_encoding: None,
     };
@@ -69,8 +70,17 @@ fn has_schema(objects: &[PublicationObject]) -> bool {
 }
 
 fn set_options(work: &mut DdlTransaction<'_>, publication: &mut Publication, given: &[Definition]) -> Result<()> {
-    let options =
-        Options::new(given, &["publish", "publish_via_partition_root", "ddl", "postgres_encoding"], "publication")?;
+    let known = ["publish", "publish_generated_columns", "publish_via_partition_root", "ddl", "postgres_encoding"];
+    let options = Options::new(given, &known, "publication")?;
+    if options.has("publish_generated_columns") {
+        // The option without a value gets the same error as a wrong value.
+        let kind = options.text("publish_generated_columns").ok().flatten().unwrap_or_default();
+        publication.publishes_generated = kind.eq_ignore_ascii_case("stored");
+        if !publication.publishes_generated && !kind.eq_ignore_ascii_case("none") {
+            let message = format!("invalid value for publication parameter \"publish_generated_columns\": \"{kind}\"");
+            return Err(syntax_error(message).with_detail("Valid values are \"none\" and \"stored\"."));
+        }
+    }
     if let Some(list) = options.text("publish")? {
         publication.actions = actions(&list)?;
     }
@@ -88,7 +98,7 @@ fn set_options(work: &mut DdlTransaction<'_>, publication: &mut Publication, giv
         return Err(invalid("the option \"ddl\" requires a FOR ALL TABLES publication"));
     }
     // A statement has the same effect only on the same rows, and in the same partitions.
-    if publication.actions != PublishedActions::ALL || publication.via_root {
+    if publication.actions != PublishedActions::ALL || publication.via_root || publication.publishes_generated {
         return Err(invalid("the option \"ddl\" requires the default values of the other options"));
     }
     work.provide_ddl_table()

@@ -4,7 +4,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::{Object, ObjectKind};
-use alluvium_catalog::{ConnectionString, Oid, Subscription, class};
+use alluvium_catalog::{CREATE_SUBSCRIPTION_OID, ConnectionString, Oid, Streaming, Subscription, class, denied_action};
 use alluvium_storage::Lsn;
 use alluvium_syntax::ast::{
     AlterSubscription, CreateSubscription, Ddl, Definition, Ident, ListChange, SubscriptionAction,
@@ -13,7 +13,7 @@ use alluvium_types::text::{MAX_NAME_BYTES, parse_bool};
 
 use super::options::{Options, invalid, syntax_error};
 use crate::transaction::DdlTransaction;
-use crate::{DdlContext, in_statement};
+use crate::{DdlContext, Notice, in_statement};
 
 /// The options that ALTER SUBSCRIPTION … SET takes.
 const SETTABLE: &[&str] = &[
@@ -23,6 +23,10 @@ const SETTABLE: &[&str] = &[
     "streaming",
     "disable_on_error",
     "origin",
+    "password_required",
+    "run_as_owner",
+    "failover",
+    "two_phase",
     "copy_jobs",
     "ddl_role",
     "check_constraints",
@@ -30,7 +34,7 @@ const SETTABLE: &[&str] = &[
 /// The maximum number of copy jobs. Each job uses a thread here, and a sender and a slot at the source.
 const MAX_COPY_JOBS: u8 = 16;
 /// The further options of CREATE SUBSCRIPTION.
-const INITIAL: &[&str] = &["connect", "enabled", "create_slot", "copy_data", "two_phase"];
+const INITIAL: &[&str] = &["connect", "enabled", "create_slot", "copy_data"];
 
 /// The actions that a subscription statement requires on the publisher.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -40,6 +44,8 @@ pub struct SubscriptionSteps {
     /// Whether the rows of tables that are new to the subscription are copied.
     pub copy_data: bool,
     pub create_slot: bool,
+    /// Whether the option `failover` is passed on to the existing slot.
+    pub alter_slot: bool,
 }
 
 impl SubscriptionSteps {
@@ -55,17 +61,20 @@ impl SubscriptionSteps {
     fn of_create(options: &Options) -> Result<Self> {
         let refresh = options.boolean("connect", true)?;
         let copy_data = options.boolean("copy_data", refresh)?;
-        Ok(Self { refresh, copy_data, create_slot: options.boolean("create_slot", refresh)? })
+        Ok(Self { refresh, copy_data, create_slot: options.boolean("create_slot", refresh)?, alter_slot: false })
     }
 
     fn of_action(action: &SubscriptionAction) -> Result<Self> {
         let options = match action {
             SubscriptionAction::Publications { options, .. } => read(options, &["refresh", "copy_data"])?,
             SubscriptionAction::RefreshPublication(options) => read(options, &["copy_data"])?,
+            SubscriptionAction::Options(options) => {
+                return Ok(Self { alter_slot: read(options, SETTABLE)?.has("failover"), ..Self::default() });
+            }
             _ => return Ok(Self::default()),
         };
         let refresh = options.boolean("refresh", true)?;
-        Ok(Self { refresh, copy_data: options.boolean("copy_data", true)? && refresh, create_slot: false })
+        Ok(Self { refresh, copy_data: options.boolean("copy_data", true)? && refresh, ..Self::default() })
     }
 }
 
@@ -74,6 +83,7 @@ impl SubscriptionSteps {
 pub(crate) fn forbidden_in_block(statement: &Ddl) -> Option<&'static str> {
     let steps = SubscriptionSteps::of(statement).ok()?;
     match statement {
+        _ if steps.alter_slot => Some("ALTER SUBSCRIPTION ... SET (failover)"),
         Ddl::AlterSubscription(alter) => steps.refresh.then(|| refresh_command(&alter.action)),
         _ => steps.create_slot.then_some("CREATE SUBSCRIPTION ... WITH (create_slot = true)"),
     }
@@ -128,35 +138,55 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSubscripti
         slot_name: Some(name.clone()),
         enabled: options.boolean("enabled", connects)?,
         binary: false,
-        streaming: false,
+        streaming: Streaming::Parallel,
+        password_required: true,
+        run_as_owner: false,
+        failover: false,
         local_origin_only: false,
         disable_on_error: false,
         synchronous_commit: "off".to_owned(),
         skip_lsn: None,
-        copy_jobs: 2,
+        copy_jobs: Subscription::DEFAULT_COPY_JOBS,
         skips_checks: false,
         ddl_role: None,
         refreshes: 0,
         home: None,
     };
     set_options(work, &mut subscription, &options)?;
-    if options.boolean("two_phase", false)? {
-        return Err(SqlError::unsupported("the subscription option two_phase"));
-    }
     if !connects {
         require_off(&options, "connect = false", &["enabled", "create_slot", "copy_data"], false)?;
     } else if subscription.slot_name.is_none() {
         require_off(&options, "slot_name = NONE", &["enabled", "create_slot"], true)?;
     }
-    work.require_superuser_or(|_| false, "must be superuser to create subscriptions")?;
+    if !work.catalog.acts_as(work.context.role, CREATE_SUBSCRIPTION_OID) {
+        let detail = "Only roles with privileges of the \"pg_create_subscription\" role may create subscriptions.";
+        return Err(denied_action("create subscription", detail));
+    }
+    work.require_create_in_database(work.context.role)?;
+    require_may_change(work, &subscription)?;
     work.claim_standalone_name::<Subscription>(name)?;
     subscription.oid = work.allocate_unique_oid()?;
     change_publications(&mut subscription, ListChange::Set, &statement.publications)?;
     if !connects {
-        let command = "ALTER SUBSCRIPTION ... REFRESH PUBLICATION";
-        work.warning(format!("tables were not subscribed, you will have to run {command} to subscribe the tables"));
+        let warning = SqlError::new(SqlState::WARNING, "subscription was created, but is not connected").with_hint(
+            "To initiate replication, you must manually create the replication slot, enable the subscription, and \
+             refresh the subscription.",
+        );
+        work.context.notices.lock().push(Notice { warning: true, error: warning });
     }
     work.put(Object::Subscription(subscription))
+}
+
+/// Fails with 42501 unless the current role, which has the privileges of the owner, may define a subscription in this way.
+pub(crate) fn require_may_change(work: &DdlTransaction<'_>, subscription: &Subscription) -> Result<()> {
+    if !subscription.password_required {
+        work.require_superuser_or(|_| false, "password_required=false is superuser-only")?;
+    }
+    // The worker runs as the owner, and its attributes are not among the privileges that a member inherits.
+    if work.catalog.is_superuser(subscription.owner) {
+        work.require_superuser_or(|_| false, "must be superuser to alter a subscription of a superuser")?;
+    }
+    Ok(())
 }
 
 /// 42601 if one of the options is on, which `cause` rules out.
@@ -179,9 +209,9 @@ pub(crate) fn alter(
 ) -> Result<()> {
     let wrong_state = |message: &str| SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
     let mut subscription: Subscription = work.lock_standalone(&name.name)?;
+    require_may_change(work, &subscription)?;
     match action {
         SubscriptionAction::Connection(connection) => {
-            work.require_superuser_or(|_| false, "must be superuser to change the connection of a subscription")?;
             subscription.connection = ConnectionString(connection.clone());
         }
         SubscriptionAction::Publications { change, names, .. } => {
@@ -193,7 +223,17 @@ pub(crate) fn alter(
         }
         SubscriptionAction::Enable(enabled) => subscription.enabled = *enabled,
         SubscriptionAction::Options(options) => {
-            set_options(work, &mut subscription, &read(options, SETTABLE)?)?;
+            let options = read(options, SETTABLE)?;
+            set_options(work, &mut subscription, &options)?;
+            require_may_change(work, &subscription)?;
+            if options.has("failover") && subscription.enabled {
+                return Err(wrong_state("cannot set option \"failover\" for enabled subscription"));
+            }
+            if options.has("failover") && subscription.slot_name.is_none() {
+                return Err(wrong_state(
+                    "cannot set option \"failover\" for a subscription that does not have a slot name",
+                ));
+            }
             if subscription.enabled && subscription.slot_name.is_none() {
                 return Err(wrong_state("cannot set slot_name = NONE for enabled subscription"));
             }
@@ -201,7 +241,6 @@ pub(crate) fn alter(
         SubscriptionAction::Skip(options) => {
             let lsn = read(options, &["lsn"])?.text("lsn")?.filter(|text| text != "none");
             subscription.skip_lsn = lsn.as_deref().map(skip_lsn).transpose()?;
-            work.require_superuser_or(|_| false, "must be superuser to skip transaction")?;
         }
     }
     if SubscriptionSteps::of_action(action)?.refresh && !subscription.enabled {
@@ -249,9 +288,26 @@ fn set_options(work: &DdlTransaction<'_>, subscription: &mut Subscription, optio
         work.require_superuser_or(|_| false, "must be superuser to set ddl_role")?;
         subscription.ddl_role = if name == "none" { None } else { Some(work.role_named(&name)?.oid) };
     }
-    // Dumps of PostgreSQL 18 have this value.
-    let is_parallel = matches!(options.text("streaming"), Ok(Some(mode)) if mode.eq_ignore_ascii_case("parallel"));
-    subscription.streaming = is_parallel || options.boolean("streaming", subscription.streaming)?;
+    if subscription.needs_superuser() && !work.catalog.is_superuser(subscription.owner) {
+        let message = "ddl_role and check_constraints = false require a subscription that a superuser owns";
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
+    if options.boolean("two_phase", false)? {
+        return Err(SqlError::unsupported("the subscription option two_phase"));
+    }
+    if options.has("streaming") {
+        subscription.streaming = match options.boolean("streaming", false) {
+            Ok(false) => Streaming::Off,
+            Ok(true) => Streaming::On,
+            Err(_) if options.text("streaming")?.is_some_and(|mode| mode.eq_ignore_ascii_case("parallel")) => {
+                Streaming::Parallel
+            }
+            Err(_) => return Err(syntax_error("streaming requires a Boolean value or \"parallel\"")),
+        };
+    }
+    subscription.password_required = options.boolean("password_required", subscription.password_required)?;
+    subscription.run_as_owner = options.boolean("run_as_owner", subscription.run_as_owner)?;
+    subscription.failover = options.boolean("failover", subscription.failover)?;
     subscription.binary = options.boolean("binary", subscription.binary)?;
     subscription.disable_on_error = options.boolean("disable_on_error", subscription.disable_on_error)?;
     Ok(())

@@ -22,11 +22,24 @@ pub enum Command {
     /// TIMELINE_HISTORY
     TimelineHistory(u32),
     /// CREATE_REPLICATION_SLOT
-    CreateSlot { name: String, plugin: OutputPlugin, is_temporary: bool, snapshot: SnapshotAction },
+    CreateSlot { slot: NewSlot, snapshot: SnapshotAction },
+    /// ALTER_REPLICATION_SLOT
+    AlterSlot { name: String, failover: Option<bool> },
     /// DROP_REPLICATION_SLOT
     DropSlot { name: String, waits: bool },
     /// START_REPLICATION
     Start { slot: String, from: Lsn, options: Vec<PluginOption> },
+}
+
+/// The definition of a slot that is to be created.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewSlot {
+    pub name: String,
+    pub plugin: OutputPlugin,
+    /// Whether the slot ends with its session.
+    pub is_temporary: bool,
+    /// The option FAILOVER.
+    pub failover: bool,
 }
 
 /// The use of the snapshot at which a new slot begins.
@@ -50,7 +63,7 @@ impl Command {
             Some("drop_replication_slot") => drop_slot,
             Some("start_replication") => start,
             Some("timeline_history") => timeline_history,
-            Some("alter_replication_slot") => return Err(SqlError::unsupported("ALTER_REPLICATION_SLOT")),
+            Some("alter_replication_slot") => alter_slot,
             Some("base_backup" | "read_replication_slot") => return Err(physical()),
             _ => return Ok(None),
         };
@@ -92,18 +105,36 @@ fn create_slot(input: &mut Scanner<'_>) -> Result<Command> {
     let given = if input.symbol('(') { options(input)? } else { keyword_options(input)? };
     require_distinct(&given)?;
     let mut snapshot = SnapshotAction::Export;
+    let mut failover = false;
     for option in &given {
         match (option.name.as_str(), option.text()) {
             ("snapshot", "export") => snapshot = SnapshotAction::Export,
             ("snapshot", "use") => snapshot = SnapshotAction::Use,
             ("snapshot", "nothing") => snapshot = SnapshotAction::Nothing,
             ("two_phase", _) => option.require_off()?,
-            // Every permanent slot survives a failover.
-            ("failover", _) => _ = option.flag()?,
+            ("failover", _) => failover = option.flag()?,
             _ => return Err(option.unknown()),
         }
     }
-    Ok(Command::CreateSlot { name: slot, plugin, is_temporary, snapshot })
+    Ok(Command::CreateSlot { slot: NewSlot { name: slot, plugin, is_temporary, failover }, snapshot })
+}
+
+fn alter_slot(input: &mut Scanner<'_>) -> Result<Command> {
+    let name = name(input)?;
+    if !input.symbol('(') {
+        return Err(syntax_error());
+    }
+    let given = options(input)?;
+    require_distinct(&given)?;
+    let mut failover = None;
+    for option in &given {
+        match option.name.as_str() {
+            "failover" => failover = Some(option.flag()?),
+            "two_phase" => option.require_off()?,
+            _ => return Err(option.unknown()),
+        }
+    }
+    Ok(Command::AlterSlot { name, failover })
 }
 
 /// The options of CREATE_REPLICATION_SLOT in the syntax before PostgreSQL 15.

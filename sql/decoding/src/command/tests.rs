@@ -5,17 +5,24 @@ use super::*;
 #[test]
 fn commands_are_parsed() {
     let plugin = OutputPlugin::Pgoutput;
-    let create = |is_temporary, snapshot| Command::CreateSlot { name: "s".to_owned(), plugin, is_temporary, snapshot };
+    let create = |is_temporary, failover, snapshot| Command::CreateSlot {
+        slot: NewSlot { name: "s".to_owned(), plugin, is_temporary, failover },
+        snapshot,
+    };
     let option =
         |name: &str, value: Option<&str>| PluginOption { name: name.to_owned(), value: value.map(String::from) };
     let options = vec![option("A-b", Some("it's")), option("c", None)];
     for (text, expected) in [
         ("\n IDENTIFY_SYSTEM ; ", Command::IdentifySystem),
-        ("CREATE_REPLICATION_SLOT S LOGICAL pgoutput", create(false, SnapshotAction::Export)),
-        ("CREATE_REPLICATION_SLOT s TEMPORARY LOGICAL pgoutput USE_SNAPSHOT", create(true, SnapshotAction::Use)),
+        ("CREATE_REPLICATION_SLOT S LOGICAL pgoutput", create(false, false, SnapshotAction::Export)),
+        ("CREATE_REPLICATION_SLOT s TEMPORARY LOGICAL pgoutput USE_SNAPSHOT", create(true, false, SnapshotAction::Use)),
         (
             "CREATE_REPLICATION_SLOT \"s\" LOGICAL \"pgoutput\" ( SNAPSHOT 'nothing', FAILOVER, TWO_PHASE false)",
-            create(false, SnapshotAction::Nothing),
+            create(false, true, SnapshotAction::Nothing),
+        ),
+        (
+            "ALTER_REPLICATION_SLOT s ( FAILOVER true, TWO_PHASE false );",
+            Command::AlterSlot { name: "s".to_owned(), failover: Some(true) },
         ),
         ("DROP_REPLICATION_SLOT s WAIT", Command::DropSlot { name: "s".to_owned(), waits: true }),
         (
@@ -43,6 +50,7 @@ fn other_commands_are_refused() {
         ("CREATE_REPLICATION_SLOT s LOGICAL pgoutput TWO_PHASE", "0A000"),
         ("CREATE_REPLICATION_SLOT s PHYSICAL", "0A000"),
         ("START_REPLICATION 0/0", "0A000"),
+        ("ALTER_REPLICATION_SLOT s (TWO_PHASE)", "0A000"),
         ("BASE_BACKUP", "0A000"),
         (long.as_str(), "54000"),
     ] {

@@ -88,8 +88,17 @@ impl Slots {
             table.last_id += 1;
             let id = table.last_id;
             let created = durable.0.max(table.floor);
-            let slot =
-                Slot { id, plugin, database, is_temporary: true, created, confirmed: created, lost: None, holder };
+            let slot = Slot {
+                id,
+                plugin,
+                database,
+                is_temporary: true,
+                failover: false,
+                created,
+                confirmed: created,
+                lost: None,
+                holder,
+            };
             table.slots.insert(name.to_owned(), slot);
             Ok(slot)
         })?;
@@ -159,6 +168,11 @@ impl HeldSlot {
             (slot.created, slot.confirmed) = (point.0, slot.confirmed.max(point.0));
             slot.is_temporary = is_temporary;
         })
+    }
+
+    /// Stores the slot's option FAILOVER.
+    pub fn set_failover(&self, failover: bool) -> Result<()> {
+        self.change(|slot| slot.failover = failover)
     }
 
     /// Publishes the session as the slot's holder to all computes. The session is terminated if it loses the slot.

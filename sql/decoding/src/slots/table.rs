@@ -38,6 +38,9 @@ pub struct Slot {
     pub database: u32,
     /// Whether the slot is dropped when its holder ends. Every slot is temporary until its creation is complete.
     pub is_temporary: bool,
+    /// The option FAILOVER. It is only shown, because every permanent slot survives a failover.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub failover: bool,
     /// The position at which the slot began.
     pub created: u64,
     /// The position below which the slot's consumer needs no commits.

@@ -44,14 +44,19 @@ fn error_of(action: RowAction, table: &Table, identity: &[usize], published: &[P
         let is_other = |position| own(by, position).is_none_or(|own| !identity.contains(&own));
         by.filter().is_some_and(|filter| filter.columns().any(is_other))
     };
-    let omits_identity = |by: &Published<'_>| {
-        let lacks = |listed: &[usize], key: usize| listed.iter().all(|position| own(by, *position) != Some(key));
-        by.columns().is_some_and(|listed| is_full || identity.iter().any(|key| lacks(listed, *key)))
+    let omits_key = |by: &Published<'_>| {
+        let sent = by.sent_columns();
+        identity.iter().any(|key| sent.iter().all(|position| own(by, *position) != Some(*key)))
     };
+    let omits_identity = |by: &Published<'_>| by.columns().is_some() && (is_full || omits_key(by));
+    // Under FULL, the other columns identify the row, because they determine the generated ones.
+    let has_generated_key = !is_full && identity.iter().any(|key| table.columns[*key].generated.is_some());
     let detail = if published.iter().any(filters_others) {
         "Column used in the publication WHERE expression is not part of the replica identity."
     } else if published.iter().any(omits_identity) {
         "Column list used by the publication does not cover the replica identity."
+    } else if has_generated_key && published.iter().any(omits_key) {
+        "Replica identity must not contain unpublished generated columns."
     } else if is_full || !identity.is_empty() {
         return None;
     } else {

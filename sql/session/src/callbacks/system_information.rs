@@ -55,11 +55,11 @@ impl SystemInformation for SessionContext {
         drops_of_event(self)
     }
 
-    fn publication_tables(&self, name: &str, eval: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
+    fn publication_tables(&self, names: &[&str], eval: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
         let catalog = self.catalog()?;
         let search_path = SystemInformation::search_path(self);
         alluvium_catalog::stored::Deparser { catalog: &catalog, search_path: &search_path, eval }
-            .publication_tables(name)
+            .publication_tables(names)
     }
 
     fn transition_rows(&self, trigger: u32, new: bool) -> Result<alluvium_types::functions::FunctionRows> {

@@ -29,15 +29,32 @@ impl Deparser<'_> {
         Ok(filter.map(|filter| self.expression(filter, Some(table), false)).transpose()?.to_datum())
     }
 
-    /// The rows of `pg_get_publication_tables`.
-    pub fn publication_tables(&self, name: &str) -> Result<Vec<Row>> {
-        let Some(publication) = self.catalog.publication_by_name(name) else {
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("publication \"{name}\" does not exist")));
-        };
+    /// The rows of `pg_get_publication_tables`. A partition is left out if one of the publications sends it as an ancestor,
+    /// because a subscriber would otherwise copy its rows twice.
+    pub fn publication_tables(&self, names: &[&str]) -> Result<Vec<Row>> {
+        let mut seen = hashbrown::HashSet::new();
+        let mut published = Vec::new();
+        // Repeated names are skipped, so that the catalog bounds the size of the result.
+        for name in names.iter().filter(|name| seen.insert(**name)) {
+            alluvium_base::supervision::poll()?;
+            let Some(publication) = self.catalog.publication_by_name(name) else {
+                return Err(SqlError::new(
+                    SqlState::UNDEFINED_OBJECT,
+                    format!("publication \"{name}\" does not exist"),
+                ));
+            };
+            published.extend(self.catalog.published_tables(publication));
+        }
+        let roots = published.iter().filter(|found| found.root.is_partitioned());
+        let roots: hashbrown::HashSet<_> = roots.map(|found| found.root.oid).collect();
+        published
+            .retain(|found| !self.catalog.ancestors(found.root.oid).iter().any(|above| roots.contains(&above.oid)));
         let mut rows = Vec::new();
-        for found in self.catalog.published_tables(publication) {
+        for found in published {
+            let sent = found.sent_columns();
+            let columns = attribute_numbers((!sent.is_empty()).then_some(&sent));
             let filter = self.row_filter(found.filter(), found.root)?;
-            rows.push(vec![Datum::Oid(found.root.oid), attribute_numbers(found.columns()), filter]);
+            rows.push(vec![Datum::Oid(found.publication.oid), Datum::Oid(found.root.oid), columns, filter]);
         }
         Ok(rows)
     }
@@ -48,7 +65,8 @@ fn pg_publication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let PublishedActions { insert, update, delete, truncate } = found.actions;
         row!(rows,
             oid: found.oid, pubname: &found.name, pubowner: found.owner, puballtables: found.all_tables,
-            pubinsert: insert, pubupdate: update, pubdelete: delete, pubtruncate: truncate, pubviaroot: found.via_root);
+            pubinsert: insert, pubupdate: update, pubdelete: delete, pubtruncate: truncate, pubviaroot: found.via_root,
+            pubgencols: if found.publishes_generated { "s" } else { "n" });
     }
     Ok(())
 }
@@ -90,8 +108,7 @@ fn pg_publication_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result
     let catalog = context.catalog;
     for found in catalog.publications().flat_map(|publication| catalog.published_tables(publication)) {
         let table = found.root;
-        let listed = table.live_columns().filter(|(at, _)| found.columns().is_none_or(|columns| columns.contains(at)));
-        let names: Vec<String> = listed.map(|(_, column)| column.name.clone()).collect();
+        let names: Vec<String> = found.sent_columns().into_iter().map(|at| table.columns[at].name.clone()).collect();
         row!(rows,
             pubname: &found.publication.name, schemaname: schema(context, table.schema), tablename: &table.name,
             attnames: (!names.is_empty()).then(|| name_array(names)),
@@ -114,10 +131,11 @@ fn pg_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         row!(rows,
             oid: found.oid, subdbid: found.database, subskiplsn: Datum::PgLsn(found.skip_lsn.unwrap_or(0)),
             subname: &found.name, subowner: found.owner, subenabled: enabled, subbinary: found.binary,
-            substream: found.streaming, subtwophasestate: "d", subdisableonerr: found.disable_on_error,
+            substream: found.streaming.letter(), subtwophasestate: "d", subdisableonerr: found.disable_on_error,
+            subpasswordrequired: found.password_required, subrunasowner: found.run_as_owner, subfailover: found.failover,
             subconninfo: if shows_connection { found.connection.0.as_str() } else { "" },
             subslotname: found.slot_name.as_ref(), subsynccommit: &found.synchronous_commit,
-            subpublications: text_array(&found.publications));
+            subpublications: text_array(&found.publications), suborigin: if found.local_origin_only { "none" } else { "any" });
     }
     Ok(())
 }

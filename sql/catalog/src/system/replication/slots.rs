@@ -23,7 +23,9 @@ fn pg_replication_slots(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
             restart_lsn: (!slot.is_lost).then_some(Datum::PgLsn(slot.restart_lsn)),
             confirmed_flush_lsn: Datum::PgLsn(slot.confirmed_lsn),
             wal_status: if slot.is_lost { "lost" } else { "reserved" },
-            safe_wal_size: (!slot.is_lost).then_some(slot.safe_bytes.cast_signed()), two_phase: false);
+            safe_wal_size: (!slot.is_lost).then_some(slot.safe_bytes.cast_signed()), two_phase: false,
+            conflicting: false, invalidation_reason: slot.is_lost.then_some("wal_removed"), failover: slot.failover,
+            synced: false);
     }
     Ok(())
 }

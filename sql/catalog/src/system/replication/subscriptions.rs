@@ -56,15 +56,19 @@ fn pg_replication_origin_status(context: &SystemContext<'_>, rows: &mut Rows) ->
 fn pg_stat_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for SubscriptionStatus { oid, name, worker, tables, .. } in context.eval.ask_service(ListSubscriptions, &[])? {
         match worker.process.zip(worker.received) {
-            Some((process, last)) => row!(rows, subid: oid, subname: &name, pid: process.cast_signed(),
+            Some((process, last)) => {
+                row!(rows, subid: oid, subname: &name, worker_type: "apply", pid: process.cast_signed(),
                 received_lsn: lsn(last.lsn), last_msg_send_time: Datum::Timestamptz(last.sent_us),
                 last_msg_receipt_time: Datum::Timestamptz(last.received_us), latest_end_lsn: lsn(last.lsn),
-                latest_end_time: Datum::Timestamptz(last.sent_us)),
-            None => row!(rows, subid: oid, subname: &name, pid: worker.process.map(u32::cast_signed)),
+                latest_end_time: Datum::Timestamptz(last.sent_us))
+            }
+            None => row!(rows, subid: oid, subname: &name, worker_type: worker.process.map(|_| "apply"),
+                pid: worker.process.map(u32::cast_signed)),
         }
         for table in tables {
             if let TableState::Copying(process) = table.state {
-                row!(rows, subid: oid, subname: &name, pid: process.cast_signed(), relid: table.oid);
+                row!(rows, subid: oid, subname: &name, worker_type: "table synchronization", pid: process.cast_signed(),
+                    relid: table.oid);
             }
         }
     }

@@ -130,15 +130,8 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
         ],
         open: |context, _| rows(context.session.system_information().dropped_objects()),
     },
-    TableFunction {
-        name: "pg_get_publication_tables",
-        args: &[T::TEXT],
-        columns: &[("relid", T::OID), ("attrs", T::new(BaseType::Int2Vector)), ("qual", T::new(BaseType::PgNodeTree))],
-        open: |context, args| match &args[0] {
-            Datum::Text(name) => rows(context.session.system_information().publication_tables(name, context)),
-            _ => rows(Ok(Vec::new())),
-        },
-    },
+    super::replication::publication_tables(&[T::TEXT]),
+    super::replication::publication_tables(&[TEXTS]),
     TableFunction {
         name: "aclexplode",
         args: &[TEXTS],

@@ -127,7 +127,7 @@ pub trait SystemInformation: Send + Sync {
         Err(SqlError::unsupported("an event trigger without a session"))
     }
     /// The rows of `pg_get_publication_tables`.
-    fn publication_tables(&self, name: &str, eval: &crate::functions::EvalContext) -> Result<Vec<crate::Row>> {
+    fn publication_tables(&self, names: &[&str], eval: &crate::functions::EvalContext) -> Result<Vec<crate::Row>> {
         Err(SqlError::unsupported("reading a publication without a session"))
     }
     /// Returns whether the current role may read a column of a table, or the whole table if `column` is `None`.

@@ -1,11 +1,11 @@
 //! Signatures of the functions of replication slots, and the rows of their views.
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::{Result, SqlError, SqlState};
 
 use self::ReplicationFunction as F;
 use crate::functions::system::service::ServiceRequest;
 use crate::functions::{FunctionRows, TableFunction};
-use crate::{BaseType, DataType as T};
+use crate::{BaseType, DataType as T, Datum};
 
 /// A function with a row type that the replication service answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +52,7 @@ impl ServiceRequest for ListOrigins {
     }
 }
 
+const PUBLICATION_TABLES: &str = "pg_get_publication_tables";
 const CREATED: &[(&str, T)] = &[("slot_name", T::NAME), ("lsn", T::PG_LSN)];
 const ADVANCED: &[(&str, T)] = &[("slot_name", T::NAME), ("end_lsn", T::PG_LSN)];
 /// The argument types of `pg_logical_slot_get_changes` and its variants. The last argument is variadic.
@@ -106,11 +107,45 @@ const fn physical(args: &'static [T]) -> TableFunction {
     TableFunction { name, args, columns: CREATED, open: |_, _| Err(SqlError::unsupported("physical replication")) }
 }
 
+/// Returns `pg_get_publication_tables` for a list of names, or for an array of names.
+pub(super) const fn publication_tables(args: &'static [T]) -> TableFunction {
+    const COLUMNS: &[(&str, T)] = &[
+        ("pubid", T::OID),
+        ("relid", T::OID),
+        ("attrs", T::new(BaseType::Int2Vector)),
+        ("qual", T::new(BaseType::PgNodeTree)),
+    ];
+    TableFunction {
+        name: PUBLICATION_TABLES,
+        args,
+        columns: COLUMNS,
+        open: |context, args| {
+            let names = match args {
+                [Datum::Array(array)] => &array.elements[..],
+                [Datum::Null] => &[],
+                names => names,
+            };
+            let Some(names) = names.iter().map(Datum::as_str).collect::<Option<Vec<_>>>() else {
+                let message = "null array element not allowed in this context";
+                return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+            };
+            let rows = context.session.system_information().publication_tables(&names, context)?;
+            Ok(Box::new(rows.into_iter().map(Ok)))
+        },
+    }
+}
+
 /// The signatures of the replication functions. Unlike other set-returning functions, these are volatile.
 pub(crate) static TABLE_FUNCTIONS: &[TableFunction] = &[
     answered!("pg_create_logical_replication_slot", &[T::NAME, T::NAME], CREATED, F::CreateSlot),
     answered!("pg_create_logical_replication_slot", &[T::NAME, T::NAME, T::BOOL], CREATED, F::CreateSlot),
     answered!("pg_create_logical_replication_slot", &[T::NAME, T::NAME, T::BOOL, T::BOOL], CREATED, F::CreateSlot),
+    answered!(
+        "pg_create_logical_replication_slot",
+        &[T::NAME, T::NAME, T::BOOL, T::BOOL, T::BOOL],
+        CREATED,
+        F::CreateSlot
+    ),
     physical(&[T::NAME]),
     physical(&[T::NAME, T::BOOL]),
     physical(&[T::NAME, T::BOOL, T::BOOL]),
@@ -135,6 +170,9 @@ pub fn returns_one_row(name: &str) -> bool {
 /// Returns whether a set-returning function of this name takes `arguments` arguments, of which the last is a VARIADIC
 /// array.
 pub fn takes_variadic_array(name: &str, arguments: usize) -> bool {
+    if name == PUBLICATION_TABLES {
+        return arguments == 1;
+    }
     arguments == PACKED.len() && TABLE_FUNCTIONS.iter().any(|function| function.name == name && function.args == PACKED)
 }
 
@@ -148,7 +186,7 @@ impl TableFunction {
     }
 
     pub(crate) fn is_variadic(&self) -> bool {
-        self.args == READING && self.is_volatile()
+        self.args == READING && self.is_volatile() || self.args == [T::TEXT] && self.name == PUBLICATION_TABLES
     }
 }
 
@@ -161,6 +199,7 @@ pub struct SlotEntry {
     pub database: u32,
     pub is_temporary: bool,
     pub is_lost: bool,
+    pub failover: bool,
     /// The session that is using the slot, possibly on another compute.
     pub process: Option<u32>,
     pub restart_lsn: u64,

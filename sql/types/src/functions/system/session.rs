@@ -33,6 +33,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgBlockingPids, &[T::INT4], T::array_of(BaseType::Int4)).volatile(),
     session(F::PgLogicalEmitMessage, &[T::BOOL, T::TEXT, T::TEXT], T::PG_LSN).volatile(),
     session(F::PgLogicalEmitMessage, &[T::BOOL, T::TEXT, T::BYTEA], T::PG_LSN).volatile(),
+    session(F::PgLogicalEmitMessage, &[T::BOOL, T::TEXT, T::TEXT, T::BOOL], T::PG_LSN).volatile(),
+    session(F::PgLogicalEmitMessage, &[T::BOOL, T::TEXT, T::BYTEA, T::BOOL], T::PG_LSN).volatile(),
     session(F::PgNotify, &[T::TEXT, T::TEXT], T::VOID).nullable().volatile(),
     session(F::PgNotificationQueueUsage, &[], T::FLOAT8).volatile(),
     session(F::SetConfig, &[T::TEXT, T::TEXT, T::BOOL], T::TEXT).nullable().volatile(),
