@@ -138,7 +138,7 @@ enum CtlCommand {
     /// Moves a running database from Alluvium to PostgreSQL.
     ///
     /// Without a subcommand, it checks the database, copies it, and returns once PostgreSQL follows its changes. Repeat any command to
-    /// resume it. It connects to both databases, so it has no --api. It needs pg_dump of version 15 or later.
+    /// resume it. It connects to both databases, so it has no --api. It needs pg_dump of version 18 or later.
     Export(Box<export::ExportArguments>),
     /// Generates the passwords and tokens of a new cluster.
     ///

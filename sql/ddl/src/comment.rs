@@ -12,12 +12,13 @@ use super::transaction::{DdlTransaction, QualifiedName, qualified, relation_of_c
 
 /// COMMENT ON.
 pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, text }: &Comment) -> Result<()> {
+    let text = text.as_deref().map(|text| super::own_options::restore(work, *kind, object, text)).transpose()?;
     if *kind == ObjectKind::LargeObject {
-        return super::security::large_object::comment(work, object, text.as_deref());
+        return super::security::large_object::comment(work, object, text);
     }
     let (class, object, sub) = lock_own_object(work, "COMMENT ON", kind, object)?;
     // An empty comment is none.
-    match text.clone().filter(|text| !text.is_empty()) {
+    match text.filter(|text| !text.is_empty()).map(str::to_owned) {
         Some(text) => work.put(Object::Comment { class, object, sub, text }),
         None => work.delete_key(comment_key(work.context.database, class, object, sub)),
     }

@@ -38,6 +38,7 @@ mod views;
 
 mod expression;
 mod maintenance;
+mod own_options;
 mod sequence;
 mod standalone;
 #[cfg(test)]

@@ -160,6 +160,22 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTextSearch) 
     work.put(Object::TextSearch(object))
 }
 
+/// Sets the options from the comment of a dictionary. If they name a template, they replace its whole definition.
+pub(super) fn restore_options(
+    work: &mut DdlTransaction<'_>,
+    name: &ast::QualifiedName,
+    options: Vec<Definition>,
+) -> Result<()> {
+    let kind = ObjectKind::TextSearchDictionary;
+    if options.iter().all(|option| option.name.name != "template") {
+        return alter(work, &AlterTextSearch { kind, name: name.clone(), action: TextSearchAction::Options(options) });
+    }
+    let old = work.lock_own_text_search(kind, name)?;
+    let definition = TextSearchDefinition::Dictionary(new_dictionary(work, &options)?);
+    warn_of_stored_lexemes(work, old.oid);
+    work.put(Object::TextSearch(TextSearchObject { definition, ..old }))
+}
+
 /// Sends a warning for each index and generated column that has been computed with a changed dictionary or configuration.
 /// Searches can miss rows until these objects are computed again.
 fn warn_of_stored_lexemes(work: &DdlTransaction<'_>, changed: Oid) {

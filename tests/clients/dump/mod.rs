@@ -162,6 +162,7 @@ fn rights_and_constraints_of_newer_versions_keep_their_meaning() {
     const SCHEMA: &str = "
         CREATE ROLE admins; CREATE ROLE bob; CREATE ROLE carol; CREATE ROLE zed;
         GRANT zed TO bob WITH SET FALSE; GRANT admins TO carol WITH INHERIT FALSE, ADMIN TRUE; GRANT admins TO zed;
+        GRANT admins TO zed GRANTED BY carol;
         GRANT SET ON PARAMETER log_statement TO bob WITH GRANT OPTION; GRANT ALL ON PARAMETER app.mode TO zed;
         CREATE EXTENSION btree_gist;
         CREATE TABLE p (id int GENERATED ALWAYS AS IDENTITY, during int4range, span interval DEFAULT 'infinity',
@@ -170,25 +171,53 @@ fn rights_and_constraints_of_newer_versions_keep_their_meaning() {
         CREATE TABLE c (id int, during int4range, FOREIGN KEY (id, PERIOD during) REFERENCES p); INSERT INTO c VALUES (1, '[2,3)');
         GRANT ALL ON c TO zed; GRANT MAINTAIN ON c TO carol WITH GRANT OPTION; SET ROLE carol; GRANT MAINTAIN ON c TO bob";
     const MEANING: &str = "
-        SELECT roleid::regrole::text, member::regrole::text, admin_option, inherit_option, set_option
-            FROM alluvium_memberships ORDER BY 1, 2;
+        SELECT roleid::regrole::text, member::regrole::text, admin_option, inherit_option, set_option, grantor::regrole::text
+            FROM pg_auth_members ORDER BY 1, 2, 6;
         SELECT parname, paracl FROM pg_parameter_acl ORDER BY 1;
-        SELECT grantee::regrole::text, grantor::regrole, is_grantable FROM alluvium_maintainers ORDER BY 1;
+        SELECT unnest(relacl)::text FROM pg_class WHERE relname = 'c' ORDER BY 1;
         SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid IN ('p1'::regclass, 'c'::regclass) ORDER BY 1;
         INSERT INTO p1 (during) VALUES ('[1,2)') RETURNING id, span";
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let [source, target] = ["source", "target"].map(|name| Program::start(&temporary.path().join(name)));
     psql_text(source.address, &["-q"], SCHEMA);
     let dumped = run("pg_dumpall", source.address, &[]).replace("CREATE ROLE postgres;", "");
-    assert!(!dumped.contains("GRANT zed TO bob"), "a restricted membership is never granted in full: {dumped}");
     psql_text(target.address, &["-q"], &dumped);
     let meaning = psql_text(target.address, &["-qAt"], MEANING);
     assert_same("the restored server", &meaning, &psql_text(source.address, &["-qAt"], MEANING));
-    for line in
-        ["zed|bob|f|t|f", "bob|carol|f", "bob=s*/postgres", "PRIMARY KEY (id, during WITHOUT OVERLAPS)", "2|infinity"]
-    {
+    for line in [
+        "zed|bob|f|t|f",
+        "admins|zed|f|t|t|carol",
+        "bob=m/carol",
+        "bob=s*/postgres",
+        "PRIMARY KEY (id, during WITHOUT OVERLAPS)",
+        "2|infinity",
+    ] {
         assert!(meaning.contains(line), "{line} is not in {meaning}");
     }
     source.stop();
     target.stop();
+}
+
+#[test]
+fn options_that_postgres_lacks_survive_a_stay_in_postgres() {
+    const SCHEMA: &str = "SET client_min_messages = error;
+        CREATE TEXT SEARCH DICTIONARY same (TEMPLATE = synonym, SYNONYM_LIST = E'Car auto\\nit''s it', CASESENSITIVE = true);
+        CREATE TEXT SEARCH DICTIONARY stops (TEMPLATE = simple, STOPWORD_LIST = 'acme');
+        CREATE PUBLICATION p FOR ALL TABLES WITH (ddl, postgres_encoding = 'LATIN1'); COMMENT ON PUBLICATION p IS 'words';
+        CREATE PUBLICATION q WITH (publish_generated_columns = stored);
+        CREATE SUBSCRIPTION s CONNECTION 'host=h' PUBLICATION p
+            WITH (connect = false, ddl_role = postgres, copy_jobs = 5, origin = none, failover, run_as_owner, password_required = false)";
+    const MEANING: &str = "SELECT ts_lexize('same', 'Car'), ts_lexize('same', 'car'), ts_lexize('stops', 'acme');
+        SELECT ddl, postgres_encoding, obj_description(pubid) FROM alluvium_publications WHERE pubname = 'p';
+        SELECT ddl_role, copy_jobs, origin FROM alluvium_subscriptions";
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(temporary.path());
+    let postgres = Postgres::start();
+    load(program.address, "first", SCHEMA);
+    load(postgres.address, "stay", &dump(program.address, "first"));
+    load(program.address, "back", &dump(postgres.address, "stay"));
+    let meaning = psql_text(program.address, &["-qAt", "-d", "back"], MEANING);
+    assert_eq!(meaning, "{auto}||{}\nt|LATIN1|words\npostgres|5|none\n");
+    assert_same("the restored database", &dump(program.address, "back"), &dump(program.address, "first"));
+    program.stop();
 }

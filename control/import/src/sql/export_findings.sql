@@ -14,5 +14,8 @@ UNION ALL SELECT 'warning', 'SUBSCRIPTION ' || subname, 'is not exported, and mu
 UNION ALL SELECT 'warning', 'slot ' || slot_name, 'is not exported' FROM pg_replication_slots WHERE database = current_database()
 UNION ALL SELECT 'warning', 'MATERIALIZED VIEW ' || oid::regclass, 'is computed once after the copy; refresh it after the cutover'
     FROM pg_class WHERE relkind = 'm' AND relispopulated
+UNION ALL SELECT 'warning', 'TEXT SEARCH DICTIONARY ' || objoid::regdictionary::text,
+        'has a word list that the target keeps only as a comment, so searches will differ; install the list there as a file'
+    FROM pg_description WHERE classoid = 'pg_ts_dict'::regclass AND description LIKE '%alluvium_options: {%'
 UNION ALL SELECT 'warning', 'pg_cron', 'has jobs that are not exported; they stop at the cutover'
     FROM pg_extension WHERE extname = 'pg_cron'

@@ -555,7 +555,14 @@ fn pg_description(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             row!(rows, objoid: object, classoid: class, objsubid: 0i32, description: text);
         }
     }
-    for (class, object, sub, text) in context.comments().filter(|(class, ..)| !is_shared(*class)) {
+    let with_options = context.comments_with_options();
+    let plain = context
+        .comments()
+        .filter(|(class, object, ..)| !is_shared(*class) && !with_options.contains_key(&(*class, *object)));
+    for ((class, object), text) in &with_options {
+        row!(rows, objoid: *object, classoid: *class, objsubid: 0i32, description: text);
+    }
+    for (class, object, sub, text) in plain {
         row!(rows, objoid: object, classoid: class, objsubid: sub, description: text);
     }
     super::large_objects::add_descriptions(context, rows)

@@ -55,9 +55,9 @@ fn pg_ts_config_map(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 
 fn pg_ts_dict(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for object in context.catalog.all_text_search_objects() {
-        let Some(dictionary) = object.dictionary() else { continue };
+        let Some(dictionary) = object.dictionary().map(|found| found.portable()) else { continue };
         // pg_dump copies this text into its script, so it must not depend on `standard_conforming_strings`.
-        let options = dictionary.options().iter().map(|(name, value)| {
+        let options = dictionary.options.iter().map(|(name, value)| {
             let prefix = if value.contains('\\') { "E" } else { "" };
             format!("{name} = {prefix}'{}'", value.replace('\\', "\\\\").replace('\'', "''"))
         });

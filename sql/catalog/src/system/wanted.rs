@@ -153,6 +153,11 @@ impl<'a> SystemContext<'a> {
             .chain(self.custom_types().flat_map(|custom| custom.edges()))
     }
 
+    /// Returns those results of [`Catalog::comments_with_options`] that the current scan requests.
+    pub(super) fn comments_with_options(&self) -> std::collections::BTreeMap<(Oid, Oid), String> {
+        self.catalog.comments_with_options(&|oid| self.wanted.is_none_or(|wanted| wanted.oids.contains(&oid)))
+    }
+
     /// Returns the comments on the objects that the current scan requests, in the form of [`Catalog::comments`].
     pub(super) fn comments(&self) -> Objects<'a, (Oid, Oid, i32, &'a str)> {
         let catalog = self.catalog;

@@ -53,6 +53,8 @@ impl DdlTransaction<'_> {
         match statement {
             Ddl::CreatePublication(_) | Ddl::AlterPublication(_) => {}
             Ddl::AlterObject(alter) if alter.kind == ObjectKind::Publication => {}
+            // A comment may set options.
+            Ddl::Comment(comment) if comment.kind == ObjectKind::Publication => {}
             _ => return Ok(()),
         }
         let objects = changed_objects(before, &self.catalog);

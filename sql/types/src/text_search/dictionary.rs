@@ -97,6 +97,14 @@ pub struct Dictionary {
     lists: OnceLock<Arc<WordLists>>,
 }
 
+/// A dictionary as catalogs and dumps show it: a definition that PostgreSQL accepts, and the options that complete it here.
+pub struct PortableDictionary<'a> {
+    pub template: Template,
+    pub options: Vec<(&'a str, &'a str)>,
+    /// The other options. If `template` is among them, they replace the whole definition.
+    pub own_options: Vec<(&'a str, &'a str)>,
+}
+
 /// A dictionary's result for a token.
 pub(super) enum Outcome {
     /// The token is not recognized, and is passed to the next dictionary.
@@ -130,6 +138,18 @@ impl Dictionary {
     /// Returns the options, as lower-case names with values.
     pub fn options(&self) -> &[(String, String)] {
         &self.options
+    }
+
+    /// Divides the definition into the part that PostgreSQL accepts and the rest.
+    pub fn portable(&self) -> PortableDictionary<'_> {
+        let all = self.options.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        if self.template == Template::Synonym {
+            // PostgreSQL's template needs a file. The substitute passes every word on, as an empty list of synonyms would.
+            let own_options = all.chain([("template", self.template.name())]).collect();
+            return PortableDictionary { template: Template::Simple, options: vec![("accept", "false")], own_options };
+        }
+        let (own_options, options) = all.partition(|(name, _)| *name == STOP_WORD_LIST);
+        PortableDictionary { template: self.template, options, own_options }
     }
 
     /// Checks the options.

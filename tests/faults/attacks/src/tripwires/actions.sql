@@ -240,6 +240,8 @@ COMMENT ON CONSTRAINT rule ON plain IS 'text'; COMMENT ON FUNCTION defaulted IS 
 
 -- Roles and privileges.
 CREATE ROLE wired_other; ALTER ROLE wired_other NOLOGIN; GRANT wired_owner TO wired_other; DROP ROLE wired_other
+CREATE ROLE wired_other ADMIN wired_owner; GRANT wired_other TO postgres GRANTED BY wired_owner; REVOKE wired_other FROM wired_owner CASCADE
+ALTER DEFAULT PRIVILEGES GRANT SELECT ON LARGE OBJECTS TO wired_owner; SELECT lo_create(0)
 GRANT ALL ON ALL TABLES IN SCHEMA app TO PUBLIC; GRANT SELECT (a) ON plain TO PUBLIC; REVOKE ALL ON ALL ROUTINES IN SCHEMA app FROM PUBLIC
 GRANT USAGE ON TYPE plain TO PUBLIC
 ALTER DEFAULT PRIVILEGES FOR ROLE wired_owner GRANT SELECT ON TABLES TO PUBLIC
@@ -249,6 +251,8 @@ DROP OWNED BY wired_owner CASCADE
 -- Logical replication. The workers of subscriptions are among the background tasks.
 CREATE PUBLICATION made FOR ALL TABLES; SELECT * FROM pg_publication_tables
 CREATE PUBLICATION made FOR TABLE {table} WHERE (id > 0)
+CREATE PUBLICATION made FOR TABLE plain WITH (publish_generated_columns = stored); SELECT * FROM pg_get_publication_tables('made', 'filtered')
+COMMENT ON PUBLICATION filtered IS 'alluvium_options: { "postgres_encoding": "UTF8" }'
 ALTER PUBLICATION filtered ADD TABLE child
 ALTER PUBLICATION filtered SET TABLE plain WHERE (id > 1)
 ALTER PUBLICATION filtered SET (publish = 'insert', publish_via_partition_root = true)
