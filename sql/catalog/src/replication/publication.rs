@@ -96,10 +96,9 @@ impl<'a> Published<'a> {
         if let Some(listed) = self.columns() {
             return listed.to_vec();
         }
-        let sent = self
-            .root
-            .live_columns()
-            .filter(|(_, column)| column.generated.is_none() || self.publication.publishes_generated);
+        let sent = self.root.live_columns().filter(|(_, column)| {
+            column.generated.is_none() || self.publication.publishes_generated && !column.is_virtual
+        });
         sent.map(|(position, _)| position).collect()
     }
 }

@@ -237,6 +237,9 @@ fn column_list(
             return Err(refused(SqlState::INVALID_COLUMN_REFERENCE, "cannot use system"));
         }
         let at = position(table, name)?;
+        if table.columns[at].is_virtual {
+            return Err(refused(SqlState::INVALID_COLUMN_REFERENCE, "cannot use virtual generated"));
+        }
         if !positions.insert(at) {
             return Err(refused(SqlState::DUPLICATE_OBJECT, "duplicate"));
         }
