@@ -7,5 +7,6 @@ pub(crate) mod dump;
 pub(crate) mod dump_views;
 pub(crate) mod large_objects;
 pub(crate) mod prompt;
+mod protocol_versions;
 pub(crate) mod psql;
 pub(crate) mod python_drivers;

@@ -1,4 +1,4 @@
-//! Backend messages of protocol 3.0, appended to an output buffer.
+//! Backend messages of protocol 3, appended to an output buffer.
 
 use alluvium_base::error::{ErrorFields, Result, SqlError};
 use alluvium_notifications::Notification;
@@ -114,17 +114,17 @@ pub fn parameter_status(out: &mut Vec<u8>, name: &str, value: &str, encoding: En
 }
 
 /// Appends a BackendKeyData message.
-pub fn backend_key_data(out: &mut Vec<u8>, process: u32, secret: u32) {
+pub fn backend_key_data(out: &mut Vec<u8>, process: u32, secret: &[u8]) {
     message(out, b'K', |out| {
         out.put_u32(process);
-        out.put_u32(secret);
+        out.put_slice(secret);
     });
 }
 
-/// Appends NegotiateProtocolVersion, which announces protocol 3.0 and lists the unrecognized options.
-pub fn negotiate_protocol_version(out: &mut Vec<u8>, unknown_options: &[String]) {
+/// Appends NegotiateProtocolVersion, which announces the version that the session uses and lists the unrecognized options.
+pub fn negotiate_protocol_version(out: &mut Vec<u8>, minor_version: u16, unknown_options: &[String]) {
     message(out, b'v', |out| {
-        out.put_u32(3 << 16);
+        out.put_u32(3 << 16 | u32::from(minor_version));
         out.put_u32(u32::try_from(unknown_options.len()).expect("a start-up packet holds few options"));
         unknown_options.iter().for_each(|option| text(out, option));
     });

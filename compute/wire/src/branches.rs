@@ -138,8 +138,8 @@ impl Relay {
 
 /// Forwards a cancel request to all destinations, because the request names no branch. Only the intended session
 /// matches the secret.
-pub(crate) async fn cancel(destinations: Vec<Destination>, client: SocketAddr, process: u32, secret: u32) {
-    let body = [CANCEL_REQUEST, process, secret].map(u32::to_be_bytes).concat();
+pub(crate) async fn cancel(destinations: Vec<Destination>, client: SocketAddr, process: u32, secret: &[u8]) {
+    let body = [&CANCEL_REQUEST.to_be_bytes()[..], &process.to_be_bytes(), secret].concat();
     for destination in destinations {
         match destination {
             Destination::Hosted(hosted) => hosted.server.activity.cancel(process, secret),

@@ -1,4 +1,4 @@
-//! Frontend messages of protocol 3.0, decoded from one complete frame without copying.
+//! Frontend messages of protocol 3, decoded from one complete frame without copying.
 //!
 //! Every read is bounds-checked: a frame of any content gives a message or [`Malformed`], never a panic
 //! and never an allocation larger than the frame. (The codec of the pgwire crate reads past a frame's

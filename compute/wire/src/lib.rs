@@ -4,7 +4,7 @@
 //! accept → startup → access (rules, authentication) → Server::connect → Connection::run
 //! ```
 //!
-//! The protocol is version 3.0. Frames are decoded by our own `frontend` module (why: see there).
+//! The protocol is version 3.0 or 3.2. Frames are decoded by our own `frontend` module (why: see there).
 //!
 //! # Invariants
 //!
@@ -384,9 +384,14 @@ impl Front {
         };
         attempt.client = origin.client;
         let mut opening = startup::open(stream, input, self.config.tls.is_some()).await?;
-        if let (Opening::Encryption, Some(tls)) = (&opening, &self.config.tls) {
+        if let (Opening::Encryption | Opening::DirectEncryption, Some(tls)) = (&opening, &self.config.tls) {
             let tls = tls.borrow().clone();
-            stream.encrypt(&tls).await?;
+            stream.encrypt(&tls, input.split().to_vec()).await?;
+            // Without this check, an attacker could redirect the TLS connection of another protocol's client to this port.
+            if opening == Opening::DirectEncryption && !stream.has_negotiated_protocol() {
+                let message = "received direct SSL connection request without ALPN protocol negotiation extension";
+                return Err(startup::violation(message).into());
+            }
             opening = startup::open(stream, input, false).await?;
         }
         if let Opening::Startup(startup) = &opening {
@@ -399,13 +404,13 @@ impl Front {
             }
             Opening::Startup(startup) => startup,
             Opening::Cancel { process, secret } => {
-                self.server.activity.cancel(process, secret);
+                self.server.activity.cancel(process, &secret);
                 if let Some(others) = &self.config.other_branches {
-                    branches::cancel(others.in_use(), origin.client, process, secret).await;
+                    branches::cancel(others.in_use(), origin.client, process, &secret).await;
                 }
                 return Ok(None);
             }
-            Opening::Closed | Opening::Encryption => return Ok(None),
+            Opening::Closed | Opening::Encryption | Opening::DirectEncryption => return Ok(None),
         };
         origin.check_branch(&self.config.branch)?;
         attempt.branch = branches::take_option(&mut startup);
@@ -426,13 +431,16 @@ impl Front {
             let relay = Relay::open(address, origin.client, &branch, &startup, tls).await?;
             return Ok(Some(Admitted::Relay(relay, slot)));
         }
-        if startup.minor_version > 0 || !startup.unknown_options.is_empty() {
+        let minor_version = startup.minor_version.min(startup::NEWEST_MINOR_VERSION);
+        if minor_version != startup.minor_version || !startup.unknown_options.is_empty() {
             let mut out = Vec::new();
-            backend::negotiate_protocol_version(&mut out, &startup.unknown_options);
+            backend::negotiate_protocol_version(&mut out, minor_version, &startup.unknown_options);
             stream.write_all(&out).await?;
             stream.flush().await?;
         }
         self.authenticate(stream, input, &startup.user, &demand).await?;
+        #[expect(clippy::disallowed_methods, reason = "a secret must not repeat, also not in tests")]
+        let secret = rand::rng().random_iter().take(startup.cancel_key_bytes()).collect();
         let Startup { user, database, settings, is_replication, .. } = startup;
         let is_checked_in_both = others.is_some() && !demand.is_unrestricted;
         // A password shows this too, but `trust` and a certificate do not.
@@ -455,8 +463,6 @@ impl Front {
             let message = format!("role \"{user}\" can act as a superuser in branch {branch:?}, but not in {own:?}");
             return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message).into());
         }
-        #[expect(clippy::disallowed_methods, reason = "a secret must not repeat, also not in tests")]
-        let secret = rand::rng().random();
         let client = origin.client.to_string();
         let encryption = stream.encryption();
         let system_user = demand.system_user(&user, encryption.as_ref());
@@ -491,7 +497,8 @@ impl Front {
         for (name, value) in session.context().settings().reports() {
             backend::parameter_status(&mut out, name, value, encoding);
         }
-        backend::backend_key_data(&mut out, session.context().activity.process, secret);
+        let activity = &session.context().activity;
+        backend::backend_key_data(&mut out, activity.process, &activity.secret);
         Ok(Some(Admitted::Session(out, session, (slot, hosted))))
     }
 

@@ -196,29 +196,46 @@ fn poll(requests: &mut [libc::pollfd], longest: Duration) {
 }
 
 /// The byte stream of a [`Socket`].
-pub(super) struct ClientStream(Arc<Socket>);
+pub(super) struct ClientStream {
+    socket: Arc<Socket>,
+    /// Input that has been put back, and is read before that of the socket.
+    unread: Vec<u8>,
+}
 
 impl ClientStream {
     /// Takes over a socket that the runtime has accepted.
     pub(super) fn new(stream: tokio::net::TcpStream) -> io::Result<Self> {
-        Ok(Self(Arc::new(Socket { waiter: Mutex::new(Waiter::Runtime(None)), stream: stream.into_std()? })))
+        let socket = Arc::new(Socket { waiter: Mutex::new(Waiter::Runtime(None)), stream: stream.into_std()? });
+        Ok(Self { socket, unread: Vec::new() })
+    }
+
+    /// Makes the next reads return `input`, which the caller has read from this stream.
+    pub(super) fn put_back(&mut self, input: Vec<u8>) {
+        assert!(self.unread.is_empty(), "input is put back only once");
+        self.unread = input;
     }
 
     /// The socket, which the detection of disconnects and the placement share with this stream.
     pub(super) fn socket(&self) -> &Arc<Socket> {
-        &self.0
+        &self.socket
     }
 }
 
 impl AsyncRead for ClientStream {
     fn poll_read(self: Pin<&mut Self>, task: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.0.poll_read(task, buffer)
+        let Self { socket, unread } = self.get_mut();
+        if unread.is_empty() {
+            return socket.poll_read(task, buffer);
+        }
+        let rest = unread.split_off(unread.len().min(buffer.remaining()));
+        buffer.put_slice(&std::mem::replace(unread, rest));
+        Poll::Ready(Ok(()))
     }
 }
 
 impl AsyncWrite for ClientStream {
     fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.0.poll_write(task, bytes)
+        self.socket.poll_write(task, bytes)
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -227,7 +244,7 @@ impl AsyncWrite for ClientStream {
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         // This can fail only because the client has closed the connection first.
-        let _ = self.0.stream.shutdown(Shutdown::Write);
+        let _ = self.socket.stream.shutdown(Shutdown::Write);
         Poll::Ready(Ok(()))
     }
 }

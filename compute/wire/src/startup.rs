@@ -10,6 +10,10 @@ use super::limits;
 pub const SSL_REQUEST: u32 = 80_877_103;
 const GSSENC_REQUEST: u32 = 80_877_104;
 pub const CANCEL_REQUEST: u32 = 80_877_102;
+/// The newest minor version of protocol 3. It differs from 3.0 only in the length of the key for cancel requests.
+pub const NEWEST_MINOR_VERSION: u16 = 2;
+/// The first byte of a TLS handshake. No start-up packet is long enough to begin with it.
+const TLS_HANDSHAKE: u8 = 0x16;
 
 /// The first request of a connection.
 #[derive(Debug, PartialEq, Eq)]
@@ -20,10 +24,12 @@ pub enum Opening {
     Cancel {
         /// Process number of the session.
         process: u32,
-        secret: u32,
+        secret: Vec<u8>,
     },
     /// A request for encryption, which the server has already accepted.
     Encryption,
+    /// The beginning of a TLS handshake that no request has preceded. Its bytes are still in the input buffer.
+    DirectEncryption,
     /// The connection was closed without a request.
     Closed,
 }
@@ -45,6 +51,13 @@ pub struct Startup {
     pub is_replication: bool,
     /// The packet as it was sent, without its length.
     pub packet: Vec<u8>,
+}
+
+impl Startup {
+    /// Returns the length of the session's key for cancel requests.
+    pub fn cancel_key_bytes(&self) -> usize {
+        if self.minor_version >= 2 { 32 } else { 4 }
+    }
 }
 
 /// Why a connection ends before its session begins.
@@ -79,10 +92,13 @@ pub async fn open<S: AsyncRead + AsyncWrite + Unpin>(
     offers_tls: bool,
 ) -> Result<Opening, OpeningError> {
     // A client asks for SSL once and for GSS once; more is mischief.
-    for _ in 0..4 {
+    for earlier_requests in 0..4 {
         // A driver that is closed while it connects sends Terminate first, and expects no answer.
         if !fill(stream, input, 4).await? || input.starts_with(b"X\0\0\0") {
             return Ok(Opening::Closed);
+        }
+        if offers_tls && earlier_requests == 0 && input[0] == TLS_HANDSHAKE {
+            return Ok(Opening::DirectEncryption);
         }
         let length = u32::from_be_bytes([input[0], input[1], input[2], input[3]]) as usize;
         if !(8..=limits::STARTUP_PACKET_BYTES).contains(&length) {
@@ -108,8 +124,8 @@ pub async fn open<S: AsyncRead + AsyncWrite + Unpin>(
                 stream.write_all(b"N").await?;
                 stream.flush().await?;
             }
-            CANCEL_REQUEST if packet.len() == 8 => {
-                return Ok(Opening::Cancel { process: packet.get_u32(), secret: packet.get_u32() });
+            CANCEL_REQUEST if (5..=4 + limits::CANCEL_KEY_BYTES).contains(&packet.len()) => {
+                return Ok(Opening::Cancel { process: packet.get_u32(), secret: packet.to_vec() });
             }
             CANCEL_REQUEST => return Err(violation("invalid length of cancel request packet").into()),
             _ => return parse(code, &packet).map(Opening::Startup).map_err(OpeningError::Tell),
@@ -134,7 +150,7 @@ fn parse(version: u32, packet: &[u8]) -> Result<Startup, SqlError> {
     if major != 3 {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
-            format!("unsupported frontend protocol {major}.{minor}: server supports 3.0 to 3.0"),
+            format!("unsupported frontend protocol {major}.{minor}: server supports 3.0 to 3.{NEWEST_MINOR_VERSION}"),
         ));
     }
     let sent = [&version.to_be_bytes(), packet].concat();

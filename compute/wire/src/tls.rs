@@ -21,9 +21,14 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::socket::ClientStream;
 
+/// The name of PostgreSQL's protocol in ALPN (RFC 7301).
+const ALPN_PROTOCOL: &[u8] = b"postgresql";
+
 /// A certificate with its key.
 pub struct Tls {
     acceptor: TlsAcceptor,
+    /// The acceptor of the PostgreSQL port. It refuses a client that offers only other protocols.
+    postgres_acceptor: TlsAcceptor,
     /// SHA-256 of the certificate, in hexadecimal.
     fingerprint: String,
     /// The hash of the certificate for channel binding, if the standard defines the hash function to use.
@@ -79,7 +84,15 @@ impl Tls {
         let config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_client_cert_verifier(verifier).with_single_cert(chain, key))?;
-        Ok(Tls { acceptor: Arc::new(config).into(), fingerprint, binding, verifies_clients: clients.is_some() })
+        let mut postgres = config.clone();
+        postgres.alpn_protocols = vec![ALPN_PROTOCOL.to_vec()];
+        Ok(Tls {
+            acceptor: Arc::new(config).into(),
+            postgres_acceptor: Arc::new(postgres).into(),
+            fingerprint,
+            binding,
+            verifies_clients: clients.is_some(),
+        })
     }
 
     /// Returns the certificate's fingerprint, for [`pinned_connector`].
@@ -97,7 +110,7 @@ impl Tls {
         pinned_connector(&self.fingerprint).connect(ServerName::from(socket.peer_addr()?.ip()), socket).await
     }
 
-    /// Returns the acceptor for a connection that does not begin with PostgreSQL's SSLRequest.
+    /// Returns the acceptor for a port other than the PostgreSQL port.
     pub fn acceptor(&self) -> TlsAcceptor {
         self.acceptor.clone()
     }
@@ -170,14 +183,20 @@ pub(super) enum Stream {
 }
 
 impl Stream {
-    /// Runs the TLS handshake that the client has requested.
-    pub(super) async fn encrypt(&mut self, tls: &Tls) -> io::Result<()> {
-        let Stream::Plain(plain) = std::mem::replace(self, Stream::Lost) else {
+    /// Runs the TLS handshake that the client has requested. `begun` is the part of it that has been read already.
+    pub(super) async fn encrypt(&mut self, tls: &Tls, begun: Vec<u8>) -> io::Result<()> {
+        let Stream::Plain(mut plain) = std::mem::replace(self, Stream::Lost) else {
             return Err(io::ErrorKind::InvalidInput.into());
         };
-        let encrypted = tls.acceptor.accept(plain).await?;
+        plain.put_back(begun);
+        let encrypted = tls.postgres_acceptor.accept(plain).await?;
         *self = Stream::Encrypted(Box::new(encrypted), tls.binding.clone());
         Ok(())
+    }
+
+    /// Whether the client has chosen PostgreSQL's protocol in its TLS handshake.
+    pub(super) fn has_negotiated_protocol(&self) -> bool {
+        matches!(self, Stream::Encrypted(encrypted, _) if encrypted.get_ref().1.alpn_protocol() == Some(ALPN_PROTOCOL))
     }
 
     /// The channel binding data of the server's certificate.

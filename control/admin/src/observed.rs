@@ -194,7 +194,7 @@ impl Observed {
         if terminate {
             session.interrupt.raise(InterruptReason::Shutdown);
         } else {
-            self.server.activity.cancel(session.process, session.secret);
+            self.server.activity.cancel(session.process, &session.secret);
         }
         true
     }

@@ -194,13 +194,11 @@ impl JobRun {
     }
 
     /// Logs in as a client would, without a password.
-    #[expect(clippy::disallowed_methods, reason = "the secret of cancel requests must not be guessed")]
     fn connect(&self) -> Result<Session> {
         let session = self.server.connect(ConnectionRequest {
             user: self.job.role.clone(),
             database: self.job.database.clone(),
             settings: vec![("application_name".to_owned(), "pg_cron".to_owned())],
-            secret: rand::random(),
             ..ConnectionRequest::default()
         })?;
         *self.control.session.lock() = Arc::downgrade(session.context());

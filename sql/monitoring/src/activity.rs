@@ -49,7 +49,7 @@ pub struct SessionActivity {
     /// The process number that is reported to the client.
     pub process: u32,
     /// Secret that a cancel request must bring.
-    pub secret: u32,
+    pub secret: Vec<u8>,
     /// Role name.
     pub user: String,
     /// The OID of the role named by `user`.
@@ -246,9 +246,11 @@ impl Activity {
     }
 
     /// Handles a client's cancel request. A wrong secret is silently ignored, as in PostgreSQL.
-    pub fn cancel(&self, process: u32, secret: u32) {
+    pub fn cancel(&self, process: u32, secret: &[u8]) {
         if let Some(session) = self.session(process)
-            && session.secret == secret
+            && session.secret.len() == secret.len()
+            // The time of this comparison does not reveal how many bytes are right.
+            && session.secret.iter().zip(secret).fold(0, |difference, (own, given)| difference | (own ^ given)) == 0
             && session.now.lock().state == ActivityState::Active
         {
             session.interrupt.raise(InterruptReason::UserCancel);

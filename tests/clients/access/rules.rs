@@ -46,6 +46,8 @@ fn rules_choose_the_method_and_are_reloaded() {
             ("user=ann password=a replication=database", rejected),
             ("user=ann password=a sslmode=require channel_binding=require", ""),
             ("user=ann password=a sslmode=require replication=database", ""),
+            ("user=ann password=a sslmode=require sslnegotiation=direct channel_binding=require", ""),
+            ("user=ann password=a sslmode=require min_protocol_version=3.2", ""),
             ("user=ann password=b sslmode=require", WRONG_PASSWORD),
             ("user=ann password=a sslmode=require dbname=template1", unlisted),
             ("user=root password=r sslmode=require", "no pg_hba.conf entry"),

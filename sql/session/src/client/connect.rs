@@ -28,8 +28,8 @@ pub struct ConnectionRequest {
     pub client: String,
     /// `address:port` of the server that the client has reached.
     pub server: String,
-    /// Secret for cancel requests: random.
-    pub secret: u32,
+    /// The random key that a cancel request must bring. No request of a client matches an empty key.
+    pub secret: Vec<u8>,
     /// The TLS session, if the connection has one.
     pub encryption: Option<Encryption>,
     /// The value of `system_user`, as `method:identity`. It is `None` if the client has not proved an identity.
