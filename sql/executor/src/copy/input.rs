@@ -335,13 +335,13 @@ impl Sink {
         block.error.filter(|_| !self.ended).map_or(Ok(()), |error| Err(self.at_next_line(error.into())))
     }
 
-    /// Counts a line. False for the header and the end marker.
+    /// Counts a line. False for the header and the end marker, which only the text format has.
     #[inline]
     fn begin_line(&mut self, line: &[u8]) -> Result<bool> {
         self.context.poll()?;
         self.line_number += 1;
         match std::mem::take(&mut self.header) {
-            Header::None => self.ended = line == b"\\.",
+            Header::None => self.ended = line == b"\\." && self.parser.options.format == CopyFormat::Text,
             Header::Names => return Ok(false),
             Header::Match => {
                 self.parser.match_header(line).map_err(|error| self.in_line(error.into(), line))?;

@@ -286,7 +286,10 @@ pub(super) fn split_text<'a>(line: &'a [u8], options: &CopyOptions, fields: &mut
     while let Some(skip) = line.get(at..).and_then(|rest| memchr2(b'\\', options.delimiter, rest)) {
         at += skip;
         if line[at] == b'\\' {
-            // Whatever follows it is data.
+            if line.get(at + 1) == Some(&b'.') {
+                return Err(bad_format("end-of-copy marker is not alone on its line"));
+            }
+            // Whatever else follows it is data.
             escaped = true;
             at += 2;
             continue;

@@ -105,7 +105,6 @@ fn csv_lines() {
         ("(format csv, null 'NIL', delimiter ';')", b"NIL;\"NIL\"\n", "null NIL"),
         ("csv header", b"a,b\n1,x\n", "1 x"),
         ("(format csv, header match)", b"a,\"b\"\n1,x\n", "1 x"),
-        ("(format csv)", b"1,a\n\\.\n9,z\n", "1 a"),
     ];
     for (options, data, expected) in cases {
         assert_eq!(read(options, data).as_deref(), Ok(*expected), "{options} {:?}", String::from_utf8_lossy(data));
@@ -128,6 +127,20 @@ fn errors_tell_line_and_column() {
             SqlState::BAD_COPY_FILE_FORMAT,
             "extra data after last expected column",
             "COPY t, line 1: \"1\ta\tc\"",
+        ),
+        (
+            "(format csv)",
+            b"1,a\n\\.\n",
+            SqlState::INVALID_TEXT_REPRESENTATION,
+            "invalid input syntax for type integer: \"\\.\"",
+            "COPY t, line 2, column a: \"\\.\"",
+        ),
+        (
+            "",
+            b"1\ta\\.\n",
+            SqlState::BAD_COPY_FILE_FORMAT,
+            "end-of-copy marker is not alone on its line",
+            "COPY t, line 1: \"1\ta\\.\"",
         ),
         ("", b"1\n", SqlState::BAD_COPY_FILE_FORMAT, "missing data for column \"b\"", "COPY t, line 1: \"1\""),
         (
