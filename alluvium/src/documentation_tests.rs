@@ -39,6 +39,9 @@ const HEADER: &str = "| name | values | default | context | reported | |\n|---|-
 fn section(effect: Effect) -> &'static str {
     match effect {
         Effect::Full => "### Implemented",
+        Effect::Fixed => {
+            "### Read-only\n\nThese describe the server. Where an option sets one, its value replaces the default."
+        }
         Effect::Limited(_) => "### Limited to some values\n\nPostgreSQL's other values are refused with 0A000.",
         Effect::None => "### Accepted, no effect\n\nThese tune parts of PostgreSQL that do not exist here.",
     }
@@ -70,7 +73,7 @@ fn values(definition: &Definition) -> String {
             let words = words.iter().map(|word| if word.is_empty() { "(empty)" } else { word });
             words.collect::<Vec<_>>().join(", ")
         }
-        Kind::Real => "number".to_owned(),
+        Kind::Real { .. } => "number".to_owned(),
         Kind::Text => "text".to_owned(),
         Kind::Lsn => "position in the log".to_owned(),
         Kind::Encoding => "the name of an encoding".to_owned(),
@@ -168,7 +171,7 @@ fn render() -> String {
     let mut page = INTRODUCTION.to_owned();
     render_commands(&mut page);
     page.push_str(SESSION);
-    for heading in [Effect::Full, Effect::Limited(&[]), Effect::None].map(section) {
+    for heading in [Effect::Full, Effect::Fixed, Effect::Limited(&[]), Effect::None].map(section) {
         let _ = write!(page, "\n{heading}\n\n{HEADER}");
         for definition in DEFINITIONS.iter().filter(|definition| section(definition.effect) == heading) {
             let _ = writeln!(page, "{}", session_setting(definition));

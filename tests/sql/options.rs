@@ -184,6 +184,18 @@ async fn timeouts_take_effect() {
 }
 
 #[tokio::test]
+async fn long_lock_waits_are_logged() {
+    let (server, holder) = Server::start("SELECT pg_advisory_lock(1)").await;
+    let waiter = connect(&server.config("postgres", "postgres")).await;
+    run(&waiter, "SET log_lock_waits = on").await;
+    tokio::join!(run(&waiter, "SELECT pg_advisory_lock(1)"), async {
+        server.log_with("still waiting for a lock after").await;
+        run(&holder, "SELECT pg_advisory_unlock(1)").await;
+    });
+    server.log_with("acquired a lock after").await;
+}
+
+#[tokio::test]
 async fn statements_are_logged_without_passwords() {
     let (server, admin) = Server::start("SET log_statement = ddl").await;
     run(&admin, "CREATE TABLE t (a text); INSERT INTO t VALUES ('unlogged')").await;

@@ -73,7 +73,15 @@ impl AccessArguments {
             AuditFailure::Continue => OnFailure::Continue,
         };
         let audit = self.audit_dir.as_ref().map(|path| AuditFiles::open(path, self.audit_file_size, on_failure));
+        let files = [
+            ("hba_file", &self.hba_file),
+            ("ssl_ca_file", &self.tls_client_authority),
+            ("ssl_cert_file", &self.tls.tls_certificate),
+            ("ssl_crl_file", &self.tls_client_crl),
+            ("ssl_key_file", &self.tls.tls_key),
+        ];
         Ok(ClientAccess {
+            files: files.into_iter().filter_map(|(setting, path)| Some((setting, path.clone()?))).collect(),
             tls: self.tls.load(self.tls_client_authority.clone(), self.tls_client_crl.clone())?,
             rules: rules.transpose()?,
             login_limit: NonZeroU32::new(self.max_failed_logins).map(|failures| Arc::new(LoginLimit::new(failures))),

@@ -15,11 +15,11 @@ use tokio::sync::watch;
 pub struct TlsArguments {
     /// PEM file with the server certificate and its chain. Reloaded when it changes, and on SIGHUP.
     #[arg(long, env = "ALLUVIUM_TLS_CERTIFICATE", requires = "tls_key")]
-    tls_certificate: Option<PathBuf>,
+    pub(super) tls_certificate: Option<PathBuf>,
 
     /// PEM file with the private key of --tls-certificate.
     #[arg(long, env = "ALLUVIUM_TLS_KEY", requires = "tls_certificate")]
-    tls_key: Option<PathBuf>,
+    pub(super) tls_key: Option<PathBuf>,
 }
 
 impl TlsArguments {

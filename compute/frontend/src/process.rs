@@ -68,6 +68,10 @@ impl ComputeProcess {
             .with_audit_log(access.audit.as_ref().map(|files| files.of_branch(settings.branch_name)))
             .with_free_bytes(free_bytes)
             .with_operator_memory(usize::try_from(settings.operator_memory_bytes).unwrap_or(usize::MAX));
+        let paths = access.files.iter().cloned().chain([("data_directory", settings.temporary.clone())]);
+        let server = paths.fold(server, |server, (setting, path)| {
+            server.with_default(setting, std::path::absolute(&path).unwrap_or(path).display().to_string())
+        });
         #[cfg(feature = "columnar")]
         let server = crate::columnar::add_engine(server, self, settings)?;
         Ok(Arc::new(server))

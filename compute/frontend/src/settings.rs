@@ -74,6 +74,8 @@ pub struct ClientAccess {
     pub login_limit: Option<Arc<LoginLimit>>,
     /// The audit log.
     pub audit: Option<Arc<AuditFiles>>,
+    /// The files of the certificates and the rules, each with the name of the setting that shows its path.
+    pub files: Vec<(&'static str, PathBuf)>,
 }
 
 impl ClientAccess {

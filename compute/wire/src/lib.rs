@@ -148,6 +148,8 @@ const DRAIN_PAUSE: Duration = Duration::from_millis(20);
 struct Front {
     server: Arc<Server>,
     config: WireConfig,
+    /// The address of the listener, unless it is a [`MemoryListener`].
+    address: Option<SocketAddr>,
     sessions: AtomicUsize,
     /// Relayed connections. They have not authenticated here, so they must not use up the slots of `sessions`.
     relays: AtomicUsize,
@@ -234,7 +236,7 @@ async fn accept(
     config: WireConfig,
     mut stop: watch::Receiver<Option<Duration>>,
 ) {
-    let front = Front::new(server, config, stop.clone());
+    let front = Front::new(server, config, listener.local_addr().ok(), stop.clone());
     // UNSUPERVISED: the task resolves the names of proxies for the listener.
     let resolving = tokio::spawn(front.proxies.clone().resolve());
     if let Err(error) = watchdog::start(Arc::downgrade(&front.watchers)) {
@@ -281,11 +283,17 @@ async fn asked_to_stop(stop: &mut watch::Receiver<Option<Duration>>) -> Duration
 }
 
 impl Front {
-    fn new(server: Arc<Server>, config: WireConfig, stop: watch::Receiver<Option<Duration>>) -> Arc<Front> {
+    fn new(
+        server: Arc<Server>,
+        config: WireConfig,
+        address: Option<SocketAddr>,
+        stop: watch::Receiver<Option<Duration>>,
+    ) -> Arc<Front> {
         Arc::new(Front {
             proxies: Arc::new(TrustedProxies::new(&config.trusted_proxies)),
             server,
             config,
+            address,
             sessions: AtomicUsize::new(0),
             relays: AtomicUsize::new(0),
             opening: Openings::default(),
@@ -489,6 +497,10 @@ impl Front {
             ("ssl", if self.config.tls.is_some() { "on" } else { "off" }),
         ] {
             session.context().settings().overwrite(name, value);
+        }
+        if let Some(address) = self.address {
+            session.context().settings().overwrite("listen_addresses", &address.ip().to_string());
+            session.context().settings().overwrite("port", &address.port().to_string());
         }
 
         let mut out = Vec::with_capacity(1024);

@@ -33,7 +33,7 @@ impl MemoryListener {
         mut stop: watch::Receiver<Option<Duration>>,
     ) -> BoxFuture<'static, ()> {
         assert!(config.tls.is_none(), "a connection in memory cannot be encrypted");
-        let front = Front::new(server, config, stop.clone());
+        let front = Front::new(server, config, None, stop.clone());
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         Box::pin(async move {
             let mut connections = JoinSet::new();

@@ -132,7 +132,7 @@ mod tests {
 
     fn verifier(password: &str) -> Verifier {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").expect("base64");
-        Verifier::parse(&alluvium_base::scram::verifier(password, &salt)).expect("well formed")
+        Verifier::parse(&alluvium_base::scram::verifier(password, &salt, 4096).unwrap()).expect("well formed")
     }
 
     fn exchange(password: &str) -> Exchange {

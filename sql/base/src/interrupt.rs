@@ -73,6 +73,8 @@ pub struct Interrupt {
     lock_timeout_ms: AtomicU64,
     /// deadlock_timeout in force, milliseconds.
     deadlock_timeout_ms: AtomicU64,
+    /// The setting `log_lock_waits`.
+    logs_lock_waits: AtomicBool,
     waker: Mutex<Option<Box<dyn Fn() + Send>>>,
     /// Wakes the session while it waits for its client.
     idle_waker: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -101,6 +103,7 @@ impl Default for Interrupt {
             lock_timeout_ms: AtomicU64::new(0),
             // Most lock waits are over by then.
             deadlock_timeout_ms: AtomicU64::new(20),
+            logs_lock_waits: AtomicBool::new(false),
             waker: Mutex::new(None),
             idle_waker: OnceLock::new(),
             observer: OnceLock::new(),
@@ -365,6 +368,16 @@ impl Interrupt {
     /// deadlock_timeout in milliseconds.
     pub fn deadlock_timeout_ms(&self) -> u64 {
         self.deadlock_timeout_ms.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a wait for a lock is logged when it outlasts deadlock_timeout.
+    pub fn logs_lock_waits(&self) -> bool {
+        self.logs_lock_waits.load(Ordering::Relaxed)
+    }
+
+    /// Sets `log_lock_waits`.
+    pub fn set_logs_lock_waits(&self, is_on: bool) {
+        self.logs_lock_waits.store(is_on, Ordering::Relaxed);
     }
 
     /// Sets deadlock_timeout, in milliseconds.

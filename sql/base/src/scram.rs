@@ -76,15 +76,17 @@ fn sasl_prepared(password: &str) -> Option<String> {
 /// The salted password: `Hi` of RFC 5802, after SASLprep (RFC 4013). As in PostgreSQL and libpq, a password that SASLprep refuses
 /// or leaves empty is taken as it is.
 pub fn salted_password(password: &str, salt: &[u8], iterations: u32) -> [u8; 32] {
-    let prepared = sasl_prepared(password);
-    let password = prepared.as_deref().unwrap_or(password);
+    rounds(password, salt).nth(iterations.saturating_sub(1) as usize).expect("the rounds do not end")
+}
+
+/// Returns the salted password after one round of hashing, after two rounds, and so on.
+fn rounds(password: &str, salt: &[u8]) -> impl Iterator<Item = [u8; 32]> {
+    let password = sasl_prepared(password).unwrap_or_else(|| password.to_owned());
     let mut block = hmac(password.as_bytes(), &[salt, &1u32.to_be_bytes()]);
-    let mut result = block;
-    for _ in 1..iterations {
+    std::iter::successors(Some(block), move |sum| {
         block = hmac(password.as_bytes(), &[&block]);
-        result.iter_mut().zip(block).for_each(|(sum, byte)| *sum ^= byte);
-    }
-    result
+        Some(std::array::from_fn(|at| sum[at] ^ block[at]))
+    })
 }
 
 /// The stored key and the server key of a salted password.
@@ -94,10 +96,16 @@ pub fn keys(salted: &[u8; 32]) -> ([u8; 32], [u8; 32]) {
 }
 
 /// `SCRAM-SHA-256$<iterations>:<salt>$<stored key>:<server key>` of a password. The salt comes from outside
-/// and must be random.
-pub fn verifier(password: &str, salt: &[u8]) -> String {
-    let (stored, server) = keys(&salted_password(password, salt, ITERATIONS));
-    format!("SCRAM-SHA-256${ITERATIONS}:{}${}:{}", base64(salt), base64(&stored), base64(&server))
+/// and must be random. Fails only if the statement is interrupted.
+pub fn verifier(password: &str, salt: &[u8], iterations: u32) -> crate::error::Result<String> {
+    assert!(iterations > 0, "a password is hashed at least once");
+    let mut salted = [0; 32];
+    for round in rounds(password, salt).take(iterations as usize) {
+        crate::supervision::poll()?;
+        salted = round;
+    }
+    let (stored, server) = keys(&salted);
+    Ok(format!("SCRAM-SHA-256${iterations}:{}${}:{}", base64(salt), base64(&stored), base64(&server)))
 }
 
 /// Returns whether a text is already a SCRAM verifier. The PASSWORD clause stores a verifier unchanged.

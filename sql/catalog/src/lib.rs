@@ -99,8 +99,9 @@ pub use security::built_in::BuiltInAcl;
 pub use security::parameter::ParameterAcl;
 pub use security::policy::{Policy, PolicyCommand, RowSecurity};
 pub use security::predefined::{
-    CHECKPOINT_OID, CREATE_SUBSCRIPTION_OID, DATABASE_OWNER_OID, MAINTAIN_OID, READ_ALL_STATS_OID, READ_HISTORY_OID,
-    READ_SERVER_FILES_OID, SIGNAL_BACKEND_OID, STAT_SCAN_TABLES_OID, WRITE_SERVER_FILES_OID, is_predefined,
+    CHECKPOINT_OID, CREATE_SUBSCRIPTION_OID, DATABASE_OWNER_OID, MAINTAIN_OID, READ_ALL_SETTINGS_OID,
+    READ_ALL_STATS_OID, READ_HISTORY_OID, READ_SERVER_FILES_OID, SIGNAL_BACKEND_OID, STAT_SCAN_TABLES_OID,
+    WRITE_SERVER_FILES_OID, is_predefined,
 };
 pub use security::rights::{Access, denied, denied_action};
 pub use security::role::{DefaultPrivileges, Membership, Role};

@@ -5,7 +5,7 @@ use alluvium_catalog::{Catalog, Oid, Privilege};
 use alluvium_types::functions::extensions;
 use alluvium_types::text::quote_identifier;
 
-use super::{AS_OF, Context, Definition, Effect, Kind, unrecognized, values};
+use super::{AS_OF, Context, Definition, Effect, Kind, Scope, unrecognized, values};
 
 /// The text of the arguments in `SET name TO a, b`. Each argument of `search_path` is one name, whatever it contains.
 pub fn join_arguments(name: &str, arguments: &[String]) -> Result<String> {
@@ -20,7 +20,8 @@ pub fn join_arguments(name: &str, arguments: &[String]) -> Result<String> {
 
 /// Fails with 42501 if the setting is reserved for superusers and the role lacks the SET privilege on it.
 pub fn require_privilege(name: &str, catalog: &Catalog, role: Oid) -> Result<()> {
-    let reserved = Definition::find(name).filter(|definition| definition.context == Context::Superuser);
+    let reserved = Definition::find(name)
+        .filter(|definition| matches!(definition.context, Context::Superuser | Context::SuperuserBackend));
     if reserved.is_none_or(|definition| catalog.has_parameter_privilege(role, definition.name, Privilege::Set)) {
         return Ok(());
     }
@@ -47,14 +48,17 @@ pub fn normalise(definition: &Definition, value: &str) -> Result<String> {
     values::check(definition, value).map(|(text, _)| text)
 }
 
-/// Fails with 55P02 for a setting that no session can change.
-pub(super) fn require_changeable(definition: &Definition) -> Result<()> {
-    let when = match definition.context {
+/// Fails with 55P02 for a setting that a session cannot change in this scope.
+pub(super) fn require_changeable(definition: &Definition, scope: Scope) -> Result<()> {
+    let refused = match definition.context {
         Context::User | Context::Superuser => return Ok(()),
-        Context::Sighup => " now",
-        Context::Internal => "",
+        Context::SuperuserBackend if scope == Scope::Startup => return Ok(()),
+        Context::SuperuserBackend => "set after connection start",
+        Context::Sighup => "changed now",
+        Context::Postmaster => "changed without restarting the server",
+        Context::Internal => "changed",
     };
-    let message = format!("parameter \"{}\" cannot be changed{when}", definition.name);
+    let message = format!("parameter \"{}\" cannot be {refused}", definition.name);
     Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message))
 }
 
@@ -69,6 +73,7 @@ pub fn system_definition(name: &str) -> Result<&'static Definition> {
     // A running client would go on in its old encoding.
     let of_session = [AS_OF, "alluvium.read_after", "client_encoding", "role", "session_authorization"];
     if definition.context == Context::Internal
+        || definition.effect == Effect::Fixed
         || definition.is_transaction_mode()
         || of_session.contains(&definition.name)
     {

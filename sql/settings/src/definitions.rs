@@ -2,18 +2,20 @@
 
 use std::sync::LazyLock;
 
+use alluvium_base::postgres_version;
 use alluvium_types::functions::extensions::{self, SettingDefinition, SettingValues};
 use hashbrown::HashMap;
 
 use super::accepted::{ACCEPTED, accepted};
 use super::limited::LIMITED;
 use super::server::SERVER;
-use super::setting::{Context, Definition, Effect, Kind, LOG_LEVELS, Unit, integer, of_server, reported, superuser};
+use super::setting::{
+    Context, Definition, Effect, Kind, LOG_LEVELS, MAX_INTEGER, Unit, at_login, integer, of_server, real, reported,
+    superuser,
+};
 
-const MAX_MILLISECONDS: i64 = i32::MAX as i64;
-
-const fn internal(name: &'static str, default: &'static str, description: &'static str) -> Definition {
-    Definition { context: Context::Internal, ..user(name, Kind::Text, default, description) }
+const fn internal(name: &'static str, kind: Kind, default: &'static str, description: &'static str) -> Definition {
+    Definition { context: Context::Internal, ..user(name, kind, default, description) }
 }
 
 const fn user(name: &'static str, kind: Kind, default: &'static str, description: &'static str) -> Definition {
@@ -21,18 +23,36 @@ const fn user(name: &'static str, kind: Kind, default: &'static str, description
 }
 
 const fn timeout(name: &'static str, description: &'static str) -> Definition {
-    user(name, Kind::Integer { min: 0, max: MAX_MILLISECONDS, unit: Unit::Milliseconds }, "0", description)
+    user(name, Kind::Integer { min: 0, max: MAX_INTEGER, unit: Unit::Milliseconds }, "0", description)
 }
 
 const INTERVAL_STYLES: Kind = Kind::Enum(&["postgres", "postgres_verbose", "sql_standard", "iso_8601"]);
-const ISOLATION: Kind = Kind::Enum(&["read committed", "repeatable read", "serializable", "read uncommitted"]);
+const ISOLATION: Kind = Kind::Enum(&["serializable", "repeatable read", "read committed", "read uncommitted"]);
 
-/// The version of Postgres whose behaviour and catalog are followed.
-pub const SERVER_VERSION: &str = "15.8";
+/// Defines the settings that show the version.
+fn versions() -> [Definition; 2] {
+    static TEXT: LazyLock<String> = LazyLock::new(postgres_version::text);
+    static NUMBER: LazyLock<String> = LazyLock::new(|| postgres_version::NUMBER.to_string());
+    let number = i64::from(postgres_version::NUMBER);
+    [
+        reported(internal(
+            "server_version",
+            Kind::Text,
+            &TEXT,
+            "The PostgreSQL version that the server is compatible with.",
+        )),
+        internal(
+            "server_version_num",
+            integer(number, number, Unit::None),
+            &NUMBER,
+            "The server version as an integer.",
+        ),
+    ]
+}
 
 /// All settings, sorted by name (compared without case).
 pub static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
-    let mut all = [OWN, SERVER, LIMITED, ACCEPTED].concat();
+    let mut all = [OWN, SERVER, LIMITED, ACCEPTED, &versions()].concat();
     all.extend(extensions::settings().map(|(setting, _)| of_extension(setting)));
     all.sort_by_cached_key(|definition| definition.name.to_ascii_lowercase());
     all
@@ -41,7 +61,7 @@ pub static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
 fn of_extension(setting: &SettingDefinition) -> Definition {
     let kind = match setting.values {
         SettingValues::Integer(min, max) => integer(min, max, Unit::None),
-        SettingValues::Real(..) => Kind::Real,
+        SettingValues::Real(min, max) => real(min, max, Unit::None),
         SettingValues::Words(words) => Kind::Enum(words),
     };
     match setting.effect {
@@ -51,7 +71,7 @@ fn of_extension(setting: &SettingDefinition) -> Definition {
 }
 
 /// The definition of a setting in its extension.
-pub(super) fn in_extension(name: &str) -> Option<&'static SettingDefinition> {
+fn in_extension(name: &str) -> Option<&'static SettingDefinition> {
     extensions::settings().map(|(setting, _)| setting).find(|setting| setting.name == name)
 }
 
@@ -78,7 +98,12 @@ const OWN: &[Definition] = &[
         "",
         "A time in the past: transactions are read-only, and read the database as it was then. For members of pg_read_history.",
     ),
-    internal("alluvium.branch", "", "The branch of the session. As a start-up option it chooses the branch."),
+    internal(
+        "alluvium.branch",
+        Kind::Text,
+        "",
+        "The branch of the session. As a start-up option it chooses the branch.",
+    ),
     superuser(user(
         CHECK_CONSTRAINTS,
         Kind::Bool,
@@ -127,7 +152,7 @@ const OWN: &[Definition] = &[
     of_server(user("autovacuum", Kind::Bool, "on", "Whether ANALYZE runs automatically. There is nothing to vacuum.")),
     of_server(user(
         "autovacuum_analyze_scale_factor",
-        Kind::Real,
+        real(0.0, 100.0, Unit::None),
         "0.1",
         "Share of a table's rows that is added to autovacuum_analyze_threshold.",
     )),
@@ -161,7 +186,7 @@ const OWN: &[Definition] = &[
     reported(user("DateStyle", Kind::DateStyle, "ISO, MDY", "Output format and field order of dates.")),
     superuser(user(
         "deadlock_timeout",
-        integer(1, MAX_MILLISECONDS, Unit::Milliseconds),
+        integer(1, MAX_INTEGER, Unit::Milliseconds),
         "20",
         "Time to wait for a lock before checking for a deadlock.",
     )),
@@ -214,24 +239,23 @@ const OWN: &[Definition] = &[
         "idle_session_timeout",
         "Maximum idle time outside a transaction before the session is terminated. 0 disables the timeout.",
     ),
-    reported(internal("in_hot_standby", "off", "Whether this compute is a read-only replica.")),
-    reported(internal("integer_datetimes", "on", "Whether datetimes are 64-bit integers.")),
+    reported(internal("in_hot_standby", Kind::Bool, "off", "Whether this compute is a read-only replica.")),
+    reported(internal("integer_datetimes", Kind::Bool, "on", "Whether datetimes are 64-bit integers.")),
     reported(user("IntervalStyle", INTERVAL_STYLES, "postgres", "Output format of intervals.")),
-    reported(internal("is_superuser", "off", "Whether the session's role is a superuser.")),
-    internal("lc_collate", "C", "Locale by which the database orders text."),
-    internal("lc_ctype", "C.UTF-8", "Character classes of text."),
+    reported(internal("is_superuser", Kind::Bool, "off", "Whether the session's role is a superuser.")),
     timeout("lock_timeout", "Maximum time to wait for a lock (55P03). 0 disables the timeout."),
-    superuser(user("log_connections", Kind::Bool, "off", "Logs each successful login.")),
-    superuser(user("log_disconnections", Kind::Bool, "off", "Logs the end of each session, with its duration.")),
-    superuser(user("log_duration", Kind::Bool, "off", "Logs the duration of every statement, without its text.")),
-    internal(
-        "log_line_prefix",
+    at_login(user(
+        "log_connections",
+        Kind::Words(&["receipt", "authentication", "authorization", "setup_durations", "all"]),
         "",
-        "The prefix of a log line in PostgreSQL's format. ALLUVIUM_LOG_LINE_PREFIX sets it.",
-    ),
+        "The steps of a successful login that are logged: a list of receipt, authentication and authorization, or all.",
+    )),
+    at_login(user("log_disconnections", Kind::Bool, "off", "Logs the end of each session, with its duration.")),
+    superuser(user("log_duration", Kind::Bool, "off", "Logs the duration of every statement, without its text.")),
+    superuser(user("log_lock_waits", Kind::Bool, "off", "Logs each wait for a lock that outlasts deadlock_timeout.")),
     superuser(user(
         "log_min_duration_statement",
-        integer(-1, MAX_MILLISECONDS, Unit::Milliseconds),
+        integer(-1, MAX_INTEGER, Unit::Milliseconds),
         "-1",
         "Minimum duration of statements that are logged. -1 disables this logging.",
     )),
@@ -248,9 +272,7 @@ const OWN: &[Definition] = &[
         "65536",
         "Memory of the build of a vector index. Other builds use work_mem.",
     ),
-    internal("max_identifier_length", "63", "Maximum identifier length in bytes."),
-    internal("max_index_keys", "32", "Maximum number of columns in an index."),
-    internal("max_prepared_transactions", "0", "There is no PREPARE TRANSACTION."),
+    user("md5_password_warnings", Kind::Bool, "on", "Whether storing a password as an MD5 hash gives a warning."),
     superuser(user(
         "pg_stat_statements.track",
         Kind::Enum(&["none", "top", "all"]),
@@ -285,6 +307,12 @@ const OWN: &[Definition] = &[
         "error",
         "The meaning of a name that is both a variable of PL/pgSQL and a column.",
     )),
+    user(
+        "restrict_nonsystem_relation_kind",
+        Kind::Words(&["view", "foreign-table"]),
+        "",
+        "A list of view and foreign-table. With view, a statement that uses a view of a user fails (55000).",
+    ),
     user("role", Kind::Text, "none", "The current role."),
     user("row_security", Kind::Bool, "on", "When off, a statement that a policy would restrict fails instead."),
     superuser(user(
@@ -293,10 +321,14 @@ const OWN: &[Definition] = &[
         "origin",
         "With replica, foreign keys are not enforced and only triggers enabled as REPLICA or ALWAYS fire.",
     )),
-    user("search_path", Kind::SearchPath, "\"$user\", public", "Schemas searched for unqualified names."),
-    reported(internal("server_encoding", "UTF8", "Encoding of stored text.")),
-    reported(internal("server_version", SERVER_VERSION, "The PostgreSQL version that the server is compatible with.")),
-    internal("server_version_num", "150008", "The server version as an integer."),
+    reported(user(
+        "scram_iterations",
+        integer(1, MAX_INTEGER, Unit::None),
+        "4096",
+        "Rounds of hashing in a new SCRAM verifier. An access rule with password accepts at most 1000000.",
+    )),
+    reported(user("search_path", Kind::SearchPath, "\"$user\", public", "Schemas searched for unqualified names.")),
+    reported(internal("server_encoding", Kind::Text, "UTF8", "Encoding of stored text.")),
     reported(user("session_authorization", Kind::Text, "", "The session user.")),
     reported(user(
         "standard_conforming_strings",
@@ -380,12 +412,15 @@ const UNREAD_BY_PLANNING: &[&str] = &[
     "log_disconnections",
     "log_duration",
     "log_error_verbosity",
+    "log_lock_waits",
     "log_min_duration_statement",
     "log_min_error_statement",
     "log_statement",
+    "md5_password_warnings",
     "pg_stat_statements.track",
     "plan_cache_mode",
     "role",
+    "scram_iterations",
     "search_path",
     "session_authorization",
     "statement_timeout",

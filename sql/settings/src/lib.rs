@@ -2,8 +2,9 @@
 //!
 //! # Invariants
 //!
-//! - Every setting declares its `Effect`: implemented, limited to some values (others are 0A000), or a tuning hint
+//! - Every setting declares its `Effect`: implemented, fixed, limited to some values (others are 0A000), or a tuning hint
 //!   without effect (`sql/settings/src/definitions.rs`).
+//! - Every setting of PostgreSQL is defined, or is listed with a reason in `sql/settings/src/postgres/absent.txt`.
 //! - SET, `set_config`, the start-up packet and the defaults of roles and databases follow the same rules
 //!   (`sql/settings/src/assignment.rs`).
 
@@ -18,10 +19,13 @@ pub mod definitions;
 mod entries;
 mod limited;
 mod logging;
+mod numbers;
+mod postgres;
 mod saved;
 mod server;
 mod setting;
 mod sources;
+mod texts;
 mod values;
 
 #[cfg(test)]
@@ -38,11 +42,12 @@ use alluvium_types::functions::DateOrder;
 use alluvium_types::text::encoding::Encoding;
 pub use definitions::{AS_OF, CHECK_CONSTRAINTS, DDL_OWNER, DEFINITIONS};
 use hashbrown::HashMap;
-pub use logging::{LogSettings, StatementClass};
+pub use logging::{LogSettings, LoginSteps, StatementClass};
 pub use saved::SavedSetting;
 pub use setting::{Context, Definition, Effect, Kind, Unit};
 use sources::Origins;
 pub use sources::Source;
+use texts::Texts;
 pub use values::isolation;
 
 /// The settings of one session.
@@ -61,7 +66,8 @@ pub struct Settings {
     /// The values for `RESET` of extension and application settings.
     custom_reset: HashMap<String, Arc<str>>,
     origins: Arc<Origins>,
-    changed_reports: Vec<usize>,
+    /// The reported settings that differ from what the client knows, each with the text that it knows.
+    changed_reports: Vec<(usize, Arc<str>)>,
     /// A counter that increases with every change to a setting.
     changes: u64,
     /// Roles that `role` and `session_authorization` have named.
@@ -80,7 +86,7 @@ pub struct SettingRole {
 #[derive(Clone, Debug)]
 struct Values {
     /// The text of each setting. The list is shared with the copies that savepoints keep.
-    texts: Arc<Vec<Arc<str>>>,
+    texts: Texts,
     typed: Typed,
     /// The positions of the settings to which SET has given a session-level value.
     assigned: Arc<Vec<usize>>,
@@ -127,6 +133,8 @@ pub struct Typed {
     pub is_replica_session: bool,
     /// The setting `alluvium.check_constraints`.
     pub checks_constraints: bool,
+    /// Whether `restrict_nonsystem_relation_kind` names views.
+    pub restricts_views: bool,
     pub scans: ScanMethods,
     pub operators: OperatorMethods,
     /// Which queries may run in the in-memory columnar engine.
@@ -187,13 +195,23 @@ pub enum MessageLevel {
 
 impl Default for Settings {
     fn default() -> Self {
-        let texts = Arc::new(DEFINITIONS.iter().map(|definition| Arc::from(definition.default)).collect());
-        let mut current = Values { texts, typed: values::defaults(), assigned: Arc::default(), custom: HashMap::new() };
-        for (position, definition) in DEFINITIONS.iter().enumerate() {
-            let (_, apply) = values::check(definition, definition.default).expect("defaults are valid");
-            apply.into_iter().for_each(|apply| apply(&mut current.typed));
-            debug_assert_eq!(definitions::position(definition.name), Some(position));
-        }
+        static TYPED: LazyLock<Typed> = LazyLock::new(|| {
+            let mut typed = values::defaults();
+            for (position, definition) in DEFINITIONS.iter().enumerate() {
+                let (_, apply) = values::check(definition, definition.default).expect("defaults are valid");
+                apply.into_iter().for_each(|apply| apply(&mut typed));
+                assert_eq!(
+                    definitions::position(definition.name),
+                    Some(position),
+                    "{} is defined twice",
+                    definition.name
+                );
+            }
+            typed
+        });
+        // Each session gets its own search path, because statements would contend for the reference count of a shared one.
+        let typed = Typed { search_path: TYPED.search_path.to_vec().into(), ..TYPED.clone() };
+        let current = Values { texts: Texts::default(), typed, assigned: Arc::default(), custom: HashMap::new() };
         Self {
             current,
             after_transaction: HashMap::new(),
@@ -233,7 +251,7 @@ impl Settings {
             return self.set_custom(name, value, scope);
         };
         let definition = &DEFINITIONS[position];
-        assignment::require_changeable(definition)?;
+        assignment::require_changeable(definition, scope)?;
         let (text, apply) = values::check(definition, value)?;
         let text: Arc<str> = Arc::from(text);
         match scope {
@@ -254,7 +272,7 @@ impl Settings {
             }
             Scope::Local => {
                 self.remember();
-                self.after_transaction.entry(position).or_insert_with(|| self.current.texts[position].clone());
+                self.after_transaction.entry(position).or_insert_with(|| self.current.texts.shared(position));
             }
         }
         self.note_assigned(position, scope, true);
@@ -290,20 +308,29 @@ impl Settings {
     fn assign(&mut self, position: usize, text: Arc<str>, apply: Option<values::Apply>) {
         apply.into_iter().for_each(|apply| apply(&mut self.current.typed));
         let text = values::combined(&DEFINITIONS[position], &self.current.typed).map_or(text, Arc::from);
-        if DEFINITIONS[position].report
-            && self.current.texts[position] != text
-            && !self.changed_reports.contains(&position)
-        {
-            self.changed_reports.push(position);
+        if DEFINITIONS[position].report {
+            self.note_report(position, &text);
         }
         self.changes += 1;
-        Arc::make_mut(&mut self.current.texts)[position] = text;
+        self.current.texts.set(position, text);
         match DEFINITIONS[position].name {
             "session_authorization" => {
                 self.current.typed.session_role = self.named_role("session_authorization").unwrap_or_default();
                 self.choose_role();
             }
             "role" => self.choose_role(),
+            _ => {}
+        }
+    }
+
+    /// Notes that a reported setting is about to get a new text.
+    fn note_report(&mut self, position: usize, text: &str) {
+        match self.changed_reports.iter().position(|(changed, _)| *changed == position) {
+            // The client hears nothing of a change that has been undone, such as that of a routine's SET clause.
+            Some(at) if *self.changed_reports[at].1 == *text => drop(self.changed_reports.swap_remove(at)),
+            None if self.current.texts.get(position) != text => {
+                self.changed_reports.push((position, self.current.texts.shared(position)))
+            }
             _ => {}
         }
     }
@@ -363,6 +390,7 @@ impl Settings {
 
     /// Executes RESET ALL.
     pub fn reset_all(&mut self) {
+        self.changes += 1;
         self.remember();
         self.after_transaction.clear();
         self.custom_after_transaction.clear();
@@ -372,9 +400,11 @@ impl Settings {
             // Those of the current transaction are no session state.
             let kept = definition.is_transaction_mode() || matches!(definition.name, "role" | "session_authorization");
             if matches!(definition.context, Context::User | Context::Superuser) && !kept {
-                let value = self.reset.get(&position).cloned().unwrap_or_else(|| Arc::from(definition.default));
                 self.note_assigned(position, Scope::Session, false);
-                self.assign_checked(position, value);
+                let value = self.reset.get(&position).map_or(definition.default, |value| value);
+                if value != self.current.texts.get(position) {
+                    self.assign_checked(position, Arc::from(value));
+                }
             }
         }
     }
@@ -382,7 +412,7 @@ impl Settings {
     /// SHOW: the value with its unit, as Postgres prints it.
     pub fn show(&self, name: &str) -> Result<String> {
         match definitions::position(name) {
-            Some(position) => Ok(values::display(&DEFINITIONS[position], &self.current.texts[position])),
+            Some(position) => Ok(values::display(&DEFINITIONS[position], self.current.texts.get(position))),
             None => {
                 let value = self.current.custom.get(&name.to_ascii_lowercase()).ok_or_else(|| unrecognized(name))?;
                 Ok(value.to_string())
@@ -393,15 +423,13 @@ impl Settings {
     /// The text of a defined setting, in its own unit.
     pub fn raw(&self, name: &str) -> &str {
         let position = definitions::position(name).unwrap_or_else(|| panic!("no setting {name}"));
-        &self.current.texts[position]
+        self.current.texts.get(position)
     }
 
-    /// All settings with their shown values, by name.
-    pub fn all(&self) -> impl Iterator<Item = (&'static Definition, String)> + '_ {
-        DEFINITIONS
-            .iter()
-            .zip(self.current.texts.iter())
-            .map(|(definition, text)| (definition, values::display(definition, text)))
+    /// Returns the rows of SHOW ALL. `reads_all` says that the role has the privileges of `pg_read_all_settings`.
+    pub fn all(&self, reads_all: bool) -> impl Iterator<Item = (&'static Definition, String)> + '_ {
+        let listed = self.current.texts.all().filter(move |(definition, _)| definition.is_listed(reads_all));
+        listed.map(|(definition, text)| (definition, values::display(definition, text)))
     }
 
     /// Overwrites a setting that only the server changes, such as `transaction_isolation` or `in_hot_standby`.
@@ -423,7 +451,7 @@ impl Settings {
 
     #[inline]
     fn overwrite_at(&mut self, position: usize, value: &str) {
-        if &*self.current.texts[position] != value {
+        if self.current.texts.get(position) != value {
             self.assign(position, Arc::from(value), None);
         }
     }
@@ -463,8 +491,8 @@ impl Settings {
 
     fn restore(&mut self, before: Values) {
         for (position, definition) in DEFINITIONS.iter().enumerate() {
-            if definition.report && before.texts[position] != self.current.texts[position] {
-                self.changed_reports.push(position);
+            if definition.report {
+                self.note_report(position, before.texts.get(position));
             }
         }
         self.changes += 1;
@@ -478,26 +506,25 @@ impl Settings {
 
     /// The settings that planning may read, as text, where they differ from their defaults.
     pub fn read_by_planning(&self) -> String {
-        let changed = DEFINITIONS.iter().zip(self.current.texts.iter()).filter(|(definition, text)| {
-            ***text != *definition.default
-                && definitions::changes_plans(definition.name)
-                && definition.effect == Effect::Full
-        });
+        let changed =
+            self.current.texts.changed().filter(|(definition, _)| {
+                definitions::changes_plans(definition.name) && definition.effect == Effect::Full
+            });
         changed.map(|(definition, text)| format!("{}={text}\0", definition.name)).collect()
     }
 
     /// Returns the settings that another session needs to interpret a statement as this session does. They are the
     /// search path, the planner settings that every role may set, and application settings.
     pub fn for_replay(&self) -> Vec<(String, String)> {
-        let own = DEFINITIONS.iter().zip(self.current.texts.iter()).filter(|(definition, text)| {
-            let changes_plans = ***text != *definition.default
+        let own = self.current.texts.all().filter(|(definition, text)| {
+            let changes_plans = *text != definition.default
                 && definitions::changes_plans(definition.name)
                 && (definition.effect, definition.context) == (Effect::Full, Context::User)
                 && !definition.is_transaction_mode()
                 && ![AS_OF, "alluvium.read_after"].contains(&definition.name);
             changes_plans || definition.name == "search_path"
         });
-        let own = own.map(|(definition, text)| (definition.name.to_owned(), text.to_string()));
+        let own = own.map(|(definition, text)| (definition.name.to_owned(), text.to_owned()));
         let mut all: Vec<_> =
             own.chain(self.current.custom.iter().map(|(name, text)| (name.clone(), text.to_string()))).collect();
         all.sort();
@@ -506,12 +533,11 @@ impl Settings {
 
     /// Settings changed since the last call that the client learns by ParameterStatus.
     pub fn take_changed_reports(&mut self) -> Vec<(&'static str, Arc<str>)> {
-        let mut positions = std::mem::take(&mut self.changed_reports);
-        positions.sort_unstable();
-        positions.dedup();
-        positions
+        let mut changed = std::mem::take(&mut self.changed_reports);
+        changed.sort_unstable_by_key(|(position, _)| *position);
+        changed
             .into_iter()
-            .map(|position| (DEFINITIONS[position].name, self.current.texts[position].clone()))
+            .map(|(position, _)| (DEFINITIONS[position].name, self.current.texts.shared(position)))
             .collect()
     }
 
@@ -522,14 +548,20 @@ impl Settings {
 
     /// Returns all settings that are reported to the client by ParameterStatus at the start of a session.
     pub fn reports(&self) -> impl Iterator<Item = (&'static str, &str)> + '_ {
-        DEFINITIONS
-            .iter()
-            .zip(self.current.texts.iter())
+        self.current
+            .texts
+            .all()
             .filter(|(definition, _)| definition.report)
-            .map(|(definition, text)| (definition.name, &**text))
+            .map(|(definition, text)| (definition.name, text))
     }
 }
 
+/// Creates the error for a name without a definition. It is 0A000 if PostgreSQL has the setting, and otherwise 42704.
 fn unrecognized(name: &str) -> SqlError {
+    if !name.contains('.')
+        && let Some(reason) = postgres::ABSENT.heading_of(&name.to_ascii_lowercase())
+    {
+        return SqlError::unsupported(format!("configuration parameter \"{name}\"")).with_detail(reason);
+    }
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
 }

@@ -8,6 +8,16 @@ pub struct LogSettings {
     pub min_duration_ms: Option<u64>,
     pub durations: bool,
     pub errors: bool,
+    pub lock_waits: bool,
+    pub login: LoginSteps,
+}
+
+/// The steps of a login that `log_connections` names.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LoginSteps {
+    pub receipt: bool,
+    pub authentication: bool,
+    pub authorization: bool,
 }
 
 /// The classes of `log_statement`. Each level includes the ones before it.

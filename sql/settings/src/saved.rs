@@ -26,7 +26,7 @@ impl Settings {
         let key = definitions::position(name)
             .map_or_else(|| SettingKey::Custom(name.to_ascii_lowercase()), SettingKey::Defined);
         let (text, was_local) = match &key {
-            SettingKey::Defined(at) => (self.current.texts[*at].clone(), self.after_transaction.contains_key(at)),
+            SettingKey::Defined(at) => (self.current.texts.shared(*at), self.after_transaction.contains_key(at)),
             SettingKey::Custom(name) => (
                 self.current.custom.get(name).cloned().unwrap_or_default(),
                 self.custom_after_transaction.contains_key(name),

@@ -1,7 +1,7 @@
 //! The definition of one setting: its values, who may change it, and its effect.
 
 /// The value type of a setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 #[allow(missing_docs)]
 pub enum Kind {
     Bool,
@@ -11,8 +11,12 @@ pub enum Kind {
         max: i64,
         unit: Unit,
     },
-    /// A number that may have a fraction.
-    Real,
+    /// A number that may have a fraction, stored in `unit`.
+    Real {
+        min: f64,
+        max: f64,
+        unit: Unit,
+    },
     /// One of these words.
     Enum(&'static [&'static str]),
     Text,
@@ -61,8 +65,12 @@ impl Unit {
 pub enum Context {
     /// The setting describes the server, and cannot be changed by SET.
     Internal,
+    /// The setting cannot be changed by SET. PostgreSQL reads it when the server starts.
+    Postmaster,
     /// The setting cannot be changed by SET. PostgreSQL reads it from its configuration file.
     Sighup,
+    /// Superusers may choose the value with which a session begins.
+    SuperuserBackend,
     /// Superusers only.
     Superuser,
     /// Any session.
@@ -74,6 +82,8 @@ impl Context {
     pub fn as_str(self) -> &'static str {
         match self {
             Context::Internal => "internal",
+            Context::Postmaster => "postmaster",
+            Context::SuperuserBackend => "superuser-backend",
             Context::Sighup => "sighup",
             Context::Superuser => "superuser",
             Context::User => "user",
@@ -86,6 +96,8 @@ impl Context {
 pub enum Effect {
     /// Every value does what the description says.
     Full,
+    /// The value describes the server, and no statement can change it.
+    Fixed,
     /// Only these values are implemented; other valid ones are refused with 0A000.
     Limited(&'static [&'static str]),
     /// A tuning hint that is accepted and has no effect. Never for security, integrity or locking.
@@ -133,6 +145,20 @@ pub(super) const fn superuser(definition: Definition) -> Definition {
 
 pub(super) const fn of_server(definition: Definition) -> Definition {
     Definition { context: Context::Sighup, ..definition }
+}
+
+pub(super) const fn at_start(definition: Definition) -> Definition {
+    Definition { context: Context::Postmaster, ..definition }
+}
+
+pub(super) const fn at_login(definition: Definition) -> Definition {
+    Definition { context: Context::SuperuserBackend, ..definition }
+}
+
+pub(super) const MAX_INTEGER: i64 = i32::MAX as i64;
+
+pub(super) const fn real(min: f64, max: f64, unit: Unit) -> Kind {
+    Kind::Real { min, max, unit }
 }
 
 pub(super) const fn integer(min: i64, max: i64, unit: Unit) -> Kind {

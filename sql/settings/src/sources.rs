@@ -141,7 +141,7 @@ impl Settings {
         }
         match self.origins.sources.get(&position) {
             Some(source) => *source,
-            None if *self.current.texts[position] == *DEFINITIONS[position].default => Source::Default,
+            None if self.current.texts.get(position) == DEFINITIONS[position].default => Source::Default,
             None => Source::Override,
         }
     }

@@ -25,6 +25,9 @@ fn values_are_normalised_as_postgres_shows_them() {
         ("timezone", "-3.5", "<-03:30>+03:30"),
         ("timezone", "12:00", "12:00"),
         ("client_encoding", "utf-8", "UTF8"),
+        ("vacuum_cost_delay", "0.5", "500us"),
+        ("random_page_cost", "1234567", "1.23457e+06"),
+        ("temp_buffers", "1 GB", "1GB"),
         ("jit", "TRUE", "on"),
         ("search_path", "a, \"B c\"", "a, \"B c\""),
     ];
@@ -47,6 +50,10 @@ fn bad_values_and_names_are_refused() {
         ("timezone", "Mars/Olympus", "22023"),
         ("datestyle", "mdy, dmy", "22023"),
         ("server_version", "16", "55P02"),
+        ("port", "1", "55P02"),
+        ("log_connections", "all", "55P02"),
+        ("hash_mem_multiplier", "0.5", "22023"),
+        ("Bonjour", "on", "0A000"),
         ("no_such_setting", "1", "42704"),
     ];
     for (name, value, state) in cases {
@@ -112,4 +119,14 @@ fn the_client_is_told_of_changes_once() {
     assert!(!settings.has_changed_reports());
     settings.end_transaction(false);
     assert_eq!(settings.take_changed_reports().len(), 1);
+}
+
+#[test]
+fn the_client_is_not_told_of_a_change_that_has_been_undone() {
+    let mut settings = Settings::default();
+    let saved = settings.save("search_path");
+    settings.set("search_path", "other", Scope::Local).unwrap();
+    assert!(settings.has_changed_reports());
+    settings.restore_saved(saved);
+    assert!(!settings.has_changed_reports());
 }

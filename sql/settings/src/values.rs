@@ -6,12 +6,11 @@ use alluvium_base::store::IsolationLevel;
 use alluvium_storage::Lsn;
 use alluvium_types::datetime::{DateFormat, IntervalStyle, setting_zone};
 use alluvium_types::functions::DateOrder;
-use alluvium_types::functions::extensions::SettingValues;
 use alluvium_types::text::encoding::Encoding;
 
 use super::{
-    Definition, Effect, Kind, LogSettings, MessageLevel, PlanCacheMode, SettingRole, StatementClass, TcpSettings,
-    TrackedStatements, Typed, Unit,
+    Definition, Effect, Kind, LogSettings, LoginSteps, MessageLevel, PlanCacheMode, SettingRole, StatementClass,
+    TcpSettings, TrackedStatements, Typed, numbers,
 };
 
 /// The length to which `application_name` is truncated, as in PostgreSQL. `pg_stat_activity` copies the name of every
@@ -22,6 +21,8 @@ const MAX_TIME_ZONE_BYTES: usize = 255;
 /// The maximum number of schemas in `search_path`. A stored search path is parsed by every new session.
 const MAX_SEARCH_PATH: usize = 1000;
 const MAX_SEARCH_PATH_BYTES: usize = 256 << 10;
+/// The longest value of a setting that is a list of key words.
+const MAX_LIST_BYTES: usize = 1024;
 
 /// Puts a checked value into its typed field.
 pub type Apply = Box<dyn FnOnce(&mut Typed)>;
@@ -57,6 +58,7 @@ pub fn defaults() -> Typed {
         plan_cache_mode: PlanCacheMode::Auto,
         is_replica_session: false,
         checks_constraints: true,
+        restricts_views: false,
         scans: Default::default(),
         operators: Default::default(),
         columnar: EngineUse::On,
@@ -84,40 +86,37 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
             }
         },
         Kind::Integer { min, max, unit } => {
-            let number = parse_integer(value, unit).ok_or_else(|| invalid(definition, value))?;
+            let number = numbers::parse(value, unit).filter(|number| number.abs() < 9e15);
+            let number = number.ok_or_else(|| invalid(definition, value))?.round() as i64;
             if !(min..=max).contains(&number) {
-                let name = definition.name;
-                let unit = unit.as_str().map_or_else(String::new, |unit| format!(" {unit}"));
-                return Err(SqlError::new(
-                    SqlState::INVALID_PARAMETER_VALUE,
-                    format!("{number}{unit} is outside the valid range for parameter \"{name}\" ({min} .. {max})"),
+                return Err(numbers::out_of_range(
+                    definition.name,
+                    [number, min, max].map(|own| own.to_string()),
+                    unit,
                 ));
             }
             number.to_string()
         }
-        Kind::Real => {
-            let number: f64 = value.trim().parse().map_err(|_| invalid(definition, value))?;
-            // A cost of -1 turns a step of JIT compilation off.
-            let least = if definition.name.starts_with("jit_") { -1.0 } else { 0.0 };
-            if !number.is_finite() || number < least {
-                return Err(invalid(definition, value));
-            }
-            let (min, max) = match crate::definitions::in_extension(definition.name).map(|setting| setting.values) {
-                Some(SettingValues::Real(min, max)) => (min, max),
-                _ => (least, f64::MAX),
-            };
+        Kind::Real { min, max, unit } => {
+            let number = numbers::parse(value, unit).ok_or_else(|| invalid(definition, value))?;
             if !(min..=max).contains(&number) {
-                let message = format!(
-                    "{number} is outside the valid range for parameter \"{}\" ({min} .. {max})",
-                    definition.name
-                );
-                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+                return Err(numbers::out_of_range(definition.name, [number, min, max].map(numbers::rounded), unit));
             }
             number.to_string()
         }
         Kind::Enum(words) => check_word(definition, words, value)?,
         Kind::Text if definition.name == "application_name" => {
             value[..value.floor_char_boundary(MAX_APPLICATION_NAME_BYTES)].to_owned()
+        }
+        Kind::Words(known) if definition.name == "log_connections" => {
+            let steps = check_login_steps(definition, value, known)?;
+            return Ok((value.to_owned(), Some(field(steps, |typed| &mut typed.log.login))));
+        }
+        Kind::Words(known) => {
+            let words = check_list(definition, value, known, "Unrecognized key word:")?;
+            let apply = (definition.name == "restrict_nonsystem_relation_kind")
+                .then(|| field(words.iter().any(|kind| kind == "view"), |typed| &mut typed.restricts_views));
+            return Ok((value.to_owned(), apply));
         }
         Kind::Text => value.to_owned(),
         Kind::Encoding => {
@@ -132,14 +131,6 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
         Kind::TimeZone if value.len() > MAX_TIME_ZONE_BYTES => return Err(invalid(definition, value)),
         Kind::TimeZone => return check_time_zone(definition, value),
         Kind::DateStyle => return check_date_style(definition, value),
-        Kind::Words(known) => {
-            let words = alluvium_types::text::split_identifiers(value, ',')
-                .ok_or_else(|| invalid(definition, value).with_detail("List syntax is invalid."))?;
-            if let Some(word) = words.iter().find(|word| !known.iter().any(|known| known.eq_ignore_ascii_case(word))) {
-                return Err(invalid(definition, value).with_detail(format!("Unrecognized key word: \"{word}\".")));
-            }
-            value.to_owned()
-        }
         Kind::SearchPath if value.len() > MAX_SEARCH_PATH_BYTES => return Err(path_too_long()),
         Kind::SearchPath => {
             let mut path = alluvium_types::text::split_identifiers(value, ',')
@@ -154,7 +145,7 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
     };
     let is_supported = match definition.effect {
         Effect::Limited(supported) => supported.iter().any(|value| value.eq_ignore_ascii_case(&text)),
-        Effect::Full | Effect::None => {
+        Effect::Full | Effect::Fixed | Effect::None => {
             cfg!(target_os = "linux") || definition.name != "tcp_user_timeout" || text == "0"
         }
     };
@@ -194,6 +185,7 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
         "tcp_keepalives_interval" => field(unsigned(), |typed| &mut typed.tcp.keepalive_interval_s),
         "tcp_keepalives_count" => field(unsigned() as u32, |typed| &mut typed.tcp.keepalive_count),
         "tcp_user_timeout" => field(unsigned(), |typed| &mut typed.tcp.user_timeout_ms),
+        "log_lock_waits" => field(text == "on", |typed| &mut typed.log.lock_waits),
         "log_duration" => field(text == "on", |typed| &mut typed.log.durations),
         "log_min_duration_statement" => field(u64::try_from(number()).ok(), |typed| &mut typed.log.min_duration_ms),
         "log_min_error_statement" => field(!matches!(text, "log" | "fatal" | "panic"), |typed| &mut typed.log.errors),
@@ -365,38 +357,30 @@ fn parse_bool(value: &str) -> Option<bool> {
     }
 }
 
-/// Parses a number and converts it to the setting's unit. If the setting has a unit, the text may name one, as in `5s`
-/// or `64MB`.
-fn parse_integer(value: &str, unit: Unit) -> Option<i64> {
-    let value = value.trim();
-    let digits = value.find(|character: char| !matches!(character, '0'..='9' | '.' | '-' | '+')).unwrap_or(value.len());
-    let (number, suffix) = value.split_at(digits);
-    let factor = match (unit, suffix.trim()) {
-        (_, "") => 1.0,
-        (Unit::Milliseconds, "us") => 0.001,
-        (Unit::Milliseconds, "ms") => 1.0,
-        (Unit::Milliseconds, "s") => 1_000.0,
-        (Unit::Milliseconds, "min") => 60_000.0,
-        (Unit::Milliseconds, "h") => 3_600_000.0,
-        (Unit::Milliseconds, "d") => 86_400_000.0,
-        (Unit::Seconds, "ms") => 0.001,
-        (Unit::Seconds, "s") => 1.0,
-        (Unit::Seconds, "min") => 60.0,
-        (Unit::Seconds, "h") => 3_600.0,
-        (Unit::Seconds, "d") => 86_400.0,
-        (Unit::Pages, suffix) => {
-            return parse_integer(&format!("{number}{suffix}"), Unit::Kilobytes).map(|size| size / 8);
-        }
-        (Unit::Kilobytes, "B") => 1.0 / 1024.0,
-        (Unit::Kilobytes, "kB") => 1.0,
-        (Unit::Kilobytes, "MB") => 1024.0,
-        (Unit::Kilobytes, "GB") => 1024.0 * 1024.0,
-        (Unit::Kilobytes, "TB") => 1024.0 * 1024.0 * 1024.0,
-        _ => return None,
-    };
-    let number: f64 = number.parse().ok()?;
-    let scaled = (number * factor).round();
-    (scaled.abs() < 9e15).then_some(scaled as i64)
+/// Splits a list of words, which must all be `known`. `complaint` begins the detail of the error for another word.
+fn check_list(definition: &Definition, value: &str, known: &[&str], complaint: &str) -> Result<Vec<String>> {
+    let words = (value.len() <= MAX_LIST_BYTES)
+        .then(|| alluvium_types::text::split_identifiers(&value.to_ascii_lowercase(), ','));
+    let mut words = words.flatten().ok_or_else(|| invalid(definition, value).with_detail("List syntax is invalid."))?;
+    words.retain(|word| !word.is_empty());
+    match words.iter().find(|word| !known.contains(&word.as_str())) {
+        Some(word) => Err(invalid(definition, value).with_detail(format!("{complaint} \"{word}\"."))),
+        None => Ok(words),
+    }
+}
+
+fn check_login_steps(definition: &Definition, value: &str, known: &[&str]) -> Result<LoginSteps> {
+    let list = parse_bool(value).map_or(value, |is_on| if is_on { "all" } else { "" });
+    let words = check_list(definition, list, known, "Invalid option")?;
+    if words.iter().any(|word| word == "setup_durations") {
+        return Err(SqlError::unsupported("log_connections = setup_durations"));
+    }
+    let has = |step: &str| words.iter().any(|word| word == step || word == "all");
+    Ok(LoginSteps {
+        receipt: has("receipt"),
+        authentication: has("authentication"),
+        authorization: has("authorization"),
+    })
 }
 
 fn check_time_zone(definition: &Definition, value: &str) -> Result<(String, Option<Apply>)> {
@@ -465,21 +449,22 @@ pub fn combined(definition: &Definition, typed: &Typed) -> Option<String> {
     Some(format!("{format}, {order}"))
 }
 
-/// The value as SHOW prints it: whole numbers in their largest exact unit.
-pub fn display(definition: &Definition, text: &str) -> String {
-    let Kind::Integer { unit, .. } = definition.kind else { return text.to_owned() };
-    let Ok(number) = text.parse::<i64>() else { return text.to_owned() };
-    let number = if unit == Unit::Pages { number * 8 } else { number };
-    let units: &[(i64, &str)] = match unit {
-        Unit::None => return text.to_owned(),
-        Unit::Milliseconds => &[(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s"), (1, "ms")],
-        Unit::Seconds => &[(86_400, "d"), (3_600, "h"), (60, "min"), (1, "s")],
-        Unit::Bytes => &[(1024 * 1024 * 1024, "GB"), (1024 * 1024, "MB"), (1024, "kB"), (1, "B")],
-        Unit::Megabytes => &[(1024 * 1024, "TB"), (1024, "GB"), (1, "MB")],
-        Unit::Pages | Unit::Kilobytes => &[(1024 * 1024 * 1024, "TB"), (1024 * 1024, "GB"), (1024, "MB"), (1, "kB")],
-    };
-    match units.iter().find(|(size, _)| number > 0 && number % size == 0) {
-        Some((size, name)) => format!("{}{name}", number / size),
-        None => text.to_owned(),
+/// Returns a value as `pg_settings.setting` shows it, in the setting's own unit.
+pub fn without_unit(definition: &Definition, text: &str) -> String {
+    match definition.kind {
+        Kind::Real { .. } if let Ok(number) = text.parse() => numbers::rounded(number),
+        _ if definition.name == "data_directory_mode"
+            && let Ok(mode) = text.parse::<u32>() =>
+        {
+            format!("{mode:04o}")
+        }
+        _ => text.to_owned(),
     }
+}
+
+/// Returns a value as SHOW prints it. A number gets its largest exact unit.
+pub fn display(definition: &Definition, text: &str) -> String {
+    let (Kind::Integer { unit, .. } | Kind::Real { unit, .. }) = definition.kind else { return text.to_owned() };
+    let with_unit = text.parse().ok().and_then(|number| numbers::with_largest_unit(number, unit));
+    with_unit.unwrap_or_else(|| without_unit(definition, text))
 }

@@ -91,6 +91,9 @@ pub(super) struct Waiter {
 struct Deadlines {
     gives_up: Option<Instant>,
     next_check: Option<Instant>,
+    began: Instant,
+    /// Whether the wait has been logged for `log_lock_waits`.
+    is_logged: bool,
 }
 
 impl Deadlines {
@@ -102,7 +105,15 @@ impl Deadlines {
             (_, 0) => None,
             (_, timeout_ms) => Some(began + Duration::from_millis(timeout_ms)),
         };
-        Self { gives_up, next_check: Some(began + Duration::from_millis(interrupt.deadlock_timeout_ms())) }
+        let next_check = Some(began + Duration::from_millis(interrupt.deadlock_timeout_ms()));
+        Self { gives_up, next_check, began, is_logged: false }
+    }
+
+    /// Writes the state of the wait and its duration to the server log.
+    fn log(&self, interrupt: &Interrupt, state: &str) {
+        let pid = interrupt.process();
+        let waited_ms = Instant::now().saturating_duration_since(self.began).as_secs_f64() * 1e3;
+        tracing::info!(target: "statements", pid, "process {pid} {state} a lock after {waited_ms:.3} ms");
     }
 
     /// Returns the time until the earliest deadline.
@@ -631,6 +642,9 @@ impl LockTable {
         deadlines: &mut Deadlines,
     ) -> Result<bool> {
         if *waiter.granted.lock() {
+            if std::mem::take(&mut deadlines.is_logged) {
+                deadlines.log(interrupt, "acquired");
+            }
             return Ok(true);
         }
         let give_up = |error: SqlError| if self.leave_queue(name, waiter) { Err(error) } else { Ok(true) };
@@ -649,6 +663,9 @@ impl LockTable {
                     return give_up(deadlock).inspect_err(|_| interrupt.usage.count_deadlock());
                 }
             };
+            if interrupt.logs_lock_waits() && !std::mem::replace(&mut deadlines.is_logged, true) {
+                deadlines.log(interrupt, "still waiting for");
+            }
         }
         Ok(false)
     }

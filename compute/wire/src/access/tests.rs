@@ -167,7 +167,7 @@ fn unknown_roles_have_the_same_salt_on_every_compute() {
 #[test]
 fn a_plain_password_is_hashed_only_a_bounded_number_of_times() {
     let fits = |stored: &str| Challenge { user: "ann", stored: Some(stored), secret: "" }.fits_verifier(b"pencil");
-    let verifier = alluvium_base::scram::verifier("pencil", b"salt");
+    let verifier = alluvium_base::scram::verifier("pencil", b"salt", 4096).unwrap();
     assert!(fits(&verifier));
     assert!(!fits(&verifier.replace("$4096:", &format!("${}:", u32::MAX))));
     // The right verifier, with one round too many, computed with OpenSSL.

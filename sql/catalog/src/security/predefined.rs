@@ -30,7 +30,8 @@ pub const CREATE_SUBSCRIPTION_OID: Oid = 6304;
 pub const READ_HISTORY_OID: Oid = 9900;
 
 const MONITOR_OID: Oid = 3373;
-const READ_ALL_SETTINGS_OID: Oid = 3374;
+/// The role whose members may read every setting.
+pub const READ_ALL_SETTINGS_OID: Oid = 3374;
 /// The OID of `pg_stat_scan_tables`, whose members may list the row locks of any table.
 pub const STAT_SCAN_TABLES_OID: Oid = 3377;
 

@@ -151,11 +151,14 @@ fn password(work: &DdlTransaction<'_>, text: &str, role: &str) -> Result<Option<
     if scram::is_verifier(text) {
         return Ok(Some(text.to_owned()));
     }
-    let method = work.context.eval.session.system_information().setting("password_encryption");
+    let session = work.context.eval.session.system_information();
+    let method = session.setting("password_encryption");
     if scram::is_md5_hash(text) || method.is_ok_and(|method| method == "md5") {
         let message =
             "MD5 password hashes are deprecated, and work only under access rules with the method md5 or password";
-        work.warning_of(SqlState::WARNING_DEPRECATED_FEATURE, message.to_owned());
+        if !session.setting("md5_password_warnings").is_ok_and(|warns| warns == "off") {
+            work.warning_of(SqlState::WARNING_DEPRECATED_FEATURE, message.to_owned());
+        }
         if scram::is_md5_hash(text) {
             return Ok(Some(text.to_owned()));
         }
@@ -164,7 +167,8 @@ fn password(work: &DdlTransaction<'_>, text: &str, role: &str) -> Result<Option<
     }
     let mut salt = [0; scram::SALT_BYTES];
     (work.context.random)(&mut salt);
-    Ok(Some(scram::verifier(text, &salt)))
+    let iterations = session.setting("scram_iterations").ok().and_then(|count| count.parse().ok());
+    scram::verifier(text, &salt, iterations.unwrap_or(scram::ITERATIONS)).map(Some)
 }
 
 /// ALTER ROLE … RENAME TO.

@@ -33,7 +33,7 @@ fn roles() {
     assert_eq!((bob.connection_limit, bob.settings.as_slice()), (3, &[("search_path".into(), "a, b".into())][..]));
     let verifier = bob.password.as_deref().unwrap();
     assert!(alluvium_base::scram::is_verifier(verifier), "{verifier}");
-    assert_eq!(verifier, alluvium_base::scram::verifier("secret", &[7; 16]));
+    assert_eq!(verifier, alluvium_base::scram::verifier("secret", &[7; 16], 4096).unwrap());
 }
 
 /// The example of RFC 7677.

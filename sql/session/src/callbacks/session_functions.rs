@@ -8,7 +8,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::InterruptReason;
 use alluvium_catalog::{Privilege, TEMPORARY_SCHEMA_PREFIX};
 use alluvium_planner::dependencies::find_relation;
-use alluvium_settings::Scope;
+use alluvium_settings::{Definition, Scope};
 use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::Disclosure;
@@ -118,7 +118,7 @@ impl SessionFunctions for SessionContext {
             }
             (F::Version, []) => Ok(Datum::text(format!(
                 "PostgreSQL {} (Alluvium {})",
-                alluvium_settings::definitions::SERVER_VERSION,
+                alluvium_base::postgres_version::text(),
                 env!("CARGO_PKG_VERSION")
             ))),
             (F::CurrentQuery, []) => Ok(Datum::text(self.activity.now.lock().query.show(Disclosure::Whole))),
@@ -160,9 +160,9 @@ impl SessionFunctions for SessionContext {
                 skip_files(self, *table, &urls.elements).map(Datum::Int8)
             }
             (F::PgBackendPid, []) => Ok(Datum::Int4(self.activity.process as i32)),
-            (F::CurrentSetting, [Datum::Text(name), rest @ ..]) => match self.settings().show(name) {
+            (F::CurrentSetting, [Datum::Text(name), rest @ ..]) => match self.show_setting(name) {
                 Ok(value) => Ok(Datum::text(value)),
-                Err(_) if matches!(rest, [Datum::Bool(true)]) => Ok(Datum::Null),
+                Err(_) if matches!(rest, [Datum::Bool(true)]) && Definition::find(name).is_none() => Ok(Datum::Null),
                 Err(error) => Err(error),
             },
             (F::SetConfig, [Datum::Null, ..]) => {

@@ -31,6 +31,10 @@ impl SystemInformation for SessionContext {
         self.settings().typed().checks_constraints
     }
 
+    fn restricts_views(&self) -> bool {
+        self.settings().typed().restricts_views
+    }
+
     fn is_replica_session(&self) -> bool {
         self.settings().typed().is_replica_session
     }
@@ -171,12 +175,12 @@ impl SystemInformation for SessionContext {
     }
 
     fn setting(&self, name: &str) -> Result<String> {
-        self.settings().show(name)
+        self.show_setting(name)
     }
 
     fn settings(&self) -> Vec<Setting> {
         let settings: Settings = self.settings().clone();
-        settings.entries()
+        settings.entries(self.reads_all_settings().unwrap_or(false))
     }
 
     fn tree_rows(&self, tree: TreeId) -> Option<f64> {

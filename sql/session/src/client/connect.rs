@@ -95,10 +95,7 @@ impl Server {
             settings.overwrite("in_hot_standby", "on");
             settings.overwrite("transaction_read_only", "on");
         }
-        if database.locale != alluvium_catalog::Locale::default() {
-            settings.overwrite("lc_collate", &database.locale.collate);
-            settings.overwrite("lc_ctype", &database.locale.ctype);
-        }
+        settings.overwrite("shared_buffers", &self.store.cache_pages().to_string());
         let login_role = SettingRole { oid: role.oid, superuser: role.superuser };
         set_role(&mut settings, &own, login_role, "session_authorization", &request.user, Scope::Startup)?;
         let set = |settings: &mut Settings, name: &str, value: &str| {

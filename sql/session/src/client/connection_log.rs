@@ -12,11 +12,20 @@ impl Session {
     /// Logs a successful login, if the settings ask for it. The settings of a session are not known before its login, so
     /// the arrival of the connection is logged only now.
     pub fn log_connection(&self) {
-        if self.context.settings().raw("log_connections") != "on" {
-            return;
+        let steps = self.context.settings().typed().log.login;
+        if steps.receipt {
+            self.write_log(LogEvent::Message(&format!("connection received: {}", self.logged_address())), None);
         }
-        self.write_log(LogEvent::Message(&format!("connection received: {}", self.logged_address())), None);
-        self.write_log(LogEvent::Message(&format!("connection authorized: {}", self.logged_names())), None);
+        if steps.authentication {
+            let proof = match self.context.activity.system_user.as_ref().and_then(|user| user.split_once(':')) {
+                Some((method, identity)) => format!("identity={identity:?} method={method}"),
+                None => format!("user={:?} method=trust", self.context.activity.user),
+            };
+            self.write_log(LogEvent::Message(&format!("connection authenticated: {proof}")), None);
+        }
+        if steps.authorization {
+            self.write_log(LogEvent::Message(&format!("connection authorized: {}", self.logged_names())), None);
+        }
     }
 
     /// Logs the end of the session, and the error that has ended it, as the settings ask.

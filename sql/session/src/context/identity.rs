@@ -2,7 +2,7 @@
 //! search.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::{Catalog, Oid, Privilege};
+use alluvium_catalog::{Catalog, Oid, Privilege, READ_ALL_SETTINGS_OID};
 use alluvium_monitoring::audit::AuditEvent;
 use alluvium_settings::{
     AS_OF, Context as SettingContext, DDL_OWNER, Definition, Scope, SettingRole, Settings, assignment,
@@ -30,11 +30,28 @@ impl SessionContext {
         Ok(self.catalog()?.role(role).map_or_else(|| role.to_string(), |role| role.name.clone()))
     }
 
+    /// Returns whether the current role has the privileges of `pg_read_all_settings`.
+    pub(crate) fn reads_all_settings(&self) -> Result<bool> {
+        Ok(self.catalog()?.acts_as(self.role(), READ_ALL_SETTINGS_OID))
+    }
+
+    /// Returns a setting as SHOW prints it. Fails with 42501 if the current role may not read it.
+    pub(crate) fn show_setting(&self, name: &str) -> Result<String> {
+        if Definition::find(name).is_some_and(Definition::is_confidential) && !self.reads_all_settings()? {
+            let error =
+                SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to examine \"{name}\""));
+            return Err(error.with_detail(
+                "Only roles with privileges of the \"pg_read_all_settings\" role may examine this parameter.",
+            ));
+        }
+        self.settings().show(name)
+    }
+
     /// The value that a SET gives to a setting; `None` for DEFAULT.
     pub(crate) fn setting_text(&self, name: &str, value: &SettingValue) -> Result<Option<String>> {
         Ok(match value {
             SettingValue::Default => None,
-            SettingValue::Current => Some(self.settings().show(name)?),
+            SettingValue::Current => Some(self.show_setting(name)?),
             SettingValue::List(values) => {
                 let arguments: Vec<_> = values.iter().map(OptionValue::text).collect();
                 Some(assignment::join_arguments(name, &arguments)?)

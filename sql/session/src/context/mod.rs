@@ -162,6 +162,7 @@ impl SessionContext {
         let settings = self.settings();
         self.interrupt.set_lock_timeout_ms(settings.typed().lock_timeout_ms);
         self.interrupt.set_deadlock_timeout_ms(settings.typed().deadlock_timeout_ms);
+        self.interrupt.set_logs_lock_waits(settings.typed().log.lock_waits);
         let mut now = self.activity.now.lock();
         if *now.application_name != *settings.raw("application_name") {
             now.application_name = Arc::from(settings.raw("application_name"));
@@ -260,7 +261,6 @@ impl SessionContext {
 
     /// Runs SHOW for one setting, or for all if `name` is `None`. `is_idle` means that no transaction is running.
     pub(crate) fn show(&self, name: Option<&str>, is_idle: bool) -> Result<Vec<Row>> {
-        let settings = self.settings();
         let rows = if let Some(name) = name.map(str::to_ascii_lowercase) {
             // Outside a transaction they are those of the next one.
             let name = match name.as_str() {
@@ -271,10 +271,11 @@ impl SessionContext {
                 "transaction_deferrable" if is_idle => "default_transaction_deferrable",
                 name => name,
             };
-            vec![vec![Datum::text(settings.show(name)?)]]
+            vec![vec![Datum::text(self.show_setting(name)?)]]
         } else {
-            settings
-                .all()
+            let reads_all = self.reads_all_settings()?;
+            self.settings()
+                .all(reads_all)
                 .map(|(definition, value)| {
                     vec![Datum::text(definition.name), Datum::text(value), Datum::text(definition.description)]
                 })

@@ -323,8 +323,19 @@ impl Binder<'_> {
         Ok((rel, columns))
     }
 
+    /// Fails with 55000 if `restrict_nonsystem_relation_kind` forbids views. pg_dump sets it, so that the owner of a table cannot
+    /// have code run by replacing the table with a view during the dump.
+    pub(crate) fn require_unrestricted_view(&self, view: &View) -> Result<()> {
+        if self.context.eval.session.system_information().restricts_views() {
+            let message = format!("access to non-system view \"{}\" is restricted", view.name);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        Ok(())
+    }
+
     /// Binds the rows of a view, regardless of the privileges on the view.
     pub(crate) fn view_rows(&mut self, view: &View) -> Result<(Rel, Vec<(String, Scalar)>)> {
+        self.require_unrestricted_view(view)?;
         if self.views.contains(&view.oid) {
             return Err(SqlError::new(
                 SqlState::INVALID_OBJECT_DEFINITION,

@@ -167,6 +167,7 @@ impl Binder<'_> {
         let is_only = |from: &FromItem| matches!(from, FromItem::Relation { relation, .. } if relation.only);
         let only = layers.last().map_or(*only, |layer| layer.select.from.iter().any(is_only));
         let inherit = !only && self.context.catalog.is_parent(&table);
+        layers.iter().try_for_each(|layer| self.require_unrestricted_view(&layer.view))?;
         Ok(WriteTarget { table, inherit, write, layers })
     }
 

@@ -98,6 +98,10 @@ pub trait SystemInformation: Send + Sync {
     fn is_replica_session(&self) -> bool {
         false
     }
+    /// Whether `restrict_nonsystem_relation_kind` names views.
+    fn restricts_views(&self) -> bool {
+        false
+    }
     /// Whether `alluvium.check_constraints` is on.
     fn checks_constraints(&self) -> bool {
         true
