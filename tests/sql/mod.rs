@@ -17,5 +17,6 @@ pub(crate) mod privileges;
 pub(crate) mod query_forms;
 pub(crate) mod replay;
 pub(crate) mod routines;
+pub(crate) mod surface;
 pub(crate) mod threads;
 pub(crate) mod work_oracle;

@@ -73,6 +73,7 @@ pub use self::indexes::vector_steps::{count_pending, run_vector_step, settle_tem
 pub use self::maintenance::automatic::{Gathered, gather_statistics, lacks_statistics, store_statistics};
 pub use self::maintenance::fingerprint::{estimate_changed_share, estimate_rows};
 pub use self::maintenance::forbidden_in_block;
+pub use self::maintenance::restore::change_statistics;
 pub use self::replication::statements::is_replicable;
 pub use self::replication::subscription::{SubscriptionSteps, update_subscription};
 pub use self::security::large_object::provide_large_objects;

@@ -6,6 +6,7 @@ use alluvium_types::functions::{EvalContext, SessionFunction as F};
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{DataType, Datum, Parts};
 
+use super::index_properties;
 use super::privilege_functions::{listed_oid, named_database};
 use crate::security::acl::{AclEntry, Privileges};
 use crate::system::{DEFAULT_TABLESPACE, TABLESPACES};
@@ -17,6 +18,7 @@ const PAGE_BYTES: f64 = 8192.0;
 pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContext) -> Result<Datum> {
     let information = context.session.system_information();
     let size = |size: Option<f64>| Ok(size.map_or(Datum::Null, |bytes| Datum::Int8(bytes as i64)));
+    let property = |answer: Option<bool>| Ok(answer.map_or(Datum::Null, Datum::Bool));
     match (function, args) {
         (F::Acldefault, [Datum::Text(kind), Datum::Oid(owner)]) => default_acl(kind, *owner, catalog),
         (F::Makeaclitem, [Datum::Oid(grantee), Datum::Oid(grantor), Datum::Text(list), Datum::Bool(is_grantable)]) => {
@@ -30,6 +32,24 @@ pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContex
             Some(Relation::Table(_) | Relation::Index(_) | Relation::Sequence(_)) => Datum::Oid(*oid),
             _ => Datum::Null,
         }),
+        (F::PgFilenodeRelation, [Datum::Oid(0 | DEFAULT_TABLESPACE), _]) => {
+            call(F::PgRelationFilenode, &args[1..], catalog, context)
+        }
+        (F::PgFilenodeRelation, _) => Ok(Datum::Null),
+        (F::PgBasetype, [Datum::Oid(oid)]) => Ok(base_type(*oid, catalog, context).map_or(Datum::Null, Datum::Oid)),
+        // The server writes no log files.
+        (F::PgCurrentLogfile, _) => {
+            catalog.require_built_in_call(information.current_role(), function.name(), args.len()).map(|()| Datum::Null)
+        }
+        (F::PgIndexamHasProperty, [Datum::Oid(oid), Datum::Text(name)]) => {
+            property(index_properties::of_method(*oid, name))
+        }
+        (F::PgIndexHasProperty, [Datum::Oid(oid), Datum::Text(name)]) => {
+            property(catalog.index_by_oid(*oid).and_then(|index| index_properties::of_index(&index, name)))
+        }
+        (F::PgIndexColumnHasProperty, [Datum::Oid(oid), Datum::Int4(column), Datum::Text(name)]) => {
+            property(catalog.index_by_oid(*oid).and_then(|index| index_properties::of_column(&index, *column, name)))
+        }
         (F::PgGetFunctionArgDefault, _) => Ok(Datum::Null),
         (F::PgRelationSize, [Datum::Oid(oid), Datum::Text(fork)]) if &**fork != "main" => match &**fork {
             // Trees have no other forks.
@@ -65,6 +85,14 @@ pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContex
         _ => super::usage::call(function, args, catalog, context)?
             .ok_or_else(|| SqlError::unsupported(format!("function {function}() with {} arguments", args.len()))),
     }
+}
+
+/// Returns the first type that is no domain in the chain of base types that begins with a type.
+fn base_type(mut oid: Oid, catalog: &Catalog, context: &EvalContext) -> Option<Oid> {
+    while let Some(domain) = catalog.custom_type(oid).and_then(|custom| custom.domain()) {
+        oid = domain.data_type.declared_oid();
+    }
+    super::privilege_functions::is_type(oid, context).then_some(oid)
 }
 
 /// Returns the size of the tables and indexes of any database. `own` is the catalog of the session's database.

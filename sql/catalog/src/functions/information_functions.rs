@@ -200,7 +200,9 @@ pub fn call(
                     format!("\"{}\" is not a sequence", other.name()),
                 ));
             }
-            catalog.require_one_of(caller, *oid, &[Privilege::Select, Privilege::Usage])?;
+            if catalog.require_one_of(caller, *oid, &[Privilege::Select, Privilege::Usage]).is_err() {
+                return Ok(Datum::Null);
+            }
             let information = context.session.system_information();
             let position = catalog.sequence(*oid).and_then(|sequence| information.sequence_position(sequence.oid));
             let last = position.filter(|position| position.is_called).map(|position| position.last_value);

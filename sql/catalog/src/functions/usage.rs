@@ -20,6 +20,7 @@ pub(super) fn call(function: F, args: &[Datum], catalog: &Catalog, context: &Eva
     let database = || information.database_usage(oid);
     Ok(Some(match function {
         F::PgStatGetNumscans => ended(&[Counter::Scans]),
+        F::PgStatGetLastscan => last_scan(information.relation_usage(oid)),
         F::PgStatGetTuplesReturned => ended(&[Counter::Returned]),
         F::PgStatGetTuplesFetched => ended(&[Counter::Fetched]),
         F::PgStatGetTuplesInserted => ended(&[Counter::Inserted]),

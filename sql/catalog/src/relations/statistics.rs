@@ -72,6 +72,12 @@ impl Default for ColumnStatistics {
 }
 
 impl ColumnStatistics {
+    /// Whether the entry describes its column. The default value only holds the place of a column whose statistics have been cleared, or
+    /// have not been restored.
+    pub fn is_known(&self) -> bool {
+        !self.data_type.is_unknown()
+    }
+
     /// The share of the rows that have neither NULL nor a common value. The histogram describes them.
     pub fn other_share(&self) -> f64 {
         (1.0 - self.null_fraction - self.common.iter().map(|(_, share)| share).sum::<f64>()).max(0.0)

@@ -32,6 +32,7 @@ const ADMINISTRATIVE_FUNCTIONS: &[&str] = &[
     "lo_export",
     "lo_import",
     "pg_create_restore_point",
+    "pg_current_logfile",
     "pg_reload_conf",
     "pg_replication_origin_advance",
     "pg_replication_origin_create",
@@ -133,11 +134,17 @@ impl SystemView {
 pub(crate) fn initial_privileges(kind: Securable, oid: Oid) -> &'static [Grant] {
     static ADMINISTRATIVE: LazyLock<[Grant; 1]> =
         LazyLock::new(|| [grant(BOOTSTRAP_ROLE_OID, Securable::Function.all())]);
+    static MONITORING: LazyLock<[Grant; 2]> = LazyLock::new(|| {
+        [BOOTSTRAP_ROLE_OID, super::predefined::MONITOR_OID].map(|role| grant(role, Securable::Function.all()))
+    });
     static SCHEMA: LazyLock<[Grant; 2]> = LazyLock::new(|| {
         [grant(BOOTSTRAP_ROLE_OID, Securable::Schema.all()), grant(PUBLIC_ROLE, Privileges::of(&[Privilege::Usage]))]
     });
     match kind {
         Securable::Relation => system::find_by_oid(oid).map_or(&[], SystemView::initial_privileges),
+        Securable::Function if system::signatures_of("pg_current_logfile").any(|(own, _)| own == oid) => {
+            MONITORING.as_slice()
+        }
         Securable::Function if administrative_functions().contains(&oid) => ADMINISTRATIVE.as_slice(),
         Securable::Schema => SCHEMA.as_slice(),
         _ => &[],

@@ -29,7 +29,7 @@ pub const CREATE_SUBSCRIPTION_OID: Oid = 6304;
 /// `pg_read_history`, which PostgreSQL does not have: its members may set `alluvium.as_of`.
 pub const READ_HISTORY_OID: Oid = 9900;
 
-const MONITOR_OID: Oid = 3373;
+pub(super) const MONITOR_OID: Oid = 3373;
 /// The role whose members may read every setting.
 pub const READ_ALL_SETTINGS_OID: Oid = 3374;
 /// The OID of `pg_stat_scan_tables`, whose members may list the row locks of any table.

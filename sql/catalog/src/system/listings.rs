@@ -102,7 +102,10 @@ fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in context.tables().filter(|table| !context.catalog.is_subject_to_policies(reader, table)) {
         let Some(statistics) = &table.statistics else { continue };
         for (at, (column, found)) in table.columns.iter().zip(&statistics.columns).enumerate() {
-            if column.dropped || !context.catalog.has_column_privilege(reader, table.oid, at, Privilege::Select) {
+            if column.dropped
+                || !found.is_known()
+                || !context.catalog.has_column_privilege(reader, table.oid, at, Privilege::Select)
+            {
                 continue;
             }
             row!(rows,
@@ -117,7 +120,11 @@ fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         for (oid, expressions) in &statistics.indexes {
             let Some(index) = table.index(*oid) else { continue };
             for column in &index.columns {
-                let Some(found) = column.expression().and_then(|at| expressions.get(at)) else { continue };
+                let Some(found) =
+                    column.expression().and_then(|at| expressions.get(at)).filter(|found| found.is_known())
+                else {
+                    continue;
+                };
                 let name = index.attribute_name(table, column);
                 row!(rows,
                     schemaname: schema(context, table.schema), tablename: &index.name, attname: &name, inherited: false);

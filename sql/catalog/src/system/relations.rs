@@ -578,7 +578,9 @@ fn pg_shdescription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 fn pg_statistic(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in context.tables() {
         let Some(statistics) = &table.statistics else { continue };
-        for (at, column) in statistics.columns.iter().enumerate().take(table.columns.len()) {
+        for (at, column) in
+            statistics.columns.iter().enumerate().take(table.columns.len()).filter(|(_, column)| column.is_known())
+        {
             row!(rows,
                 starelid: table.oid, staattnum: at as i16 + 1, stanullfrac: column.null_fraction as f32,
                 stawidth: column.width_bytes.unwrap_or(0).cast_signed(), stadistinct: column.distinct as f32,

@@ -27,8 +27,8 @@ pub(super) const SUPPORT_FUNCTIONS: &[(Oid, &str)] = &[
     (3726, "dsimple_lexize"),
     (3728, "dsynonym_init"),
     (3729, "dsynonym_lexize"),
-    (13_148, "dsnowball_init"),
-    (13_149, "dsnowball_lexize"),
+    (13_267, "dsnowball_init"),
+    (13_268, "dsnowball_lexize"),
     (9601, "unaccent_init"),
     (9602, "unaccent_lexize"),
 ];
@@ -77,7 +77,7 @@ fn pg_ts_parser(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_ts_template(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for (template, init) in Template::ALL.into_iter().zip([3725u32, 13_148, 9601, 3728]) {
+    for (template, init) in Template::ALL.into_iter().zip([3725u32, 13_267, 9601, 3728]) {
         let Some(schema) = context.catalog.template_schema(template) else { continue };
         row!(rows,
             oid: template as u32, tmplname: template.name(), tmplnamespace: schema, tmplinit: init, tmpllexize: init + 1);

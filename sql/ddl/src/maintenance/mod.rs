@@ -7,6 +7,7 @@ pub(crate) mod automatic;
 pub(crate) mod fingerprint;
 mod kept_rows;
 mod layout;
+pub(crate) mod restore;
 mod sample;
 mod sorted_values;
 pub(crate) mod statistics;

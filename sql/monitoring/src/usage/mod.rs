@@ -251,7 +251,7 @@ impl SessionUsage<'_> {
         self.catalogs.analyses().reset_counts(self.source.database, relation);
     }
 
-    /// Implements `pg_stat_reset_shared`. Only the target `io` is supported.
+    /// Implements `pg_stat_reset_shared`. Fails with 0A000 for the target `wal`.
     pub fn reset_shared(&self, target: &str, now_us: i64) -> Result<()> {
         match target {
             "io" => {
@@ -259,9 +259,9 @@ impl SessionUsage<'_> {
                 self.statistics.fold_all(self.catalogs).io = reset;
                 Ok(())
             }
-            "archiver" | "bgwriter" | "checkpointer" | "recovery_prefetch" | "slru" | "wal" => {
-                Err(SqlError::unsupported(format!("resetting the statistics \"{target}\"")))
-            }
+            // These parts of PostgreSQL do not exist, so their counters never leave zero.
+            "archiver" | "bgwriter" | "checkpointer" | "recovery_prefetch" | "slru" => Ok(()),
+            "wal" => Err(SqlError::unsupported(format!("resetting the statistics \"{target}\""))),
             _ => {
                 let message = format!("unrecognized reset target: \"{target}\"");
                 Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).with_hint("Target must be \"io\"."))

@@ -53,7 +53,7 @@ impl Planner<'_> {
 
     fn statistics(&self, id: ColumnId) -> Option<&ColumnStatistics> {
         let (table, position) = self.source_column(id)?;
-        table.statistics.as_ref()?.columns.get(position)
+        table.statistics.as_ref()?.columns.get(position).filter(|found| found.is_known())
     }
 
     /// Whether ANALYZE has counted the values of a column.

@@ -127,7 +127,7 @@ impl Variable {
     pub fn statistics(&self) -> Option<&ColumnStatistics> {
         let (table, slot) = self.source.as_ref()?;
         match *slot {
-            Slot::Column(position) => table.columns.get(position),
+            Slot::Column(position) => table.columns.get(position).filter(|found| found.is_known()),
             Slot::Expression(index, at) => table.indexes[index].1.get(at),
         }
     }

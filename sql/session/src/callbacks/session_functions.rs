@@ -26,7 +26,9 @@ use crate::client::copy::ledger::{forget_file, skip_files};
 use crate::context::service::ServiceCall;
 use crate::context::{SessionContext, formats_of};
 use crate::format::Severity;
-use crate::functions::administration::{configuration_time, recovery_information, reload_configuration, reset_usage};
+use crate::functions::administration::{
+    change_statistics, configuration_time, recovery_information, reload_configuration, reset_usage,
+};
 use crate::functions::check::{check_consistency, verify};
 use crate::functions::extensions;
 use crate::functions::large_objects::{call_large_object_function, large_object_comment};
@@ -225,6 +227,22 @@ impl SessionFunctions for SessionContext {
             (F::PgBlockingPids, [Datum::Int4(process)]) => {
                 Ok(Parts::of(blockers_of(self, *process))?.into_list(DataType::INT4))
             }
+            (F::PgIsolationTestSessionIsBlocked, [Datum::Int4(process), Datum::Array(others)]) => {
+                Ok(Datum::Bool(blockers_of(self, *process).iter().any(|blocker| others.elements.contains(blocker))))
+            }
+            (F::PgSettingsGetFlags, [Datum::Text(name)]) => match Definition::find(name) {
+                Some(found) => {
+                    Ok(Parts::of(found.flags().iter().copied().map(Datum::text).collect())?.into_list(DataType::TEXT))
+                }
+                None => Ok(Datum::Null),
+            },
+            (
+                F::PgRestoreRelationStats
+                | F::PgRestoreAttributeStats
+                | F::PgClearRelationStats
+                | F::PgClearAttributeStats,
+                _,
+            ) => change_statistics(self, function, args),
             (F::ObjDescription, [Datum::Oid(oid), Datum::Text(class)]) if &**class == "pg_largeobject" => {
                 large_object_comment(self, *oid)
             }
@@ -243,6 +261,15 @@ impl SessionFunctions for SessionContext {
                 }
             },
         }
+    }
+
+    fn call_for_record(
+        &self,
+        function: F,
+        args: &[Datum],
+        context: &EvalContext,
+    ) -> Result<Option<alluvium_types::Row>> {
+        crate::functions::records::call(self, function, args, context)
     }
 
     fn relation_oid(&self, name: &str) -> Result<Option<u32>> {

@@ -1,4 +1,4 @@
-//! The functions that reset statistics, reload the configuration, and report a replica's progress.
+//! The functions that reset and restore statistics, reload the configuration, and report a replica's progress.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::Datum;
@@ -6,6 +6,7 @@ use alluvium_types::functions::SessionFunction as F;
 
 use crate::context::SessionContext;
 use crate::format::Severity;
+use crate::runner::Runner;
 
 /// Implements `pg_stat_reset()` and the like. Fails with 42501 unless the role may execute the function.
 pub(crate) fn reset_usage(context: &SessionContext, function: F, args: &[Datum]) -> Result<Datum> {
@@ -13,12 +14,23 @@ pub(crate) fn reset_usage(context: &SessionContext, function: F, args: &[Datum])
     let now_us = (context.server.clock)();
     let relation = match args {
         [Datum::Text(target)] => return context.usage().reset_shared(target, now_us).map(|()| Datum::text("")),
+        // No target means all of them. Only the statistics of I/O have counters that can be reset.
+        _ if function == F::PgStatResetShared => {
+            return context.usage().reset_shared("io", now_us).map(|()| Datum::text(""));
+        }
         [Datum::Oid(relation)] => Some(*relation),
         _ => None,
     };
     context.usage().reset_relations(relation, now_us);
     context.connection.changes.lock().temporary().analyses.reset_counts(context.database, relation);
     Ok(Datum::text(""))
+}
+
+/// Implements the functions that restore or clear the planner's statistics.
+pub(crate) fn change_statistics(context: &SessionContext, function: F, args: &[Datum]) -> Result<Datum> {
+    context.require_writable(&format!("{function}()"))?;
+    let runner = Runner::for_routine(context.own.upgrade().expect("the session is running"))?;
+    runner.with_unrepaired_ddl(|ddl| alluvium_ddl::change_statistics(function, args, ddl))
 }
 
 /// Implements `pg_reload_conf()`. Reading the catalog waits until all changes are durable, so every session's next

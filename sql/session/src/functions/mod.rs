@@ -7,6 +7,7 @@ pub(crate) mod extensions;
 pub(crate) mod large_objects;
 pub(crate) mod locked_rows;
 pub(crate) mod locks;
+pub(crate) mod records;
 pub(crate) mod sequences;
 pub(crate) mod signals;
 pub(crate) mod transaction_numbers;

@@ -130,6 +130,10 @@ pub enum DateOrder {
 pub trait SessionFunctions: Send + Sync {
     /// Calls the function. Arguments have the types of the signature.
     fn call(&self, function: SessionFunction, args: &[Datum], context: &EvalContext) -> Result<Datum>;
+    /// Calls a function that returns one record. `None` stands for a record of NULLs.
+    fn call_for_record(&self, function: SessionFunction, _args: &[Datum], _: &EvalContext) -> Result<Option<Row>> {
+        Err(alluvium_base::error::SqlError::unsupported(format!("{function}() without a session")))
+    }
     /// Runs a function of the catalog that returns one value.
     fn call_routine(self: Arc<Self>, routine: &Routine, _args: &[Datum], _context: &EvalContext) -> Result<Datum> {
         Err(alluvium_base::error::SqlError::unsupported(format!("calling {}() outside of a session", routine.name)))

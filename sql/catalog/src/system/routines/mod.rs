@@ -11,6 +11,7 @@ use std::sync::LazyLock;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::framework::oids::{self, OperatorOids, function_oid, operator_oids};
 use alluvium_types::functions::framework::registry::{all_aggregates, all_scalars, all_table_functions};
+use alluvium_types::functions::system::inspection::returns_record;
 use alluvium_types::functions::system::replication::takes_variadic_array;
 use alluvium_types::functions::{FunctionRef, ScalarFunction, Volatility};
 use alluvium_types::text::quote_identifier;
@@ -173,7 +174,7 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
         let routine = Routine::new(oid, function.name, type_oids(function.args), result);
         let variadic = takes_variadic_array(function.name, function.args.len());
         let volatility = if function.is_volatile() { Volatility::Volatile } else { routine.volatility };
-        all.push(Routine { set: true, columns, variadic, volatility, ..routine });
+        all.push(Routine { set: !returns_record(function.name), columns, variadic, volatility, ..routine });
     }
     for (function, found) in operators() {
         let routine =

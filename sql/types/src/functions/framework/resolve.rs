@@ -2,6 +2,7 @@
 //! 10.3 (functions) and 10.5 (UNION, CASE and related constructs).
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::name_groups::NameGroups;
 
 use crate::cast::{CastContext, can_cast};
 use crate::functions::{Builtin, EvalContext, FunctionRef, Polymorphic, Signature};
@@ -131,7 +132,16 @@ fn is_text_concatenation(symbol: &str, given: &[DataType]) -> bool {
         && !given.iter().any(|data_type| data_type.array)
 }
 
+/// The functions `pg_…` of PostgreSQL that do not exist here, grouped by the reason.
+const ABSENT: NameGroups = NameGroups(include_str!("absent.txt"));
+
+/// Creates the error for a call that matches no function. It is 0A000 for a function in `absent.txt`, and otherwise 42883.
 pub(crate) fn undefined_function(name: &str, args: &[DataType], names: Option<&EvalContext>) -> SqlError {
+    if name.starts_with("pg_")
+        && let Some(reason) = ABSENT.heading_of(name)
+    {
+        return SqlError::unsupported(format!("function {name}")).with_detail(reason);
+    }
     SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {} does not exist", call_text(name, args, names)))
         .with_hint("No function matches the given name and argument types. You might need to add explicit type casts.")
 }

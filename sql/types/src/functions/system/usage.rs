@@ -35,6 +35,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgStatGetLastAutoanalyzeTime, &[T::OID], T::TIMESTAMPTZ),
     session(F::PgStatGetLastAutovacuumTime, &[T::OID], T::TIMESTAMPTZ),
     session(F::PgStatGetLastVacuumTime, &[T::OID], T::TIMESTAMPTZ),
+    session(F::PgStatGetLastscan, &[T::OID], T::TIMESTAMPTZ),
     session(F::PgStatGetLiveTuples, &[T::OID], T::INT8),
     session(F::PgStatGetModSinceAnalyze, &[T::OID], T::INT8),
     session(F::PgStatGetNumscans, &[T::OID], T::INT8),
@@ -55,6 +56,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgStatGetXactTuplesReturned, &[T::OID], T::INT8).volatile(),
     session(F::PgStatGetXactTuplesUpdated, &[T::OID], T::INT8).volatile(),
     session(F::PgStatReset, &[], T::VOID).volatile(),
-    session(F::PgStatResetShared, &[T::TEXT], T::VOID).volatile(),
+    session(F::PgStatResetShared, &[], T::VOID).volatile(),
+    session(F::PgStatResetShared, &[T::TEXT], T::VOID).nullable().volatile(),
     session(F::PgStatResetSingleTableCounters, &[T::OID], T::VOID).volatile(),
 ];

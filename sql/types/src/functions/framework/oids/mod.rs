@@ -1,6 +1,6 @@
 //! PostgreSQL's OIDs of functions and operators: clients keep some of them, and the system catalogs refer to each other by them.
 //!
-//! They are facts about PostgreSQL 15, so they stand in two tables of text rather than beside each signature, most of
+//! They are facts about PostgreSQL 18, so they stand in two tables of text rather than beside each signature, most of
 //! which macros write. `functions.txt` has a name and, for each signature, `oid(arguments)`; `operators.txt` a symbol and
 //! `oid/function's oid:function(operands)`. A function of ours that PostgreSQL does not have takes a number of 9000 to 9999,
 //! which PostgreSQL leaves to others. Signatures without an entry are not shown in `pg_proc`: variants that PostgreSQL reaches by
@@ -179,6 +179,6 @@ mod tests {
         let known: hashbrown::HashSet<&str> = FUNCTIONS.keys().map(|(name, _)| *name).collect();
         let names = super::super::registry::names().into_iter().flatten();
         let missing: Vec<_> = names.filter(|name| !known.contains(name) && !SYNTAX.contains(name)).collect();
-        assert!(missing.is_empty(), "functions.txt lacks the OIDs (pg_proc.oid of PostgreSQL 15) of {missing:?}");
+        assert!(missing.is_empty(), "functions.txt lacks the OIDs (pg_proc.oid of PostgreSQL 18) of {missing:?}");
     }
 }
