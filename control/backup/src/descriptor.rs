@@ -20,7 +20,7 @@ use crate::image::Image;
 use crate::record::BackupRecord;
 
 const MAGIC: [u8; 4] = *b"ALBK";
-const VERSION: u8 = 5;
+const VERSION: u8 = 6;
 
 /// A layer, or a piece of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -102,12 +102,12 @@ fn machine() -> StateMachine {
 #[test]
 fn state_machines_of_other_versions_are_refused() {
     let machine = machine();
-    let bytes = golden("state_machine_9", &machine.encode());
+    let bytes = golden("state_machine_10", &machine.encode());
     assert_eq!(StateMachine::decode(bytes.clone().into()).expect("it decodes").encode(), bytes);
     for length in 0..bytes.len() {
         assert!(StateMachine::decode(Bytes::copy_from_slice(&bytes[..length])).is_err(), "cut to {length} bytes");
     }
-    for version in [8, 10] {
+    for version in [9, 11] {
         assert!(StateMachine::decode([&[version], &bytes[1..]].concat().into()).is_err(), "version {version}");
     }
 }
@@ -126,7 +126,7 @@ fn a_term_id_in_a_command_and_in_the_state_machine() {
     machine.apply(45, Some(&command)).expect("it is accepted");
     let bytes = machine.encode();
     let history = [&[0, 0, 0, 0, 1, 0, 0, 0][..], &9_u64.to_le_bytes(), &45_u64.to_le_bytes()].concat();
-    assert!(bytes[0] == 9 && bytes.ends_with(&history), "{bytes:?}");
+    assert!(bytes[0] == 10 && bytes.ends_with(&history), "{bytes:?}");
     assert_eq!(StateMachine::decode(bytes.into()), Ok(machine));
 }
 

@@ -1,6 +1,6 @@
 //! The manifest: the one object that says which layers a shard has. Changed by compare-and-swap only.
 //!
-//! Format, version 9, all numbers little-endian:
+//! Format, version 10, all numbers little-endian:
 //!
 //! ```text
 //! magic "ALMF" (4) · version (1) · zero (3) · body length (4) · crc32 of version, length and body (4)
@@ -36,7 +36,7 @@ pub use stored::{Found, KEPT_VERSIONS, ReadError, StoredManifest};
 
 const MAGIC: [u8; 4] = *b"ALMF";
 /// Version written.
-pub const VERSION: u8 = 9;
+pub const VERSION: u8 = 10;
 const HEAD_BYTES: usize = 16;
 const FIXED_BODY_BYTES: usize = 108;
 const LAYER_BYTES: usize = 90;

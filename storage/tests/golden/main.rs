@@ -374,14 +374,14 @@ fn manifests_of_all_versions() {
     manifest.recent_commits = vec![Commit { lsn: Lsn(300), time_us: 1_700_000_000_000_000 }];
     manifest.dropped_time_us = 1_600_000_000_000_000;
     manifest.log_position = Some(alluvium_storage::LogPosition { term_id: 11, index: 12 });
-    let bytes = golden("manifest_9", &manifest.encode());
+    let bytes = golden("manifest_10", &manifest.encode());
     assert_eq!(Manifest::decode(&bytes), Ok(manifest));
-    refuses_damage("manifest_9", &bytes, |bytes| Manifest::decode(bytes).is_ok());
+    refuses_damage("manifest_10", &bytes, |bytes| Manifest::decode(bytes).is_ok());
     // The previous version, alone and as the head of a manifest with one part.
-    let rest = [&[1, 0, 0, 0][..], &[0; 18], &stored("manifest_8")].concat();
-    for bytes in [stored("manifest_8"), [&b"ALMH"[..], &crc32fast::hash(&rest).to_le_bytes(), &rest].concat()] {
+    let rest = [&[1, 0, 0, 0][..], &[0; 18], &stored("manifest_9")].concat();
+    for bytes in [stored("manifest_9"), [&b"ALMH"[..], &crc32fast::hash(&rest).to_le_bytes(), &rest].concat()] {
         let refused = alluvium_storage::manifest::Head::decode(&bytes).expect_err("it is outdated");
-        assert_eq!(refused, ManifestError::Outdated { version: 8 });
+        assert_eq!(refused, ManifestError::Outdated { version: 9 });
         assert!(refused.to_string().contains("dump the database"), "{refused}");
     }
 }

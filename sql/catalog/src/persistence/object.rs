@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The format version of catalog rows.
-const FORMAT_VERSION: u8 = 7;
+const FORMAT_VERSION: u8 = 8;
 
 /// The maximum length of the body of a catalog row. A longer body is refused both when written and when read.
 const MAX_BODY_BYTES: usize = 64 << 20;
