@@ -129,8 +129,10 @@ impl Numeric {
         if self.signum() < 0 && !whole {
             return Err(complex_power());
         }
-        if whole && let Some(exponent) = exponent.to_i64().and_then(|exponent| i32::try_from(exponent).ok()) {
-            return self.power_integer(exponent, self.result_scale(MIN_SIGNIFICANT_DIGITS, self));
+        if whole && let Some(times) = exponent.to_i64().and_then(|exponent| i32::try_from(exponent).ok()) {
+            let weight = if zero { 0.0 } else { log10_f64(&self.abs()) * f64::from(times) };
+            let scale = self.result_scale(MIN_SIGNIFICANT_DIGITS.saturating_sub(weight as i32), exponent);
+            return self.power_integer(times, weight, scale);
         }
         if zero {
             return Ok(Self::new(0, MIN_SIGNIFICANT_DIGITS as u16));
@@ -197,15 +199,15 @@ impl Numeric {
     }
 
     /// Computes an integer power by repeated squaring, with as many significant digits as the result's scale needs.
-    fn power_integer(&self, exponent: i32, scale: u16) -> Result<Self> {
+    /// `weight` is the decimal logarithm of the magnitude of the result.
+    fn power_integer(&self, exponent: i32, weight: f64, scale: u16) -> Result<Self> {
         match exponent {
             0 => return Ok(Self::ONE.rescale_up(scale)),
             1 => return Ok(self.round(scale.into())),
             _ if self.is_zero() => return Ok(Self::new(0, scale)),
             _ => {}
         }
-        let log10 = ln_f64(&self.abs()) * std::f64::consts::LOG10_E;
-        let weight = log10 * f64::from(exponent);
+
         if weight > f64::from(MAX_INTEGER_DIGITS) {
             return Err(overflow());
         }
@@ -300,6 +302,12 @@ impl OddNumber for BigInt {
     fn is_odd_number(&self) -> bool {
         self.bit(0)
     }
+}
+
+/// Returns the decimal logarithm of a positive value. It is exact for the powers of ten that a float can hold.
+fn log10_f64(value: &Numeric) -> f64 {
+    let float = value.to_f64();
+    if float.is_normal() { float.log10() } else { ln_f64(value) * std::f64::consts::LOG10_E }
 }
 
 fn ln_f64(value: &Numeric) -> f64 {

@@ -2,6 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
+use super::roman;
 use crate::functions::ScalarFunction;
 use crate::functions::datetime::format_datetime::ordinal_ending;
 use crate::functions::framework::define::{float8, int8, numeric, scalar, string};
@@ -58,6 +59,8 @@ struct Template {
     last_zero: usize,
     fill: bool,
     roman: Option<bool>,
+    /// The number of pieces before RN.
+    roman_at: usize,
     exponent: bool,
     /// Digits after V: the number is multiplied by that power of ten.
     multiplied: usize,
@@ -112,7 +115,10 @@ impl Template {
                 _ if starts("SG") => (Some(Piece::SignAt), 2),
                 'B' | 'b' => (None, 1),
                 _ if starts("RN") => {
-                    template.roman = Some(first == 'R');
+                    if template.roman.replace(first == 'R').is_some() {
+                        return Err(syntax("cannot use \"RN\" twice"));
+                    }
+                    template.roman_at = template.pieces.len();
                     (None, 2)
                 }
                 _ if starts("TH") => (Some(Piece::Ordinal(first == 'T')), 2),
@@ -145,6 +151,16 @@ impl Template {
             template.pieces.extend(piece);
             rest = &rest[length..];
         }
+        let is_neutral = |piece: &Piece| {
+            matches!(
+                piece,
+                Piece::Digit(false) | Piece::Comma | Piece::Currency | Piece::Ordinal(_) | Piece::Literal(_)
+            )
+        };
+        if template.roman.is_some() && (shifted || template.exponent || !template.pieces.iter().all(is_neutral)) {
+            let error = syntax("\"RN\" is incompatible with other formats");
+            return Err(error.with_detail("\"RN\" may only be used together with \"FM\"."));
+        }
         Ok(template)
     }
 
@@ -158,7 +174,7 @@ impl Template {
 fn to_char(value: &Numeric, format: &Datum, significant: Option<usize>) -> Result<Datum> {
     let template = Template::read(string(format)?)?;
     if let Some(upper) = template.roman {
-        return roman(value, upper, template.fill).map(Datum::text);
+        return Ok(Datum::text(to_roman(value, upper, template.fill)));
     }
     if template.exponent {
         return exponent(value, &template);
@@ -304,36 +320,10 @@ fn print(template: &Template, integer: &str, fraction: &str, places: usize, nega
     printer.out
 }
 
-fn roman(value: &Numeric, upper: bool, fill: bool) -> Result<String> {
-    const DIGITS: [(&str, i64); 13] = [
-        ("M", 1_000),
-        ("CM", 900),
-        ("D", 500),
-        ("CD", 400),
-        ("C", 100),
-        ("XC", 90),
-        ("L", 50),
-        ("XL", 40),
-        ("X", 10),
-        ("IX", 9),
-        ("V", 5),
-        ("IV", 4),
-        ("I", 1),
-    ];
-    if !value.is_finite() {
-        let what = if value.is_nan() { "NaN" } else { "infinity" };
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot convert {what} to integer")));
-    }
-    let Some(mut rest) = value.to_i64().filter(|value| (1..=3_999).contains(value)) else { return Ok("#".repeat(15)) };
-    let mut out = String::new();
-    for (digit, worth) in DIGITS {
-        while rest >= worth {
-            out.push_str(digit);
-            rest -= worth;
-        }
-    }
-    let out = if upper { out } else { out.to_ascii_lowercase() };
-    Ok(if fill { format!("{out:>15}") } else { out })
+fn to_roman(value: &Numeric, upper: bool, fill: bool) -> String {
+    let Some(numeral) = value.to_i64().and_then(roman::format) else { return "#".repeat(roman::MAX_LENGTH) };
+    let numeral = if upper { numeral } else { numeral.to_ascii_lowercase() };
+    if fill { format!("{numeral:>width$}", width = roman::MAX_LENGTH) } else { numeral }
 }
 
 fn exponent(value: &Numeric, template: &Template) -> Result<Datum> {
@@ -365,6 +355,12 @@ fn exponent(value: &Numeric, template: &Template) -> Result<Datum> {
 
 /// Parses a number, reading its digits, sign and decimal point at the positions that the template gives.
 fn to_number(text: &str, template: &Template) -> Result<Numeric> {
+    if template.roman.is_some()
+        && let Some((start, _)) = text.char_indices().nth(template.roman_at)
+    {
+        let invalid = || SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, "invalid Roman numeral");
+        return roman::parse(&text[start..]).map(Numeric::from).ok_or_else(invalid);
+    }
     let mut negative = false;
     let mut digits = String::new();
     let mut point = false;
@@ -395,6 +391,6 @@ fn to_number(text: &str, template: &Template) -> Result<Numeric> {
     let value = if negative { value.neg() } else { value };
     match template.multiplied {
         0 => Ok(value),
-        shifted => value.div(&Numeric::new(10i128.pow(shifted.min(30) as u32), 0)),
+        shifted => value.mul(&Numeric::from(10).power(&Numeric::from(-(shifted as i64)))?),
     }
 }

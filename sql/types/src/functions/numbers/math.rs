@@ -219,7 +219,11 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         if !above || beyond {
             return if beyond { bucket_after(count) } else { Ok(Datum::Int4(0)) };
         }
-        bucket_after(((value - low) / (high - low) * f64::from(count)) as i32)
+        // The distance between the halves of the bounds cannot overflow.
+        let factor = if (high - low).is_finite() { 1.0 } else { 0.5 };
+        let share = (value * factor - low * factor) / (high * factor - low * factor);
+        // The share of a value just inside the last bucket can be rounded up to 1.
+        bucket_after(((share * f64::from(count)) as i32).min(count - 1))
     }),
 ];
 

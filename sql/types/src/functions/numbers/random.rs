@@ -1,7 +1,7 @@
 //! Random numbers. After `setseed` a session draws from a generator of its own, which gives the numbers that PostgreSQL gives.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use num_bigint::{BigInt, BigUint};
+use num_bigint::BigUint;
 
 use crate::functions::framework::define::{float8, int8, numeric, scalar};
 use crate::functions::{EvalContext, ScalarFunction};
@@ -100,9 +100,31 @@ fn between_numerics(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     }
     let width = high.sub(low)?.finite().and_then(|(width, scale)| Some((width.to_biguint()?, scale)));
     let (width, scale) = width.ok_or_else(|| invalid(WRONG_ORDER))?;
-    // 64 spare bits make the bias of the remainder negligible.
-    let drawn = BigUint::new((0..width.bits() / 32 + 3).map(|_| (bits(context) >> 32) as u32).collect());
-    low.add(&Numeric::from_big(BigInt::from(drawn % (width + 1u8)), scale)?).map(Datum::Numeric)
+    low.add(&Numeric::from_big(big_up_to(context, &width, scale)?.into(), scale)?).map(Datum::Numeric)
+}
+
+/// Returns a random integer from 0 to `most`, which is the mantissa of a number with `scale` fractional digits.
+///
+/// Digits are drawn in runs of sixteen or four that are aligned with the decimal point, so that a seed gives the same
+/// numbers as in PostgreSQL.
+fn big_up_to(context: &EvalContext, most: &BigUint, scale: u16) -> Result<BigUint> {
+    let digits = most.to_string();
+    let leading = 13 + (digits.len() as i64 - i64::from(scale) - 1).rem_euclid(4) as usize;
+    let (head, tail) = digits.split_at(leading.min(digits.len()));
+    let head: u64 = head.parse().expect("sixteen digits fit in 64 bits");
+    loop {
+        let mut drawn = BigUint::from(up_to(context, head));
+        let mut missing = tail.len() as u32;
+        while missing > 0 {
+            alluvium_base::supervision::poll()?;
+            let run = if missing >= 16 { 16 } else { missing.min(4) };
+            drawn = drawn * 10u64.pow(run) + up_to(context, 10u64.pow(run) - 1);
+            missing -= run;
+        }
+        if drawn <= *most {
+            return Ok(drawn);
+        }
+    }
 }
 
 /// Draws a normally distributed random number with the Box-Muller transform.

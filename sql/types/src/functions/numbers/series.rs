@@ -69,7 +69,11 @@ fn numerics(_: &EvalContext, args: &[Datum]) -> Result<Rows> {
         if if step.signum() > 0 { value > stop } else { value < stop } {
             return None;
         }
-        next = Some(value.add(&step));
+        next = match value.add(&step) {
+            // A sum that overflows is beyond the end of the series.
+            Err(error) if error.state() == SqlState::NUMERIC_VALUE_OUT_OF_RANGE => None,
+            sum => Some(sum),
+        };
         Some(Ok(vec![Datum::Numeric(value)]))
     })))
 }
