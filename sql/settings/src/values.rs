@@ -417,7 +417,7 @@ fn check_date_style(definition: &Definition, value: &str) -> Result<(String, Opt
         }
     }
     if conflict {
-        return Err(invalid(definition, value).with_detail("Conflicting \"datestyle\" specifications."));
+        return Err(invalid(definition, value).with_detail("Conflicting \"DateStyle\" specifications."));
     }
     Ok((
         value.to_owned(),

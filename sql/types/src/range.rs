@@ -126,7 +126,7 @@ fn successor(value: &Datum) -> Result<Option<Datum>> {
         Datum::Int4(value) => Some(Datum::Int4(value.checked_add(1).ok_or_else(|| out_of_range("integer"))?)),
         Datum::Int8(value) => Some(Datum::Int8(value.checked_add(1).ok_or_else(|| out_of_range("bigint"))?)),
         Datum::Date(i32::MIN | i32::MAX) => None,
-        Datum::Date(days) => Some(Datum::Date(days + 1)),
+        Datum::Date(days) => Some(Datum::Date(crate::datetime::check_date(i64::from(*days) + 1)?)),
         _ => None,
     })
 }

@@ -335,7 +335,9 @@ fn pg_timezone_names(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
 }
 
 fn pg_timezone_abbrevs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for (name, seconds, is_dst) in alluvium_types::datetime::abbreviations_at(context.eval.statement_timestamp_us) {
+    for (name, seconds, is_dst) in
+        alluvium_types::datetime::abbreviations_at(context.eval.statement_timestamp_us, &context.eval.time_zone())
+    {
         let offset = Interval { microseconds: i64::from(seconds) * 1_000_000, ..Interval::default() };
         row!(rows, abbrev: name, utc_offset: Datum::Interval(offset), is_dst: is_dst);
     }

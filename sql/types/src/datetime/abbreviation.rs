@@ -1,10 +1,13 @@
 //! Zone abbreviations that input and AT TIME ZONE accept, as in PostgreSQL's default set, and zone names that may be one.
 
+use std::borrow::Cow;
+
 use alluvium_base::error::Result;
 use jiff::tz::{Offset, TimeZone};
 
 use super::calendar::SECOND_US;
-use super::zone::{instant_of, named_zone, offset_at, parse_offset, unknown_zone, utc_from_local};
+use super::zone::{instant_of, named_zone, offset_at, parse_offset, posix_zone, unknown_zone, utc_from_local};
+use super::zone_history::with_abbreviations;
 
 /// The abbreviations with a fixed offset, in minutes east of UTC.
 #[rustfmt::skip]
@@ -60,15 +63,22 @@ const DAYLIGHT_SAVING: &[&str] = &[
 
 /// Returns all abbreviations in alphabetical order, with their meanings at a UTC timestamp: the offset in seconds east of
 /// UTC, and whether that is daylight saving time.
-pub fn abbreviations_at(utc_us: i64) -> Vec<(String, i32, bool)> {
+/// The abbreviations of the session's zone hide the standard ones.
+pub fn abbreviations_at(utc_us: i64, session_zone: &TimeZone) -> Vec<(String, i32, bool)> {
     let fixed = FIXED.iter().map(|(name, minutes)| (name.to_uppercase(), minutes * 60, DAYLIGHT_SAVING.contains(name)));
     let dated = DATED.iter().filter_map(|(name, zone)| {
         let zone = named_zone(zone)?;
         let is_dst = zone.to_offset_info(instant_of(utc_us)?).dst().is_dst();
-        Some((name.to_uppercase(), Abbreviation::Dated(name, zone).offset_at(utc_us), is_dst))
+        Some((name.to_uppercase(), Abbreviation::Dated(Cow::Borrowed(name), zone).offset_at(utc_us), is_dst))
     });
-    let mut all: Vec<_> = fixed.chain(dated).collect();
-    all.sort_unstable();
+    let own = with_abbreviations(session_zone, <[_]>::to_vec).into_iter().filter(|used| {
+        Abbreviation::find_in(&used.name, session_zone)
+            .is_some_and(|found| found.offset_at(utc_us) == used.east_seconds)
+    });
+    let mut all: Vec<_> =
+        own.map(|used| (used.name, used.east_seconds, used.is_dst)).chain(fixed).chain(dated).collect();
+    all.sort_by(|a, b| a.0.cmp(&b.0));
+    all.dedup_by(|a, b| a.0 == b.0);
     all
 }
 
@@ -77,7 +87,7 @@ pub enum Abbreviation {
     /// Seconds east of UTC.
     Fixed(i32),
     /// The offset depends on the date.
-    Dated(&'static str, TimeZone),
+    Dated(Cow<'static, str>, TimeZone),
 }
 
 impl Abbreviation {
@@ -87,7 +97,20 @@ impl Abbreviation {
             return Some(Abbreviation::Fixed(minutes * 60));
         }
         let (name, zone) = DATED.iter().find(|(known, _)| *known == name)?;
-        Some(Abbreviation::Dated(name, named_zone(zone)?))
+        Some(Abbreviation::Dated(Cow::Borrowed(name), named_zone(zone)?))
+    }
+
+    /// Looks up an abbreviation like [`Abbreviation::find`], but prefers the meaning that it has had in the session's zone.
+    pub fn find_in(name: &str, session_zone: &TimeZone) -> Option<Abbreviation> {
+        let own = with_abbreviations(session_zone, |used| {
+            let mut meanings = used.iter().filter(|used| used.name.eq_ignore_ascii_case(name));
+            let first = meanings.next()?;
+            Some(match meanings.next() {
+                None => Abbreviation::Fixed(first.east_seconds),
+                Some(_) => Abbreviation::Dated(name.to_owned().into(), session_zone.clone()),
+            })
+        });
+        own.or_else(|| Self::find(name))
     }
 
     /// Returns the abbreviation's offset at a UTC timestamp, in seconds east of UTC. If the zone did not use the
@@ -153,7 +176,9 @@ pub fn parse_zone(name: &str, when: When) -> Result<TimeZone> {
         });
         offset.and_then(fixed).or_else(|| named_zone(trimmed))
     };
-    zone.or_else(|| posix().and_then(|seconds| fixed(-seconds))).ok_or_else(|| unknown_zone(name))
+    zone.or_else(|| posix().and_then(|seconds| fixed(-seconds)))
+        .or_else(|| posix_zone(trimmed))
+        .ok_or_else(|| unknown_zone(name))
 }
 
 /// A zone for arithmetic on calendar fields: as [`parse_zone`], but an abbreviation whose offset has changed stands for
@@ -166,9 +191,11 @@ pub fn calendar_zone(name: &str) -> Result<TimeZone> {
 }
 
 /// A zone as `make_timestamptz` takes it: an offset counts east of Greenwich.
-pub fn zone_east(name: &str, when: When) -> Result<TimeZone> {
-    match parse_offset(name.trim()).and_then(|seconds| Offset::from_seconds(seconds).ok()) {
+pub fn zone_east(name: &str, local_us: i64, session_zone: &TimeZone) -> Result<TimeZone> {
+    let abbreviated =
+        || Some(Abbreviation::find_in(&name.to_ascii_lowercase(), session_zone)?.offset_at_local(local_us));
+    match parse_offset(name.trim()).or_else(abbreviated).and_then(|seconds| Offset::from_seconds(seconds).ok()) {
         Some(offset) => Ok(TimeZone::fixed(offset)),
-        None => parse_zone(name, when),
+        None => parse_zone(name, When::Local(local_us)),
     }
 }

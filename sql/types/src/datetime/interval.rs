@@ -32,6 +32,9 @@ enum Unit {
 
 const CLOCK: [Unit; 3] = [Unit::Microseconds(HOUR_US), Unit::Microseconds(MINUTE_US), Unit::Microseconds(SECOND_US)];
 
+/// The units that a clock, or a fraction of a second, gives a value to.
+const BELOW_SECOND: [Unit; 2] = [Unit::Microseconds(1_000), Unit::Microseconds(1)];
+
 fn unit_of(word: &str) -> Option<Unit> {
     use Unit::*;
     Some(match word {
@@ -169,6 +172,9 @@ fn parse_verbose(text: &str, style: IntervalStyle, fields: IntervalFields) -> Re
             (Item::Word(word), Some(amount)) => {
                 let unit = unit_of(word).ok_or(Problem::Syntax)?;
                 once(&[unit])?;
+                if unit == CLOCK[2] && amount.fraction != 0.0 {
+                    once(&BELOW_SECOND)?;
+                }
                 sums.add(amount, unit);
             }
             // Unit without number.
@@ -176,6 +182,7 @@ fn parse_verbose(text: &str, style: IntervalStyle, fields: IntervalFields) -> Re
             // A bare number before a clock counts days.
             (Item::Clock(us), amount) => {
                 once(&CLOCK)?;
+                once(&BELOW_SECOND)?;
                 if let Some(amount) = amount {
                     once(&[Unit::Days(1)])?;
                     sums.add(amount, Unit::Days(1));

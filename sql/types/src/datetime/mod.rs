@@ -12,7 +12,9 @@ mod interval_format;
 mod parse;
 mod tokens;
 mod zone;
+mod zone_history;
 
+pub(crate) use abbreviation::Abbreviation;
 pub use abbreviation::{When, abbreviations_at, calendar_zone, parse_zone, zone_east};
 pub use arithmetic::{
     add_interval, add_interval_in_zone, add_interval_to_time, check_date, check_timestamp, infinite_difference,

@@ -9,7 +9,7 @@ use super::calendar::{
     days_in_month, timestamp_from_parts,
 };
 use super::tokens::{Token, tokenize};
-use super::zone::{local_from_utc, named_zone, offset_at, parse_offset, unknown_zone, utc_from_local};
+use super::zone::{has_one_offset, local_from_utc, named_zone, offset_at, parse_offset, unknown_zone, utc_from_local};
 use crate::functions::{DateOrder, EvalContext};
 
 /// The reason why a date or time input is rejected. The error message is built from it, the input text and the type.
@@ -31,7 +31,7 @@ impl Problem {
                 SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
             }
             Problem::Range => out_of_field(text),
-            Problem::FieldOrder => out_of_field(text).with_hint("Perhaps you need a different \"datestyle\" setting."),
+            Problem::FieldOrder => out_of_field(text).with_hint("Perhaps you need a different \"DateStyle\" setting."),
             Problem::Displacement => {
                 let message = format!("time zone displacement out of range: \"{text}\"");
                 SqlError::new(SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, message)
@@ -152,7 +152,8 @@ pub(super) fn fraction_us(digits: &str) -> Option<i64> {
 }
 
 impl Fields {
-    fn read(tokens: &[Token], order: DateOrder, time_only: bool) -> Result<Self, Problem> {
+    fn read(tokens: &[Token], context: &EvalContext, time_only: bool) -> Result<Self, Problem> {
+        let order = context.formats.now().date_order;
         let mut fields = Fields::default();
         // Number tokens are held back until it is known whether the month is a word.
         let mut numbers: Vec<&str> = Vec::new();
@@ -172,10 +173,12 @@ impl Fields {
                     let next_is_meridian =
                         matches!(tokens.get(index + 1), Some(Token::Word(word)) if word == "am" || word == "pm");
                     let after_t = index > 0 && tokens[index - 1] == Token::Word("t".into());
-                    if next_is_meridian || after_t || time_only && digits.len() >= 4 {
+                    if fields.julian == Some(i64::MIN) {
+                        fields.julian_day(digits)?;
+                    } else if after_t && digits.len() < 4 {
+                        return Err(Problem::Syntax);
+                    } else if next_is_meridian || after_t || time_only && digits.len() >= 4 {
                         fields.packed_time(digits, "")?;
-                    } else if fields.julian == Some(i64::MIN) {
-                        fields.julian = digits.parse().ok().map(|day: i64| day - 2_451_545);
                     } else {
                         fields.number(digits, &mut numbers)?;
                     }
@@ -183,6 +186,11 @@ impl Fields {
                 Token::Decimal(text) => {
                     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
                     match whole.len() {
+                        _ if fields.julian == Some(i64::MIN) => {
+                            fields.julian_day(whole)?;
+                            let part: f64 = format!("0.{fraction}").parse().map_err(|_| Problem::Syntax)?;
+                            fields.time_us = Some((part * DAY_US as f64) as i64);
+                        }
                         // Day of the year: 1999.008.
                         4 if fraction.len() == 3 && fields.day.is_none() => {
                             fields.date(&[whole.to_owned(), fraction.to_owned()], order)?;
@@ -195,7 +203,7 @@ impl Fields {
                         _ => return Err(Problem::Syntax),
                     }
                 }
-                Token::Word(word) => fields.word(word)?,
+                Token::Word(word) => fields.word(word, context)?,
                 Token::Signed(sign, text) => fields.signed(*sign, text)?,
             }
         }
@@ -206,10 +214,15 @@ impl Fields {
         Ok(fields)
     }
 
+    fn julian_day(&mut self, digits: &str) -> Result<(), Problem> {
+        self.julian = Some(i64::from(parse_i32(digits)?) - 2_451_545);
+        Ok(())
+    }
+
     fn number<'t>(&mut self, digits: &'t str, numbers: &mut Vec<&'t str>) -> Result<(), Problem> {
-        let have_date = self.day.is_some() || self.julian.is_some();
+        let have_date = self.has_date();
         match digits.len() {
-            8 if !have_date && !self.named_month => self.packed_date(digits),
+            8..=11 if !have_date && !self.named_month => self.packed_date(digits),
             9.. => Err(Problem::Range),
             6 if !have_date && !self.named_month => {
                 self.short_year = true;
@@ -265,6 +278,9 @@ impl Fields {
         }
         // 1999-Jan-08 and 08-Jan-1999: the month is the word among them.
         if let Some(at) = parts.iter().position(|part| part.starts_with(|c: char| c.is_ascii_lowercase())) {
+            if at == 2 {
+                return Err(Problem::Syntax);
+            }
             self.month = Some(month_of(&parts[at]).ok_or(Problem::Syntax)?);
             self.named_month = true;
             let rest: Vec<String> =
@@ -318,7 +334,7 @@ impl Fields {
         self.set_date(parse_i32(year)?, month, number(day)?)
     }
 
-    fn word(&mut self, word: &str) -> Result<(), Problem> {
+    fn word(&mut self, word: &str, context: &EvalContext) -> Result<(), Problem> {
         match word {
             "am" | "pm" => {
                 self.meridian = Some(word == "pm");
@@ -329,6 +345,12 @@ impl Fields {
                 return Ok(());
             }
             "t" | "at" | "on" => return Ok(()),
+            "dst" => {
+                let Some(Zone::Offset(seconds)) = &mut self.zone else { return Err(Problem::Syntax) };
+                *seconds += 3_600;
+                return if std::mem::take(&mut self.abbreviated) { Ok(()) } else { Err(Problem::Syntax) };
+            }
+            "j" if self.julian.is_some() => return Err(Problem::Syntax),
             "j" => {
                 self.julian = Some(i64::MIN);
                 return Ok(());
@@ -366,7 +388,7 @@ impl Fields {
         if self.zone.is_some() {
             return Err(Problem::Syntax);
         }
-        let abbreviation = Abbreviation::find(word);
+        let abbreviation = Abbreviation::find_in(word, &context.time_zone());
         self.abbreviated = abbreviation.is_some();
         self.zone = Some(match abbreviation {
             Some(Abbreviation::Fixed(seconds)) => Zone::Offset(seconds),
@@ -397,6 +419,10 @@ impl Fields {
         let offset = if self.zone.is_some() { -offset } else { offset };
         self.zone = Some(Zone::Offset(offset));
         Ok(())
+    }
+
+    fn has_date(&self) -> bool {
+        self.day.is_some() || self.julian.is_some()
     }
 
     /// Validates the date fields, and returns the date as a number of days.
@@ -454,7 +480,7 @@ fn parse_moment(text: &str, context: &EvalContext) -> Result<Moment, Problem> {
         return Ok(moment);
     }
     let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;
-    let fields = Fields::read(&tokens, context.formats.now().date_order, false)?;
+    let fields = Fields::read(&tokens, context, false)?;
     if matches!(fields.special, Some(Special::Now | Special::Day(_))) {
         context.session.clock_was_read();
     }
@@ -462,6 +488,9 @@ fn parse_moment(text: &str, context: &EvalContext) -> Result<Moment, Problem> {
         Some(_) if fields.day.is_some() => Err(Problem::Syntax),
         Some(Special::Infinity(positive)) if tokens.len() == 1 => Ok(Moment::Infinity(positive)),
         Some(Special::Infinity(_)) => Err(Problem::Syntax),
+        Some(Special::Epoch | Special::Now) if fields.time_us.is_some() || fields.zone.is_some() => {
+            Err(Problem::Syntax)
+        }
         Some(Special::Epoch) => Ok(Moment::Utc(-946_684_800 * SECOND_US)),
         Some(Special::Now) => Ok(Moment::Utc(context.transaction_timestamp_us)),
         Some(Special::Day(shift)) => {
@@ -580,7 +609,7 @@ pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
     let read = || -> Result<(i64, i32), Problem> {
         let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;
         let dated = tokens.iter().any(|token| matches!(token, Token::Date(_)));
-        let fields = Fields::read(&tokens, context.formats.now().date_order, !dated)?;
+        let fields = Fields::read(&tokens, context, !dated)?;
         let now = context.transaction_timestamp_us;
         match fields.special {
             Some(Special::Now) => {
@@ -595,10 +624,10 @@ pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
             return Err(Problem::Syntax);
         }
         let time_us = within_day(fields.time()?)?;
-        let day = match fields.day {
+        let day = match fields.has_date() {
             // The date only selects the zone's offset, and may lie beyond the range of timestamps.
-            Some(_) => Some(fields.days()?.clamp(MIN_DATE_DAYS.into(), super::MAX_TIMESTAMP_US / DAY_US)),
-            None => None,
+            true => Some(fields.days()?.clamp(MIN_DATE_DAYS.into(), super::MAX_TIMESTAMP_US / DAY_US)),
+            false => None,
         };
         let offset = |zone: &TimeZone, day: i64| {
             let local = day * DAY_US + time_us;
@@ -611,6 +640,7 @@ pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
                 abbreviation.offset_at_local(day.unwrap_or_else(today) * DAY_US + time_us)
             }
             (Some(Zone::Named(zone)), Some(day)) => offset(&zone, day),
+            (Some(Zone::Named(zone)), None) if has_one_offset(&zone) => offset(&zone, 0),
             // The zone's offset depends on the date.
             (Some(Zone::Named(_)), None) => return Err(Problem::Syntax),
             (None, day) => offset(&context.time_zone(), day.unwrap_or_else(today)),
@@ -625,7 +655,7 @@ pub fn parse_time(text: &str, context: &EvalContext) -> Result<i64> {
     let read = || -> Result<i64, Problem> {
         let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;
         let dated = tokens.iter().any(|token| matches!(token, Token::Date(_)));
-        let fields = Fields::read(&tokens, context.formats.now().date_order, !dated)?;
+        let fields = Fields::read(&tokens, context, !dated)?;
         match fields.special {
             Some(Special::Now) => {
                 context.session.clock_was_read();
@@ -641,8 +671,10 @@ pub fn parse_time(text: &str, context: &EvalContext) -> Result<i64> {
         if fields.time_us.is_none() {
             return Err(Problem::Syntax);
         }
-        if fields.day.is_some() {
+        if fields.has_date() {
             fields.days()?;
+        } else if matches!(&fields.zone, Some(Zone::Named(zone)) if !has_one_offset(zone)) {
+            return Err(Problem::Syntax);
         }
         within_day(fields.time()?)
     };

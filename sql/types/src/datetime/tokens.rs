@@ -60,10 +60,12 @@ fn is_separator(c: char) -> bool {
 }
 
 /// Returns the length of a time without separators that is followed by a negative zone offset, as in
-/// `20011227t040506-08`. Such a time must follow a date without separators, or a T.
+/// `20011227t040506-08`. Such a time must follow a date without separators, or a T. A Julian day, which follows a J,
+/// is split from its offset in the same way.
 fn packed_time(text: &str, before: Option<&Token>) -> Option<usize> {
     let digits = span(text, |c| c.is_ascii_digit());
     let expected = match before {
+        Some(Token::Word(word)) if word == "j" => return text[digits..].starts_with('-').then_some(digits),
         Some(Token::Number(date)) => date.len() == 8,
         Some(Token::Word(word)) => word == "t",
         _ => false,

@@ -46,7 +46,12 @@ pub fn offset_at(zone: &TimeZone, utc_us: i64) -> i32 {
 
 /// Whether a zone has never had, and will never have, another offset than that of UTC.
 pub fn is_always_utc(zone: &TimeZone) -> bool {
-    zone.to_offset(Timestamp::MIN) == Offset::UTC && zone.following(Timestamp::MIN).next().is_none()
+    zone.to_offset(Timestamp::MIN) == Offset::UTC && has_one_offset(zone)
+}
+
+/// Whether a zone's offset is the same at all times.
+pub(super) fn has_one_offset(zone: &TimeZone) -> bool {
+    zone.following(Timestamp::MIN).next().is_none()
 }
 
 /// Local time of a UTC timestamp.
@@ -97,6 +102,12 @@ pub(super) fn named_zone(name: &str) -> Option<TimeZone> {
     TimeZone::get(name).ok().filter(|zone| !zone.is_unknown())
 }
 
+/// Returns the zone of a POSIX specification such as `CET-1CEST,M3.5.0,M10.5.0/3`. Without dates, daylight saving time
+/// follows the rules of the United States.
+pub(super) fn posix_zone(text: &str) -> Option<TimeZone> {
+    TimeZone::posix(text).or_else(|_| TimeZone::posix(&format!("{text},M3.2.0,M11.1.0"))).ok()
+}
+
 /// An offset as `+HH`, `-HH:MM`, `+HHMM`, `+HH:MM:SS`: seconds east of UTC.
 pub(super) fn parse_offset(text: &str) -> Option<i32> {
     let (negative, digits) = match text.as_bytes().first()? {
@@ -105,7 +116,7 @@ pub(super) fn parse_offset(text: &str) -> Option<i32> {
         _ => return None,
     };
     let number = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit()).then(|| part.parse::<i32>().ok())?;
-    let parts: Vec<&str> = digits.split(':').collect();
+    let parts: Vec<&str> = digits.split_terminator(':').collect();
     let (hours, minutes, seconds) = match parts.as_slice() {
         [packed] if packed.len() > 2 => {
             let packed = number(packed)?;
@@ -158,7 +169,7 @@ pub fn setting_zone(value: &str) -> Option<(String, TimeZone)> {
     if let Some(seconds) = parse_offset(value).or_else(unsigned) {
         return Some((value.to_owned(), fixed(-seconds)?));
     }
-    let zone = named_zone(value).or_else(|| TimeZone::posix(value).ok())?;
+    let zone = named_zone(value).or_else(|| posix_zone(value))?;
     let name = zone.iana_name().unwrap_or(value).to_owned();
     Some((name, zone))
 }

@@ -86,6 +86,8 @@ pub fn unit_name(text: &str) -> String {
         "centuries" | "cent" | "c" => "century",
         "millennia" | "mil" | "mils" => "millennium",
         "jd" | "j" => "julian",
+        "timezone_h" => "timezone_hour",
+        "timezone_m" => "timezone_minute",
         other => other,
     }
     .to_owned()
@@ -250,7 +252,6 @@ fn interval_field(unit: &str, name: &str, value: &Datum, interval: &Interval) ->
             "hour" | "day" | "year" | "decade" | "century" | "millennium" | "epoch" => {
                 infinite_field("epoch", name, value, interval.months > 0)
             }
-            "week" => Ok(None),
             _ => interval_field(unit, name, value, &Interval::default()).map(|_| None),
         };
     }
@@ -263,7 +264,8 @@ fn interval_field(unit: &str, name: &str, value: &Datum, interval: &Interval) ->
     Ok(match unit {
         "day" => whole(interval.days.into()),
         "month" => whole(months),
-        "quarter" => whole(months / 3 + 1),
+        "week" => whole((interval.days / 7).into()),
+        "quarter" => whole(months / 3 + if interval.months < 0 { -1 } else { 1 }),
         "year" => whole(years),
         "decade" => whole(years / 10),
         "century" => whole(years / 100),

@@ -5,8 +5,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::super::framework::define::{float8, int4, scalar, string};
 use super::super::{EvalContext, ScalarFunction};
 use crate::datetime::{
-    DAY_US, HOUR_US, MINUTE_US, When, check_date, check_timestamp, days_from_civil, days_in_month,
-    timestamp_from_parts, utc_from_local, zone_east,
+    DAY_US, HOUR_US, MINUTE_US, check_date, check_timestamp, days_from_civil, days_in_month, timestamp_from_parts,
+    utc_from_local, zone_east,
 };
 use crate::{DataType as T, Datum, Interval};
 
@@ -22,9 +22,9 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         check_timestamp(Some(utc_from_local(&context.time_zone(), local(args)?))).map(Datum::Timestamptz)
     })
     .stable(),
-    scalar("make_timestamptz", &[I, I, I, I, I, F, T::TEXT], T::TIMESTAMPTZ, |_, args| {
+    scalar("make_timestamptz", &[I, I, I, I, I, F, T::TEXT], T::TIMESTAMPTZ, |context, args| {
         let local = local(args)?;
-        let zone = zone_east(string(&args[6])?, When::Local(local))?;
+        let zone = zone_east(string(&args[6])?, local, &context.time_zone())?;
         check_timestamp(Some(utc_from_local(&zone, local))).map(Datum::Timestamptz)
     })
     .stable(),
@@ -87,6 +87,9 @@ fn make_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let seconds = args.get(6).map_or(Ok(0.0), float8)?;
     if !seconds.is_finite() {
         return Err(overflow());
+    }
+    if (seconds * 1e6).is_infinite() {
+        return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow"));
     }
     let months = field(0)? * 12 + field(1)?;
     let days = field(2)? * 7 + field(3)?;

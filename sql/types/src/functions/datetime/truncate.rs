@@ -27,8 +27,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         let us = moment(&args[1])?;
         let zone = calendar_zone(string(&args[2])?)?;
         in_zone(string(&args[0])?, us, &zone).map(Datum::Timestamptz)
-    })
-    .stable(),
+    }),
     scalar("date_trunc", &[T::TEXT, T::INTERVAL], T::INTERVAL, |_, args| {
         let truncated = truncate_interval(string(&args[0])?, interval(&args[1])?)?;
         Ok(Datum::Interval(truncated))

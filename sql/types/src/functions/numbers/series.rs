@@ -87,6 +87,9 @@ fn timestamps(context: &EvalContext, args: &[Datum]) -> Result<Rows> {
         [Datum::Timestamptz(start), Datum::Timestamptz(stop), Datum::Interval(step)] => {
             (*start, *stop, *step, Some(context.time_zone().into_owned()))
         }
+        [Datum::Timestamptz(start), Datum::Timestamptz(stop), Datum::Interval(step), Datum::Text(zone)] => {
+            (*start, *stop, *step, Some(datetime::calendar_zone(zone)?))
+        }
         _ => return Err(mistyped("generate_series", args)),
     };
     let forward = match step.span_us() {
@@ -140,4 +143,5 @@ table! {
     NUMERIC numerics NUMERIC NUMERIC NUMERIC;
     TIMESTAMP timestamps TIMESTAMP TIMESTAMP INTERVAL;
     TIMESTAMPTZ timestamps TIMESTAMPTZ TIMESTAMPTZ INTERVAL;
+    TIMESTAMPTZ timestamps TIMESTAMPTZ TIMESTAMPTZ INTERVAL TEXT;
 }

@@ -176,7 +176,18 @@ fn interval_plus_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 
 fn interval_minus_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (left, right) = intervals(args)?;
-    add_intervals(left, &right.negated()?).map(interval)
+    if !left.is_finite() || !right.is_finite() {
+        return add_intervals(left, &right.negated()?).map(interval);
+    }
+    // The least value of a field can be subtracted, although it cannot be negated.
+    let difference = || {
+        Some(Interval {
+            months: left.months.checked_sub(right.months)?,
+            days: left.days.checked_sub(right.days)?,
+            microseconds: left.microseconds.checked_sub(right.microseconds)?,
+        })
+    };
+    difference().ok_or_else(interval_out_of_range)?.require_finite().map(interval)
 }
 
 fn negate_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {

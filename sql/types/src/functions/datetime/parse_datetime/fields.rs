@@ -3,7 +3,10 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::{invalid, out_of_range};
-use crate::datetime::{HOUR_US, MINUTE_US, SECOND_US, civil_from_days, day_of_week, days_from_civil, days_in_month};
+use crate::datetime::{
+    Abbreviation, HOUR_US, MINUTE_US, SECOND_US, civil_from_days, day_of_week, days_from_civil, days_in_month,
+    timestamp_from_parts,
+};
 
 /// A field's value. As in Postgres 0 is the same as none.
 #[derive(Clone, Copy, Default)]
@@ -67,6 +70,7 @@ pub(super) struct Fields {
     pub offset_sign: i32,
     pub offset_hours: Value,
     pub offset_minutes: Value,
+    pub abbreviation: Option<Abbreviation>,
 }
 
 impl Fields {
@@ -86,6 +90,11 @@ impl Fields {
 
     /// Seconds east of UTC.
     pub fn offset(&self, text: &str) -> Result<Option<i32>> {
+        if let Some(abbreviation) = &self.abbreviation {
+            let (days, time_us) = self.moment(text)?;
+            let local = timestamp_from_parts(days, time_us).ok_or_else(|| out_of_range(text))?;
+            return Ok(Some(abbreviation.offset_at_local(local)));
+        }
         let hours = self.offset_hours.0;
         let minutes = self.offset_minutes.0;
         if !(0..=15).contains(&hours) || !(0..60).contains(&minutes) {

@@ -4,18 +4,21 @@ mod fields;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use fields::{Convention, Fields};
+use jiff::tz::TimeZone;
 
 use super::format_datetime::{DAYS, MONTHS, Piece, ROMAN_MONTHS, pieces};
-use crate::datetime::{SECOND_US, check_date, check_timestamp, round_to_digits, timestamp_from_parts, utc_from_local};
+use crate::datetime::{
+    Abbreviation, SECOND_US, check_date, check_timestamp, round_to_digits, timestamp_from_parts, utc_from_local,
+};
 use crate::functions::framework::define::{scalar, string};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::{DataType as T, Datum};
 
 /// The signatures of `to_date` and `to_timestamp`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
-    scalar("to_date", &[T::TEXT, T::TEXT], T::DATE, |_, args| {
+    scalar("to_date", &[T::TEXT, T::TEXT], T::DATE, |context, args| {
         let text = string(&args[0])?;
-        check_date(read(text, string(&args[1])?)?.moment(text)?.0).map(Datum::Date)
+        check_date(read(text, string(&args[1])?, &context.time_zone())?.moment(text)?.0).map(Datum::Date)
     })
     .stable(),
     scalar("to_timestamp", &[T::TEXT, T::TEXT], T::TIMESTAMPTZ, to_timestamp).stable(),
@@ -23,7 +26,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 
 fn to_timestamp(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let text = string(&args[0])?;
-    let fields = read(text, string(&args[1])?)?;
+    let fields = read(text, string(&args[1])?, &context.time_zone())?;
     let (days, time_us) = fields.moment(text)?;
     let local = timestamp_from_parts(days, time_us).ok_or_else(|| out_of_range(text))?;
     let utc = match fields.offset(text)? {
@@ -48,12 +51,14 @@ struct Reader<'a> {
     at: usize,
     /// Blanks that were skipped beyond those that the template has.
     skipped: i32,
+    /// The zone whose abbreviations hide the standard ones.
+    zone: &'a TimeZone,
 }
 
-fn read(text: &str, template: &str) -> Result<Fields> {
+fn read(text: &str, template: &str, zone: &TimeZone) -> Result<Fields> {
     let mut fields = Fields::default();
     let template = pieces(template)?;
-    let mut reader = Reader { text, at: 0, skipped: 0 };
+    let mut reader = Reader { text, at: 0, skipped: 0, zone };
     for (position, piece) in template.iter().enumerate() {
         if reader.rest().is_empty() {
             break;
@@ -96,7 +101,8 @@ pub(crate) struct Standard {
 pub(crate) fn read_standard(text: &str, template: &str) -> Result<Standard> {
     let template = pieces(template)?;
     let mut fields = Fields::default();
-    let mut reader = Reader { text, at: 0, skipped: 0 };
+    let zone = &TimeZone::UTC;
+    let mut reader = Reader { text, at: 0, skipped: 0, zone };
     let mut has_date = false;
     let mut has_time = false;
     for piece in &template {
@@ -127,7 +133,7 @@ pub(crate) fn read_standard(text: &str, template: &str) -> Result<Standard> {
                     .iter()
                     .any(|start| name.starts_with(start));
                 has_time |= is_time;
-                has_date |= !is_time && !name.starts_with("TZ");
+                has_date |= !is_time && !name.starts_with("TZ") && *name != "OF";
             }
         }
     }
@@ -254,6 +260,21 @@ impl<'a> Reader<'a> {
         Ok((value, taken))
     }
 
+    /// Reads the longest time zone abbreviation that the rest of the input begins with.
+    fn abbreviation(&mut self, field: &Field<'_>) -> Result<Abbreviation> {
+        const MAX_LETTERS: usize = 10;
+        let rest = self.rest();
+        let letters = rest.bytes().take(MAX_LETTERS).take_while(u8::is_ascii_alphabetic).count();
+        for length in (1..=letters).rev() {
+            if let Some(found) = Abbreviation::find_in(&rest[..length].to_ascii_lowercase(), self.zone) {
+                self.at += length;
+                return Ok(found);
+            }
+        }
+        let error = invalid(format!("invalid value \"{rest}\" for \"{}\"", field.written));
+        Err(error.with_detail("Time zone abbreviation is not recognized."))
+    }
+
     /// Reads one of `names`, ignoring case, and returns its index. Only the first `letters` letters are compared.
     fn name(&mut self, field: &Field<'_>, names: &[&str], letters: usize) -> Result<usize> {
         let rest = self.rest();
@@ -331,10 +352,18 @@ impl Fields {
                 self.offset_sign = if self.offset_sign == 0 { 1 } else { self.offset_sign };
                 self.offset_minutes.put(reader.number(field, 2)?.0, written)
             }
-            "TZ" | "OF" => Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                format!("formatting field \"{written}\" is only supported in to_char"),
-            )),
+            "TZ" if reader.rest().starts_with(|first: char| first.is_ascii_alphabetic()) => {
+                self.abbreviation = Some(reader.abbreviation(field)?);
+                Ok(())
+            }
+            "TZ" | "OF" => {
+                self.take(&Field { name: "TZH", ..*field }, reader)?;
+                if reader.rest().starts_with(':') {
+                    reader.pass();
+                    self.take(&Field { name: "TZM", ..*field }, reader)?;
+                }
+                Ok(())
+            }
             "MONTH" | "MON" => {
                 self.follow(Gregorian)?;
                 let month = reader.name(field, &MONTHS, if field.name == "MON" { 3 } else { WHOLE })?;

@@ -77,11 +77,11 @@ impl Moment {
             || SqlError::new(SqlState::new("22031"), format!("{name} format is not recognized: \"{text}\""));
         let dates = ["", "YYYY-MM-DD ", "YYYY-MM-DD\"T\""].into_iter();
         let times = dates.flat_map(|date| ["", ".US"].map(|fraction| format!("{date}HH24:MI:SS{fraction}")));
-        let templates = times.flat_map(|time| ["TZH:TZM", "TZH", ""].map(|offset| format!("{time}{offset}")));
-        let written = text.strip_suffix('Z').map_or_else(|| text.to_owned(), |local| format!("{local}+00"));
+        let templates = times.flat_map(|time| ["TZ", ""].map(|offset| format!("{time}{offset}")));
+
         let found = std::iter::once("YYYY-MM-DD".to_owned())
             .chain(templates)
-            .find_map(|template| Self::by_template(&written, &template).ok());
+            .find_map(|template| Self::by_template(text, &template).ok());
         let found = found.ok_or_else(|| match method {
             PathMethod::Datetime => {
                 unrecognized().with_hint("Use a datetime template argument to specify the input data format.")
