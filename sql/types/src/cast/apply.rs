@@ -264,7 +264,7 @@ fn from_json_or_text(value: &Datum, from: DataType, to: DataType, context: &Eval
             let number = Datum::Numeric(json::to_numeric(number));
             return cast(&number, DataType::NUMERIC, to.bare(), true, context);
         }
-        (Json::Null, _) => "null",
+        (Json::Null, _) => return Ok(Datum::Null),
         (Json::Bool(_), _) => "boolean",
         (Json::Number(_), _) => "numeric",
         (Json::String(_), _) => "string",

@@ -15,7 +15,7 @@ fn values_convert_as_in_postgres() {
             return Err(apply::cannot_cast(from, to));
         }
         let value = cast(&value, from, to, true, &context)?;
-        text::to_string(&value, to, &context).map(Some)
+        (!value.is_null()).then(|| text::to_string(&value, to, &context)).transpose()
     });
 }
 

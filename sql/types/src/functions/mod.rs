@@ -5,14 +5,14 @@
 
 pub mod aggregates;
 pub mod containers;
-mod datetime;
+pub(crate) mod datetime;
 pub mod documents;
 mod enumeration;
 pub mod extensions;
 pub mod framework;
 #[cfg(test)]
 mod golden_tests;
-mod hash;
+pub(crate) mod hash;
 mod input;
 mod misc;
 mod network;

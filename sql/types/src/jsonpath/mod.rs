@@ -1,10 +1,13 @@
 //! SQL/JSON paths: `$.a[*] ? (@.b > 1)`. A value of jsonpath is kept as its text in canonical form.
 
+mod escapes;
+mod moments;
 mod parse;
 mod print;
 
 use serde_json::Number;
 
+pub use moments::MomentUse;
 pub use parse::parse;
 
 /// A parsed SQL/JSON path with its mode, lax or strict.

@@ -3,6 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Number;
 
+use super::escapes::unescaped;
 use super::{JsonPath, PathExpr, PathMethod, PathOperator, PathStep};
 use crate::Numeric;
 
@@ -85,15 +86,14 @@ fn tokens(text: &str) -> Result<Vec<Token>> {
                 );
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
-            tokens.push(Token::Number(rest[..length].to_owned()));
+            tokens.push(Token::Number(crate::text::parse_number(&rest[..length], Numeric::parse)?.to_string()));
             rest = &rest[length..];
             continue;
         }
         if variable || is_word(first) || first == '\\' {
-            let length = from.find(|c| !is_word(c) && c != '\\').unwrap_or(from.len());
-            let word = from[..length].to_owned();
+            let (word, after) = unescaped(from, is_word)?;
             tokens.push(if variable { Token::Variable(word) } else { Token::Word(word) });
-            rest = &from[length..];
+            rest = after;
             continue;
         }
         let sign = SIGNS.iter().find(|sign| rest.starts_with(**sign)).ok_or_else(|| syntax(&first.to_string()))?;
@@ -102,9 +102,31 @@ fn tokens(text: &str) -> Result<Vec<Token>> {
     }
 }
 
+/// Returns the length of the digits that a text begins with. Single underscores may stand between them.
+fn digits_length(text: &str, radix: u32) -> usize {
+    let is_digit = |at: usize| text.as_bytes().get(at).is_some_and(|byte| char::from(*byte).is_digit(radix));
+    let mut length = 0;
+    while is_digit(length) || length > 0 && text[length..].starts_with('_') && is_digit(length + 1) {
+        length += 1;
+    }
+    length
+}
+
 fn number_length(text: &str) -> usize {
-    let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
-    let mut length = digits(text);
+    let radix = match text.as_bytes() {
+        [b'0', b'x' | b'X', ..] => 16,
+        [b'0', b'o' | b'O', ..] => 8,
+        [b'0', b'b' | b'B', ..] => 2,
+        _ => 10,
+    };
+    if radix != 10
+        && let length @ 1.. = digits_length(&text[2..], radix)
+    {
+        return 2 + length;
+    }
+    let digits = |text: &str| digits_length(text, 10);
+    // A number has no leading zeros.
+    let mut length = if text.starts_with('0') { 1 } else { digits(text) };
     if text[length..].starts_with('.') {
         length += 1 + digits(&text[length + 1..]);
     }
@@ -120,66 +142,9 @@ fn number_length(text: &str) -> usize {
 
 /// A string in double quotes, and what follows it.
 fn quoted(text: &str) -> Result<(String, &str)> {
-    let mut out = String::new();
-    let mut characters = text[1..].char_indices();
-    while let Some((at, character)) = characters.next() {
-        match character {
-            '"' => return Ok((out, &text[at + 2..])),
-            '\\' => {
-                let (_, escape) = characters.next().ok_or_else(|| syntax(""))?;
-                let braced = characters
-                    .as_str()
-                    .strip_prefix('{')
-                    .and_then(|rest| rest.bytes().take(7).position(|byte| byte == b'}'));
-                if escape == 'u' && braced.is_some() {
-                    characters.next();
-                }
-                let mut hex = |count: usize| -> Result<u32> {
-                    let digits: String = characters.by_ref().take(count).map(|(_, digit)| digit).collect();
-                    u32::from_str_radix(&digits, 16).ok().filter(|_| !digits.starts_with('+')).ok_or_else(|| {
-                        SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode escape sequence of jsonpath input")
-                    })
-                };
-                let code = match escape {
-                    'b' => 0x08,
-                    'f' => 0x0C,
-                    'n' => 0x0A,
-                    'r' => 0x0D,
-                    't' => 0x09,
-                    'v' => 0x0B,
-                    'x' => hex(2)?,
-                    'u' if let Some(digits) = braced => {
-                        let code = hex(digits)?;
-                        characters.next();
-                        code
-                    }
-                    'u' => match hex(4)? {
-                        high @ 0xD800..0xDC00 => {
-                            characters.by_ref().take(2).for_each(drop);
-                            let mut second = |count: usize| -> Option<u32> {
-                                let digits: String = characters.by_ref().take(count).map(|(_, digit)| digit).collect();
-                                u32::from_str_radix(&digits, 16).ok()
-                            };
-                            let low =
-                                second(4).filter(|low| (0xDC00..0xE000).contains(low)).ok_or_else(|| syntax(""))?;
-                            0x1_0000 + ((high - 0xD800) << 10) + (low - 0xDC00)
-                        }
-                        code => code,
-                    },
-                    other => u32::from(other),
-                };
-                if code == 0 {
-                    let message = "unsupported Unicode escape sequence";
-                    let error = SqlError::new(SqlState::UNTRANSLATABLE_CHARACTER, message);
-                    return Err(error.with_detail("\\u0000 cannot be converted to text."));
-                }
-                out.push(char::from_u32(code).ok_or_else(|| syntax(""))?);
-            }
-            other => out.push(other),
-        }
-    }
-    let message = "unterminated quoted string at end of jsonpath input";
-    Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
+    let (string, rest) = unescaped(&text[1..], |character| character != '"')?;
+    let unterminated = || SqlError::new(SqlState::SYNTAX_ERROR, "unterminated quoted string at end of jsonpath input");
+    Ok((string, rest.strip_prefix('"').ok_or_else(unterminated)?))
 }
 
 struct Parser {
@@ -343,9 +308,7 @@ impl Parser {
             Some(Token::Sign("@")) => PathExpr::Current,
             Some(Token::String(text)) => PathExpr::String(text),
             Some(Token::Variable(name)) => PathExpr::Variable(name),
-            Some(Token::Number(digits)) => {
-                PathExpr::Number(Number::from_string_unchecked(Numeric::parse(&digits)?.to_string()))
-            }
+            Some(Token::Number(digits)) => PathExpr::Number(Number::from_string_unchecked(digits)),
             Some(Token::Word(word)) if word == "null" => PathExpr::Null,
             Some(Token::Word(word)) if word == "true" || word == "false" => PathExpr::Bool(word == "true"),
             Some(Token::Word(word)) if word.eq_ignore_ascii_case("last") => match self.in_subscript {

@@ -64,7 +64,7 @@ pub fn parse(text: &str, data_type: DataType, context: &EvalContext) -> Result<D
 
 /// Reads a number with `parse`, also if it has underscores or a prefix such as `0x`. Errors quote the text as it was given.
 #[inline]
-fn parse_number<T>(text: &str, parse: impl Fn(&str) -> Result<T>) -> Result<T> {
+pub(crate) fn parse_number<T>(text: &str, parse: impl Fn(&str) -> Result<T>) -> Result<T> {
     parse(text).or_else(|error| match numbers::plain_decimal(text) {
         Some(plain) => {
             parse(&plain).map_err(|error| SqlError::new(error.state(), error.message().replace(&plain, text)))

@@ -6,7 +6,7 @@ mod tests;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::super::documents::json_build::{key, to_jsonb, write_json};
+use super::super::documents::json_build::{key, null_key, to_jsonb, write_json};
 use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::{MAX_RESULT_BYTES, aggregate, check_size};
 use crate::json::{Draft, Jsonb};
@@ -60,7 +60,10 @@ impl AggregateState for Object {
     }
 
     fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
-        let name = name(context, &args[0], self.1[0])?;
+        if args[0].is_null() {
+            return Err(null_key());
+        }
+        let name = key(context, &args[0], self.1[0])?;
         self.0.push_str(if self.0.is_empty() { "{ " } else { ", " });
         json::quote(&name, &mut self.0)?;
         self.0.push_str(" : ");
@@ -181,6 +184,10 @@ impl AggregateState for Checked {
 
     fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
         self.has_rows = true;
+        // The plain aggregate refuses a null key, even if the value would be left out.
+        if let [Datum::Null, _] = args {
+            return self.inner.update(context, args);
+        }
         if let Some(keys) = &mut self.keys {
             super::super::documents::sql_json::note_key(keys, &name(context, &args[0], self.key_type)?)?;
         }

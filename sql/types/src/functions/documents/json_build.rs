@@ -66,9 +66,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
                     out.push_str(", ");
                 }
                 if pair[0].is_null() {
-                    let message = format!("argument {} cannot be null", index * 2 + 1);
-                    let error = SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
-                    return Err(error.with_hint("Object keys should be text."));
+                    return Err(null_key());
                 }
                 write_key(context, &pair[0], types[0], out)?;
                 out.push_str(" : ");
@@ -103,6 +101,11 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 
 fn json_text(text: &str) -> Datum {
     Datum::Json(text.into())
+}
+
+/// Creates error 22004 for a key that is NULL.
+pub(crate) fn null_key() -> SqlError {
+    SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key")
 }
 
 fn check_pairs(count: usize) -> Result<()> {
@@ -324,12 +327,15 @@ fn pairs_of(from: &Array) -> Result<Pairs<'_>> {
 
 fn with_keys(pairs: Pairs<'_>) -> Result<Pairs<'_>> {
     match pairs.iter().any(|(key, _)| key.is_null()) {
-        true => Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key")),
+        true => Err(null_key()),
         false => Ok(pairs),
     }
 }
 
 fn zip<'a>(keys: &'a Array, values: &'a Array) -> Result<Pairs<'a>> {
+    if keys.dimensions.len() > 1 || keys.dimensions.len() != values.dimensions.len() {
+        return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts"));
+    }
     match keys.elements.len() == values.elements.len() {
         true => with_keys(keys.elements.iter().zip(&values.elements).collect()),
         false => Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "mismatched array dimensions")),

@@ -203,6 +203,9 @@ pub(crate) fn delete_path(from: &Datum, path_argument: &Datum) -> Result<Datum> 
     if !from.is_container() {
         return Err(invalid("cannot delete path in scalar"));
     }
+    if matches!(from.read()?, Json::Array(items) if items.is_empty()) {
+        return Draft::Stored(from).into_datum();
+    }
     let mut edited = Draft::Stored(from);
     edit(&mut edited, &steps, 1, None, false, Edit::Delete)?;
     edited.into_datum()

@@ -4,9 +4,7 @@ mod query;
 mod table;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_syntax::ast::{
-    self, Expr, ExprKind, JsonCall, JsonFunction, JsonKind, JsonValue, Pos, QualifiedName, TypeName,
-};
+use alluvium_syntax::ast::{self, Expr, ExprKind, JsonCall, JsonFunction, JsonKind, JsonValue, Pos, QualifiedName};
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::documents::sql_json::Form;
 use alluvium_types::{BaseType, Category, DataType, Datum};
@@ -69,6 +67,8 @@ impl Binder<'_> {
         if let Some(query) = &call.query {
             let mut elements = self.array_subquery(query, pos, scope)?;
             let has_jsonb = elements.data_type().base == BaseType::Jsonb;
+            // As in `json_agg`, rows and arrays begin lines of their own.
+            let mut is_structured = elements.data_type().base == BaseType::Record;
             // An array of arrays takes neither NULL nor different lengths, so each becomes a document first.
             if let Scalar::Subquery(subquery) = &mut elements
                 && self.columns.infos[subquery.output[0]].data_type.array
@@ -78,9 +78,11 @@ impl Binder<'_> {
                 subquery.query = std::mem::replace(&mut subquery.query, crate::logical::rel::Rel::unit())
                     .mapped(vec![(id, document)]);
                 subquery.output = vec![id];
+                is_structured = true;
                 subquery.data_type = DataType::JSON.to_array();
             }
-            return Ok((self.json_form(Form::Elements, vec![elements], DataType::JSON), has_jsonb));
+            let separator = text_constant(if is_structured { ", \n " } else { ", " });
+            return Ok((self.json_form(Form::Elements, vec![elements, separator], DataType::JSON), has_jsonb));
         }
         let mut args = vec![Scalar::bool(call.absent_on_null), Scalar::bool(call.unique_keys)];
         for arg in &call.args {
@@ -100,8 +102,8 @@ impl Binder<'_> {
                 .concat();
         let argument = |value: &JsonValue| match value.format_json {
             true => {
-                let to = Box::new(TypeName::new(QualifiedName::system("json", Pos::NONE)));
-                ExprKind::Cast { operand: Box::new(value.expr.clone()), to }.into()
+                let parse = JsonCall { args: vec![value.clone()], ..JsonCall::new(JsonFunction::Parse) };
+                ExprKind::Json(Box::new(parse)).into()
             }
             false => value.expr.clone(),
         };
@@ -156,7 +158,12 @@ impl Binder<'_> {
     /// Binds a value that becomes part of a JSON document.
     fn json_value(&mut self, value: &JsonValue, scope: &Scope<'_>) -> Result<Scalar> {
         let bound = self.expr(&value.expr, scope)?;
-        if value.format_json && !is_json(bound.data_type()) {
+        let of = bound.data_type();
+        if value.format_json && !is_json(of) {
+            if !is_string(of) && !of.is_unknown() && !of.same_type(DataType::BYTEA) {
+                let message = "cannot use non-string types with explicit FORMAT JSON clause";
+                return Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), value.expr.start()));
+            }
             return self.json_document(bound, DataType::JSON);
         }
         let bound = self.settle(bound)?;
@@ -183,7 +190,9 @@ impl Binder<'_> {
                 || of.base.range_subtype().is_some()
                 || matches!(DataType::new(of.base).category(), Category::DateTime | Category::Timespan)
         };
-        let is_stable = varies(data_type) || args.iter().any(|arg| varies(arg.data_type()));
+        let is_stable = varies(data_type)
+            || args.iter().any(|arg| varies(arg.data_type()))
+            || query::path_reads_settings(form, &args);
         self.fold_call(Scalar::Call { function: form.function(is_stable), args, data_type })
     }
 }

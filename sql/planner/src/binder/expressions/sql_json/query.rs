@@ -4,9 +4,10 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{JsonBehavior, JsonCall, JsonFunction, JsonOptions, JsonWrapper};
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::documents::sql_json::{Form, QueryFlags};
-use alluvium_types::{DataType, Datum};
+use alluvium_types::jsonpath::MomentUse;
+use alluvium_types::{Category, DataType, Datum};
 
-use super::text_constant;
+use super::{is_json, text_constant};
 use crate::binder::Binder;
 use crate::binder::names::Scope;
 use crate::logical::scalar::Scalar;
@@ -55,17 +56,25 @@ impl Binder<'_> {
     pub(super) fn json_inputs(&mut self, call: &JsonCall, scope: &Scope<'_>) -> Result<(Scalar, Scalar)> {
         let document = self.expr(&call.args[0].expr, scope)?;
         let document = self.json_document(document, DataType::JSONB)?;
-        let mut members = vec![Scalar::bool(false), Scalar::bool(false)];
+        let mut members = Vec::new();
         // The first variable of a name counts, and in a jsonb the last key.
         for (value, name) in call.passing.iter().rev() {
             members.extend([text_constant(&name.name), self.json_value(value, scope)?]);
         }
-        let variables = self.json_form(Form::Object, members, DataType::JSON);
+        let variables = if members.is_empty() {
+            Scalar::Literal { value: Datum::Json("{}".into()), data_type: DataType::JSON }
+        } else {
+            self.json_form(Form::Variables, members, DataType::JSON)
+        };
         Ok((document, self.coerce(variables, DataType::JSONB, Context::Explicit)?))
     }
 
     pub(super) fn path_query(&mut self, query: PathQuery<'_>, scope: &Scope<'_>) -> Result<Scalar> {
         let PathQuery { function, inputs, result, options, column } = query;
+        if result.category() == Category::Pseudo {
+            let message = "returning pseudo-types is not supported in SQL/JSON functions";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         let wrapper = options.wrapper.unwrap_or(JsonWrapper::Without);
         if wrapper != JsonWrapper::Without && options.omit_quotes == Some(true) {
             let message = "SQL/JSON QUOTES behavior must not be specified when WITH WRAPPER is used";
@@ -77,6 +86,7 @@ impl Binder<'_> {
             omits_quotes: options.omit_quotes == Some(true),
             fails_on_empty: options.on_empty == Some(JsonBehavior::Error),
             fails_on_error: options.on_error == Some(JsonBehavior::Error),
+            spells_booleans: self.has_domain_constraints(result),
         };
         let (form, default) = match function {
             JsonFunction::Exists => (Form::Exists, JsonBehavior::False),
@@ -101,14 +111,28 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("invalid ON {event} behavior{place}"))
                     .with_detail(detail));
             }
-            args.push(self.json_behavior(behavior, plain, scope)?);
+            let omits_quotes = flags.omits_quotes || function == JsonFunction::Value;
+            args.push(self.json_behavior(behavior, plain, omits_quotes, scope)?);
         }
         let value = self.json_form(form, args, plain);
         self.coerce(value, result, Context::Assignment)
     }
 
+    /// Returns whether a type is a domain with constraints, its own or those of a domain beneath it.
+    fn has_domain_constraints(&self, data_type: DataType) -> bool {
+        let domain = |of: DataType| self.context.catalog.custom_type(of.custom)?.domain();
+        std::iter::successors(domain(data_type), |outer| domain(outer.data_type))
+            .any(|found| found.not_null.is_some() || !found.checks.is_empty())
+    }
+
     /// Binds the value that an ON EMPTY or ON ERROR clause returns.
-    fn json_behavior(&mut self, behavior: &JsonBehavior, to: DataType, scope: &Scope<'_>) -> Result<Scalar> {
+    fn json_behavior(
+        &mut self,
+        behavior: &JsonBehavior,
+        to: DataType,
+        omits_quotes: bool,
+        scope: &Scope<'_>,
+    ) -> Result<Scalar> {
         let value = match behavior {
             JsonBehavior::Error | JsonBehavior::Null | JsonBehavior::Unknown => return Ok(Scalar::null(to)),
             JsonBehavior::Default(expr) => {
@@ -117,7 +141,10 @@ impl Binder<'_> {
                     let message = "DEFAULT expression must not contain column references";
                     return Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), expr.start()));
                 }
-                value
+                match omits_quotes && value.data_type().same_type(DataType::JSONB) && !is_json(to) {
+                    true => self.json_form(Form::Unquoted, vec![value], DataType::TEXT),
+                    false => value,
+                }
             }
             JsonBehavior::True | JsonBehavior::False if to.same_type(DataType::INT4) => {
                 Scalar::bool(*behavior == JsonBehavior::True)
@@ -131,6 +158,20 @@ impl Binder<'_> {
         // The bare type first: a cast must not cut a string that is too long.
         let value = self.coerce(value, to.bare(), Context::Explicit)?;
         self.coerce(value, to, Context::Assignment)
+    }
+}
+
+/// Returns whether the path in a call of a query function can make its result depend on TimeZone or DateStyle.
+pub(super) fn path_reads_settings(form: Form, args: &[Scalar]) -> bool {
+    if !matches!(form, Form::Exists | Form::Value | Form::Query) {
+        return false;
+    }
+    let Scalar::Literal { value, .. } = &args[1] else { return true };
+    match value.as_str().and_then(|path| alluvium_types::jsonpath::parse(path).ok()).map(|path| path.moment_use()) {
+        Some(MomentUse::None) => false,
+        // JSON_VALUE converts a date or time through the output function of its type.
+        Some(MomentUse::WithoutZone) => form == Form::Value,
+        Some(MomentUse::InZone) | None => true,
     }
 }
 

@@ -92,6 +92,9 @@ impl Binder<'_> {
     ) -> Result<()> {
         alluvium_base::stack::check()?;
         table.name.iter().try_for_each(|name| layout.claim(name))?;
+        if table.columns.iter().filter(|column| matches!(column, JsonColumn::Ordinality(_))).count() > 1 {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "only one FOR ORDINALITY column is allowed"));
+        }
         let own = layout.paths.len() as i32;
         layout.paths.push(Datum::text(alluvium_types::jsonpath::parse(&table.path)?.text()?));
         layout.parents.push(Datum::Int4(parent));

@@ -149,6 +149,11 @@ pub(crate) fn read_standard(text: &str, template: &str) -> Result<Standard> {
     }
 }
 
+/// Returns whether a template has a field of a time zone.
+pub(crate) fn has_zone(template: &str) -> Result<bool> {
+    Ok(pieces(template)?.iter().any(|piece| matches!(piece, Piece::Field { name: "TZ" | "TZH" | "TZM" | "OF", .. })))
+}
+
 fn is_separator(character: char) -> bool {
     character.is_ascii_graphic() && !character.is_ascii_alphanumeric()
 }

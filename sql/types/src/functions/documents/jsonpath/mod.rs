@@ -4,12 +4,16 @@ mod convert;
 mod item;
 mod moment;
 mod run;
+mod variables;
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use hashbrown::HashMap;
+use item::Item;
 use parking_lot::Mutex;
+use variables::Variables;
+pub(crate) use variables::write_passed;
 
 use crate::functions::framework::define::{boolean, jsonb, scalar, string};
 use crate::functions::strings::pattern::{Options, Pattern};
@@ -114,10 +118,44 @@ pub fn path_pattern(pattern: &str, flags: &str) -> Result<Arc<Pattern>> {
 
 /// Returns the items that a path selects. With `silent`, returns the items found before the first error. If `zone` is
 /// given, its time zone may be used.
-pub(crate) fn found(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Vec<Jsonb>> {
+fn found(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Vec<Jsonb>> {
     let mut items = Vec::new();
-    evaluate(args, silent, |path, root, variables| run::run(path, root, variables, zone, &mut items))?;
+    evaluate(args, silent, |path, root, variables| {
+        run::run(path, root, Variables::Plain(variables), zone, &mut |item| {
+            items.push(item.draft()?.build()?);
+            Ok(())
+        })
+    })?;
     Ok(items)
+}
+
+/// An item that the path of an SQL/JSON query function has selected.
+pub(crate) struct Selected {
+    pub json: Jsonb,
+    /// The item as SQL prints it, if it is a date or time.
+    pub moment: Option<String>,
+}
+
+/// Returns the items that the path of an SQL/JSON query function selects. The arguments are the document, the path and
+/// the values of PASSING.
+pub(crate) fn select(args: &[Datum], context: &EvalContext) -> Result<Vec<Selected>> {
+    let mut items = Vec::new();
+    evaluate(args, false, |path, root, variables| {
+        run::run(path, root, Variables::Passed(variables), Some(context), &mut |item| {
+            let moment = if let Item::Moment(moment) = item { Some(moment.sql_text(context)?) } else { None };
+            items.push(Selected { json: item.draft()?.build()?, moment });
+            Ok(())
+        })
+    })?;
+    Ok(items)
+}
+
+/// Returns whether [`select`] would find an item.
+pub(crate) fn selects_any(args: &[Datum], context: &EvalContext) -> Result<bool> {
+    let found = evaluate(args, false, |path, root, variables| {
+        run::exists(path, root, Variables::Passed(variables), Some(context))
+    })?;
+    Ok(found == Some(true))
 }
 
 /// Calls `run` with the path, the document and the variables; `None`: an error was suppressed.
@@ -141,12 +179,11 @@ fn evaluate<R>(
 
 /// Returns whether an error may be suppressed. Errors caused by the data may be, but errors in the path may not.
 fn is_suppressible(error: &SqlError) -> bool {
-    let state = error.code();
-    state.starts_with("22") && error.state() != SqlState::INVALID_PARAMETER_VALUE
+    error.code().starts_with("22")
 }
 
-pub(crate) fn exists(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Datum> {
-    Ok(evaluate(args, silent, |path, root, variables| run::exists(path, root, variables, zone))?
+fn exists(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Datum> {
+    Ok(evaluate(args, silent, |path, root, variables| run::exists(path, root, Variables::Plain(variables), zone))?
         .map_or(Datum::Null, Datum::Bool))
 }
 

@@ -24,6 +24,41 @@ pub(super) struct Moment {
 const TYPES: [T; 5] = [T::DATE, T::TIME, T::TIMETZ, T::TIMESTAMP, T::TIMESTAMPTZ];
 
 impl Moment {
+    /// Returns an SQL value as an item, if it is a date or time. A timestamp with time zone is written in UTC.
+    pub fn of(value: &Datum) -> Option<Self> {
+        let east = match value {
+            Datum::Timetz(_, west) => -west,
+            Datum::Date(_) | Datum::Time(_) | Datum::Timestamp(_) | Datum::Timestamptz(_) => 0,
+            _ => return None,
+        };
+        Some(Self { value: value.clone(), east })
+    }
+
+    /// Encodes the item as its type, its value and its offset.
+    pub fn to_numbers(&self) -> [i64; 3] {
+        let (kind, value) = self.parts();
+        [kind as i64, value, self.east.into()]
+    }
+
+    /// Decodes a result of [`Moment::to_numbers`].
+    pub fn from_numbers(numbers: [i64; 3]) -> Self {
+        let [kind, value, east] = numbers;
+        let east = east as i32;
+        let value = match kind {
+            0 => Datum::Date(value as i32),
+            1 => Datum::Time(value),
+            2 => Datum::Timetz(value, -east),
+            3 => Datum::Timestamp(value),
+            _ => Datum::Timestamptz(value),
+        };
+        Self { value, east }
+    }
+
+    /// Returns the text that the output function of the item's type gives.
+    pub fn sql_text(&self, context: &EvalContext) -> Result<String> {
+        crate::text::to_string(&self.value, self.data_type(), context)
+    }
+
     /// Rounds the value to at most `digits` fractional digits of a second.
     pub fn rounded(&self, digits: i32) -> Result<Self> {
         let data_type = self.data_type().with_modifier(digits.min(6));

@@ -13,14 +13,15 @@ use super::convert::{convert, moment_text};
 use super::item::{Item, Object};
 use super::moment::Moment;
 use super::path_pattern;
+use super::variables::Variables;
 use crate::functions::EvalContext;
-use crate::json::{JsonArray, JsonObject, JsonRef, Jsonb};
+use crate::json::{JsonArray, JsonRef};
 use crate::jsonpath::{JsonPath, PathExpr, PathMethod, PathOperator, PathStep};
 use crate::{Numeric, json};
 
 struct Run<'a> {
     root: Item<'a>,
-    variables: JsonObject<'a>,
+    variables: Variables<'a>,
     strict: bool,
     /// The context with the session's time zone, if comparisons may use that zone.
     zone: Option<&'a EvalContext>,
@@ -42,15 +43,15 @@ struct Place<'v, 'a> {
 pub(super) fn run(
     path: &JsonPath,
     root: JsonRef<'_>,
-    variables: JsonObject<'_>,
+    variables: Variables<'_>,
     zone: Option<&EvalContext>,
-    found: &mut Vec<Jsonb>,
+    found: &mut dyn FnMut(&Item<'_>) -> Result<()>,
 ) -> Result<()> {
     let run = Run { root: Item::of(root)?, variables, strict: path.strict, zone, objects: Cell::new(0) };
     let mut items = Vec::new();
     let result = run.collect(&path.expr, Place { current: &run.root, length: None, lenient: false }, &mut items);
     for item in items {
-        found.push(item.draft()?.build()?);
+        found(&item)?;
     }
     result
 }
@@ -59,7 +60,7 @@ pub(super) fn run(
 pub(super) fn exists(
     path: &JsonPath,
     root: JsonRef<'_>,
-    variables: JsonObject<'_>,
+    variables: Variables<'_>,
     zone: Option<&EvalContext>,
 ) -> Result<bool> {
     let run = Run { root: Item::of(root)?, variables, strict: path.strict, zone, objects: Cell::new(0) };
@@ -118,8 +119,8 @@ impl<'a> Run<'a> {
             PathExpr::Number(number) => Item::Number(number.as_str().into()),
             PathExpr::Root => self.root.clone(),
             PathExpr::Current => place.current.clone(),
-            PathExpr::Variable(name) => match self.variables.get(name) {
-                Some(value) => Item::of(value)?,
+            PathExpr::Variable(name) => match self.variables.get(name)? {
+                Some(value) => value,
                 None => {
                     return error(SqlState::UNDEFINED_OBJECT, format!("could not find jsonpath variable \"{name}\""));
                 }

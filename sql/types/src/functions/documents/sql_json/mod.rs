@@ -9,7 +9,7 @@ pub use query::QueryFlags;
 pub use table::table_rows;
 
 use super::json::{items, members};
-use super::json_build::{key, to_json, write_json};
+use super::json_build::{key, null_key, to_json, write_json};
 use crate::functions::framework::define::{array, boolean, string, typed};
 use crate::functions::{EvalContext, FunctionRef, ScalarFunction, Volatility};
 use crate::{BaseType, DataType, Datum, json};
@@ -21,7 +21,7 @@ pub enum Form {
     Object,
     /// Builds an array. The arguments are the flags ABSENT ON NULL and WITH UNIQUE KEYS, followed by the values.
     Array,
-    /// Takes an array, whose non-null elements become the elements of the result.
+    /// Takes an array, whose non-null elements become the elements of the result, and the text between them.
     Elements,
     /// JSON_SCALAR, which takes one value.
     Scalar,
@@ -36,6 +36,10 @@ pub enum Form {
     Value,
     /// JSON_QUERY, which takes the same arguments as [`Form::Exists`].
     Query,
+    /// Builds the variables of a path from the names and values of a PASSING clause.
+    Variables,
+    /// Takes a `jsonb` value, and returns its text without the quotes of a string.
+    Unquoted,
 }
 
 const ANY: DataType = DataType::new(BaseType::Any);
@@ -49,16 +53,16 @@ const fn both(name: &'static str, strict: bool, body: Body) -> [ScalarFunction; 
 }
 
 /// The immutable and the stable variant of each function, in the order of [`Form`].
-static FUNCTIONS: [[ScalarFunction; 2]; 9] = [
+static FUNCTIONS: [[ScalarFunction; 2]; 11] = [
     both("JSON_OBJECT", false, object),
     both("JSON_ARRAY", false, |context, args, types| {
-        list(context, args[2..].iter().zip(types[2..].iter().copied()), boolean(&args[0])?)
+        list(context, args[2..].iter().zip(types[2..].iter().copied()), boolean(&args[0])?, ", ")
     }),
     both("JSON_ARRAY", true, |context, args, _| {
         let array = array(&args[0])?;
         match array.dimensions.len() {
             0 => Ok(Datum::Null),
-            1 => list(context, array.elements.iter().map(|element| (element, array.element)), true),
+            1 => list(context, array.elements.iter().map(|element| (element, array.element)), true, string(&args[1])?),
             _ => to_json(context, &args[0], array.element.to_array()),
         }
     }),
@@ -71,6 +75,8 @@ static FUNCTIONS: [[ScalarFunction; 2]; 9] = [
     both("JSON_EXISTS", false, query::exists),
     both("JSON_VALUE", false, query::value),
     both("JSON_QUERY", false, query::query),
+    both("PASSING", false, variables),
+    both("OMIT QUOTES", true, query::unquoted),
 ];
 
 const DUPLICATE_KEY: SqlState = SqlState::new("22030");
@@ -99,7 +105,7 @@ fn object(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<D
     let mut keys = HashSet::new();
     for (pair, types) in args[2..].chunks_exact(2).zip(types[2..].chunks_exact(2)) {
         if pair[0].is_null() {
-            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key"));
+            return Err(null_key());
         }
         let name = key(context, &pair[0], types[0])?;
         if unique_keys {
@@ -116,14 +122,27 @@ fn object(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<D
     Ok(Datum::Json(out.into()))
 }
 
+fn variables(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+    let mut out = String::from("{");
+    for (pair, types) in args.chunks_exact(2).zip(types.chunks_exact(2)) {
+        out.push_str(if out.len() > 1 { "," } else { "" });
+        json::quote(string(&pair[0])?, &mut out)?;
+        out.push(':');
+        super::jsonpath::write_passed(context, &pair[1], types[1], &mut out)?;
+    }
+    out.push('}');
+    Ok(Datum::Json(out.into()))
+}
+
 fn list<'a>(
     context: &EvalContext,
     values: impl Iterator<Item = (&'a Datum, DataType)>,
     absent_on_null: bool,
+    separator: &str,
 ) -> Result<Datum> {
     let mut out = String::from("[");
     for (value, data_type) in values.filter(|(value, _)| !absent_on_null || !value.is_null()) {
-        out.push_str(if out.len() > 1 { ", " } else { "" });
+        out.push_str(if out.len() > 1 { separator } else { "" });
         write_json(context, value, data_type, &mut out)?;
     }
     out.push(']');

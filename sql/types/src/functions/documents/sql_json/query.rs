@@ -4,8 +4,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::EvalContext;
 use crate::functions::documents::json_member::convert_item;
-use crate::functions::documents::jsonpath;
-use crate::functions::framework::define::int4;
+use crate::functions::documents::jsonpath::{self, Selected};
+use crate::functions::framework::define::{int4, unexpected};
 use crate::json::{Draft, Json, Jsonb};
 use crate::{BaseType, DataType, Datum, json, text};
 
@@ -22,20 +22,29 @@ pub struct QueryFlags {
     pub fails_on_empty: bool,
     /// ERROR ON ERROR.
     pub fails_on_error: bool,
+    /// Whether JSON_VALUE converts a boolean through `true` or `false`, instead of `t` or `f`.
+    pub spells_booleans: bool,
 }
 
 impl QueryFlags {
     /// The flags as an argument of type integer.
     pub fn to_datum(self) -> Datum {
-        let flags = [self.wraps_one, self.wraps_several, self.omits_quotes, self.fails_on_empty, self.fails_on_error];
+        let flags = [
+            self.wraps_one,
+            self.wraps_several,
+            self.omits_quotes,
+            self.fails_on_empty,
+            self.fails_on_error,
+            self.spells_booleans,
+        ];
         Datum::Int4(flags.into_iter().rev().fold(0, |bits, flag| bits << 1 | i32::from(flag)))
     }
 
     fn from_datum(value: &Datum) -> Result<Self> {
         let bits = int4(value)?;
-        let [wraps_one, wraps_several, omits_quotes, fails_on_empty, fails_on_error] =
-            [0, 1, 2, 3, 4].map(|at| bits >> at & 1 == 1);
-        Ok(Self { wraps_one, wraps_several, omits_quotes, fails_on_empty, fails_on_error })
+        let [wraps_one, wraps_several, omits_quotes, fails_on_empty, fails_on_error, spells_booleans] =
+            [0, 1, 2, 3, 4, 5].map(|at| bits >> at & 1 == 1);
+        Ok(Self { wraps_one, wraps_several, omits_quotes, fails_on_empty, fails_on_error, spells_booleans })
     }
 }
 
@@ -77,13 +86,22 @@ fn printed(item: &Jsonb) -> Result<String> {
     Ok(out)
 }
 
+/// Returns the text of a `jsonb` value. A string loses its quotes.
+pub(super) fn unquoted(_: &EvalContext, args: &[Datum], _: &[DataType]) -> Result<Datum> {
+    let Datum::Jsonb(item) = &args[0] else { return Err(unexpected(&args[0])) };
+    match item.root().read()? {
+        Json::String(text) => Ok(Datum::text(text)),
+        _ => printed(item).map(Datum::text),
+    }
+}
+
 fn is_document(to: DataType) -> bool {
     !to.array && matches!(to.base, BaseType::Json | BaseType::Jsonb)
 }
 
 pub(super) fn exists(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     answer(context, args, types[5], |_| {
-        let found = matches!(jsonpath::exists(&args[..3], false, None)?, Datum::Bool(true));
+        let found = jsonpath::selects_any(&args[..3], context)?;
         Ok(Some(match types[5].base {
             BaseType::Bool => Datum::Bool(found),
             BaseType::Int4 => Datum::Int4(found.into()),
@@ -94,11 +112,14 @@ pub(super) fn exists(context: &EvalContext, args: &[Datum], types: &[DataType]) 
 
 pub(super) fn value(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     let to = types[5];
-    answer(context, args, types[5], |_| {
-        let items = jsonpath::found(&args[..3], false, None)?;
+    answer(context, args, types[5], |flags| {
+        let items = jsonpath::select(&args[..3], context)?;
         let item = match items.as_slice() {
             [] => return Ok(None),
-            [item] => item,
+            [Selected { moment: Some(text), .. }] if !is_document(to) => {
+                return text::parse(text, to, context).map(Some);
+            }
+            [item] => &item.json,
             _ => return Err(misshapen(args, "22034", "JSON_VALUE", "single scalar item")),
         };
         let text = match item.root().read()? {
@@ -108,6 +129,7 @@ pub(super) fn value(context: &EvalContext, args: &[Datum], types: &[DataType]) -
             Json::Null => return Ok(Some(Datum::Null)),
             _ if is_document(to) => printed(item)?,
             Json::String(text) | Json::Number(text) => text.to_owned(),
+            Json::Bool(value) if flags.spells_booleans => value.to_string(),
             Json::Bool(value) => if value { "t" } else { "f" }.to_owned(),
         };
         text::parse(&text, to, context).map(Some)
@@ -117,11 +139,11 @@ pub(super) fn value(context: &EvalContext, args: &[Datum], types: &[DataType]) -
 pub(super) fn query(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     let to = types[5];
     answer(context, args, types[5], |flags| {
-        let mut items = jsonpath::found(&args[..3], false, None)?;
+        let mut items = jsonpath::select(&args[..3], context)?;
         let item = match items.len() {
             0 => return Ok(None),
-            1 if !flags.wraps_one => items.remove(0),
-            _ if flags.wraps_several => Draft::array(items.iter().map(Jsonb::root))?.build()?,
+            1 if !flags.wraps_one => items.remove(0).json,
+            _ if flags.wraps_several => Draft::array(items.iter().map(|item| item.json.root()))?.build()?,
             _ => {
                 let error = misshapen(args, "22034", "JSON_QUERY", "single item when no wrapper is requested");
                 return Err(error.with_hint("Use the WITH WRAPPER clause to wrap SQL/JSON items into an array."));

@@ -5,7 +5,6 @@ use alluvium_base::error::Result;
 use crate::functions::documents::jsonpath;
 use crate::functions::framework::define::{array, boolean};
 use crate::functions::{EvalContext, FunctionRows, TableFunction, TableFunctionRef};
-use crate::json::Jsonb;
 use crate::{Array, BaseType, DataType as T, Datum, Parts, Row};
 
 static ROWS: TableFunction = TableFunction {
@@ -28,6 +27,7 @@ pub fn table_rows() -> TableFunctionRef {
 
 /// Produces the rows of JSON_TABLE by a depth-first walk over the items of its paths.
 struct Rows {
+    context: EvalContext,
     variables: Datum,
     paths: Vec<Datum>,
     /// The paths nested in each path.
@@ -40,7 +40,7 @@ struct Rows {
 /// The iteration state of one JSON_TABLE path.
 struct Level {
     path: usize,
-    rest: std::vec::IntoIter<Jsonb>,
+    rest: std::vec::IntoIter<jsonpath::Selected>,
     /// The current item; null before the first.
     item: Datum,
     ordinal: i32,
@@ -50,7 +50,7 @@ struct Level {
     is_shown: bool,
 }
 
-fn open(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+fn open(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     let paths = array(&args[2])?.elements.clone();
     let mut children = vec![Vec::new(); paths.len()];
     for (at, parent) in array(&args[3])?.elements.iter().enumerate() {
@@ -58,7 +58,14 @@ fn open(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
             children[parent].push(at);
         }
     }
-    let mut rows = Rows { variables: args[1].clone(), paths, children, fails: boolean(&args[4])?, stack: Vec::new() };
+    let mut rows = Rows {
+        context: context.clone(),
+        variables: args[1].clone(),
+        paths,
+        children,
+        fails: boolean(&args[4])?,
+        stack: Vec::new(),
+    };
     if !args[0].is_null() {
         rows.open_path(0, args[0].clone())?;
     }
@@ -67,7 +74,8 @@ fn open(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
 
 impl Rows {
     fn open_path(&mut self, path: usize, document: Datum) -> Result<()> {
-        let items = match jsonpath::found(&[document, self.paths[path].clone(), self.variables.clone()], false, None) {
+        let items = match jsonpath::select(&[document, self.paths[path].clone(), self.variables.clone()], &self.context)
+        {
             Err(error) if !self.fails && error.code().starts_with("22") => Vec::new(),
             items => items?,
         };
@@ -85,7 +93,7 @@ impl Rows {
             } else if !level.is_shown {
                 return self.show().map(Some);
             } else if let Some(item) = level.rest.next() {
-                level.item = Datum::Jsonb(item);
+                level.item = Datum::Jsonb(item.json);
                 level.opened = 0;
                 level.is_shown = false;
                 level.ordinal += 1;
