@@ -41,7 +41,7 @@ pub fn roles(observed: &Observed) -> Result<Roles> {
     let databases = catalog.databases().map(|database| Database {
         name: database.name.clone(),
         owner: name_of(database.owner),
-        collation: database.locale.icu.clone().unwrap_or_else(|| database.locale.collate.clone()),
+        collation: database.locale.name().to_owned(),
         allows_connections: database.allow_connections,
         is_template: database.template,
     });

@@ -14,7 +14,7 @@ use crate::{Context, Direction, StartOptions, Unkeyed, assessment, ddl, dump, fa
 /// The query that returns the current database's locale as options of CREATE DATABASE. The catalog columns differ
 /// between PostgreSQL versions.
 const LOCALE: &str = "SELECT CASE j ->> 'datlocprovider'
-        WHEN 'b' THEN format('LC_COLLATE %1$L LC_CTYPE %1$L', j ->> 'datlocale')
+        WHEN 'b' THEN format('LC_COLLATE %L LC_CTYPE %L LOCALE_PROVIDER builtin BUILTIN_LOCALE %L', datcollate, datctype, j ->> 'datlocale')
         WHEN 'i' THEN format('LC_COLLATE %L LC_CTYPE %L LOCALE_PROVIDER icu ICU_LOCALE %L', datcollate, datctype,
             coalesce(j ->> 'datlocale', j ->> 'daticulocale')) || coalesce(' ICU_RULES ' || quote_literal(j ->> 'daticurules'), '')
         ELSE format('LC_COLLATE %L LC_CTYPE %L', datcollate, datctype) END

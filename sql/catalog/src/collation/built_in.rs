@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use alluvium_types::collation::{VERSION, locale};
+use alluvium_types::collation::{case, locale};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 
 use super::{C, Collation, DEFAULT, Provider};
@@ -11,11 +11,12 @@ use crate::{Oid, PG_CATALOG_OID};
 /// The built-in collations with fixed OIDs, as OID, name, provider and locale.
 const FIXED: &[(Oid, &str, Provider, &str)] = &[
     (DEFAULT, "default", Provider::Default, ""),
-    (811, "pg_c_utf8", Provider::Libc, "C.utf8"),
+    (811, "pg_c_utf8", Provider::Builtin, case::SIMPLE),
     (C, "C", Provider::Libc, "C"),
     (951, "POSIX", Provider::Libc, "POSIX"),
+    (962, "ucs_basic", Provider::Builtin, case::ASCII),
     (963, "unicode", Provider::Icu, "und"),
-    (12_340, "ucs_basic", Provider::Libc, "C"),
+    (6411, "pg_unicode_fast", Provider::Builtin, case::FULL),
     (12_341, "C.utf8", Provider::Libc, "C.utf8"),
     (12_342, "C.UTF-8", Provider::Libc, "C.UTF-8"),
 ];
@@ -46,8 +47,7 @@ pub(super) fn all() -> &'static [Collation] {
 }
 
 fn new(oid: Oid, name: String, provider: Provider, locale: &str) -> Collation {
-    let is_versioned = provider != Provider::Default && !locale::is_bytewise(locale);
-    Collation {
+    let collation = Collation {
         oid,
         schema: PG_CATALOG_OID,
         name,
@@ -56,6 +56,7 @@ fn new(oid: Oid, name: String, provider: Provider, locale: &str) -> Collation {
         locale: locale.to_owned(),
         ctype: locale.to_owned(),
         deterministic: true,
-        version: is_versioned.then(|| VERSION.to_owned()),
-    }
+        version: None,
+    };
+    Collation { version: collation.actual_version().map(str::to_owned), ..collation }
 }

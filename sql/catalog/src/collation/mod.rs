@@ -6,7 +6,7 @@ mod built_in;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::QualifiedName;
-use alluvium_types::collation::{Collator, VERSION, case, locale};
+use alluvium_types::collation::{Collator, VERSION, builtin, case, locale};
 use alluvium_types::functions::strings::collation::is_collatable;
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{BaseType, DataType};
@@ -28,6 +28,29 @@ pub enum Provider {
     Default,
     Libc,
     Icu,
+    Builtin,
+}
+
+impl Provider {
+    /// Returns the provider with a name, in any case.
+    pub fn named(name: &str) -> Option<Self> {
+        match name.to_ascii_lowercase().as_str() {
+            "libc" => Some(Self::Libc),
+            "icu" => Some(Self::Icu),
+            "builtin" => Some(Self::Builtin),
+            _ => None,
+        }
+    }
+
+    /// Returns the letter that stands for the provider in the system catalogs.
+    pub fn letter(self) -> &'static str {
+        match self {
+            Self::Default => "d",
+            Self::Libc => "c",
+            Self::Icu => "i",
+            Self::Builtin => "b",
+        }
+    }
 }
 
 /// A row of `pg_collation`.
@@ -41,7 +64,7 @@ pub struct Collation {
     pub provider: Provider,
     /// `collcollate` or `colllocale`.
     pub locale: String,
-    /// `collctype`; ICU has none.
+    /// `collctype`; only the provider `libc` uses it.
     pub ctype: String,
     pub deterministic: bool,
     /// The version of the collator when it was created or refreshed.
@@ -62,6 +85,10 @@ impl Rules {
         Ok(Self { collator: Some(Collator::new(locale, deterministic)?), case: Some(case::rules_of(locale)) })
     }
 
+    fn of_builtin(locale: &str) -> Result<Self> {
+        Ok(Self { collator: None, case: Some(builtin::locale(locale)?) })
+    }
+
     fn of_libc(collate: &str, ctype: &str) -> Result<Self> {
         let collator = (!locale::is_bytewise(collate)).then(|| Collator::new(collate, true)).transpose()?;
         Ok(Self { collator, case: Some(case::rules_of(ctype)).filter(|rules| case::is_turkic(rules)) })
@@ -80,6 +107,9 @@ impl Collation {
         if self.provider == Provider::Icu {
             return Rules::of_icu(&self.locale, self.deterministic);
         }
+        if self.provider == Provider::Builtin {
+            return Rules::of_builtin(&self.locale);
+        }
         let rules = Rules::of_libc(&self.locale, &self.ctype)?;
         Ok(if matches!(self.ctype.as_str(), "C" | "POSIX") {
             Rules { case: Some(case::ASCII), ..rules }
@@ -88,26 +118,69 @@ impl Collation {
         })
     }
 
-    /// Returns the current version of the collation's collator, or `None` if it has no collator.
+    /// Returns the current version of the collation, or `None` if it has no versions.
     pub fn actual_version(&self) -> Option<&'static str> {
-        let is_versioned =
-            self.provider == Provider::Icu || self.provider == Provider::Libc && !locale::is_bytewise(&self.locale);
-        is_versioned.then_some(VERSION)
+        match self.provider {
+            Provider::Default => None,
+            Provider::Libc if locale::is_bytewise(&self.locale) => None,
+            Provider::Libc | Provider::Icu => Some(VERSION),
+            Provider::Builtin => Some(builtin::VERSION),
+        }
     }
+
+    /// Returns whether PostgreSQL would offer the collation only in databases with the encoding UTF8.
+    pub fn is_for_utf8(&self) -> bool {
+        match self.provider {
+            Provider::Default | Provider::Icu => false,
+            Provider::Libc => !matches!(self.name.as_str(), "C" | "POSIX"),
+            Provider::Builtin => self.locale != case::ASCII || self.name == "ucs_basic",
+        }
+    }
+}
+
+/// The locale of a database whose provider is not `libc`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProvidedLocale {
+    /// A BCP 47 language tag.
+    Icu(String),
+    /// The standard name of a locale of the provider `builtin`.
+    Builtin(String),
 }
 
 impl Locale {
     /// The behaviour of the default collation of a database with this locale.
     pub fn rules(&self) -> Result<Rules> {
-        match &self.icu {
-            Some(icu) => Rules::of_icu(icu, true),
+        match &self.provided {
+            Some(ProvidedLocale::Icu(name)) => Rules::of_icu(name, true),
+            Some(ProvidedLocale::Builtin(name)) => Rules::of_builtin(name),
             None => Rules::of_libc(&self.collate, &self.ctype),
         }
     }
 
-    /// Returns the version of the locale's collator, or `None` if the locale orders by bytes.
+    /// Returns the version of the locale, or `None` if it has no versions.
     pub fn version(&self) -> Option<&'static str> {
-        (self.icu.is_some() || !locale::is_bytewise(&self.collate)).then_some(VERSION)
+        match self.provider() {
+            Provider::Builtin => Some(builtin::VERSION),
+            Provider::Libc if locale::is_bytewise(&self.collate) => None,
+            _ => Some(VERSION),
+        }
+    }
+
+    /// `pg_database.datlocprovider`
+    pub fn provider(&self) -> Provider {
+        match self.provided {
+            Some(ProvidedLocale::Icu(_)) => Provider::Icu,
+            Some(ProvidedLocale::Builtin(_)) => Provider::Builtin,
+            None => Provider::Libc,
+        }
+    }
+
+    /// Returns the name of the locale that orders text.
+    pub fn name(&self) -> &str {
+        match &self.provided {
+            Some(ProvidedLocale::Icu(name) | ProvidedLocale::Builtin(name)) => name,
+            None => &self.collate,
+        }
     }
 }
 

@@ -73,21 +73,21 @@ impl ReplicaIdentity {
 pub struct Locale {
     pub collate: String,
     pub ctype: String,
-    /// The ICU locale, if the provider is ICU.
+    /// The provider and its locale, unless the provider is `libc`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub icu: Option<String>,
+    pub provided: Option<crate::collation::ProvidedLocale>,
 }
 
 impl Locale {
     /// The locale of `template1`. Some programs refuse any name but `C`. It behaves as the default does, because the case of letters
     /// never comes from the C library: PostgreSQL 17 reports the same names for its built-in locale `C.UTF-8` after `initdb --locale=C`.
     pub(crate) fn of_template() -> Self {
-        Self { collate: "C".to_owned(), ctype: "C".to_owned(), icu: None }
+        Self { collate: "C".to_owned(), ctype: "C".to_owned(), provided: None }
     }
 }
 
 impl Default for Locale {
     fn default() -> Self {
-        Self { collate: "C.UTF-8".to_owned(), ctype: "C.UTF-8".to_owned(), icu: None }
+        Self { collate: "C.UTF-8".to_owned(), ctype: "C.UTF-8".to_owned(), provided: None }
     }
 }

@@ -58,8 +58,9 @@ fn pg_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let acl = context.catalog.acl_items(Securable::Database, database.owner, &database.privileges, None);
         row!(rows,
             datacl: acl_items(acl), oid: database.oid, datname: &database.name, datdba: database.owner, encoding: UTF8,
-            datlocprovider: if database.locale.icu.is_some() { "i" } else { "c" },
-            datlocale: database.locale.icu.as_ref(), datcollversion: database.locale.version(),
+            datlocprovider: database.locale.provider().letter(),
+            datlocale: database.locale.provided.is_some().then(|| database.locale.name()),
+            datcollversion: database.locale.version(),
             datistemplate: database.template, datallowconn: database.allow_connections,
             datconnlimit: database.connection_limit, datfrozenxid: 2u32, datminmxid: 1u32,
             dattablespace: DEFAULT_TABLESPACE, datcollate: &database.locale.collate, datctype: &database.locale.ctype);

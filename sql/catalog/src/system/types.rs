@@ -262,18 +262,15 @@ fn pg_range(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 fn pg_collation(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.all_collations().filter(|found| context.wants(found.oid, &found.name)) {
-        let (provider, encoding) = match found.provider {
-            Provider::Default => ("d", -1i32),
-            Provider::Icu => ("i", -1),
-            Provider::Libc => ("c", if matches!(found.name.as_str(), "C" | "POSIX") { -1 } else { 6 }),
-        };
+        let provider = found.provider.letter();
+        let encoding: i32 = if found.is_for_utf8() { 6 } else { -1 };
         let is_libc = found.provider == Provider::Libc;
-        let is_icu = found.provider == Provider::Icu;
+        let has_locale = matches!(found.provider, Provider::Icu | Provider::Builtin);
         row!(rows,
             oid: found.oid, collname: &found.name, collnamespace: found.schema, collowner: found.owner,
             collprovider: provider, collisdeterministic: found.deterministic, collencoding: encoding,
             collcollate: is_libc.then_some(&found.locale), collctype: is_libc.then_some(&found.ctype),
-            colllocale: is_icu.then_some(&found.locale), collversion: found.version.as_ref());
+            colllocale: has_locale.then_some(&found.locale), collversion: found.version.as_ref());
     }
     Ok(())
 }

@@ -2,12 +2,13 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
+use alluvium_catalog::collation::{ProvidedLocale, Provider};
 use alluvium_catalog::persistence::object::{Object, ObjectKind};
 use alluvium_catalog::{Database, Locale, Schema, class};
 use alluvium_syntax::ast::{
     AlterDatabase, CreateDatabase, DatabaseAction, DatabaseOption, DropDatabase, Literal, ObjectAction,
 };
-use alluvium_types::collation::locale;
+use alluvium_types::collation::{builtin, locale};
 
 use crate::drop::missing;
 use crate::security::role::{connection_limit, note_option};
@@ -25,6 +26,7 @@ fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut
         "lc_ctype",
         "locale_provider",
         "icu_locale",
+        "icu_rules",
         "builtin_locale",
         "tablespace",
         "strategy",
@@ -35,8 +37,11 @@ fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut
     let text = |name: &str| {
         options.iter().find(|option| option.name.name == name)?.value.as_ref().map(crate::tables::options::literal_text)
     };
-    let uses_icu =
-        text("locale_provider").map_or(database.locale.icu.is_some(), |name| name.eq_ignore_ascii_case("icu"));
+    let invalid = |message: String| SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message);
+    let provider = match text("locale_provider") {
+        Some(name) => Provider::named(&name).ok_or_else(|| invalid(format!("unrecognized locale provider: {name}")))?,
+        None => database.locale.provider(),
+    };
     let mut given = Vec::new();
     for option in options {
         let name = &option.name.name;
@@ -79,16 +84,24 @@ fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut
             "encoding" if matches!(plain.as_str(), "utf8" | "unicode" | "6") => {}
             "tablespace" if value == "pg_default" => {}
             "tablespace" => return Err(crate::tables::options::undefined_tablespace(&value)),
-            "locale_provider" if matches!(plain.as_str(), "libc" | "builtin" | "icu") => {}
-            "icu_locale" => {}
+            "icu_locale" if provider != Provider::Icu => {
+                return Err(invalid("ICU locale cannot be specified unless locale provider is ICU".to_owned()));
+            }
+            "builtin_locale" if provider != Provider::Builtin => {
+                return Err(invalid("BUILTIN_LOCALE cannot be specified unless locale provider is builtin".to_owned()));
+            }
+            "locale_provider" | "icu_locale" | "builtin_locale" => {}
             // An index records the version of its own keys.
             "collation_version" => {}
             // Both strategies give the same database.
             "strategy" if matches!(plain.as_str(), "wal_log" | "file_copy") => {}
-            // It names ICU's locale, which the C library need not have.
-            "locale" if uses_icu && !locale::is_libc_name(&value) && !locale::is_bytewise(&value) => {}
-            "locale" | "builtin_locale" | "lc_collate" | "lc_ctype" => {
-                let name = locale(work, word, value)?;
+            // It names the provider's locale, which the C library need not have.
+            "locale" if provider != Provider::Libc && !locale::is_libc_name(&value) && !locale::is_bytewise(&value) => {
+            }
+            "locale" | "lc_collate" | "lc_ctype" => {
+                // Under another provider the name decides nothing, so no difference needs a warning.
+                let is_unused = provider != Provider::Libc && locale::is_bytewise(&value);
+                let name = if is_unused { value } else { locale(work, word, value)? };
                 let is_given = |other: &str| other != word && options.iter().any(|option| option.name.name == other);
                 if word != "lc_ctype" && !is_given("lc_collate") {
                     database.locale.collate.clone_from(&name);
@@ -100,16 +113,18 @@ fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut
             _ => return Err(SqlError::unsupported(format!("{} \"{value}\"", word.replace('_', " ")))),
         }
     }
-    let icu = text("icu_locale").or_else(|| text("locale")).or_else(|| database.locale.icu.take());
-    database.locale.icu = match icu {
-        None if uses_icu => {
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "ICU locale must be specified"));
-        }
-        _ if !uses_icu && text("icu_locale").is_some() => {
-            let message = "ICU locale cannot be specified unless locale provider is ICU";
-            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-        }
-        icu => icu.filter(|_| uses_icu),
+    let inherited = (database.locale.provider() == provider).then(|| database.locale.name().to_owned());
+    let required = |option: &str| {
+        let message = format!("LOCALE or {} must be specified", option.to_uppercase());
+        text(option)
+            .or_else(|| text("locale"))
+            .or(inherited)
+            .ok_or_else(|| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
+    };
+    database.locale.provided = match provider {
+        Provider::Icu => Some(ProvidedLocale::Icu(work.standard_icu_locale(required("icu_locale")?))),
+        Provider::Builtin => Some(ProvidedLocale::Builtin(builtin::locale(&required("builtin_locale")?)?.to_owned())),
+        Provider::Libc | Provider::Default => None,
     };
     database.locale.rules().map(|_| ())
 }
@@ -211,9 +226,8 @@ fn require_template_locale(work: &DdlTransaction<'_>, template: &Database, new: 
     {
         return Ok(());
     }
-    let name = |locale: &Locale| locale.icu.clone().unwrap_or_else(|| locale.collate.clone());
-    let new = name(new);
-    let old = name(&template.locale);
+    let new = new.name();
+    let old = template.locale.name();
     let message = format!("new collation ({new}) is incompatible with the collation of the template database ({old})");
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
         .with_hint("Use the same collation as in the template database, or use template0 as template."))

@@ -8,7 +8,7 @@ use alluvium_catalog::{FIRST_USER_OID, Oid, class};
 use alluvium_syntax::ast::{
     self, CollationName, CollationSource, CreateCollation, Definition, DefinitionValue, ObjectAction,
 };
-use alluvium_types::collation::locale;
+use alluvium_types::collation::{builtin, locale};
 
 use crate::databases::extension_members::Reuse;
 use crate::drop::{Target, missing};
@@ -32,7 +32,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCollation)
     };
     work.lock_name(schema, &name.name)?;
     if let Some(existing) = work.catalog.collation_in(schema, &name.name) {
-        let encoding = if defined.provider == Provider::Libc { " for encoding \"UTF8\"" } else { "" };
+        let encoding = if defined.is_for_utf8() { " for encoding \"UTF8\"" } else { "" };
         let message = format!("collation \"{}\"{encoding} already exists", name.name);
         if !statement.if_not_exists {
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
@@ -84,30 +84,34 @@ fn from_options(work: &DdlTransaction<'_>, options: &[Definition]) -> Result<Col
     let value = |option: Option<&Definition>| option.map(text_value).transpose();
     let required =
         |option, name: &str| value(option)?.ok_or_else(|| invalid(format!("parameter \"{name}\" must be specified")));
-    let (provider, locale, ctype) = match value(provider)?.unwrap_or_else(|| "libc".to_owned()).to_lowercase().as_str()
-    {
-        "icu" => (Provider::Icu, required(both, "locale")?, String::new()),
-        "libc" | "builtin" => {
-            (Provider::Libc, required(both.or(collate), "lc_collate")?, required(both.or(ctype), "lc_ctype")?)
+    let provider = match value(provider)? {
+        Some(name) => {
+            Provider::named(&name).ok_or_else(|| invalid(format!("unrecognized collation provider: {name}")))?
         }
-        other => return Err(invalid(format!("unrecognized collation provider: {other}"))),
+        None => Provider::Libc,
+    };
+    let (locale, ctype) = match provider {
+        Provider::Icu => (work.standard_icu_locale(required(both, "locale")?), String::new()),
+        Provider::Builtin => (builtin::locale(&required(both, "locale")?)?.to_owned(), String::new()),
+        Provider::Libc | Provider::Default => {
+            (required(both.or(collate), "lc_collate")?, required(both.or(ctype), "lc_ctype")?)
+        }
     };
     let deterministic = match deterministic.filter(|option| option.value.is_some()) {
         None => true,
         Some(option) => alluvium_types::text::parse_bool(&text_value(option)?)
             .map_err(|_| SqlError::new(SqlState::SYNTAX_ERROR, "deterministic requires a Boolean value"))?,
     };
-    if provider == Provider::Libc {
-        if !deterministic {
-            let message = "nondeterministic collations not supported with this provider";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-        }
-        if let Some(name) =
+    if provider != Provider::Icu && !deterministic {
+        let message = "nondeterministic collations not supported with this provider";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    if provider == Provider::Libc
+        && let Some(name) =
             [&locale, &ctype].into_iter().find(|name| !locale::is_bytewise(name) && !locale::is_libc_name(name))
-        {
-            let message = format!("could not create locale \"{name}\": No such file or directory");
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-        }
+    {
+        let message = format!("could not create locale \"{name}\": No such file or directory");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     let new = Collation {
         oid: 0,
@@ -161,7 +165,7 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, name: &ast::QualifiedName, ac
         && (other.oid != changed.oid || matches!(action, ObjectAction::Rename(_)))
     {
         let schema = work.catalog.schema_name(changed.schema).unwrap_or_default();
-        let encoding = if other.provider == Provider::Libc { " for encoding \"UTF8\"" } else { "" };
+        let encoding = if other.is_for_utf8() { " for encoding \"UTF8\"" } else { "" };
         let message = format!("collation \"{}\"{encoding} already exists in schema \"{schema}\"", changed.name);
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
     }
@@ -200,6 +204,17 @@ pub(crate) fn find_root(
 }
 
 impl DdlTransaction<'_> {
+    /// Returns the form in which the name of an ICU locale is stored, with a notice if that is not the written form. A
+    /// malformed name is returned unchanged, and is refused when its collator is made.
+    pub fn standard_icu_locale(&self, written: String) -> String {
+        let Some(standard) = locale::standard_form(&written).filter(|standard| *standard != written) else {
+            return written;
+        };
+        let message = format!("using standard form \"{standard}\" for ICU locale \"{written}\"");
+        self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+        standard
+    }
+
     /// Looks up a collation owned by the current role, and locks it for modification.
     pub fn lock_own_collation(&mut self, name: &ast::QualifiedName) -> Result<Collation> {
         self.require_named_schema(name)?;

@@ -1,7 +1,7 @@
 //! [`Expr`] → SQL text, as EXPLAIN shows it.
 
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::strings::collation::{ASCII_PATTERN, KEY_VALUE, SORT_KEY, unmarked};
+use alluvium_types::functions::strings::collation::{KEY_VALUE, MARKED_PATTERN, SORT_KEY, unmarked};
 use alluvium_types::{DataType, Datum, text};
 
 use crate::plan::{AggregateCall, Expr, SortKey, SubqueryKind};
@@ -30,7 +30,7 @@ pub(crate) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
         Expr::Literal { .. } if names.hides_constants => "?".to_owned(),
         Expr::Literal { value: Datum::Collated(key), .. } => literal(&key.value, DataType::TEXT, names.eval),
         Expr::Literal { value, data_type } => literal(&unmarked(value), *data_type, names.eval),
-        Expr::Call { function, args, .. } if function.is(&ASCII_PATTERN) => show(&args[0]),
+        Expr::Call { function, args, .. } if function.is(&MARKED_PATTERN) => show(&args[0]),
         Expr::Call { function, args, .. } if function.is(&SORT_KEY) || function.is(&KEY_VALUE) => match args.get(1) {
             Some(Expr::Literal { value: Datum::Collated(rule), .. }) if let Some(name) = rule.value.as_str() => {
                 format!("{} COLLATE {name}", show(&args[0]))

@@ -1,11 +1,18 @@
-//! Case mapping by the rules of a collation. A set of rules is named by a language, or is [`ASCII`].
+//! Case mapping by the rules of a collation. A set of rules is named by a language, or by a locale of the
+//! provider `builtin`.
 
 use icu_casemap::CaseMapper;
 use icu_casemap::options::{LeadingAdjustment, TitlecaseOptions};
 use icu_locale_core::LanguageIdentifier;
 
+use crate::functions::strings::pattern::Classes;
+
 /// The case mapping rules of the locales `C` and `POSIX`, in which only ASCII letters have a case.
 pub const ASCII: &str = "C";
+/// The case mapping rules of `pg_c_utf8`, which map each character to one character.
+pub const SIMPLE: &str = "C.UTF-8";
+/// The case mapping rules of `pg_unicode_fast`. They differ from [`ROOT`] only in where a word ends.
+pub const FULL: &str = "PG_UNICODE_FAST";
 
 /// The case mapping rules of Unicode without those of a language.
 pub const ROOT: &str = "und";
@@ -25,6 +32,9 @@ pub fn is_turkic(rules: &str) -> bool {
 }
 
 fn language(rules: &str) -> LanguageIdentifier {
+    if !LANGUAGES.contains(&rules) {
+        return LanguageIdentifier::UNKNOWN;
+    }
     LanguageIdentifier::try_from_str(rules).unwrap_or(LanguageIdentifier::UNKNOWN)
 }
 
@@ -36,6 +46,7 @@ fn is_ascii_enough(text: &str, rules: &str) -> bool {
 pub fn lower(text: &str, rules: &str) -> String {
     match is_ascii_enough(text, rules) {
         true => text.to_ascii_lowercase(),
+        false if rules == SIMPLE => text.chars().map(|c| CaseMapper::new().simple_lowercase(c)).collect(),
         false => CaseMapper::new().lowercase_to_string(text, &language(rules)).into_owned(),
     }
 }
@@ -44,6 +55,7 @@ pub fn lower(text: &str, rules: &str) -> String {
 pub fn fold(text: &str, rules: &str) -> String {
     match is_ascii_enough(text, rules) {
         true => text.to_ascii_lowercase(),
+        false if rules == SIMPLE => text.chars().map(|c| CaseMapper::new().simple_fold(c)).collect(),
         false if is_turkic(rules) => CaseMapper::new().fold_turkic_string(text).into_owned(),
         false => CaseMapper::new().fold_string(text).into_owned(),
     }
@@ -53,11 +65,12 @@ pub fn fold(text: &str, rules: &str) -> String {
 pub fn upper(text: &str, rules: &str) -> String {
     match is_ascii_enough(text, rules) {
         true => text.to_ascii_uppercase(),
+        false if rules == SIMPLE => text.chars().map(|c| CaseMapper::new().simple_uppercase(c)).collect(),
         false => CaseMapper::new().uppercase_to_string(text, &language(rules)).into_owned(),
     }
 }
 
-/// Implements `initcap`. As in ICU, an underscore, and an apostrophe or a period between letters, do not end a word.
+/// Implements `initcap`. Under ICU, an underscore, and an apostrophe or a period between letters, do not end a word.
 pub fn initcap(text: &str, rules: &str) -> String {
     if rules == ASCII {
         let mut inside = false;
@@ -74,10 +87,22 @@ pub fn initcap(text: &str, rules: &str) -> String {
     options.leading_adjustment = Some(LeadingAdjustment::None);
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some(start) = rest.find(char::is_alphanumeric) {
-        let (word, after) = rest[start..].split_at(word_length(&rest[start..]));
-        out.push_str(&rest[..start]);
-        out.push_str(&mapper.titlecase_segment_with_only_case_data_to_string(word, &language, options));
+    let classes = Classes::of_case_rules(rules);
+    let in_word = |c: char| if classes == Classes::Libc { c.is_alphanumeric() } else { classes.is_alphanumeric(c) };
+    while let Some(start) = rest.find(in_word) {
+        let (before, from) = rest.split_at(start);
+        let length =
+            if classes == Classes::Libc { word_length(from) } else { from.find(|c| !in_word(c)).unwrap_or(from.len()) };
+        let (word, after) = from.split_at(length);
+        out.push_str(before);
+        if rules == SIMPLE {
+            out.extend(
+                word.char_indices()
+                    .map(|(at, c)| if at == 0 { mapper.simple_uppercase(c) } else { mapper.simple_lowercase(c) }),
+            );
+        } else {
+            out.push_str(&mapper.titlecase_segment_with_only_case_data_to_string(word, &language, options));
+        }
         rest = after;
     }
     out + rest

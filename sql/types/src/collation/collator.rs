@@ -15,6 +15,8 @@ use crate::Datum;
 
 /// The version of the sort keys. Any release of ICU4X may change them, so an index records the version that built it.
 pub const VERSION: &str = "2.4.1";
+/// The version of Unicode in the data of that release.
+pub const UNICODE_VERSION: &str = "18.0";
 
 /// The maximum length of a text whose sort key is computed without reserving memory first.
 const PIECE_BYTES: usize = 64 << 10;

@@ -47,6 +47,11 @@ pub fn language_tag(written: &str) -> String {
     tag
 }
 
+/// Returns the canonical BCP 47 tag of a locale in any of the notations, or `None` if the locale is malformed.
+pub fn standard_form(written: &str) -> Option<String> {
+    icu_locale_core::Locale::try_from_str(&language_tag(written)).ok().map(|locale| locale.to_string())
+}
+
 /// Returns the Unicode keywords of a BCP 47 language tag, each with its first value.
 pub(super) fn keywords(tag: &str) -> Vec<(&str, &str)> {
     let after = tag.split('-').skip_while(|part| *part != "u").skip(1);

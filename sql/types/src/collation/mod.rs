@@ -3,6 +3,7 @@
 //! [`Datum::compare`] and the trees order text by its bytes. Where another collation applies, the binder replaces each operand by
 //! a [`Collated`] value: a sort key that carries its text. Sorts, hash tables and comparisons then need no knowledge of collations.
 
+pub mod builtin;
 pub mod case;
 mod collator;
 pub mod like;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_base::supervision::Polled;
 use bytes::Bytes;
-pub use collator::{Collator, VERSION};
+pub use collator::{Collator, UNICODE_VERSION, VERSION};
 
 use crate::{Array, BaseType, DataType, Datum, Record};
 

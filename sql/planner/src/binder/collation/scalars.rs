@@ -8,8 +8,9 @@ use alluvium_catalog::{Catalog, Oid};
 use alluvium_types::collation::{Rule, case, key_type};
 use alluvium_types::functions::framework::operand::{OPERAND, WITH_OPERAND};
 use alluvium_types::functions::strings::collation::{
-    ASCII_PATTERN, CollationUse, INDETERMINATE, KEY_VALUE, LIKE, LOWER, NONDETERMINISTIC, SORT_KEY, is_collatable,
+    CollationUse, INDETERMINATE, KEY_VALUE, LIKE, LOWER, MARKED_PATTERN, NONDETERMINISTIC, SORT_KEY, is_collatable,
 };
+use alluvium_types::functions::strings::pattern::Classes;
 use alluvium_types::functions::{
     AggregateRef, AggregateSteps, Builtin, FunctionRef, Intrinsic, Overloads, Routine, RoutineBody, ScalarFunction,
     field_function,
@@ -72,6 +73,12 @@ pub(super) fn key_value(key: Scalar, data_type: DataType) -> Scalar {
 fn refuse(operand: &mut Scalar, error: &'static ScalarFunction, operation: &str) {
     let data_type = operand.data_type();
     wrap(operand, error, text(operation), data_type);
+}
+
+/// Returns whether a regular expression may use a named character class.
+fn may_name_class(pattern: &Scalar) -> bool {
+    let Scalar::Literal { value: Datum::Text(pattern), .. } = pattern else { return true };
+    pattern.contains('\\') || pattern.contains("[:")
 }
 
 /// Gives the parameters of a user-defined function the collation of its arguments.
@@ -368,13 +375,20 @@ impl<'a> Pass<'a> {
             Some(CollationUse::Match(operation)) if !operands.is_empty() => {
                 self.require_deterministic(operands[0], input, operation);
             }
-            Some(CollationUse::Pattern) if let [text, pattern, ..] = &mut operands[..] => {
-                self.require_deterministic(text, input, "regular expressions");
+            Some(CollationUse::Pattern) if let [subject, pattern, others @ ..] = &mut operands[..] => {
+                self.require_deterministic(subject, input, "regular expressions");
                 let data_type = pattern.data_type();
-                if self.rules(input).case == Some(case::ASCII) && is_collatable(data_type) {
-                    let function = FunctionRef::builtin(&ASCII_PATTERN);
-                    let marked = Scalar::Call { function, args: vec![take(pattern)], data_type };
-                    **pattern = constant::fold(marked, &self.context.eval);
+                let needs_mark = |rules: &&str| match Classes::of_case_rules(rules) {
+                    Classes::Libc => false,
+                    Classes::Ascii => true,
+                    // A further operand can be another escape character. Without a mark, the planner can search an index for the pattern.
+                    Classes::Posix | Classes::Standard => !others.is_empty() || may_name_class(pattern),
+                };
+                if let Some(rules) = self.rules(input).case.filter(needs_mark)
+                    && is_collatable(data_type)
+                {
+                    wrap(pattern, &MARKED_PATTERN, text(rules), data_type);
+                    **pattern = constant::fold(take(pattern), &self.context.eval);
                 }
             }
             _ => {}

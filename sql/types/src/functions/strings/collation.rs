@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::pattern::ASCII_MARK;
+use super::pattern::Classes;
 use crate::collation::{Rule, case, like, map_elements, plain};
 use crate::functions::extensions::EXTENSIONS;
 use crate::functions::framework::define::{scalar, string, typed, unexpected};
@@ -39,25 +39,28 @@ pub static LIKE: ScalarFunction =
         _ => Err(unexpected(&args[2])),
     });
 
-/// The internal function that marks a regular expression, or an array of them, for a collation that knows only ASCII
-/// characters.
-pub static ASCII_PATTERN: ScalarFunction = scalar("ascii pattern", &[ANY], ANY, |_, args| Ok(marked(&args[0])));
+/// The internal function that marks a regular expression, or an array of them, for the character classes of a collation.
+/// The second argument names the collation's case mapping rules.
+pub static MARKED_PATTERN: ScalarFunction = scalar("marked pattern", &[ANY, T::TEXT], ANY, |_, args| {
+    Ok(marked(&args[0], Classes::of_case_rules(string(&args[1])?).mark()))
+});
 
-fn marked(pattern: &Datum) -> Datum {
+fn marked(pattern: &Datum, mark: &str) -> Datum {
     match pattern {
-        Datum::Array(patterns) => map_elements(patterns, marked),
-        Datum::Citext(text) => Datum::Citext(format!("{ASCII_MARK}{}", &**text).into()),
-        _ => pattern.as_str().map_or(Datum::Null, |text| Datum::text(format!("{ASCII_MARK}{text}"))),
+        Datum::Array(patterns) => map_elements(patterns, |pattern| marked(pattern, mark)),
+        Datum::Citext(text) => Datum::Citext(format!("{mark}{}", &**text).into()),
+        _ => pattern.as_str().map_or(Datum::Null, |text| Datum::text(format!("{mark}{text}"))),
     }
 }
 
-/// Removes the mark that [`ASCII_PATTERN`] adds to a pattern. Other values stay as they are.
+/// Removes the mark that [`MARKED_PATTERN`] adds to a pattern. Other values stay as they are.
 pub fn unmarked(pattern: &Datum) -> Datum {
     match pattern {
         Datum::Array(patterns) => map_elements(patterns, unmarked),
-        _ => {
-            pattern.as_str().and_then(|text| text.strip_prefix(ASCII_MARK)).map_or_else(|| pattern.clone(), Datum::text)
-        }
+        _ => match pattern.as_str().map(Classes::split_mark) {
+            None | Some((Classes::Libc, _)) => pattern.clone(),
+            Some((_, rest)) => Datum::text(rest),
+        },
     }
 }
 

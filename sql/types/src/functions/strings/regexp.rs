@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::pattern::{ASCII_MARK, Found, Options, Pattern};
+use super::pattern::{Classes, Found, Options, Pattern};
 use crate::functions::framework::define::{int4, scalar, string};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
 use crate::{BaseType, DataType as T, Datum, Parts};
@@ -142,10 +142,8 @@ impl Brackets {
 
 /// A pattern of SIMILAR TO as a regular expression. Two escaped quotes enclose the part that SUBSTRING gives.
 fn similar(pattern: &str, escape: Option<char>) -> Result<String> {
-    let (mut out, pattern) = match pattern.strip_prefix(ASCII_MARK) {
-        Some(rest) => (format!("{ASCII_MARK}^(?:"), rest),
-        None => (String::from("^(?:"), pattern),
-    };
+    let (classes, pattern) = Classes::split_mark(pattern);
+    let mut out = format!("{}^(?:", classes.mark());
     let mut chars = pattern.chars();
     let mut brackets = Brackets::default();
     let mut quotes = 0;

@@ -4,6 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::{memory, supervision};
 use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
 
+use super::pattern::{UNICODE_VERSION, is_assigned};
 use crate::functions::framework::define::{scalar, string};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::{DataType as T, Datum};
@@ -14,6 +15,11 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("normalize", &[T::TEXT, T::TEXT], T::TEXT, |_, args| normalized(args).map(Datum::text)),
     scalar("is_normalized", &[T::TEXT], T::BOOL, is_normalized),
     scalar("is_normalized", &[T::TEXT, T::TEXT], T::BOOL, is_normalized),
+    scalar("unicode_version", &[], T::TEXT, |_, _| Ok(Datum::text(UNICODE_VERSION))),
+    scalar("icu_unicode_version", &[], T::TEXT, |_, _| Ok(Datum::text(crate::collation::UNICODE_VERSION))),
+    scalar("unicode_assigned", &[T::TEXT], T::BOOL, |_, args| {
+        Ok(Datum::Bool(string(&args[0])?.chars().all(is_assigned)))
+    }),
     scalar("unistr", &[T::TEXT], T::TEXT, |_, args| unescape(string(&args[0])?).map(Datum::text)),
     // Character by character, as `lower` under a collation of the C library.
     scalar("casefold", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(super::string::lower(string(&args[0])?)))),

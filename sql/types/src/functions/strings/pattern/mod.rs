@@ -21,8 +21,10 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::poll;
 use automaton::Automaton;
+pub use classes::Classes;
+pub(crate) use classes::{UNICODE_VERSION, is_assigned};
 use hashbrown::{Equivalent, HashMap};
-pub use options::{ASCII_MARK, Options};
+pub use options::Options;
 use parking_lot::Mutex;
 use prefilter::{Outcome, Prefilter};
 use simulation::Simulation;
@@ -126,7 +128,9 @@ impl Pattern {
 
     /// All matches from the byte `from` on. After an empty one the search continues one character further.
     pub fn matches<'a>(&'a self, text: &'a str, from: usize) -> Matches<'a> {
-        let applies = |prefilter: &&Prefilter| !prefilter.has_word_anchors || self.options.ascii || text.is_ascii();
+        let applies = |prefilter: &&Prefilter| {
+            !prefilter.has_word_anchors || self.options.classes == Classes::Ascii || text.is_ascii()
+        };
         Matches {
             pattern: self,
             prefilter: self.prefilter.as_ref().filter(applies),

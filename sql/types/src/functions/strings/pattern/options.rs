@@ -2,10 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError};
 
-use super::invalid;
-
-/// The prefix that the binder gives a pattern under the collation "C". No text of a client contains it.
-pub const ASCII_MARK: char = '\0';
+use super::{Classes, invalid};
 
 /// Options of the functions' flags and of `(?…)` at the beginning of a pattern.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -22,8 +19,8 @@ pub struct Options {
     pub literal: bool,
     /// POSIX basic or extended syntax (`b`, `e`), which is refused.
     pub posix: bool,
-    /// Only ASCII characters belong to classes and have a case.
-    pub ascii: bool,
+    /// The definition of the named character classes.
+    pub classes: Classes,
 }
 
 impl Options {
@@ -45,13 +42,10 @@ impl Options {
         true
     }
 
-    /// Consumes the prefixes of a pattern: `ASCII_MARK`, a director and embedded options. Returns the rest of the
+    /// Consumes the prefixes of a pattern: the mark of its classes, a director and embedded options. Returns the rest of the
     /// pattern.
     pub(super) fn take_prefixes<'p>(&mut self, mut pattern: &'p str) -> Result<&'p str> {
-        if let Some(rest) = pattern.strip_prefix(ASCII_MARK) {
-            pattern = rest;
-            self.ascii = true;
-        }
+        (self.classes, pattern) = Classes::split_mark(pattern);
         if self.literal {
             return Ok(pattern);
         }
