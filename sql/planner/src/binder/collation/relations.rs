@@ -7,6 +7,7 @@ use alluvium_base::error::{SqlError, SqlState};
 use alluvium_catalog::Oid;
 use alluvium_types::collation::key_type;
 use alluvium_types::functions::Intrinsic;
+use alluvium_types::functions::strings::collated_search::TABLE_FUNCTIONS;
 
 use super::derivation::{Derivation, Strength};
 use super::may_hold_text;
@@ -62,7 +63,9 @@ impl Pass<'_> {
             }
             Rel::Function { function, args, ordinality, columns, .. } => {
                 let input = self.scalars(args.iter_mut());
-                self.operands(function, args.iter_mut().collect(), &input);
+                if !self.collated_search(function, TABLE_FUNCTIONS, args, &input) {
+                    self.operands(function, args.iter_mut().collect(), &input);
+                }
                 if columns.len() == 1 + usize::from(*ordinality) && !self.columns.collations.contains_key(&columns[0]) {
                     self.define(columns[0], input.weakened(Strength::Implicit));
                 }
@@ -70,7 +73,9 @@ impl Pass<'_> {
             Rel::ProjectSet { sets, .. } => {
                 for set in sets {
                     let input = self.scalars(set.args.iter_mut());
-                    self.operands(&mut set.function, set.args.iter_mut().collect(), &input);
+                    if !self.collated_search(&mut set.function, TABLE_FUNCTIONS, &mut set.args, &input) {
+                        self.operands(&mut set.function, set.args.iter_mut().collect(), &input);
+                    }
                     self.define(set.column, input);
                 }
             }

@@ -7,6 +7,7 @@ use alluvium_catalog::collation::{self, Rules};
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_types::collation::{Rule, case, key_type};
 use alluvium_types::functions::framework::operand::{OPERAND, WITH_OPERAND};
+use alluvium_types::functions::strings::collated_search;
 use alluvium_types::functions::strings::collation::{
     CollationUse, INDETERMINATE, KEY_VALUE, LIKE, LOWER, MARKED_PATTERN, NONDETERMINISTIC, SORT_KEY, is_collatable,
 };
@@ -342,6 +343,8 @@ impl<'a> Pass<'a> {
                     args.push(text(rules));
                 }
             }
+            Some(CollationUse::Match(_))
+                if self.collated_search(function, collated_search::FUNCTIONS, args, &input) => {}
             Some(CollationUse::Match(_)) if let Some(like) = self.nondeterministic_match(function, args, &input) => {
                 *scalar = like
             }
@@ -433,6 +436,35 @@ impl<'a> Pass<'a> {
         }
     }
 
+    /// Returns a collation as a constant argument, if it is nondeterministic.
+    fn nondeterministic_rule(&mut self, input: &Derivation) -> Option<Scalar> {
+        let rule = Rule::Text(self.rules(input).nondeterministic()?.clone());
+        let name = input.chosen().and_then(|oid| self.catalog.collation_name(oid, self.context.search_path));
+        Some(Scalar::Literal { value: rule.constant(name.as_deref()), data_type: DataType::BYTEA })
+    }
+
+    /// Replaces a search for substrings under a nondeterministic collation with its namesake among `variants`. Returns whether
+    /// it was replaced.
+    pub fn collated_search<F: Builtin>(
+        &mut self,
+        function: &mut FunctionRef<F>,
+        variants: &'static [F],
+        args: &mut Vec<Scalar>,
+        input: &Derivation,
+    ) -> bool {
+        if function.is_builtin()
+            && function.args().first() == Some(&DataType::TEXT)
+            && let Some(rule) = self.nondeterministic_rule(input)
+            && let Some(variant) =
+                variants.iter().map(FunctionRef::builtin).find(|variant| variant.name() == function.name())
+        {
+            *function = variant;
+            args.push(rule);
+            return true;
+        }
+        false
+    }
+
     /// LIKE of text under a nondeterministic collation.
     fn nondeterministic_match(
         &mut self,
@@ -444,10 +476,9 @@ impl<'a> Pass<'a> {
         if input.conflict().is_some() || function.args().contains(&DataType::CITEXT) {
             return None;
         }
-        let rule = Rule::Text(self.rules(input).nondeterministic()?.clone());
-        let name = input.chosen().and_then(|oid| self.catalog.collation_name(oid, self.context.search_path));
+        let rule = self.nondeterministic_rule(input)?;
         let mut args = args.to_vec();
-        args.push(Scalar::Literal { value: rule.constant(name.as_deref()), data_type: DataType::BYTEA });
+        args.push(rule);
         let like = Scalar::Call { function: FunctionRef::builtin(&LIKE), args, data_type: DataType::BOOL };
         Some(if intrinsic == Intrinsic::Like { like } else { Scalar::Not(Box::new(like)) })
     }

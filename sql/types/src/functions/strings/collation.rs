@@ -114,8 +114,8 @@ pub enum CollationUse {
     Equality,
     /// The function maps case. The field is its variant that takes explicit case mapping rules.
     Case(&'static ScalarFunction),
-    /// The function matches substrings, which a nondeterministic collation does not allow. The field names the
-    /// operation in error messages.
+    /// The function matches substrings. Under a nondeterministic collation it is replaced by a variant, or refused. The
+    /// field names the operation in error messages.
     Match(&'static str),
     /// The function matches the regular expression in its second argument. The collation determines character classes
     /// and case.

@@ -3,6 +3,7 @@
 pub(crate) mod binary_string;
 pub(crate) mod bits;
 pub(crate) mod byte_string;
+pub mod collated_search;
 pub mod collation;
 pub mod pattern;
 pub(crate) mod regexp;

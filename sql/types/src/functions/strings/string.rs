@@ -280,14 +280,17 @@ fn trim(args: &[Datum], left: bool, right: bool) -> Result<Datum> {
     poll().map(|()| Datum::text(rest))
 }
 
+/// Converts the field number of `split_part` to an index from the end that its sign selects. Fails with 22023 for 0.
+pub(super) fn field_index(field: i32) -> Result<usize> {
+    let zero = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "field position must not be zero");
+    (field.unsigned_abs() as usize).checked_sub(1).ok_or_else(zero)
+}
+
 fn split_part(args: &[Datum]) -> Result<Datum> {
     let from = string(&args[0])?;
     let separator = string(&args[1])?;
     let field = int4(&args[2])?;
-    if field == 0 {
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "field position must not be zero"));
-    }
-    let index = field.unsigned_abs() as usize - 1;
+    let index = field_index(field)?;
     let part = match (separator.is_empty() || from.is_empty(), field > 0) {
         (true, _) => (index == 0).then_some(from),
         (false, true) => from.split(separator).nth(index),
