@@ -90,10 +90,10 @@ impl Options {
             }
         }
         let rules = [
-            (min_words < max_words, "MinWords should be less than MaxWords"),
-            (min_words > 0, "MinWords should be positive"),
-            (short_word >= 0, "ShortWord should be >= 0"),
-            (max_fragments >= 0, "MaxFragments should be >= 0"),
+            (min_words < max_words, "MinWords must be less than MaxWords"),
+            (min_words > 0, "MinWords must be positive"),
+            (short_word >= 0, "ShortWord must be >= 0"),
+            (max_fragments >= 0, "MaxFragments must be >= 0"),
         ];
         if let Some((_, broken)) = rules.iter().find(|(holds, _)| !holds && !highlights_all) {
             return Err(invalid_parameter(*broken));
@@ -157,6 +157,21 @@ impl Document for Stretch<'_> {
     }
 }
 
+/// Returns the least length from 1 to `most` that suffices, by an exponential search. Greater lengths are assumed to suffice too.
+fn least_length(most: usize, suffices: &dyn Fn(usize) -> Result<bool>) -> Result<Option<usize>> {
+    let mut too_short = 0;
+    let mut enough = None;
+    while too_short + 1 < enough.unwrap_or(most + 1) {
+        let length = enough.map_or((2 * too_short + 1).min(most), |enough| usize::midpoint(too_short, enough));
+        if suffices(length)? {
+            enough = Some(length);
+        } else {
+            too_short = length;
+        }
+    }
+    Ok(enough)
+}
+
 struct Headline<'a> {
     tokens: Vec<Token<'a>>,
     options: &'a Options,
@@ -191,20 +206,28 @@ impl Headline<'_> {
         end
     }
 
-    /// Returns the cover, or shortest matching run of tokens, that begins at each matched token. Covers that would be
-    /// far longer than the excerpt are omitted.
+    /// Returns the covers in the order of the document. No cover contains another one.
     fn covers(&self, query: Query<'_>) -> Result<Vec<Range<usize>>> {
-        let longest = (self.options.max_words * 10).max(100).saturating_mul(self.options.max_fragments.max(1));
         let matched: Vec<usize> = (0..self.tokens.len()).filter(|at| self.tokens[*at].operand.is_some()).collect();
+        // The positions in `matched` at which the entries of each word begin, and the end of the last word.
+        let bounds: Vec<usize> = (0..=matched.len())
+            .filter(|at| matched.get(*at).is_none_or(|token| !self.tokens[*token].is_repeated))
+            .collect();
+        let count = bounds.len() - 1;
+        let holds = |first: usize, end: usize| {
+            self.context.session.check_interrupt()?;
+            matches(query, &Stretch(&self.tokens, &matched[bounds[first]..bounds[end]]))
+        };
         let mut covers = Vec::new();
-        for (first, start) in matched.iter().enumerate() {
-            for last in (first..matched.len()).take_while(|last| matched[*last] - start < longest) {
-                self.context.session.check_interrupt()?;
-                if matches(query, &Stretch(&self.tokens, &matched[first..=last]))? {
-                    covers.push(*start..matched[last] + 1);
-                    break;
-                }
-            }
+        if !holds(0, count)? {
+            return Ok(covers);
+        }
+        let mut next = 0;
+        while let Some(length) = least_length(count - next, &|length| holds(next, next + length))? {
+            let end = next + length;
+            let first = end - least_length(length, &|length| holds(end - length, end))?.unwrap_or(length);
+            covers.push(matched[bounds[first]]..matched[bounds[end] - 1] + 1);
+            next = first + 1;
         }
         Ok(covers)
     }
