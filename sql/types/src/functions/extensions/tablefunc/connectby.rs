@@ -4,7 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision;
 use hashbrown::HashSet;
 
-use super::{Texts, invalid_return_type, query};
+use super::{Texts, invalid_query, invalid_return_type, mismatch, query};
 use crate::functions::EvalContext;
 use crate::functions::framework::define::{int4, string};
 use crate::{DataType, Datum};
@@ -42,22 +42,18 @@ impl Walk<'_> {
     fn check_columns(&self) -> Result<()> {
         let columns = self.columns;
         let count = 3 + usize::from(self.delimiter.is_some()) + usize::from(self.order.is_some());
-        Err(invalid_return_type(if columns.len() != count {
-            "Query-specified return tuple has wrong number of columns."
-        } else if !columns[0].same_type(columns[1]) {
-            "First two columns must be the same type."
+        let detail = if columns.len() != count {
+            format!("Return row must have {count} columns, not {}.", columns.len())
         } else if !columns[2].same_type(DataType::INT4) {
-            "Third column must be type integer."
+            "Third return column (depth) must be type integer.".to_owned()
         } else if self.delimiter.is_some() && !columns[3].same_type(DataType::TEXT) {
-            "Fourth column must be type text."
+            "Fourth return column (branch) must be type text.".to_owned()
         } else if self.order.is_some() && !columns[count - 1].same_type(DataType::INT4) {
-            let ordinal = if count == 5 { "fifth" } else { "fourth" };
-            let message =
-                format!("query-specified return tuple not valid for Connectby: {ordinal} column must be type integer");
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+            format!("{} return column (serial) must be type integer.", if count == 5 { "Fifth" } else { "Fourth" })
         } else {
             return Ok(());
-        }))
+        };
+        Err(invalid_return_type("connectby", detail))
     }
 
     /// Walks the hierarchy from the key `start`. A `max_depth` that is not positive is no limit.
@@ -95,15 +91,14 @@ impl Walk<'_> {
         );
         let (types, rows) = query(self.context, &sql)?;
         if !rows.is_empty() && types.len() < 2 {
-            return Err(invalid_return_type("Query must return at least two columns."));
+            return Err(invalid_query("connectby source data", "The query must return at least two columns."));
         }
         for ((given, wanted), field) in types.iter().zip(self.columns).zip(["key", "parent key"]) {
-            if !rows.is_empty() && !given.same_type(*wanted) {
-                let given = given.name(self.context);
-                let wanted = wanted.name(self.context);
-                return Err(invalid_return_type(format!(
-                    "SQL {field} field type {given} does not match return {field} field type {wanted}."
-                )));
+            if !rows.is_empty()
+                && let Some([given, wanted]) = mismatch(*given, *wanted, self.context)
+            {
+                let detail = format!("Source {field} type {given} does not match return {field} type {wanted}.");
+                return Err(invalid_return_type("connectby", detail));
             }
         }
         Ok(rows)

@@ -4,17 +4,18 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::Polled;
 use hashbrown::HashMap;
 
-use super::{Texts, invalid_return_type, query};
+use super::{Texts, invalid_query, invalid_return_type, mismatch, query};
 use crate::functions::EvalContext;
 use crate::functions::framework::define::string;
 use crate::{DataType, Datum};
 
-fn invalid_source(detail: &str) -> SqlError {
-    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid source data SQL statement").with_detail(detail)
-}
+const SOURCE: &str = "crosstab source data";
 
-fn syntax_error(message: &str) -> SqlError {
-    SqlError::new(SqlState::SYNTAX_ERROR, message)
+fn require_two_columns(columns: &[DataType]) -> Result<()> {
+    if columns.len() < 2 {
+        return Err(invalid_return_type("crosstab", "Return row must have at least two columns."));
+    }
+    Ok(())
 }
 
 /// Implements `crosstab` without a category query. The values of each run of source rows fill the columns from the
@@ -25,13 +26,17 @@ pub(super) fn by_position(context: &EvalContext, args: &[Datum], columns: &[Data
         return Ok(Vec::new());
     }
     let [name, _, value] = types[..] else {
-        return Err(invalid_source("The provided SQL must return 3 columns: rowid, category, and values."));
+        return Err(invalid_query(SOURCE, "The query must return 3 columns: row_name, category, and value."));
     };
-    if columns.len() > 1 && !columns[0].same_type(name) {
-        return Err(invalid_return_type("SQL rowid datatype does not match return rowid datatype."));
-    }
-    if columns.len() < 2 || !columns[1..].iter().all(|column| column.same_type(value)) {
-        return Err(syntax_error("return and sql tuple descriptions are incompatible"));
+    require_two_columns(columns)?;
+    for (number, column) in (1..).zip(columns) {
+        let (role, source) = if number == 1 { ("row_name", name) } else { ("value", value) };
+        if let Some([given, wanted]) = mismatch(source, *column, context) {
+            let place = if number == 1 { String::new() } else { format!(" in column {number}") };
+            let detail =
+                format!("Source {role} datatype {given} does not match return {role} datatype {wanted}{place}.");
+            return Err(invalid_return_type("crosstab", detail));
+        }
     }
     let pivot = |run: &[Texts]| {
         let values = run.iter().map(|row| row[2].clone()).chain(std::iter::repeat(None));
@@ -43,15 +48,14 @@ pub(super) fn by_position(context: &EvalContext, args: &[Datum], columns: &[Data
 /// Implements `crosstab` with a second query, which lists the category of each column. A source row ends with its
 /// category and its value.
 pub(super) fn by_category(context: &EvalContext, args: &[Datum], columns: &[DataType]) -> Result<Vec<Texts>> {
-    const ONE_COLUMN: &str = "provided \"categories\" SQL must return 1 column of at least one row";
-    if columns.len() < 2 {
-        return Err(syntax_error("query-specified return tuple and crosstab function are not compatible"));
-    }
+    require_two_columns(columns)?;
     let mut positions = HashMap::new();
     for (at, row) in query(context, string(&args[1])?)?.1.into_iter().enumerate() {
-        let [category] = <[_; 1]>::try_from(row).map_err(|_| syntax_error(ONE_COLUMN))?;
-        let category =
-            category.ok_or_else(|| syntax_error("provided \"categories\" SQL must not return NULL values"))?;
+        let [category] = <[_; 1]>::try_from(row)
+            .map_err(|_| invalid_query("crosstab categories", "The query must return one column."))?;
+        let category = category.ok_or_else(|| {
+            SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "crosstab category value must not be null")
+        })?;
         if positions.insert(category, at).is_some() {
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, "duplicate category name"));
         }
@@ -60,18 +64,18 @@ pub(super) fn by_category(context: &EvalContext, args: &[Datum], columns: &[Data
     if rows.is_empty() {
         return Ok(Vec::new());
     } else if positions.is_empty() {
-        return Err(syntax_error(ONE_COLUMN));
+        return Err(SqlError::new(
+            SqlState::CARDINALITY_VIOLATION,
+            "crosstab categories query must return at least one row",
+        ));
     } else if types.len() < 3 {
-        return Err(invalid_source("The provided SQL must return 3  columns; rowid, category, and values."));
+        return Err(invalid_query(SOURCE, "The query must return at least 3 columns: row_name, category, and value."));
     }
     let leading = types.len() - 2;
     let given = columns.len();
     if leading + positions.len() != given {
-        let detail = format!(
-            "Query-specified return tuple has {given} columns but crosstab returns {}.",
-            leading + positions.len()
-        );
-        return Err(syntax_error("invalid return type").with_detail(detail));
+        let detail = format!("Return row must have {} columns, not {given}.", leading + positions.len());
+        return Err(invalid_return_type("crosstab", detail));
     }
     let pivot = |run: &[Texts]| {
         let mut out = run[0][..leading].to_vec();

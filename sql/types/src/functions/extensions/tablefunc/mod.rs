@@ -118,8 +118,18 @@ fn query(context: &EvalContext, sql: &str) -> Result<(Vec<T>, Vec<Texts>)> {
     Ok((types, rows))
 }
 
-fn invalid_return_type(detail: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::DATATYPE_MISMATCH, "invalid return type").with_detail(detail)
+fn invalid_return_type(function: &str, detail: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::DATATYPE_MISMATCH, format!("invalid {function} return type")).with_detail(detail)
+}
+
+fn invalid_query(role: &str, detail: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid {role} query")).with_detail(detail)
+}
+
+/// Returns the names of both types, unless a column of a query has the type of the result and any modifier of it.
+fn mismatch(given: T, wanted: T, context: &EvalContext) -> Option<[String; 2]> {
+    let fits = given.same_type(wanted) && (wanted.modifier < 0 || given.modifier == wanted.modifier);
+    (!fits).then(|| [given, wanted].map(|of| of.full_name(context)))
 }
 
 fn normal_rand(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
