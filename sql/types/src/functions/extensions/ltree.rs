@@ -14,6 +14,8 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
     ],
     oids: Oids {
         functions: "
+            hash_ltree 15711(ltree)
+            hash_ltree_extended 15712(ltree,int8)
             index 9614(ltree,ltree) 9615(ltree,ltree,int4)
             lca 9616(_ltree) 9617(ltree,ltree,ltree)
             ltree2text 9618(ltree)

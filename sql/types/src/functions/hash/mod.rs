@@ -36,7 +36,7 @@ fn finish([mut a, mut b, mut c]: State) -> State {
 }
 
 /// The 64-bit hash; its low half with seed 0 is the 32-bit one.
-fn hash(bytes: &[u8], seed: u64) -> u64 {
+pub(crate) fn hash(bytes: &[u8], seed: u64) -> u64 {
     let start = 0x9e37_79b9u32.wrapping_add(bytes.len() as u32).wrapping_add(3_923_095);
     let mut state = [start; 3];
     if seed != 0 {

@@ -4,7 +4,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::{MAX_LEVELS, labels, path, pattern, too_many, word_query};
 use crate::extension::ltree::LTREE;
-use crate::functions::framework::define::{int4, scalar, string, unexpected};
+use crate::functions::framework::define::{int4, int8, scalar, string, unexpected};
+use crate::functions::hash::hash;
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::{BaseType, DataType as T, Datum};
 
@@ -55,6 +56,10 @@ pub(crate) const FUNCTIONS: &[ScalarFunction] = &[
     scalar("||", &[L, L], L, |_, args| concatenate(bytes(&args[0])?, bytes(&args[1])?)).infix(),
     scalar("||", &[L, T::TEXT], L, |_, args| concatenate(bytes(&args[0])?, &super::parse(string(&args[1])?)?)).infix(),
     scalar("||", &[T::TEXT, L], L, |_, args| concatenate(&super::parse(string(&args[0])?)?, bytes(&args[1])?)).infix(),
+    scalar("hash_ltree", &[L], T::INT4, |_, args| Ok(Datum::Int4(hash_path(bytes(&args[0])?, 0) as i32))),
+    scalar("hash_ltree_extended", &[L, T::INT8], T::INT8, |_, args| {
+        Ok(Datum::Int8(hash_path(bytes(&args[0])?, int8(&args[1])?.cast_unsigned()).cast_signed()))
+    }),
     scalar("nlevel", &[L], T::INT4, |_, args| Ok(Datum::Int4(labels(bytes(&args[0])?).count() as i32))),
     scalar("text2ltree", &[T::TEXT], L, |_, args| Ok(LTREE.datum(super::parse(string(&args[0])?)?))),
     scalar("ltree2text", &[L], T::TEXT, |_, args| Ok(Datum::text(super::format(bytes(&args[0])?)))),
@@ -151,4 +156,12 @@ fn common_ancestor(paths: &[Datum]) -> Result<Datum> {
     };
     let found = paths.iter().map(shared).min().flatten().and_then(|length| super::ancestors(&first[..length]).last());
     Ok(found.map_or(Datum::Null, |ancestor| LTREE.datum(ancestor)))
+}
+
+/// Returns PostgreSQL's hash of a stored path, which is that of the array of its labels unless the path is empty.
+fn hash_path(path: &[u8], seed: u64) -> u64 {
+    if path.is_empty() {
+        return seed.wrapping_add(1);
+    }
+    labels(path).fold(1, |all: u64, label| all.wrapping_mul(31).wrapping_add(hash(label.as_bytes(), seed)))
 }

@@ -1,5 +1,6 @@
 //! The extension `fuzzystrmatch`: edit distances, and codes for the sound of English words.
 
+mod daitch_mokotoff;
 mod double_metaphone;
 mod metaphone;
 mod word;
@@ -10,7 +11,7 @@ use double_metaphone::double_metaphone;
 use super::{AvailableExtension, Oids};
 use crate::functions::framework::define::{int4, scalar, string};
 use crate::functions::{EvalContext, ScalarFunction};
-use crate::{DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum, Parts};
 
 /// The longest argument of `levenshtein` in characters, and the longest argument and result of `metaphone` in bytes.
 const MAX_LENGTH: usize = 255;
@@ -29,7 +30,8 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
             text_soundex 15706(text)
             difference 15707(text,text)
             dmetaphone 15708(text)
-            dmetaphone_alt 15709(text)",
+            dmetaphone_alt 15709(text)
+            daitch_mokotoff 15710(text)",
         ..Oids::NONE
     },
     ..AvailableExtension::new("fuzzystrmatch", "1.2", "determine similarities and distance between strings")
@@ -45,6 +47,10 @@ static FUNCTIONS: &[ScalarFunction] = &[
         T::INT4,
         bounded_distance,
     ),
+    scalar("daitch_mokotoff", &[T::TEXT], T::array_of(BaseType::Text), |_, args| {
+        let codes = Parts::collect(daitch_mokotoff::codes(string(&args[0])?)?.into_iter().map(Datum::text).map(Ok))?;
+        Ok(if codes.is_empty() { Datum::Null } else { codes.into_list(T::TEXT) })
+    }),
     scalar("metaphone", &[T::TEXT, T::INT4], T::TEXT, checked_metaphone),
     scalar("soundex", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(soundex(string(&args[0])?)))),
     scalar("text_soundex", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(soundex(string(&args[0])?)))),

@@ -1,25 +1,25 @@
-//! Password hashes of the extension `pgcrypto`: `crypt` and `gen_salt`, with Blowfish (bcrypt) and MD5.
+//! Password hashes of the extension `pgcrypto`: `crypt` and `gen_salt`, with Blowfish (bcrypt), MD5 and SHA-2.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use blowfish::Blowfish;
 use md5::{Digest, Md5};
 
-use super::random_bytes;
+use super::{random_bytes, sha_crypt};
 use crate::functions::framework::define::{int4, scalar, string};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::{DataType as T, Datum};
 
 /// The signatures of `crypt` and `gen_salt`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
-    scalar("crypt", &[T::TEXT, T::TEXT], T::TEXT, |_, args| {
-        crypt(string(&args[0])?, string(&args[1])?).map(Datum::text)
+    scalar("crypt", &[T::TEXT, T::TEXT], T::TEXT, |context, args| {
+        crypt(string(&args[0])?, string(&args[1])?, context).map(Datum::text)
     }),
     scalar("gen_salt", &[T::TEXT], T::TEXT, new_salt).volatile(),
     scalar("gen_salt", &[T::TEXT, T::INT4], T::TEXT, new_salt).volatile(),
 ];
 
 const BLOWFISH_DIGITS: &[u8; 64] = b"./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
-const MD5_DIGITS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+pub(super) const MD5_DIGITS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 const BLOWFISH_SALT_DIGITS: usize = 22;
 const MD5_PREFIX: &str = "$1$";
 
@@ -39,7 +39,12 @@ fn new_salt(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
             let cost = if rounds == 0 { 6 } else { rounds };
             format!("$2a${cost:02}${}", digits(BLOWFISH_SALT_DIGITS, BLOWFISH_DIGITS))
         }
-        ("bf", _) => return Err(invalid("gen_salt: Incorrect number of rounds")),
+        (name @ ("sha256crypt" | "sha512crypt"), 0 | sha_crypt::MIN_ROUNDS..=sha_crypt::MAX_ROUNDS) => {
+            let scheme = if name == "sha256crypt" { 5 } else { 6 };
+            let rounds = if rounds == 0 { sha_crypt::DEFAULT_ROUNDS } else { rounds };
+            format!("${scheme}$rounds={rounds}${}", digits(sha_crypt::SALT_DIGITS, MD5_DIGITS))
+        }
+        ("bf" | "sha256crypt" | "sha512crypt", _) => return Err(invalid("gen_salt: Incorrect number of rounds")),
         ("md5", _) => format!("{MD5_PREFIX}{}", digits(8, MD5_DIGITS)),
         ("des" | "xdes", _) => return Err(SqlError::unsupported("a password hash with DES")),
         _ => return Err(invalid("gen_salt: Unknown salt algorithm")),
@@ -47,15 +52,16 @@ fn new_salt(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 /// Hashes a password. `setting` is a salt, or an existing hash, which begins with its salt.
-fn crypt(password: &str, setting: &str) -> Result<String> {
+fn crypt(password: &str, setting: &str, context: &EvalContext) -> Result<String> {
     match setting.as_bytes() {
         [b'$', b'2', b'a' | b'b' | b'y', b'$', ..] => blowfish(password, setting),
         [b'$', b'1', b'$', rest @ ..] => {
             let length = rest.iter().take(8).take_while(|byte| **byte != b'$').count();
             md5_crypt(password.as_bytes(), &rest[..length])
         }
+        [b'$', b'5' | b'6', b'$', ..] => sha_crypt::crypt(password.as_bytes(), setting, context),
         [] | [_] => Err(invalid("invalid salt")),
-        _ => Err(SqlError::unsupported("a password hash other than Blowfish and MD5")),
+        _ => Err(SqlError::unsupported("a password hash other than Blowfish, MD5 and SHA-2")),
     }
 }
 
@@ -120,8 +126,13 @@ fn md5_crypt(password: &[u8], salt: &[u8]) -> Result<String> {
     }
     let mut out = format!("{MD5_PREFIX}{}$", String::from_utf8_lossy(salt));
     for group in [0, 6, 12, 1, 7, 13, 2, 8, 14, 3, 9, 15, 4, 10, 5, 11].chunks(3) {
-        let value = group.iter().fold(0, |value, at: &usize| value << 8 | usize::from(hash[*at]));
-        out.extend((0..=group.len()).map(|digit| char::from(MD5_DIGITS[(value >> (6 * digit)) & 63])));
+        push_digits(&hash, group, &mut out);
     }
     Ok(out)
+}
+
+/// Appends the bytes of a hash at up to three positions in base 64, with the lowest digit first.
+pub(super) fn push_digits(hash: &[u8], group: &[usize], out: &mut String) {
+    let value = group.iter().fold(0, |value, at: &usize| value << 8 | usize::from(hash[*at]));
+    out.extend((0..=group.len()).map(|digit| char::from(MD5_DIGITS[(value >> (6 * digit)) & 63])));
 }

@@ -3,6 +3,7 @@
 mod cipher;
 mod crypt;
 mod pgp;
+mod sha_crypt;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use hmac::{EagerHash, Hmac, KeyInit, Mac};
