@@ -232,6 +232,8 @@ impl Catalog {
     pub fn type_acl(&self, data_type: DataType) -> (Oid, &[Grant]) {
         let relation = relation_of_type(data_type.custom).map(|(relation, _)| relation);
         if let Some(custom) = self.custom_type(data_type.custom) {
+            // A multirange type has the privileges of its range type.
+            let custom = custom.range_of_multirange().and_then(|range| self.custom_type(range)).unwrap_or(custom);
             (custom.owner, &custom.privileges)
         } else if let Some(table) = relation.and_then(|oid| self.table(oid)) {
             (table.owner, &table.type_privileges)

@@ -85,6 +85,11 @@ impl Domain {
 }
 
 impl CustomType {
+    /// Returns the OID of the range type, if this is its multirange type.
+    pub fn range_of_multirange(&self) -> Option<Oid> {
+        if let CustomTypeKind::Multirange(range) = self.kind { Some(range) } else { None }
+    }
+
     /// Returns the `DataType` of this type's values.
     pub fn data_type(&self) -> DataType {
         match &self.kind {

@@ -92,6 +92,11 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a domain")));
             }
             match (custom, found) {
+                (Some(custom), _) if custom.range_of_multirange().is_some() => {
+                    let error =
+                        SqlError::new(SqlState::INVALID_GRANT_OPERATION, "cannot set privileges of multirange types");
+                    return Err(error.with_hint("Set the privileges of the range type instead."));
+                }
                 (Some(custom), _) => Target::Type(custom.oid),
                 (None, Some(found)) if found.array => {
                     let error =

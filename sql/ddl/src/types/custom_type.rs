@@ -144,11 +144,26 @@ pub(crate) fn alter(
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
             }
         }
+        ObjectAction::Owner(_) if let Some(range) = old.range_of_multirange() => {
+            let message = format!("cannot alter multirange type {}", work.shown_type(old.oid));
+            let range = work.shown_type(range);
+            let hint = format!("You can alter type {range}, which will alter the multirange type as well.");
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint(hint));
+        }
         ObjectAction::Owner(role) => {
             new.owner = work.role(role)?.oid;
             if old.owner != new.owner {
                 work.require_new_owner(new.owner, old.schema)?;
                 new.privileges = grants_of_new_owner(Securable::Type, &old.privileges, old.owner, new.owner);
+                if let CustomTypeKind::Range(range) = &old.kind {
+                    work.lock(range.multirange, TableLockMode::AccessExclusive)?;
+                    work.refresh()?;
+                    let multirange = work
+                        .catalog
+                        .custom_type(range.multirange)
+                        .ok_or_else(|| SqlError::internal("a range type has no multirange type"))?;
+                    work.put(Object::Type(CustomType { owner: new.owner, ..CustomType::clone(multirange) }))?;
+                }
             }
         }
         other => return Err(SqlError::internal(format!("unexpected action for a type: {other:?}"))),
