@@ -33,9 +33,12 @@ impl Print for XmlCall {
                     Some(Some(false)) => ", STANDALONE NO",
                 })
             }
-            XmlFunction::Serialize { is_document, to, indents } => {
-                out.text(shape(is_document)).list(&self.args).text(" AS ").node(to).text_if(*indents, " INDENT")
-            }
+            XmlFunction::Serialize { is_document, to, indents } => out
+                .text(shape(is_document))
+                .list(&self.args)
+                .text(" AS ")
+                .node(to)
+                .text(if *indents { " INDENT" } else { " NO INDENT" }),
             XmlFunction::Table(columns) => {
                 if !self.named.is_empty() {
                     out.text("XMLNAMESPACES (").separated(", ", &self.named, |out, XmlNamed { value, name, .. }| {

@@ -92,6 +92,12 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
             Datum::Money(cents) => Ok(Datum::Numeric(Numeric::new((*cents).into(), 2))),
             _ => from_json_or_text(value, from, to, context),
         },
+        B::Bytea => match value {
+            Datum::Int2(number) => Ok(Datum::Bytea(number.to_be_bytes().to_vec().into())),
+            Datum::Int4(number) => Ok(Datum::Bytea(number.to_be_bytes().to_vec().into())),
+            Datum::Int8(number) => Ok(Datum::Bytea(number.to_be_bytes().to_vec().into())),
+            _ => through_text(value, from, to, context),
+        },
         B::Bool => match value {
             Datum::Int4(value) => Ok(Datum::Bool(*value != 0)),
             _ => from_json_or_text(value, from, to, context),
@@ -228,6 +234,15 @@ fn to_integer(value: &Datum, from: DataType, to: DataType, context: &EvalContext
             text.chars().next().map_or(0, |c| c as u32 as u8 as i8).into()
         }
         Datum::Oid(oid) if to.base == BaseType::Int4 => i64::from(*oid as i32),
+        Datum::Bytea(bytes) => {
+            let width = to.base.info().length as usize;
+            if bytes.len() > width {
+                return Err(out_of_range(to));
+            }
+            // Only a value of the full width can be negative.
+            let sign = if bytes.len() == width && bytes[0] >= 0x80 { -1 } else { 0 };
+            bytes.iter().fold(sign, |number, byte| number << 8 | i64::from(*byte))
+        }
         Datum::Bits(bits) => {
             let width = if to.base == BaseType::Int4 { 32 } else { 64 };
             let number = bits.to_integer(width).ok_or_else(|| out_of_range(to))?;

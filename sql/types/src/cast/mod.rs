@@ -127,6 +127,7 @@ fn catalog_cast(from: BaseType, to: BaseType) -> Option<CastContext> {
         (Cidr, Inet) | (Bit, Varbit) | (Varbit, Bit) => Implicit,
         (Inet, Cidr) => Assignment,
         (Int4 | Int8, Bit) | (Bit, Int4 | Int8) => Explicit,
+        (Int2 | Int4 | Int8, Bytea) | (Bytea, Int2 | Int4 | Int8) => Explicit,
         (Interval, Time) => Assignment,
         (Int4 | Int8 | Numeric, Money) | (Money, Numeric) => Assignment,
         (Json, Jsonb) | (Jsonb, Json) => Assignment,

@@ -17,7 +17,7 @@ pub static CID: ExtensionType = ExtensionType {
         preferred: false,
         array_oid: 1012,
     },
-    input: |text, _| Ok(parse(text).to_be_bytes().to_vec()),
+    input: |text, _| Ok(crate::text::parse_oid(text, "cid")?.to_be_bytes().to_vec()),
     output: |value, _, out| {
         let _ = write!(out, "{}", value.iter().fold(0_u32, |number, byte| (number << 8) | u32::from(*byte)));
     },
@@ -31,20 +31,3 @@ pub static CID: ExtensionType = ExtensionType {
     })
     .infix()]],
 };
-
-/// The low 32 bits of the number that the text begins with, in C's notation. PostgreSQL 15 refuses no text.
-fn parse(text: &str) -> u32 {
-    let text = text.trim_ascii_start();
-    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-    let (radix, digits) = match unsigned.as_bytes() {
-        [b'0', b'x' | b'X', ..] => (16, &unsigned[2..]),
-        [b'0', ..] => (8, unsigned),
-        _ => (10, unsigned),
-    };
-    let mut digits = digits.chars().map_while(|digit| digit.to_digit(radix));
-    match digits.try_fold(0_u64, |number, digit| number.checked_mul(radix.into())?.checked_add(digit.into())) {
-        Some(number) if text.starts_with('-') => number.wrapping_neg() as u32,
-        Some(number) => number as u32,
-        None => u32::MAX,
-    }
-}

@@ -10,7 +10,7 @@ use super::{Cast, ExtensionType, Order};
 use crate::cast::CastContext;
 use crate::functions::framework::define::{scalar, session, unexpected};
 use crate::functions::{EvalContext, FunctionRows, SessionFunction as F, TableFunction, comparisons};
-use crate::text::invalid_input;
+use crate::text::{invalid_input, parse_unsigned};
 use crate::{BaseType, Category, DataType as T, Datum, TypeInfo};
 
 const NEW: T = T::new(BaseType::PgSnapshot);
@@ -23,12 +23,7 @@ const fn info(base: BaseType, name: &'static str, length: i16, array_oid: u32) -
 /// The definition of the type `xid8`.
 pub static XID8: ExtensionType = ExtensionType {
     info: info(BaseType::Xid8, "xid8", 8, 271),
-    input: |text, _| {
-        let digits = text.trim();
-        let number = digits.strip_prefix("0x").map_or_else(|| digits.parse(), |digits| u64::from_str_radix(digits, 16));
-        let number = number.or_else(|_| digits.parse().map(i64::cast_unsigned));
-        Ok(number.map_err(|_| invalid_input("xid8", text))?.to_be_bytes().to_vec())
-    },
+    input: |text, _| Ok(parse_unsigned(text, "xid8")?.to_be_bytes().to_vec()),
     output: |value, _, out| numbers(value).for_each(|number| _ = write!(out, "{number}")),
     receive: |message| Ok((message.len() == 8).then(|| message.to_vec())),
     send: |value, out| out.extend_from_slice(value),

@@ -1,4 +1,4 @@
-//! Reading the golden files: cases with the answers that PostgreSQL 15 gave, one a line, tab separated.
+//! Reading the golden files: cases with the answers that PostgreSQL 18 gave, one a line, tab separated.
 
 use std::sync::Arc;
 

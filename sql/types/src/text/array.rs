@@ -1,6 +1,7 @@
 //! Arrays, the catalog's vectors, and records.
 
 use std::fmt::Write;
+use std::num::IntErrorKind;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::poll;
@@ -28,7 +29,14 @@ pub fn parse_array(text: &str, data_type: DataType, context: &EvalContext) -> Re
         let missing = || malformed(text, "Missing array dimension value.");
         let (inside, after) = after.split_once(']').ok_or_else(missing)?;
         let (lower, upper) = inside.split_once(':').unwrap_or(("1", inside));
-        let number = |part: &str| part.trim_matches(is_blank).parse::<i32>().map_err(|_| missing());
+        let number = |part: &str| {
+            part.trim_matches(is_blank).parse::<i32>().map_err(|error| match error.kind() {
+                IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => {
+                    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "array bound is out of integer range")
+                }
+                _ => missing(),
+            })
+        };
         let lower = number(lower)?;
         let upper = number(upper)?;
         if upper < lower {
@@ -62,7 +70,7 @@ pub fn parse_array(text: &str, data_type: DataType, context: &EvalContext) -> Re
         return Err(malformed(text, "Junk after closing right brace."));
     }
     let Parser { elements, lengths, .. } = parser;
-    if elements.is_empty() {
+    if elements.is_empty() && bounds.is_empty() {
         return Ok(elements.into_list(element));
     }
     let lengths: Vec<u32> = lengths.into_iter().map(|length| length.unwrap_or(0)).collect();
@@ -94,7 +102,7 @@ impl<'a> Parser<'a> {
     /// Parses a list from its `{` to its `}`.
     fn list(&mut self, depth: usize) -> Result<()> {
         if depth >= Array::MAX_DIMENSIONS {
-            let message = format!("number of array dimensions ({}) exceeds the maximum allowed (6)", depth + 1);
+            let message = "number of array dimensions exceeds the maximum allowed (6)";
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         if self.lengths.len() <= depth {
@@ -103,16 +111,13 @@ impl<'a> Parser<'a> {
         self.rest = self.rest[1..].trim_start_matches(is_blank);
         let mut count = 0u32;
         if let Some(after) = self.rest.strip_prefix('}') {
-            if depth > 0 {
-                return Err(self.unexpected('}'));
-            }
             self.rest = after;
             return self.close(depth, count);
         }
         loop {
             if self.rest.starts_with('{') {
                 if self.leaf_depth.is_some_and(|leaf| leaf <= depth) {
-                    return Err(self.unexpected('{'));
+                    return Err(self.ragged());
                 }
                 self.list(depth + 1)?;
             } else {
@@ -136,6 +141,7 @@ impl<'a> Parser<'a> {
                     self.rest = &self.rest[1..];
                     return self.close(depth, count);
                 }
+                Some(_) if self.leaf_depth == Some(depth) => return Err(self.misquoted()),
                 Some(other) => return Err(self.unexpected(other)),
                 None => return Err(self.malformed("Unexpected end of input.")),
             }
@@ -147,6 +153,10 @@ impl<'a> Parser<'a> {
             Some(before) if before != count => Err(self.ragged()),
             _ => Ok(()),
         }
+    }
+
+    fn misquoted(&self) -> SqlError {
+        self.malformed("Incorrectly quoted array element.")
     }
 
     fn ragged(&self) -> SqlError {
@@ -183,7 +193,8 @@ impl<'a> Parser<'a> {
             let end = loop {
                 match characters.next() {
                     Some((at, found)) if found == '}' || found == self.element.delimiter() => break at,
-                    Some((_, character @ ('{' | '"'))) => return Err(self.unexpected(character)),
+                    Some((_, '{')) => return Err(self.unexpected('{')),
+                    Some((_, '"')) => return Err(self.misquoted()),
                     Some((_, '\\')) => match characters.next() {
                         Some((_, character)) => {
                             value.push(character);

@@ -173,6 +173,10 @@ pub fn type_of_oid(oid: u32, context: &EvalContext) -> Option<DataType> {
 /// The result of `format_type(oid, typmod)`.
 pub fn format_type_oid(oid: u32, modifier: i32, context: &EvalContext) -> String {
     match type_of_oid(oid, context) {
+        // Without quotes, the name would mean `bit(1)`.
+        Some(found) if found.base == BaseType::Bit && found.custom == 0 && modifier < 0 => {
+            if found.array { "\"bit\"[]" } else { "\"bit\"" }.into()
+        }
         Some(data_type) => data_type.with_modifier(modifier).full_name(context),
         None if oid == 0 => "-".into(),
         None => crate::data_type::custom::UNKNOWN_TYPE.into(),

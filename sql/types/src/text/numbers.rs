@@ -48,13 +48,36 @@ pub(super) fn plain_decimal(text: &str) -> Option<String> {
 }
 
 /// Reads an OID; negative numbers wrap around, as strtoul has it.
-pub(super) fn parse_oid(text: &str, type_name: &str) -> Result<u32> {
-    let value: i64 = parse_integer(text, type_name)?;
+pub(crate) fn parse_oid(text: &str, type_name: &str) -> Result<u32> {
+    let value = parse_unsigned(text, type_name)?.cast_signed();
     if value < i64::from(i32::MIN) || value > i64::from(u32::MAX) {
-        let message = format!("value \"{text}\" is out of range for type {type_name}");
-        return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
+        return Err(too_large(text, type_name));
     }
     Ok(value as u32)
+}
+
+/// Reads an identifier such as an `xid8` in the notation of C: `0x` begins a hexadecimal number, and `0` an octal one. A
+/// negative number wraps around.
+pub(crate) fn parse_unsigned(text: &str, type_name: &str) -> Result<u64> {
+    let trimmed = text.trim_matches(is_space);
+    let unsigned = trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed);
+    let (radix, digits) = match unsigned.as_bytes() {
+        [b'0', b'x' | b'X', ..] => (16, &unsigned[2..]),
+        [b'0', ..] => (8, unsigned),
+        _ => (10, unsigned),
+    };
+    if digits.is_empty() || !digits.chars().all(|digit| digit.is_digit(radix)) {
+        return Err(invalid_input(type_name, text));
+    }
+    let number = u64::from_str_radix(digits, radix).map_err(|_| too_large(text, type_name))?;
+    Ok(if trimmed.starts_with('-') { number.wrapping_neg() } else { number })
+}
+
+fn too_large(text: &str, type_name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+        format!("value \"{text}\" is out of range for type {type_name}"),
+    )
 }
 
 macro_rules! floats {

@@ -24,6 +24,8 @@ pub(super) enum Place {
     Text,
     /// An attribute's value, in ASCII.
     Attribute,
+    /// An attribute's value within an element that XPath has found.
+    NodeAttribute,
 }
 
 /// The number of bytes of plain text between two interrupt checks.
@@ -42,7 +44,8 @@ pub(super) fn escape(text: &str, place: Place, out: &mut String) -> Result<()> {
     let is_special = |c: char| {
         matches!(c, '&' | '<' | '>' | '\r')
             || place == Place::Text && c == '"'
-            || place == Place::Attribute && (matches!(c, '"' | '\n' | '\t') || !c.is_ascii())
+            || matches!(place, Place::Attribute | Place::NodeAttribute) && matches!(c, '"' | '\n' | '\t')
+            || place == Place::Attribute && !c.is_ascii()
     };
     let mut start = 0;
     for (at, c) in text.char_indices().filter(|(at, c)| is_special(*c) || at % POLL_BYTES < 4 && *at >= POLL_BYTES) {

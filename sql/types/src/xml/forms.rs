@@ -130,7 +130,7 @@ fn instruction(target: &str, content: Option<&Datum>) -> Result<Datum> {
         |state, detail: String| SqlError::new(state, "invalid XML processing instruction").with_detail(detail);
     if target.eq_ignore_ascii_case("xml") {
         let detail = format!("XML processing instruction target name cannot be \"{target}\".");
-        return Err(invalid(SqlState::SYNTAX_ERROR, detail));
+        return Err(invalid(SqlState::new("2200T"), detail));
     }
     match content {
         None => datum(&format!("<?{target}?>")),

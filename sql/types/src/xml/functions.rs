@@ -96,7 +96,7 @@ fn search(args: &[Datum], finish: impl FnOnce(&Tree, Value) -> Result<Datum>) ->
     let prefixes = args.get(2).map(prefixes).transpose()?.unwrap_or_default();
     let path = string(&args[0])?;
     if path.is_empty() {
-        return Err(SqlError::new(SqlState::new("22000"), "empty XPath expression"));
+        return Err(SqlError::new(SqlState::new("10608"), "empty XPath expression"));
     }
     let tree = Tree::parse(text(&args[1])?)?;
     finish(&tree, Path::parse(path)?.evaluate(&tree, Node::ROOT, &prefixes)?)

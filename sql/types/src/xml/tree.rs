@@ -132,7 +132,7 @@ impl Tree {
             });
             self.write_name(property, out)?;
             out.push_str("=\"");
-            escape(&self.0[property].value, Place::Attribute, out)?;
+            escape(&self.0[property].value, Place::NodeAttribute, out)?;
             out.push('"');
         }
         if self.children(at).next().is_none() {

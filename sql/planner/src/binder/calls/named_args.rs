@@ -26,6 +26,20 @@ const SIGNATURES: &[(&str, &[&str], bool)] = &[
     ("pg_replication_slot_advance", &["slot_name", "upto_lsn"], false),
     ("random", &["min", "max"], false),
     ("random_normal", &["mean", "stddev"], false),
+    ("regexp_count", &["string", "pattern", "start", "flags"], false),
+    ("regexp_instr", &["string", "pattern", "start", "N", "endoption", "flags", "subexpr"], false),
+    ("regexp_substr", &["string", "pattern", "start", "N", "flags", "subexpr"], false),
+    ("regexp_replace", &["string", "pattern", "replacement", "start", "N", "flags"], false),
+    ("regexp_replace", &["string", "pattern", "replacement", "flags"], false),
+    ("regexp_like", &["string", "pattern", "flags"], false),
+    ("regexp_match", &["string", "pattern", "flags"], false),
+    ("regexp_matches", &["string", "pattern", "flags"], false),
+    ("regexp_split_to_array", &["string", "pattern", "flags"], false),
+    ("regexp_split_to_table", &["string", "pattern", "flags"], false),
+    ("string_agg", &["value", "delimiter"], false),
+    ("json_object_agg", &["key", "value"], false),
+    ("jsonb_object_agg", &["key", "value"], false),
+    ("array_sort", &["array", "descending", "nulls_first"], false),
     ("uuidv7", &["shift"], false),
     ("bt_index_check", &["index", "heapallindexed", "checkunique"], false),
     ("bt_index_parent_check", &["index", "heapallindexed", "rootdescend", "checkunique"], false),
@@ -66,9 +80,13 @@ pub(crate) fn positional<'a>(function: &str, args: &'a [Argument]) -> Result<Vec
     }
     let family =
         ["jsonb_path", "pg_logical_slot"].into_iter().find(|family| function.starts_with(*family)).unwrap_or(function);
-    let Some((_, names, zero)) = SIGNATURES.iter().find(|(name, ..)| *name == family) else {
-        return Err(SqlError::unsupported(format!("function {function} with named arguments")));
-    };
+    let signatures = SIGNATURES.iter().filter(|(name, ..)| *name == family);
+    let arranged = signatures.map(|(_, names, zero)| arrange(function, args, names, *zero)).reduce(Result::or);
+    arranged.unwrap_or_else(|| Err(SqlError::unsupported(format!("function {function} with named arguments"))))
+}
+
+/// Orders the arguments by one signature. With `zero`, a missing argument is 0.
+fn arrange<'a>(function: &str, args: &'a [Argument], names: &[&str], zero: bool) -> Result<Vec<&'a Expr>> {
     let mut ordered: Vec<Option<&Expr>> = vec![None; names.len()];
     for (at, arg) in args.iter().enumerate() {
         let place = match &arg.name {
@@ -84,7 +102,7 @@ pub(crate) fn positional<'a>(function: &str, args: &'a [Argument]) -> Result<Vec
         ordered.pop();
     }
     let given =
-        ordered.into_iter().zip(*names).map(|(arg, name)| arg.or(zero.then_some(&ZERO)).or_else(|| default_of(name)));
+        ordered.into_iter().zip(names).map(|(arg, name)| arg.or(zero.then_some(&ZERO)).or_else(|| default_of(name)));
     given.map(|arg| arg.ok_or_else(|| no_function(function))).collect()
 }
 

@@ -96,7 +96,7 @@ impl AggregateState for Arrays {
     fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
         let invalid = |message: &str| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
         match &args[0] {
-            Datum::Null => invalid("cannot accumulate null arrays"),
+            Datum::Null => Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "cannot accumulate null arrays")),
             Datum::Array(array) if array.elements.is_empty() => invalid("cannot accumulate empty arrays"),
             Datum::Array(array) => {
                 if self.arrays.first().is_some_and(|first| first.dimensions != array.dimensions) {

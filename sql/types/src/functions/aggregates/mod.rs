@@ -6,6 +6,7 @@ pub(super) mod json;
 pub mod ordered_set;
 pub(super) mod ranges;
 pub(super) mod statistics;
+pub(crate) mod steps;
 #[cfg(test)]
 mod tests;
 

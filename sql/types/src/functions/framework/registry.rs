@@ -23,6 +23,7 @@ static TOPICS: &[&[ScalarFunction]] = &[
     crate::functions::strings::byte_string::FUNCTIONS,
     crate::functions::strings::collation::FUNCTIONS,
     crate::functions::hash::FUNCTIONS,
+    crate::functions::aggregates::steps::FUNCTIONS,
     crate::functions::system::hierarchy::FUNCTIONS,
     crate::functions::system::stored_extensions::FUNCTIONS,
     crate::functions::strings::bits::FUNCTIONS,

@@ -7,7 +7,7 @@ pub use partition::{has_partition_hash, partition_hash};
 
 use super::ScalarFunction;
 use super::framework::define::{int8, scalar};
-use crate::{DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum};
 
 type State = [u32; 3];
 
@@ -62,11 +62,11 @@ pub(crate) fn hash(bytes: &[u8], seed: u64) -> u64 {
 macro_rules! functions {
     ($($short:literal $extended:literal $of:ident;)*) => {
         &[$(
-            scalar($short, &[T::$of], T::INT4, |_, args| {
-                Ok(Datum::Int4(partition::of_value(&args[0], T::$of.base, 0)? as i32))
+            scalar($short, &[T::new(BaseType::$of)], T::INT4, |_, args| {
+                Ok(Datum::Int4(partition::of_value(&args[0], BaseType::$of, 0)? as i32))
             }),
-            scalar($extended, &[T::$of, T::INT8], T::INT8, |_, args| {
-                Ok(Datum::Int8(partition::of_value(&args[0], T::$of.base, int8(&args[1])? as u64)? as i64))
+            scalar($extended, &[T::new(BaseType::$of), T::INT8], T::INT8, |_, args| {
+                Ok(Datum::Int8(partition::of_value(&args[0], BaseType::$of, int8(&args[1])? as u64)? as i64))
             }),
         )*]
     };
@@ -74,21 +74,31 @@ macro_rules! functions {
 
 /// The signatures of the hash functions.
 pub static FUNCTIONS: &[ScalarFunction] = functions! {
-    "hashtext" "hashtextextended" TEXT;
-    "hashint2" "hashint2extended" INT2;
-    "hashint4" "hashint4extended" INT4;
-    "hashint8" "hashint8extended" INT8;
-    "hashfloat4" "hashfloat4extended" FLOAT4;
-    "hashfloat8" "hashfloat8extended" FLOAT8;
-    "hashoid" "hashoidextended" OID;
-    "hashname" "hashnameextended" NAME;
-    "hashbpchar" "hashbpcharextended" BPCHAR;
-    "hashinet" "hashinetextended" INET;
-    "hash_numeric" "hash_numeric_extended" NUMERIC;
-    "time_hash" "time_hash_extended" TIME;
-    "timetz_hash" "timetz_hash_extended" TIMETZ;
-    "timestamp_hash" "timestamp_hash_extended" TIMESTAMP;
-    "interval_hash" "interval_hash_extended" INTERVAL;
-    "uuid_hash" "uuid_hash_extended" UUID;
-    "pg_lsn_hash" "pg_lsn_hash_extended" PG_LSN;
+    "hashtext" "hashtextextended" Text;
+    "hashint2" "hashint2extended" Int2;
+    "hashint4" "hashint4extended" Int4;
+    "hashint8" "hashint8extended" Int8;
+    "hashfloat4" "hashfloat4extended" Float4;
+    "hashfloat8" "hashfloat8extended" Float8;
+    "hashoid" "hashoidextended" Oid;
+    "hashname" "hashnameextended" Name;
+    "hashbpchar" "hashbpcharextended" Bpchar;
+    "hashinet" "hashinetextended" Inet;
+    "hash_numeric" "hash_numeric_extended" Numeric;
+    "time_hash" "time_hash_extended" Time;
+    "timetz_hash" "timetz_hash_extended" Timetz;
+    "timestamp_hash" "timestamp_hash_extended" Timestamp;
+    "interval_hash" "interval_hash_extended" Interval;
+    "uuid_hash" "uuid_hash_extended" Uuid;
+    "pg_lsn_hash" "pg_lsn_hash_extended" PgLsn;
+    "hashbool" "hashboolextended" Bool;
+    "hashbytea" "hashbyteaextended" Bytea;
+    "hashdate" "hashdateextended" Date;
+    "hashxid" "hashxidextended" Xid;
+    "hashxid8" "hashxid8extended" Xid8;
+    "hashcid" "hashcidextended" Cid;
+    "hashmacaddr" "hashmacaddrextended" Macaddr;
+    "hashmacaddr8" "hashmacaddr8extended" Macaddr8;
+    "hashchar" "hashcharextended" InternalChar;
+    "timestamptz_hash" "timestamptz_hash_extended" Timestamptz;
 };

@@ -88,6 +88,12 @@ pub(super) fn of_value(value: &Datum, base: BaseType, seed: u64) -> Result<u64> 
         Datum::Citext(text) => hash(text.to_lowercase().as_bytes(), seed),
         Datum::Bytea(bytes) => hash(bytes, seed),
         Datum::Uuid(bytes) => hash(bytes.as_slice(), seed),
+        Datum::Extension(_) if let Some(of) = base.extension() => match base {
+            BaseType::Xid8 | BaseType::Cid => {
+                of_integer(of.bytes(value)?.iter().fold(0, |number, byte| number << 8 | i64::from(*byte)))
+            }
+            _ => hash(of.bytes(value)?, seed),
+        },
         Datum::Inet(inet) => match inet.address {
             IpAddr::V4(address) => hash(&[&[2, inet.bits], &address.octets()[..]].concat(), seed),
             IpAddr::V6(address) => hash(&[&[3, inet.bits], &address.octets()[..]].concat(), seed),

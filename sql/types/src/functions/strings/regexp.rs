@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::pattern::{Classes, Found, Options, Pattern};
-use crate::functions::framework::define::{int4, scalar, string};
+use crate::functions::framework::define::{bytea, int4, scalar, string};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
 use crate::{BaseType, DataType as T, Datum, Parts};
 
@@ -29,6 +29,12 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("similar_to_escape", &[S], S, |_, args| similar(string(&args[0])?, Some('\\')).map(Datum::text)),
     scalar("similar_to_escape", &[S, S], S, |_, args| similar(string(&args[0])?, escape(&args[1])?).map(Datum::text)),
     scalar("like_escape", &[S, S], S, |_, args| Ok(Datum::text(like_escape(string(&args[0])?, escape(&args[1])?)))),
+    scalar("like_escape", &[T::BYTEA; 2], T::BYTEA, |_, args| {
+        // Each byte is treated as the character with its number.
+        let characters = |value| bytea(value).map(|bytes| bytes.iter().copied().map(char::from).collect::<String>());
+        let pattern = like_escape(&characters(&args[0])?, escape(&Datum::text(characters(&args[1])?))?);
+        Ok(Datum::Bytea(pattern.chars().map(|character| character as u8).collect()))
+    }),
     scalar("regexp_replace", &[S, S, S], S, |_, args| replace(args, "", 1, None)),
     scalar("regexp_replace", &[S, S, S, S], S, |_, args| replace(args, flags_not_number(&args[3])?, 1, None)),
     scalar("regexp_replace", &[S, S, S, I], S, |_, args| replace(args, "", int4(&args[3])?, None)),

@@ -275,14 +275,14 @@ fn size_bytes(text: &str) -> Result<i64> {
     let number: Numeric = Numeric::parse(digits).map_err(|_| invalid())?;
     let unit = unit.trim();
     let shift = match unit.to_ascii_lowercase().as_str() {
-        "" | "bytes" => 0,
+        "" | "bytes" | "b" => 0,
         "kb" => 10,
         "mb" => 20,
         "gb" => 30,
         "tb" => 40,
         "pb" => 50,
         _ => {
-            let hint = "Valid units are \"bytes\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\".";
+            let hint = "Valid units are \"bytes\", \"B\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\".";
             return Err(invalid().with_detail(format!("Invalid size unit: \"{unit}\".")).with_hint(hint));
         }
     };
