@@ -191,7 +191,6 @@ pub enum ValueFunction {
     User,
     CurrentCatalog,
     CurrentSchema,
-    /// The keyword is not reserved, so the binder makes this node for a name that nothing else has.
     SystemUser,
 }
 

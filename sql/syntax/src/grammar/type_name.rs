@@ -64,7 +64,7 @@ impl Parser<'_> {
             (National, second) => matches!(second, Tk::Keyword(Character | Char)),
             (Bit | Character | Char | Nchar, Tk::Keyword(Varying)) => true,
             (Time | Timestamp, Tk::Keyword(With | Without)) => self.at_offset(2, Time),
-            (Int | Integer | Smallint | Bigint | Real | Boolean, second) => second == Tk::String,
+            (Int | Integer | Smallint | Bigint | Real | Boolean | Json, second) => second == Tk::String,
             (Float | Decimal | Dec | Numeric | Time | Timestamp | Interval, Tk::String | Tk::LParen) => true,
             (Bit | Character | Char | Nchar | Varchar, Tk::String | Tk::LParen) => true,
             _ => false,
@@ -86,7 +86,7 @@ impl Parser<'_> {
             (Decimal | Dec | Numeric, _) => ("numeric", 1),
             (Character | Char | Nchar, _) => ("bpchar", 1),
             (National, Some(Character | Char)) => ("bpchar", 2),
-            (Bit | Varchar | Time | Timestamp | Interval, _) => (first.as_str(), 1),
+            (Bit | Varchar | Time | Timestamp | Interval | Json, _) => (first.as_str(), 1),
             _ => return Ok(None),
         };
         self.skip(words);

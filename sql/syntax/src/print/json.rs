@@ -25,9 +25,6 @@ impl Print for JsonCall {
             out.text(if self.absent_on_null { " ABSENT ON NULL" } else { " NULL ON NULL" });
         }
         out.text_if(self.unique_keys, " WITH UNIQUE KEYS");
-        // `JSON(value)` alone is read as a cast.
-        let is_bare = self.function == JsonFunction::Parse && self.args.iter().all(|arg| !arg.format_json);
-        out.text_if(is_bare && !self.unique_keys, " WITHOUT UNIQUE KEYS");
         let is_empty = self.args.is_empty() && self.query.is_none();
         out.optional(if is_empty { "RETURNING " } else { " RETURNING " }, &self.returning)
             .node(&self.options)

@@ -57,8 +57,7 @@ impl Print for FunctionName {
         match Kw::of(name).filter(|_| self.0.qualifiers.is_empty() && self.0.identity.is_none()) {
             None => out.node(&self.0),
             // Before a parenthesis these unreserved keywords begin other things.
-            Some(Kw::Operator | Kw::Cube | Kw::Rollup | Kw::JsonTable) => out.quoted(name, '"'),
-            Some(keyword) if keyword.is_function_syntax() => out.quoted(name, '"'),
+            Some(Kw::Operator | Kw::Cube | Kw::Rollup) => out.quoted(name, '"'),
             Some(_) if out.style.indents => out.name(name),
             Some(_) => out.name_as(name, Category::names_function),
         };
@@ -141,6 +140,7 @@ fn keyword_spelling(type_name: &TypeName) -> Option<(&'static str, &'static str)
         "float4" if is_plain => ("real", ""),
         "float8" if is_plain => ("double precision", ""),
         "bool" if is_plain => ("boolean", ""),
+        "json" if is_plain => ("json", ""),
         "numeric" => ("numeric", ""),
         "bit" if !is_plain => ("bit", ""),
         "varbit" => ("bit varying", ""),

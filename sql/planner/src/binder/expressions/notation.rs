@@ -2,11 +2,9 @@
 //!
 //! The other notation is tried where the written one names nothing. Only for a row that is a name or a parameter, because
 //! it is bound a second time.
-//!
-//! In the same way, `system_user` is a function only where it names no column or variable. PostgreSQL 15 does not reserve the word.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_syntax::ast::{Call, ColumnRef, Expr, ExprKind, Ident, QualifiedName, Step, ValueFunction};
+use alluvium_syntax::ast::{Call, ColumnRef, Expr, ExprKind, Ident, QualifiedName, Step};
 
 use crate::binder::Binder;
 use crate::binder::names::Scope;
@@ -39,11 +37,6 @@ fn other_notation(expr: &Expr, state: SqlState) -> Option<ExprKind> {
                 },
             )
         }
-        (ExprKind::Column(_), SqlState::UNDEFINED_COLUMN)
-            if expr.as_name().is_some_and(|word| word.name == ValueFunction::SystemUser.name()) =>
-        {
-            Some(ExprKind::Value { function: ValueFunction::SystemUser, precision: None })
-        }
         (ExprKind::Column(ColumnRef { parts, star: false }), SqlState::UNDEFINED_COLUMN) => {
             let (name, entry) = parts.split_last().filter(|(_, entry)| !entry.is_empty())?;
             let row = ExprKind::Column(ColumnRef { parts: entry.to_vec(), star: true });
@@ -66,7 +59,6 @@ impl Binder<'_> {
         let bound = match &other {
             ExprKind::Call(call) => self.function(call, scope),
             ExprKind::Indirection { base, steps } => self.access(base, steps, scope),
-            ExprKind::Value { function, precision } => self.value_function(*function, *precision),
             _ => return Err(error),
         };
         let bound = bound.map_err(|_| error)?;

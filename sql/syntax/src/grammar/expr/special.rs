@@ -30,6 +30,7 @@ fn value_function(keyword: Kw) -> Option<ValueFunction> {
         Kw::CurrentRole => ValueFunction::CurrentRole,
         Kw::CurrentUser => ValueFunction::CurrentUser,
         Kw::SessionUser => ValueFunction::SessionUser,
+        Kw::SystemUser => ValueFunction::SystemUser,
         Kw::User => ValueFunction::User,
         Kw::CurrentCatalog => ValueFunction::CurrentCatalog,
         Kw::CurrentSchema => ValueFunction::CurrentSchema,
@@ -39,10 +40,10 @@ fn value_function(keyword: Kw) -> Option<ValueFunction> {
 
 impl Kw {
     /// Whether the keyword before a parenthesis is a function of SQL/JSON or SQL/XML, or MERGE_ACTION.
-    pub(crate) fn is_function_syntax(self) -> bool {
+    fn is_function_syntax(self) -> bool {
         use Kw::*;
-        matches!(self, JsonArray | JsonArrayagg | JsonExists | JsonObjectagg | JsonQuery | JsonScalar | JsonSerialize)
-            || matches!(self, JsonValue | MergeAction | Xmlconcat | Xmlelement | Xmlexists | Xmlforest | Xmlparse)
+        super::json::json_function(self).is_some()
+            || matches!(self, MergeAction | Xmlconcat | Xmlelement | Xmlexists | Xmlforest | Xmlparse)
             || matches!(self, Xmlpi | Xmlroot | Xmlserialize)
     }
 }
@@ -58,12 +59,11 @@ impl Parser<'_> {
             CurrentSchema => !opens,
             Coalesce | Greatest | Least | Nullif | Grouping | Extract | Normalize => opens,
             Overlay | Position | Substring | Treat | Trim => opens,
-            Json | JsonObject => opens && self.has_json_clauses(),
             _ => value_function(keyword).is_some() || opens && keyword.is_function_syntax(),
         }
     }
 
-    /// Whether the arguments of `json(…)` or `json_object(…)` have the syntax of SQL/JSON. Both are also ordinary functions.
+    /// Whether the arguments of `json_object(…)` have the syntax of SQL/JSON. An ordinary function has the same name.
     fn has_json_clauses(&self) -> bool {
         let end = self.past_parentheses(1) - 1;
         let mut places = 2;
@@ -85,14 +85,20 @@ impl Parser<'_> {
             ) || self.is_name_at(places, |category| category.names_column());
             places = if kind == Tk::LParen { self.past_parentheses(places) } else { places + 1 };
         }
-        end == 2 && self.at(Kw::JsonObject)
+        end == 2
     }
 
     /// Parses a function with special syntax, such as CAST or EXTRACT. `has_clauses` allows FILTER and OVER after an
     /// aggregate.
     pub(crate) fn special_call(&mut self, has_clauses: bool) -> Result<Expr> {
         let (pos, Some(keyword)) = (self.pos(), self.keyword()) else { return self.unexpected() };
+        let is_ordinary = keyword == Kw::JsonObject && !self.has_json_clauses();
         self.advance();
+        if is_ordinary {
+            let args = self.parenthesized_list(Self::call_argument)?;
+            let call = Call { args, ..Call::new(QualifiedName::system(keyword.as_str(), pos), Vec::new()) };
+            return Ok(Expr::new(ExprKind::Call(Box::new(call)), pos));
+        }
         if let Some(function) = value_function(keyword) {
             use ValueFunction::*;
             let has_precision =
