@@ -8,6 +8,7 @@ use alluvium_types::text::quote_identifier;
 
 use crate::security::acl::{Acl, AclEntry, Privileges, Securable};
 use crate::stored::Deparser;
+use crate::system::derived_oid;
 use crate::{
     Catalog, Column, Deferral, ForeignKey, ForeignKeyAction, Grant, IndexMethod, Oid, Privilege, Relation, Table,
     TableIndex,
@@ -269,6 +270,15 @@ impl Deparser<'_> {
     pub fn default_definition(&self, table: &Table, column: &Column) -> Result<Option<String>> {
         let definition = column.default.as_ref().or(column.generated.as_ref());
         definition.map(|definition| self.expression(definition, Some(table), false)).transpose()
+    }
+
+    /// The rule `_RETURN` of a view as `pg_get_ruledef` shows it. No other rules exist.
+    pub(crate) fn rule_definition(&self, rule: Oid, pretty: bool) -> Result<Option<String>> {
+        let mut relations = self.catalog.relations_owning(rule).map(|relation| relation.oid());
+        let Some(view) = relations.find(|oid| derived_oid(*oid, 0) == rule) else { return Ok(None) };
+        let name = self.catalog.relation_name(view, if pretty { self.search_path } else { &[] });
+        let parts = name.zip(self.view_definition(view, pretty)?);
+        Ok(parts.map(|(name, query)| format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD {query}")))
     }
 
     /// The query of a view or materialized view as `pg_get_viewdef` shows it.

@@ -90,7 +90,10 @@ pub fn call(
         (F::PgGetFunctiondef, [Datum::Oid(oid)]) if crate::system::function_signature(*oid).is_some() => {
             Err(SqlError::unsupported("the definition of a built-in function"))
         }
-        (F::PgGetRuledef | F::PgGetFunctiondef | F::PgGetFunctionSqlbody, [_, ..]) => Ok(Datum::Null),
+        (F::PgGetRuledef, [Datum::Oid(oid), rest @ ..]) => {
+            text(deparser.rule_definition(*oid, matches!(rest, [Datum::Bool(true)]))?)
+        }
+        (F::PgGetFunctiondef | F::PgGetFunctionSqlbody, [_, ..]) => Ok(Datum::Null),
         (F::PgGetFunctionResult, [Datum::Oid(oid)]) => text(crate::system::function_result(*oid)),
         (F::PgGetFunctionArguments, [Datum::Oid(oid)]) => text(crate::system::function_arguments(*oid, true)),
         (F::PgGetFunctionIdentityArguments, [Datum::Oid(oid)]) => text(crate::system::function_arguments(*oid, false)),

@@ -15,9 +15,10 @@ use alluvium_types::{DataType, Datum, text};
 
 use super::annotations::{self, RemoveAnnotations};
 use super::caseless::Comparisons;
-use super::equivalents::Equivalents;
+use super::documents::DocumentForms;
+use super::equivalents::{Equivalents, omit_placeholder_names};
 use super::using::ShowUsing;
-use super::{Definition, Dependency, constant, identity, names, query_of};
+use super::{Definition, Dependency, constant, identity, names, prefixes, query_of};
 use crate::{Catalog, Function, Oid, Table};
 
 /// Converts stored definitions to SQL text for one session.
@@ -51,6 +52,7 @@ impl Deparser<'_> {
     pub fn query(&self, definition: &Definition, columns: &[&str], pretty: bool) -> Result<String> {
         let mut query = self.named_query(definition)?;
         name_outputs(&mut query, columns);
+        prefixes::omit(&mut query)?;
         query.walk_mut(&mut Shown { deparser: *self })?;
         let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: false, indents: true });
         out.node(&query).text(";");
@@ -92,6 +94,7 @@ impl Deparser<'_> {
     fn put_equivalents(&self, tree: &mut impl Walk) -> Result<()> {
         tree.walk_mut(&mut ConstantsAsText { deparser: *self })?;
         tree.walk_mut(&mut Equivalents)?;
+        tree.walk_mut(&mut DocumentForms)?;
         CaselessType::all().try_for_each(|of| {
             tree.walk_mut(&mut Comparisons { of, are_visible: self.extension_schema(of.extension).is_none() })
         })
@@ -103,7 +106,8 @@ impl Deparser<'_> {
         statement.walk_mut(&mut Shown { deparser: *self })?;
         let is_qualified = !matches!(statement, ast::Dml::Query(_));
         statement.walk_mut(&mut ParameterNames { function, is_qualified })?;
-        let mut out = Printer::new(Style { parenthesizes: true, of_domain: false, indents: !only_value });
+        let mut out =
+            Printer::new(Style { parenthesizes: true, of_domain: false, indents: !only_value }).with_margin(1);
         if let ast::Dml::Query(query) = &mut statement
             && let QueryBody::Select(select) = &mut query.body
         {
@@ -111,7 +115,7 @@ impl Deparser<'_> {
                 out.node(&value.expr);
                 return Ok(out.finish());
             }
-            select.targets.iter_mut().for_each(|target| _ = target.alias.take_if(|alias| alias.name == "?column?"));
+            omit_placeholder_names(query);
         }
         out.node(&statement);
         Ok(out.finish().trim_start().to_owned())
@@ -215,6 +219,15 @@ fn name_outputs(query: &mut Query, columns: &[&str]) {
     }
 }
 
+/// Removes the aliases that only repeat the names of columns.
+fn omit_repeated_names(targets: &mut [Target]) {
+    for Target { expr, alias } in targets {
+        if let ExprKind::Column(ast::ColumnRef { parts, star: false }) = &expr.kind {
+            alias.take_if(|alias| parts.last() == Some(&*alias));
+        }
+    }
+}
+
 /// The field of a row at a position, as `(SELECT … FROM (SELECT (row).*) …)`. Its name would select an earlier field.
 fn field_by_position(row: Expr, position: usize) -> ExprKind {
     let select = |expr: Expr, from| {
@@ -287,17 +300,21 @@ impl VisitorMut for Shown<'_> {
         if let Some((.., returning)) = statement.written_mut() {
             returning.old.take_if(|row| row.name == "old");
             returning.new.take_if(|row| row.name == "new");
+            omit_repeated_names(&mut returning.targets);
+        }
+        if let ast::Dml::Insert(insert) = statement
+            && let Some(source) = &mut insert.source
+        {
+            omit_placeholder_names(source);
         }
         Ok(())
     }
 
-    fn select(&mut self, select: &mut Select) -> Result<()> {
-        for Target { expr, alias } in &mut select.targets {
-            let own_name = match &expr.kind {
-                ExprKind::Column(ast::ColumnRef { parts, star: false }) => parts.last(),
-                _ => None,
-            };
-            alias.take_if(|alias| own_name == Some(&*alias));
+    fn query(&mut self, query: &mut Query) -> Result<()> {
+        match &mut query.body {
+            QueryBody::Select(select) => omit_repeated_names(&mut select.targets),
+            QueryBody::SetOperation { right, .. } => omit_placeholder_names(right),
+            QueryBody::Values(_) => {}
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use alluvium_base::error::Result;
 use alluvium_syntax::ast::{
     Call, ColumnRef, Expr, ExprKind, FunctionName, Grouping, LikeKind, Literal, OperatorName, Pos, QualifiedName,
-    Query, QueryBody,
+    Query, QueryBody, Test,
 };
 use alluvium_syntax::{Print, Visitor, VisitorMut, Walk};
 use alluvium_types::functions::extensions::extension_of_type;
@@ -190,7 +190,9 @@ fn equivalent(expr: &mut Expr) -> Result<Option<Expr>> {
             Expr::from(if *negated { ExprKind::Or(terms) } else { ExprKind::And(terms) })
         }
         ExprKind::InList { operand, list, negated } => return in_list(operand, list, *negated),
-        ExprKind::InQuery { negated: negated @ true, .. } | ExprKind::Distinct { negated: negated @ true, .. } => {
+        ExprKind::InQuery { negated: negated @ true, .. }
+        | ExprKind::Distinct { negated: negated @ true, .. }
+        | ExprKind::Is { test: Test::Json { .. }, negated: negated @ true, .. } => {
             *negated = false;
             not(annotations::take(expr).kind)
         }
@@ -224,6 +226,13 @@ fn equivalent(expr: &mut Expr) -> Result<Option<Expr>> {
         },
         _ => return Ok(None),
     }))
+}
+
+/// Removes the alias `?column?` from the outputs of a query whose names are never read.
+pub(super) fn omit_placeholder_names(query: &mut Query) {
+    if let QueryBody::Select(select) = &mut query.body {
+        select.targets.iter_mut().for_each(|target| _ = target.alias.take_if(|alias| alias.name == "?column?"));
+    }
 }
 
 fn grouping_keys<'e>(groupings: &'e mut [Grouping], keys: &mut Vec<&'e mut Expr>) {
@@ -275,9 +284,8 @@ impl VisitorMut for Equivalents {
         | ExprKind::ArrayQuery(query)
         | ExprKind::InQuery { query, .. }
         | ExprKind::QuantifiedQuery { query, .. } = &mut expr.kind
-            && let QueryBody::Select(select) = &mut query.body
         {
-            select.targets.iter_mut().for_each(|target| _ = target.alias.take_if(|alias| alias.name == "?column?"));
+            omit_placeholder_names(query);
         }
         Ok(())
     }

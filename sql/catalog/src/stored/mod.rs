@@ -29,11 +29,13 @@ mod casts;
 mod condition;
 pub mod constant;
 mod deparse;
+mod documents;
 mod equivalents;
 mod format;
 pub mod identity;
 mod names;
 pub(crate) mod node_tree;
+mod prefixes;
 mod type_change;
 mod using;
 

@@ -2,8 +2,8 @@
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_syntax::ast::{
-    ColumnRef, ConflictTarget, Dml, Expr, ExprKind, FromItem, Ident, Identity, QualifiedName, Query, QueryBody, Select,
-    Step,
+    ColumnRef, ColumnTarget, ConflictTarget, Dml, Expr, ExprKind, FromItem, Ident, Identity, MergeAction,
+    QualifiedName, Query, QueryBody, Select, Step,
 };
 use alluvium_syntax::{Visitor, VisitorMut, Walk};
 use alluvium_types::text::MAX_NAME_BYTES;
@@ -170,6 +170,17 @@ enum Source<'a> {
     Query { catalog: &'a Catalog, search_path: Option<&'a [String]>, ctes: HashSet<String> },
 }
 
+/// Returns the number of outputs of a stored query, which has no `*`.
+fn width(mut query: &Query) -> usize {
+    loop {
+        match &query.body {
+            QueryBody::Select(select) => return select.targets.len(),
+            QueryBody::Values(rows) => return rows.first().map_or(0, Vec::len),
+            QueryBody::SetOperation { left, .. } => query = left,
+        }
+    }
+}
+
 fn missing(oid: Oid) -> SqlError {
     SqlError::internal(format!("a stored definition refers to relation {oid} or a column of it, which does not exist"))
 }
@@ -185,6 +196,33 @@ impl Source<'_> {
         let is_found = search_path.is_some_and(|path| catalog.is_visible(found.oid(), path));
         let schema = catalog.schema_name(found.schema()).filter(|_| !is_found || ctes.contains(found.name()));
         Ok(QualifiedName::new(schema, found.name()))
+    }
+
+    /// Gives an INSERT without a list of columns that list, if the statement is to be displayed.
+    fn list_inserted_columns(&self, statement: &mut Dml) {
+        let Self::Query { catalog, search_path: Some(_), .. } = self else { return };
+        let Some(oid) = statement.target_and_sources().and_then(|(target, _)| target.relation.name.oid()) else {
+            return;
+        };
+        let first = |count: usize| {
+            let attributes = catalog.attributes(oid).into_iter().flatten().take(count);
+            attributes.map(|(at, ..)| ColumnTarget { column: identity::column(oid, at), steps: Vec::new() }).collect()
+        };
+        match statement {
+            Dml::Insert(insert) if insert.columns.is_empty() => {
+                insert.columns = first(insert.source.as_deref().map_or(0, width))
+            }
+            Dml::Merge(merge) => {
+                for clause in &mut merge.clauses {
+                    if let MergeAction::Insert { columns, values: Some(values), .. } = &mut clause.action
+                        && columns.is_empty()
+                    {
+                        *columns = first(values.len());
+                    }
+                }
+            }
+            _ => {}
+        }
     }
 
     fn name_constraint(&self, constraint: &mut Ident) -> Result<()> {
@@ -240,6 +278,7 @@ impl VisitorMut for Names<'_> {
         {
             self.source.name_constraint(name)?;
         }
+        self.source.list_inserted_columns(statement);
         let Some((target, columns, _)) = statement.written_mut() else { return Ok(()) };
         target.relation.name = self.source.relation(&target.relation.name)?;
         target.alias.take_if(|alias| alias.name == target.relation.name.name);

@@ -38,6 +38,11 @@ impl JsonFunction {
         }
     }
 
+    /// Returns whether the function accepts a RETURNING clause.
+    pub fn takes_returning(self) -> bool {
+        !matches!(self, Self::Parse | Self::Scalar | Self::Exists | Self::Table)
+    }
+
     /// Returns whether the function omits null values by default.
     pub fn omits_nulls(self) -> bool {
         matches!(self, Self::Array | Self::ArrayAgg)

@@ -2,24 +2,21 @@
 
 use super::{Print, Printer};
 use crate::ast::{
-    JsonBehavior, JsonCall, JsonColumn, JsonFunction, JsonOptions, JsonReturning, JsonValue, JsonWrapper,
+    JsonBehavior, JsonCall, JsonColumn, JsonFunction, JsonOptions, JsonReturning, JsonTablePath, JsonValue, JsonWrapper,
 };
 
 impl Print for JsonCall {
     fn print(&self, out: &mut Printer) {
+        if let Some(table) = &self.table {
+            return out.json_table(self, table);
+        }
         let has_keys = matches!(self.function, JsonFunction::Object | JsonFunction::ObjectAgg);
         out.text(&self.function.name().to_ascii_uppercase()).text("(").optional("", &self.query);
         for (at, arg) in self.args.iter().enumerate() {
             out.text_if(at > 0, if has_keys && at % 2 == 1 { " : " } else { ", " }).node(arg);
         }
-        if let Some(table) = &self.table {
-            out.text(", ").string(&table.path).optional(" AS ", &table.name);
-        }
         out.text_if(!self.passing.is_empty(), " PASSING ");
         out.separated(", ", &self.passing, |out, (value, name)| _ = out.node(value).text(" AS ").node(name));
-        if let Some(table) = &self.table {
-            out.parenthesized_clause(" COLUMNS ", &table.columns);
-        }
         out.clause(" ORDER BY ", &self.order_by);
         if self.absent_on_null != self.function.omits_nulls() {
             out.text(if self.absent_on_null { " ABSENT ON NULL" } else { " NULL ON NULL" });
@@ -30,6 +27,29 @@ impl Print for JsonCall {
             .node(&self.options)
             .text(")");
         out.filter_and_window(&self.filter, &self.over);
+    }
+}
+
+impl Printer {
+    /// Prints JSON_TABLE. The indented style gives each variable and each column a line.
+    fn json_table(&mut self, call: &JsonCall, table: &JsonTablePath) {
+        self.text("JSON_TABLE(").margin += 4;
+        self.break_line().list(&call.args).text(", ").string(&table.path).optional(" AS ", &table.name);
+        if !call.passing.is_empty() {
+            self.text(" ").break_line().text("PASSING ").margin += 4;
+            self.separated(", ", &call.passing, |out, (value, name)| {
+                _ = out.break_line().node(value).text(" AS ").node(name)
+            });
+            self.margin -= 4;
+        }
+        self.json_columns(&table.columns).node(&call.options).margin -= 4;
+        self.break_line().text(")");
+    }
+
+    fn json_columns(&mut self, columns: &[JsonColumn]) -> &mut Self {
+        self.text(" ").break_line().text("COLUMNS (").margin += 4;
+        self.separated(", ", columns, |out, column| _ = out.break_line().node(column)).margin -= 4;
+        self.break_line().text(")")
     }
 }
 
@@ -88,7 +108,7 @@ impl Print for JsonColumn {
             }
             Self::Nested(nested) => {
                 out.text("NESTED PATH ").string(&nested.path).optional(" AS ", &nested.name);
-                out.parenthesized_clause(" COLUMNS ", &nested.columns)
+                out.json_columns(&nested.columns)
             }
         };
     }

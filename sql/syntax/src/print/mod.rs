@@ -66,6 +66,11 @@ impl Printer {
         Self { style, ..Self::default() }
     }
 
+    /// Indents all lines after the first by `margin` more spaces.
+    pub fn with_margin(self, margin: usize) -> Self {
+        Self { margin, ..self }
+    }
+
     /// A printer that writes a name wherever SESSION_USER specifies a role.
     pub fn naming_session_user(session_user: Option<String>) -> Self {
         Self { session_user, ..Self::default() }

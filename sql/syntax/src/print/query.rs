@@ -2,8 +2,8 @@
 
 use super::{Print, Printer};
 use crate::ast::{
-    Alias, Cte, Direction, Expr, ExprKind, FromFunctions, FromItem, Grouping, Join, JoinCondition, JoinKind, LockWait,
-    Locking, OrderBy, Persistence, Query, QueryBody, Select, SetOperator, Target, With,
+    Alias, Cte, Direction, Expr, ExprKind, FromFunctions, FromItem, Grouping, Join, JoinCondition, JoinKind, Literal,
+    LockWait, Locking, OrderBy, Persistence, Query, QueryBody, Select, SetOperator, Target, With,
 };
 
 impl Print for Query {
@@ -49,6 +49,9 @@ impl Print for Query {
                 .text("FETCH FIRST (")
                 .node(limit)
                 .text(") ROWS WITH TIES"),
+            Some(limit) if out.style.indents && limit.as_literal() == Some(&Literal::Null) => {
+                out.on_line(1, "OFFSET ", &self.offset).line(1).text("LIMIT ALL")
+            }
             limit if out.style.indents => out.on_line(1, "OFFSET ", &self.offset).on_line(1, "LIMIT ", limit),
             limit => out.on_line(1, "LIMIT ", limit).on_line(1, "OFFSET ", &self.offset),
         };
@@ -65,7 +68,7 @@ fn tightness(op: SetOperator) -> u8 {
 
 impl Printer {
     /// Prints a clause on a line of its own, if there is one.
-    fn on_line(&mut self, indent: usize, keyword: &str, node: &Option<impl Print>) -> &mut Self {
+    pub(super) fn on_line(&mut self, indent: usize, keyword: &str, node: &Option<impl Print>) -> &mut Self {
         match node {
             Some(node) => self.line(indent).text(keyword).node(node),
             None => self,
@@ -85,7 +88,7 @@ impl Printer {
     }
 
     /// Prints a comma-separated list, with each node after the first on a new line.
-    fn lines(&mut self, nodes: &[impl Print]) -> &mut Self {
+    pub(super) fn lines(&mut self, nodes: &[impl Print]) -> &mut Self {
         for (index, node) in nodes.iter().enumerate() {
             if index > 0 {
                 self.text(",").line(4);
@@ -143,9 +146,7 @@ impl Print for Cte {
                 cycle.values.iter().flat_map(|(found, other)| [(" TO ", found), (" DEFAULT ", other)])
             {
                 match &value.kind {
-                    ExprKind::Cast { operand, to }
-                        if matches!(operand.as_literal(), Some(crate::ast::Literal::String(_))) =>
-                    {
+                    ExprKind::Cast { operand, to } if matches!(operand.as_literal(), Some(Literal::String(_))) => {
                         out.text(keyword).node(to).text(" ").node(operand)
                     }
                     _ => out.text(keyword).operand(value),

@@ -33,16 +33,14 @@ impl Print for XmlCall {
                     Some(Some(false)) => ", STANDALONE NO",
                 })
             }
-            XmlFunction::Serialize { is_document, to, indents } => out
-                .text(shape(is_document))
-                .list(&self.args)
-                .text(" AS ")
-                .node(to)
-                .text(if *indents { " INDENT" } else { " NO INDENT" }),
+            XmlFunction::Serialize { is_document, to, indents } => {
+                out.text(shape(is_document)).list(&self.args).text(" AS ").node(to);
+                if *indents { out.text(" INDENT") } else { out.spelled(" NO INDENT", "") }
+            }
             XmlFunction::Table(columns) => {
                 if !self.named.is_empty() {
                     out.text("XMLNAMESPACES (").separated(", ", &self.named, |out, XmlNamed { value, name, .. }| {
-                        enclosed(value, out).text(" AS ").node(name);
+                        out.restricted_expr(value).text(" AS ").node(name);
                     });
                     out.text("), ");
                 }
@@ -68,7 +66,9 @@ impl Print for XmlNamed {
         let has_name = matches!(&self.value.kind, ExprKind::Column(column)
             if column.parts.last().is_some_and(|last| last.name == self.name.name));
         out.node(&self.value);
-        if !self.is_implied || !has_name {
+        // PostgreSQL shows every name, but a colon and a leading `xml` are escaped only in an implied one.
+        let is_escaped = self.name.name.contains(':') || self.name.name.to_ascii_lowercase().starts_with("xml");
+        if !self.is_implied || !has_name || out.style.indents && !is_escaped {
             out.text(" AS ").node(&self.name);
         }
     }

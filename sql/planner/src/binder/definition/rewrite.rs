@@ -6,7 +6,7 @@ use alluvium_catalog::types::type_name::built_in_type;
 use alluvium_syntax::VisitorMut;
 use alluvium_syntax::ast::{
     Alias, Annotation, ColumnRef, Expr, ExprKind, FromItem, FunctionName, Grouping, Ident, JoinCondition, JoinKind,
-    Literal, OperatorName, QualifiedName, Query, QueryBody, Select, SpecialForm, Step, Target, TypeName,
+    JsonReturning, Literal, OperatorName, QualifiedName, Query, QueryBody, Select, SpecialForm, Step, Target, TypeName,
 };
 use alluvium_types::functions::extensions::EXTENSIONS;
 use alluvium_types::functions::extensions::{CaselessType, extension_with_namesake};
@@ -381,6 +381,13 @@ impl VisitorMut for Rewrite<'_> {
             ExprKind::Row { fields, explicit } => {
                 self.expand(fields);
                 *explicit |= fields.len() < 2;
+            }
+            // PostgreSQL shows the result type wherever the syntax has a place for it.
+            ExprKind::Json(call) if call.returning.is_none() && call.function.takes_returning() => {
+                call.returning = self.recorder.types.get(&own).map(|result| {
+                    let name = QualifiedName::new(Some("pg_catalog"), result.base.info().name);
+                    JsonReturning { type_name: TypeName::new(name), format_json: false }
+                });
             }
             // These arguments are keywords in the call's syntax.
             ExprKind::Call(call) if call.sql_syntax => {

@@ -167,7 +167,8 @@ impl Binder<'_> {
         let position = order::output_position(expr, items.len(), "GROUP BY").map_err(|error| place(self, error))?;
         let by_name = || -> Result<Option<usize>> {
             let Some(name) = expr.as_name().map(|ident| &ident.name) else { return Ok(None) };
-            if scope.namespace.column(name)?.is_some() {
+            let is_system = scope.namespace.items.iter().any(|item| matches!(item.system_column(name), Ok(Some(_))));
+            if scope.namespace.column(name)?.is_some() || is_system {
                 return Ok(None);
             }
             Ok(items.iter().position(|item| item.name == *name))

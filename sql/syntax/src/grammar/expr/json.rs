@@ -55,7 +55,7 @@ impl Parser<'_> {
             Serialize => call.args.push(self.json_value()?),
             Exists | Value | Query | Table => self.json_query_arguments(call)?,
         }
-        if !matches!(call.function, Parse | Scalar | Exists | Table) {
+        if call.function.takes_returning() {
             call.returning = self.after(Kw::Returning, Self::json_returning)?;
         }
         if matches!(call.function, Exists | Value | Query | Table) {
