@@ -366,9 +366,17 @@ pub(crate) fn compile_writer(
 }
 
 /// Runs a plan to its end with every operator's rows counted and time measured, for EXPLAIN ANALYZE.
-/// It then ends as with [`Execution::complete`].
-pub fn run_instrumented(prepared: Arc<Prepared>, context: ExecContext, statement: OpenStatement) -> Result<Actuals> {
+/// Each result row is given to `on_row`. The execution then ends as with [`Execution::complete`].
+pub fn run_instrumented(
+    prepared: Arc<Prepared>,
+    context: ExecContext,
+    statement: OpenStatement,
+    on_row: &mut dyn FnMut(&[Datum]) -> Result<()>,
+) -> Result<Actuals> {
     let mut execution = Execution::open_with(prepared, context, true)?;
-    execution.run()?;
+    let mut row = Row::new();
+    while execution.next(&mut row)? {
+        on_row(&row)?;
+    }
     Ok(execution.finish(statement)?.into_actuals())
 }

@@ -72,6 +72,10 @@ pub struct PlannedStatement {
     /// Whether the statement may write or lock rows, including through DML inside WITH. Read-only transactions reject
     /// such statements.
     pub writes: bool,
+    /// The access methods that were enabled when the plan was made.
+    pub scans: ScanMethods,
+    /// The operators that were enabled when the plan was made.
+    pub operators: OperatorMethods,
     /// The reasons why the columnar engine declined parts of a large query, for EXPLAIN.
     pub columnar_refusals: Vec<String>,
     /// The classifier of parameter values. It is present in the generic plan of a statement with parameters.

@@ -79,6 +79,7 @@ use alluvium_types::{DataType, Datum};
 pub use context::{PlanContext, PlannedStatement, RowEstimate, StatementKind};
 pub use explain::format::ExplainFormat;
 pub use explain::outline::{fingerprint, outline};
+pub use explain::summary::{Measurements, Serialization};
 pub use explain::{ExplainOptions, explain};
 use logical::column_set::ColumnSet;
 pub use paths::cost::UNKNOWN_ROWS;
@@ -264,6 +265,8 @@ fn plan_assuming(
         access: access.into(),
         kind,
         writes,
+        scans: context.scans,
+        operators: context.operators,
         columnar_refusals: planner.columnar_refusals,
         classifier,
     };

@@ -93,10 +93,11 @@ impl Database {
             costs: false,
             timing: false,
             summary: false,
+            serialize: None,
             format: ExplainFormat::Text,
         };
         match self.plan(text) {
-            Ok(planned) => explain(&planned, &options, None, 0, &EvalContext::detached()).join("\n"),
+            Ok(planned) => explain(&planned, &options, &Default::default(), &EvalContext::detached()).join("\n"),
             Err(error) => {
                 let fields = error.fields();
                 let position = fields.position.map_or(String::new(), |position| format!(" @{position}"));

@@ -412,7 +412,7 @@ fn a_window_of_one_partition_ends_at_its_run_condition() {
     run(&mut session, &format!("{TABLE}; {index}; analyze"));
     let plan = run(&mut session, &format!("explain (analyze, costs off) {}", query(dense, "order by a", "r < 3")));
     // Two groups of 80 rows, and the first row of the third.
-    assert!(plan.contains("rows=161 "), "{plan}");
+    assert!(plan.contains("rows=161.00 "), "{plan}");
 }
 
 #[test]

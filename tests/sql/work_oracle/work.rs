@@ -58,15 +58,15 @@ pub async fn run(client: &Client, sql: &str, is_ordered: bool) -> Outcome {
 
 impl Work {
     fn add(&mut self, node: &Value) {
-        let number = |name: &str| node.get(name).map_or(0, |value| value.as_u64().expect("a count"));
+        let number = |name: &str| node.get(name).map_or(0.0, |value| value.as_f64().expect("a count"));
         let kind = node["Node Type"].as_str().expect("a node has a type");
         let loops = number("Actual Loops");
         if ["Seq Scan", "Index ", "Bitmap Heap Scan", "Tid "].iter().any(|scan| kind.starts_with(scan)) {
             let counts = ["Actual Rows", "Rows Removed by Filter", "Rows Removed by Index Recheck"].map(number);
-            // The counts are rounded averages, so a search that finds nothing counts as one row.
-            self.rows_read += counts.iter().sum::<u64>().max(1) * loops;
+            // The counts are averages over the loops. A search that finds nothing counts as one row.
+            self.rows_read += (counts.iter().sum::<f64>().max(1.0) * loops).round() as u64;
         }
-        if loops > 0 {
+        if loops > 0.0 {
             let is_merge_join = node.get("Merge Cond").is_some();
             self.nodes.push(if is_merge_join { "Merge Join" } else { kind }.to_owned());
         }

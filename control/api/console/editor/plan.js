@@ -19,13 +19,13 @@ function drawn(node, whole) {
   const factor = wasRun && loops > 0 && estimated !== undefined ? Math.max(1, actual) / Math.max(1, estimated) : 1;
   const alias = node.Alias !== node["Relation Name"] && node.Alias;
   const source = [node["Relation Name"], alias, node["Index Name"] && `using ${node["Index Name"]}`].filter(Boolean).join(" ");
-  const rows = wasRun ? `${count(actual)} rows${loops > 1 ? ` × ${count(loops)}` : ""}` : estimated !== undefined && `about ${count(estimated)} rows`;
+  const rows = wasRun ? `${Number.isInteger(actual) ? count(actual) : decimal(actual)} rows${loops > 1 ? ` × ${count(loops)}` : ""}` : estimated !== undefined && `about ${count(estimated)} rows`;
   const head = h("div.head",
     node["Subplan Name"] && badge("plain", String(node["Subplan Name"])), h("b", String(node["Node Type"])), h("code", source),
     (factor >= BAD_ESTIMATE || factor <= 1 / BAD_ESTIMATE) && badge("warn", `estimated ${count(estimated)} rows`),
     h("span.numbers", h("span", rows), h("span", wasRun ? duration(own(node) / 1000) : `cost ${decimal(own(node))}`),
       bar([{ share, color: share >= 0.5 ? "#e9a23b" : undefined }]), h("span.share", percent(share))));
-  const properties = Object.entries(node).filter(([name]) => !IN_HEAD.test(name));
+  const properties = Object.entries(node).filter(([name, value]) => !IN_HEAD.test(name) && value !== 0 && value !== false);
   const details = properties.map(([name, value]) => h("div.property", h("span", name), h("code", typeof value === "object" ? JSON.stringify(value) : String(value))));
   return h("li", h("div.node", head, details), node.Plans && h("ul", node.Plans.map(child => drawn(child, whole))));
 }

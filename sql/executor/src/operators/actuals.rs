@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use alluvium_base::error::Result;
+use alluvium_base::usage::{AccessPath, Counter};
 use alluvium_planner::plan::Probed;
 use alluvium_types::Row;
 
@@ -16,13 +17,28 @@ pub(crate) struct Counters {
     pub(super) removed: Cell<u64>,
     pub(super) lookups: Cell<u64>,
     pub(super) found: Cell<u64>,
+    searches: Cell<u64>,
     /// The work that a vector scan has done. The scan sets it when it ends.
     pub(super) probed: Cell<Option<Box<Probed>>>,
 }
 
 impl Counters {
-    fn replace(&self, [removed, lookups, found]: [u64; 3]) -> [u64; 3] {
-        [self.removed.replace(removed), self.lookups.replace(lookups), self.found.replace(found)]
+    fn replace(&self, [removed, lookups, found, searches]: [u64; 4]) -> [u64; 4] {
+        [
+            self.removed.replace(removed),
+            self.lookups.replace(lookups),
+            self.found.replace(found),
+            self.searches.replace(searches),
+        ]
+    }
+}
+
+impl Context {
+    /// Counts a search of an index, for the statistics and for EXPLAIN ANALYZE.
+    #[inline]
+    pub(super) fn count_index_search(&self, path: AccessPath) {
+        self.tally.count(path, Counter::Scans);
+        self.counters.searches.update(|searches| searches + 1);
     }
 }
 
@@ -48,15 +64,16 @@ impl Operator for Measured {
     fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         let reads_before = cx.exec().store.page_reads();
         let started_us = (cx.eval().clock)();
-        let of_parent = cx.counters.replace([0; 3]);
+        let of_parent = cx.counters.replace([0; 4]);
         let result = self.inner.next_for(need, cx, out);
-        let [removed, lookups, found] = cx.counters.replace(of_parent);
+        let [removed, lookups, found, searches] = cx.counters.replace(of_parent);
         let elapsed_us = (cx.eval().clock)().saturating_sub(started_us).max(0) as u64;
         cx.measure(self.identity, |node| {
             node.loops += u64::from(!self.begun);
             node.removed += removed;
             node.lookups += lookups;
             node.found += found;
+            node.searches += searches;
             if let Some(probed) = cx.counters.probed.take() {
                 node.probed += *probed;
             }

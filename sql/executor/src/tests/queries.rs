@@ -386,7 +386,7 @@ fn instrumented_runs_count_rows_and_loops() {
     let transaction = bed.begin(IsolationLevel::ReadCommitted);
     let statement = transaction.begin_statement().expect("statement");
     let context = bed.context(statement.handle(), &[]);
-    let actuals = crate::run_instrumented(Arc::clone(&prepared), context, statement).expect("runs");
+    let actuals = crate::run_instrumented(Arc::clone(&prepared), context, statement, &mut |_| Ok(())).expect("runs");
     let Node::NestedLoopJoin { left, right, .. } = &prepared.plan().node else { panic!("a join") };
     let counts = |plan: &Plan| actuals.of(plan).map(|node| (node.rows, node.loops));
     assert_eq!(counts(prepared.plan()), Some((6, 1)));

@@ -97,7 +97,7 @@ fn rows_read(bed: &Bed, plan: Plan) -> Vec<u64> {
         let transaction = bed.begin(IsolationLevel::ReadCommitted);
         let statement = transaction.begin_statement().unwrap();
         let context = bed.context(statement.handle(), &[]);
-        let actuals = crate::run_instrumented(Arc::clone(&prepared), context, statement).unwrap();
+        let actuals = crate::run_instrumented(Arc::clone(&prepared), context, statement, &mut |_| Ok(())).unwrap();
         let mut rows = Vec::new();
         prepared.plan().for_each_node(&mut |plan| {
             if matches!(plan.node, Node::Constant { .. }) {

@@ -41,6 +41,6 @@ pub(crate) fn add_fields(reads: &PageReads, timing: bool, node: &mut Map<String,
     node.extend(TIERS.map(|(tier, _, name)| (name.to_owned(), json!(reads.of(tier)))));
     node.insert("Round Trips".into(), json!(reads.round_trips));
     if timing {
-        node.insert("I/O Read Time".into(), json!(reads.wait_us as f64 / 1000.0));
+        node.insert("Shared I/O Read Time".into(), json!(reads.wait_us as f64 / 1000.0));
     }
 }

@@ -104,15 +104,22 @@ pub(crate) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
         Expr::Record { fields, .. } => format!("ROW({})", list(fields)),
         Expr::Subquery(subquery) => {
             let name = (names.subplans)(expr);
+            let value = |construct: &str| match subquery.correlated {
+                true => format!("{construct}({name})"),
+                false => format!("({name}).col1"),
+            };
             match &subquery.kind {
-                SubqueryKind::Exists { negated: true } => format!("(NOT ({name}))"),
-                SubqueryKind::Exists { .. } | SubqueryKind::Array | SubqueryKind::Scalar => format!("({name})"),
+                SubqueryKind::Exists { negated: true } => format!("(NOT {})", value("EXISTS")),
+                SubqueryKind::Exists { negated: false } => value("EXISTS"),
+                SubqueryKind::Array => value("ARRAY"),
+                SubqueryKind::Scalar => value(""),
                 SubqueryKind::Quantified { left, operators, all } => {
                     let operator = operators.first().map_or("=", |operator| operator.name());
                     let quantifier = if *all { "ALL" } else { "ANY" };
+                    let columns = (1..=left.len()).map(|at| format!("({name}).col{at}")).collect::<Vec<_>>().join(", ");
                     match left.as_slice() {
-                        [left] => format!("({} {operator} {quantifier} ({name}))", show(left)),
-                        left => format!("(ROW({}) {operator} {quantifier} ({name}))", list(left)),
+                        [left] => format!("({quantifier} ({} {operator} {columns}))", show(left)),
+                        left => format!("({quantifier} (ROW({}) {operator} ROW({columns})))", list(left)),
                     }
                 }
             }

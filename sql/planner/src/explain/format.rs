@@ -52,9 +52,9 @@ impl ExplainFormat {
     }
 }
 
-/// Writes the lines of an XML element. Spaces in names become hyphens.
+/// Writes the lines of an XML element. Spaces and slashes in names become hyphens.
 fn xml(name: &str, value: &Value, depth: usize, text: &mut String) {
-    let tag = name.replace(' ', "-");
+    let tag = name.replace([' ', '/'], "-");
     let indent = "  ".repeat(depth);
     let children: Vec<(&str, &Value)> = match value {
         Value::Object(fields) => fields.iter().map(|(name, field)| (name.as_str(), field)).collect(),

@@ -10,11 +10,13 @@ pub(crate) mod outline;
 mod rows_read;
 mod scans;
 mod streaming;
+pub(crate) mod summary;
 
 use std::cell::RefCell;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::page_reads::PageReads;
+use alluvium_base::plan_options::{OperatorMethods, ScanMethods};
 use alluvium_syntax::ast::UtilityOption;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::text::{quote_identifier, quoted_identifier};
@@ -22,7 +24,11 @@ use serde_json::{Map, Value, json};
 
 use self::deparse::{Names, aggregate, deparse, sort_key};
 use self::format::ExplainFormat;
+use self::summary::{Measurements, Serialization};
 use crate::plan::{Actuals, Expr, JoinKind, Node, Plan, ScanOutput, SetOperation};
+
+/// The label of a node that the plan uses although a setting such as `enable_seqscan` has turned it off.
+const DISABLED: &str = "Disabled";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExplainOptions {
@@ -40,6 +46,8 @@ pub struct ExplainOptions {
     pub buffers: bool,
     /// Show the summary; by default with ANALYZE.
     pub summary: bool,
+    /// Convert the result rows as for the client, and show the cost (with ANALYZE).
+    pub serialize: Option<Serialization>,
     /// FORMAT.
     pub format: ExplainFormat,
 }
@@ -56,10 +64,12 @@ impl ExplainOptions {
             timing: true,
             buffers: false,
             summary: false,
+            serialize: None,
             format,
         };
         let mut summary = None;
         let mut timing = None;
+        let mut buffers = None;
         let mut wal = false;
         for option in options {
             match option.name.name.as_str() {
@@ -69,13 +79,11 @@ impl ExplainOptions {
                 "timing" => timing = Some(option.boolean()?),
                 "summary" => summary = Some(option.boolean()?),
                 "wal" => wal = option.boolean()?,
-                "buffers" => found.buffers = option.boolean()?,
-                "settings" => _ = option.boolean()?,
+                "buffers" => buffers = Some(option.boolean()?),
+                "settings" | "memory" => _ = option.boolean()?,
                 "format" => found.format = ExplainFormat::named(&option.text()?)?,
                 "generic_plan" => found.generic_plan = option.boolean()?,
-                name @ ("memory" | "serialize") => {
-                    return Err(SqlError::unsupported(format!("EXPLAIN option {}", name.to_uppercase())));
-                }
+                "serialize" => found.serialize = Serialization::of(option)?,
                 other => {
                     return Err(SqlError::new(
                         SqlState::SYNTAX_ERROR,
@@ -84,8 +92,9 @@ impl ExplainOptions {
                 }
             }
         }
-        if !found.analyze && (wal || timing == Some(true)) {
-            let message = format!("EXPLAIN option {} requires ANALYZE", if wal { "WAL" } else { "TIMING" });
+        let need_analyze = [("WAL", wal), ("TIMING", timing == Some(true)), ("SERIALIZE", found.serialize.is_some())];
+        if let Some((name, _)) = need_analyze.into_iter().find(|(_, is_on)| *is_on && !found.analyze) {
+            let message = format!("EXPLAIN option {name} requires ANALYZE");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
         if found.analyze && found.generic_plan {
@@ -93,6 +102,7 @@ impl ExplainOptions {
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
         found.timing = timing.unwrap_or(true);
+        found.buffers = buffers.unwrap_or(found.analyze);
         found.summary = summary.unwrap_or(found.analyze);
         Ok(found)
     }
@@ -111,34 +121,34 @@ struct Shown {
     never_run: bool,
 }
 
-/// The lines of EXPLAIN. `actuals` and `execution_us` come from a run, for ANALYZE.
+/// The lines of EXPLAIN.
 pub fn explain(
     planned: &super::PlannedStatement,
     options: &ExplainOptions,
-    actuals: Option<&Actuals>,
-    execution_us: i64,
+    measurements: &Measurements,
     eval: &EvalContext,
 ) -> Vec<String> {
     let plan = &*planned.plan;
     let unused: Vec<_> =
         planned.columnar_refusals.iter().map(|reason| format!("left to the row engine: {reason}")).collect();
-    let mut shown = Explainer::new(plan, options, actuals, eval).show(plan, &mut Vec::new());
+    let explainer = Explainer {
+        scans: planned.scans,
+        operators: planned.operators,
+        ..Explainer::new(plan, options, measurements.actuals.as_ref(), eval)
+    };
+    let mut shown = explainer.show(plan, &mut Vec::new());
     if !unused.is_empty() {
         shown.note_columnar(unused.join("; "));
     }
     if options.format != ExplainFormat::Text {
         let mut top = Map::new();
         top.insert("Plan".into(), to_json(&shown, None, options));
-        if options.summary && options.analyze {
-            top.insert("Execution Time".into(), json!(execution_us as f64 / 1000.0));
-        }
+        measurements.add_fields(options, &mut top);
         return options.format.write(top).into_iter().collect();
     }
     let mut lines = Vec::new();
     write_lines(&shown, 0, None, options, &mut lines);
-    if options.summary && options.analyze {
-        lines.push(format!("Execution Time: {:.3} ms", execution_us as f64 / 1000.0));
-    }
+    measurements.add_lines(options, &mut lines);
     lines
 }
 
@@ -166,6 +176,8 @@ struct Explainer<'a> {
     hides_constants: bool,
     /// The number of parameters that do not stand for constants.
     shown_parameters: usize,
+    scans: ScanMethods,
+    operators: OperatorMethods,
 }
 
 impl<'a> Explainer<'a> {
@@ -183,6 +195,23 @@ impl<'a> Explainer<'a> {
             ctes,
             hides_constants: false,
             shown_parameters: usize::MAX,
+            scans: ScanMethods::default(),
+            operators: OperatorMethods::default(),
+        }
+    }
+
+    /// Returns whether the settings under which the plan was made have turned a node's method off.
+    fn is_disabled(&self, node: &Node) -> bool {
+        match node {
+            Node::SeqScan { .. } | Node::SystemScan { .. } => !self.scans.sequential,
+            Node::IndexScan { .. } => !self.scans.index,
+            Node::NestedLoopJoin { .. } | Node::IndexJoin { .. } => !self.operators.nested_loop,
+            Node::HashJoin { .. } => !self.operators.hash_join,
+            Node::MergeJoin { .. } => !self.operators.merge_join,
+            Node::Sort { .. } => !self.operators.sort,
+            Node::Aggregate { keys, .. } => !keys.is_empty() && !self.operators.hash_aggregate,
+            Node::Distinct { on: None, .. } => !self.operators.hash_aggregate,
+            _ => false,
         }
     }
 
@@ -255,8 +284,12 @@ impl<'a> Explainer<'a> {
         shown.children = found;
         let width = plan.columns.iter().map(|column| width(column.data_type)).sum();
         shown.estimate = self.options.costs.then_some((plan.startup_cost, plan.total_cost, plan.rows, width));
+        if self.is_disabled(&plan.node) {
+            shown.properties.insert(0, (DISABLED, true.to_string()));
+        }
         if self.options.verbose {
-            shown.properties.insert(0, ("Output", self.names(plan).join(", ")));
+            let at = shown.properties.iter().take_while(|(label, _)| *label == DISABLED).count();
+            shown.properties.insert(at, ("Output", self.names(plan).join(", ")));
         }
         if let Some(actuals) = self.actuals {
             match measured(plan, actuals) {
@@ -678,7 +711,7 @@ fn write_lines(shown: &Shown, indent: usize, label: Option<&str>, options: &Expl
     }
     if let Some((startup, total, rows, loops)) = shown.actual {
         let time = if options.timing { format!("time={startup:.3}..{total:.3} ") } else { String::new() };
-        line.push_str(&format!(" (actual {time}rows={rows:.0} loops={loops})"));
+        line.push_str(&format!(" (actual {time}rows={rows:.2} loops={loops})"));
     } else if shown.never_run {
         line.push_str(" (never executed)");
     }
@@ -720,9 +753,10 @@ fn to_json(shown: &Shown, label: Option<&str>, options: &ExplainOptions) -> Valu
             node.insert("Actual Startup Time".into(), json!(startup));
             node.insert("Actual Total Time".into(), json!(total));
         }
-        node.insert("Actual Rows".into(), json!(rows.round() as i64));
+        node.insert("Actual Rows".into(), round(rows));
         node.insert("Actual Loops".into(), json!(loops));
     }
+    node.insert(DISABLED.into(), json!(false));
     for (name, value) in &shown.properties {
         node.insert((*name).to_owned(), rows_read::field(name, value));
     }

@@ -119,6 +119,7 @@ pub fn outline(plan: &Plan, shown_parameters: usize, eval: &EvalContext) -> Opti
         timing: false,
         buffers: false,
         summary: false,
+        serialize: None,
         format: ExplainFormat::Text,
     };
     let explainer = Explainer { hides_constants: true, shown_parameters, ..Explainer::new(plan, &options, None, eval) };

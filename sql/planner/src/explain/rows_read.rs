@@ -1,16 +1,17 @@
 //! The rows that EXPLAIN ANALYZE shows besides the output of each node: those that conditions removed, and those that the
-//! lookups of an index join found. All are averages over the loops. The work of a vector scan is shown as totals.
+//! lookups of an index join found. All are averages over the loops. Index searches and the work of a vector scan are shown as totals.
 
 use serde_json::{Value, json};
 
-use super::Shown;
-use crate::plan::{Actuals, Node, Plan, Probed};
+use super::{DISABLED, Shown};
+use crate::plan::{Actuals, Node, Plan, Probed, RowSearch};
 
 /// The label of a condition, and that of its counter.
 type Labels = (&'static str, &'static str);
 
 const FILTER: Labels = ("Filter", "Rows Removed by Filter");
 const JOIN_FILTER: Labels = ("Join Filter", "Rows Removed by Join Filter");
+const SEARCHES: &str = "Index Searches";
 /// The labels of the fields of [`Probed`].
 const PROBED: [&str; 5] = ["Cells Probed", "Postings Read", "Pending Entries", "Filter Keys", "Exact Searches"];
 
@@ -28,11 +29,25 @@ pub(super) fn add(plan: &Plan, actuals: &Actuals, shown: &mut Shown) {
                 inner.actual = Some((each_ms, each_ms, node.found as f64 / node.lookups as f64, node.lookups));
             }
             set_removed(inner, FILTER, node.removed);
+            add_searches(inner, node.searches);
         }
         Node::NestedLoopJoin { .. } | Node::HashJoin { .. } | Node::MergeJoin { .. } => {
             set_removed(shown, JOIN_FILTER, node.removed);
         }
         _ => set_removed(shown, FILTER, removed_by_filters(plan, actuals)),
+    }
+    match &plan.node {
+        // The searches of a combination of indexes are not counted for each index.
+        Node::KeyScan {
+            search: RowSearch::All { .. } | RowSearch::Any(_) | RowSearch::Tids(_) | RowSearch::TidRange(_),
+            ..
+        } => {}
+        Node::KeyScan { search: RowSearch::Range { .. }, .. } => {
+            let (_, index) = shown.children.last_mut().expect("a bitmap scan shows its index last");
+            add_searches(index, node.searches);
+        }
+        Node::IndexScan { .. } | Node::KeyScan { .. } | Node::NearestScan { .. } => add_searches(shown, node.searches),
+        _ => {}
     }
     if matches!(plan.node, Node::VectorScan { .. }) && node.loops > 0 {
         let Probed { cells, postings, pending, filter_keys, exact_searches } = node.probed;
@@ -42,10 +57,15 @@ pub(super) fn add(plan: &Plan, actuals: &Actuals, shown: &mut Shown) {
     }
 }
 
+fn add_searches(shown: &mut Shown, searches: u64) {
+    shown.properties.extend((searches > 0).then(|| (SEARCHES, searches.to_string())));
+}
+
 /// The value of a property in the structured formats, where counters are numbers.
 pub(super) fn field(label: &str, text: &str) -> Value {
     match text.parse::<u64>() {
-        Ok(count) if label == FILTER.1 || label == JOIN_FILTER.1 || PROBED.contains(&label) => json!(count),
+        Ok(count) if [FILTER.1, JOIN_FILTER.1, SEARCHES].contains(&label) || PROBED.contains(&label) => json!(count),
+        _ if label == DISABLED => json!(true),
         _ => json!(text),
     }
 }

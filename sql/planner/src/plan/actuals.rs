@@ -18,6 +18,8 @@ pub struct NodeActuals {
     pub lookups: u64,
     /// The rows that the searches of an index join found and that passed the join condition.
     pub found: u64,
+    /// Searches of an index, as `pg_stat_all_indexes.idx_scan` counts them.
+    pub searches: u64,
     /// Time to the first row of each loop, microseconds.
     pub startup_us: u64,
     /// Time in all calls, the node's inputs included, microseconds.

@@ -87,7 +87,7 @@ pub fn explain(
     context: &PlanContext<'_>,
 ) -> Result<Vec<String>> {
     let planned = plan(bound, values, &WhatIf { changes, candidates: None }, context)?;
-    Ok(crate::explain(&planned, options, None, 0, &context.eval))
+    Ok(crate::explain(&planned, options, &crate::Measurements::default(), &context.eval))
 }
 
 /// The estimates of the plan that [`explain`] shows.

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_planner::plan::OutputColumn;
-use alluvium_planner::{ExplainFormat, ExplainOptions};
+use alluvium_planner::{ExplainFormat, ExplainOptions, Measurements, Serialization};
 use alluvium_settings::Definition;
 use alluvium_syntax::ast::{Ddl, Dml, Execute, Explain, ParsedStatement, RowSource, Statement};
-use alluvium_types::{DataType, Datum, Row};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, Row, binary, text};
 
 use super::Runner;
 use crate::plans::kinds::{catalog_update, is_plannable};
@@ -45,6 +46,8 @@ impl Runner {
         if kept.is_some() && options.analyze {
             return Err(SqlError::unsupported("EXPLAIN ANALYZE of a statement that creates a relation"));
         }
+        let clock = &self.context.server.clock;
+        let begun_us = clock();
         let (prepared, parameters) = match kept.as_ref().unwrap_or(&explain.statement) {
             Statement::Execute(_) => executed.ok_or_else(|| SqlError::internal("EXECUTE was not resolved"))?,
             inner @ Statement::Dml(dml) if is_plannable(inner) => {
@@ -63,35 +66,64 @@ impl Runner {
             _ => return Err(SqlError::internal("the grammar has admitted a statement that has no plan")),
         };
         let plan = self.locked_plan(&prepared, &parameters)?;
-        let started_us = (self.context.server.clock)();
-        let actuals = if options.analyze {
+        if let Some(execute) = explained_execute(explain)
+            && let Some(named) = self.context.connection.named_statements.lock().get(&execute.name.name)
+        {
+            named.runs.note(&plan);
+        }
+        let planned_us = clock();
+        let mut measurements = Measurements { planning_us: Some(planned_us - begun_us), ..Measurements::default() };
+        if options.analyze {
             self.context.note_work(true, plan.locks_rows);
             let _tables = self.use_tables_of(&plan);
             let statement = self.transaction.begin_statement()?;
-            let context = self.exec_context(statement.handle(), parameters.clone(), eval)?;
-            Some(alluvium_executor::run_instrumented(plan.compiled.clone(), context, statement)?)
+            let context = self.exec_context(statement.handle(), parameters.clone(), eval.clone())?;
+            let mut buffer = Vec::new();
+            let mut on_row = |row: &[Datum]| {
+                let (Some(format), Some(columns)) = (options.serialize, &prepared.columns) else { return Ok(()) };
+                let started_us = options.timing.then(|| clock());
+                measurements.serialized_bytes += serialize(row, columns, format, &eval, &mut buffer)?;
+                measurements.serialization_us += started_us.map_or(0, |started_us| clock() - started_us);
+                Ok(())
+            };
+            let actuals = alluvium_executor::run_instrumented(plan.compiled.clone(), context, statement, &mut on_row)?;
+            measurements.actuals = Some(actuals);
+            measurements.execution_us = Some(clock() - planned_us);
         } else {
             // On a replica, a planned statement holds up changes of the catalog until it has a snapshot.
             self.transaction.begin_query()?.finish();
-            None
-        };
-        let execution_us = (self.context.server.clock)() - started_us;
+        }
         let extensions = self.context.connection.extensions.list();
         let replaced = extensions
             .iter()
             .find_map(|extension| extension.explain(&self.context, &prepared, &parameters, &options).transpose());
         let lines = replaced.transpose()?.unwrap_or_else(|| {
-            alluvium_planner::explain(
-                &plan.planned,
-                &options,
-                actuals.as_ref(),
-                execution_us,
-                &self.context.eval_context(),
-            )
+            alluvium_planner::explain(&plan.planned, &options, &measurements, &self.context.eval_context())
         });
         let value = if options.format == ExplainFormat::Json { Datum::Json } else { Datum::Text };
         Ok(lines.into_iter().map(|line| vec![value(line.into())]).collect())
     }
+}
+
+/// Converts a row as for the client, one value at a time in `buffer`. Returns the size of the body of its DataRow message.
+fn serialize(
+    row: &[Datum],
+    columns: &[OutputColumn],
+    format: Serialization,
+    eval: &EvalContext,
+    buffer: &mut Vec<u8>,
+) -> Result<u64> {
+    let mut bytes = size_of::<u16>() + columns.len() * size_of::<i32>();
+    for (value, column) in row.iter().zip(columns).filter(|(value, _)| !value.is_null()) {
+        buffer.clear();
+        match format {
+            Serialization::Text => text::encode(value, column.data_type, eval.encoding, eval, buffer)?,
+            Serialization::Binary => binary::encode(value, column.data_type, eval, buffer)?,
+        }
+        bytes += buffer.len();
+        alluvium_base::memory::check_output_row(bytes)?;
+    }
+    Ok(bytes as u64)
 }
 
 /// The result columns of EXPLAIN and SHOW.

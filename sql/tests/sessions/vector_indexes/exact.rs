@@ -50,7 +50,7 @@ fn far_rows_still_raise_their_errors_and_are_counted() {
     let mut bed = Bed::new(300);
     bed.run("create table u (id int primary key, v vector); insert into u select id, v from t");
     let plan = bed.plan(&format!("select id from u order by v <-> {NEAR} limit 2"));
-    assert!(plan.lines().any(|line| line.contains("Seq Scan on u") && line.contains("rows=300 ")), "{plan}");
+    assert!(plan.lines().any(|line| line.contains("Seq Scan on u") && line.contains("rows=300.00 ")), "{plan}");
     let error = answer(&mut bed.session, &format!("select v <-> {NEAR}, 1 / (id - 300) from u order by 1, 2 limit 2"));
     assert!(error.contains("division by zero"), "{error}");
     bed.run("insert into u values (301, '[900,900]')");

@@ -26,8 +26,8 @@ fn a_search_reads_few_rows_by_each_distance_and_type() {
         bed.search(&format!("select {order} as d from t order by d limit 10"));
         let plan = bed.plan(&format!("select from t order by {order} limit 10"));
         let scan = plan.lines().find(|line| line.contains("Vector Scan")).unwrap();
-        let read: u32 = scan.split("rows=").nth(1).unwrap().split(' ').next().unwrap().parse().unwrap();
-        assert!(read < 1500, "{plan}");
+        let read: f64 = scan.split("rows=").nth(1).unwrap().split(' ').next().unwrap().parse().unwrap();
+        assert!(read < 1500.0, "{plan}");
         bed.check("t");
         bed.run("drop index i");
     }

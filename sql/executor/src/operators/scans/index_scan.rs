@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{Answer, Direction, KeyBatch, KeyRange};
-use alluvium_base::usage::{AccessPath, Counter};
+use alluvium_base::usage::AccessPath;
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_planner::plan::{IndexRange, KeyMatch};
 use alluvium_types::{Datum, Place, Row, SearchEnd, place};
@@ -274,7 +274,7 @@ impl Searched {
         row: &[Datum],
         cx: &Context,
     ) -> Result<()> {
-        cx.tally.count(self.path, Counter::Scans);
+        cx.count_index_search(self.path);
         if !self.range.is_single() {
             let prefixes = KeyPrefixes::new(self, row, cx)?;
             let window = Window::new(self.is_limited);
@@ -311,7 +311,7 @@ impl Searched {
     #[inline]
     pub(crate) fn restart_at(&self, search: &mut Search, key: Option<Vec<u8>>, cx: &Context) {
         assert!(self.point && search.later.is_none(), "the search is not for a single key");
-        cx.tally.count(self.path, Counter::Scans);
+        cx.count_index_search(self.path);
         search.current = key.map_or(Reading::Ended, Reading::Point);
     }
 
@@ -468,7 +468,7 @@ impl Searched {
             window.cover(self.load_ranges(output, &ranges, most_rows, cx)?);
         }
         if !ahead.is_empty() && std::mem::replace(has_begun, true) {
-            cx.tally.count(self.path, Counter::Scans);
+            cx.count_index_search(self.path);
         }
         Ok(match ahead.pop_front() {
             None => None,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{Direction, KeyBatch, KeyRange};
-use alluvium_base::usage::{AccessPath, Counter};
+use alluvium_base::usage::AccessPath;
 use alluvium_catalog::access_method::{IndexCondition, Neighbours};
 use alluvium_storage::key::KeyOrder;
 use alluvium_types::codec::encode_key;
@@ -169,7 +169,7 @@ impl Operator for NearestScan {
             let reader = index.reader(cx.statement(), cx.eval(), cx.exec().work_mem_bytes);
             let ordering = ordering.try_map(|value| value.eval(&[], cx))?;
             let path = self.code.path();
-            cx.tally.count(path, Counter::Scans);
+            cx.count_index_search(path);
             self.candidates = cx.tally.in_index(path, || index.method().nearest(reader, &ordering))?;
         }
         while let Some(key) = self.next_key(cx, out)? {

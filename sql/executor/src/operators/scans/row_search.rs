@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::KeyRange;
-use alluvium_base::usage::{AccessPath, Counter, Meter};
+use alluvium_base::usage::{AccessPath, Meter};
 use alluvium_catalog::Table;
 use alluvium_catalog::access_method::{IndexCondition, IndexReader, RowKeys};
 use alluvium_planner::plan::{IndexRange, KeyMatch};
@@ -90,7 +90,7 @@ impl RowSearchCode {
 
 /// Counts a scan, and returns the meter for its keys.
 fn begin_scan(path: AccessPath, cx: &Context) -> Meter {
-    cx.tally.count(path, Counter::Scans);
+    cx.count_index_search(path);
     Meter::new(cx.statement().interrupt(), path)
 }
 
