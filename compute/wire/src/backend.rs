@@ -144,7 +144,7 @@ pub fn command_complete(out: &mut Vec<u8>, tag: &str) {
 pub fn parameter_description(out: &mut Vec<u8>, types: &[DataType]) {
     message(out, b't', |out| {
         out.put_u16(u16::try_from(types.len()).expect("statements have at most 65535 parameters"));
-        types.iter().for_each(|data_type| out.put_u32(data_type.oid()));
+        types.iter().for_each(|data_type| out.put_u32(data_type.declared_oid()));
     });
 }
 

@@ -36,6 +36,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     break;
                 }
                 Fetched::Complete(tag) => {
+                    self.session.note_executed(portal);
                     self.await_commit().await?;
                     self.await_dependencies_of_portal().await?;
                     self.complete(&tag);

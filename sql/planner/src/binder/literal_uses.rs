@@ -39,14 +39,17 @@ pub(crate) struct ValueUse {
 
 impl<'c> Binder<'c> {
     /// Binds a statement whose positions refer to `shape`, and records the uses of its literals. The client has not
-    /// asked for this binding, so it fails where reading a string would run the checks of a domain.
+    /// asked for this binding, so it fails where reading a string would run the checks of a domain. The parameters after
+    /// the first `client_parameters` stand for literals.
     pub(crate) fn with_literal_uses(
         statement: &Dml,
         shape: &'c Shape<'c>,
         parameters: Vec<DataType>,
+        client_parameters: usize,
         context: &'c PlanContext<'c>,
     ) -> Result<(Bound, LiteralUses)> {
-        let mut binder = Self { parameters, literal_uses: Some((shape, Box::default())), ..Self::new(context) };
+        let mut binder =
+            Self { parameters, client_parameters, literal_uses: Some((shape, Box::default())), ..Self::new(context) };
         let (query, kind) = binder.top_level(statement)?;
         let (_, uses) = binder.literal_uses.take().expect("the record has just been set");
         Ok((binder.finish(query, kind)?, *uses))

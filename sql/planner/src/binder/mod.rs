@@ -224,6 +224,8 @@ pub struct Binder<'c> {
     merge_action: Option<ColumnId>,
     /// Whether the catalog or the statement so far has a collation.
     has_collations: bool,
+    /// The number of leading parameters whose values may come from a client. Any others are variables or stand for literals.
+    client_parameters: usize,
 }
 
 impl<'c> Binder<'c> {
@@ -233,6 +235,7 @@ impl<'c> Binder<'c> {
             context,
             columns: Columns::default(),
             parameters: context.parameter_hints.iter().map(hint).collect(),
+            client_parameters: if matches!(context.variables, VariableScope::None) { usize::MAX } else { 0 },
             tables: Vec::new(),
             relations: Vec::new(),
             accesses: access::Accesses::default(),

@@ -69,7 +69,7 @@ impl<'a> Example<'a> {
             return None;
         }
         let mut hints: Vec<_> = hints.iter().map(|hint| hint.unwrap_or(DataType::UNKNOWN)).collect();
-        let (bound, uses) = Binder::with_literal_uses(statement, shape, hints.clone(), context).ok()?;
+        let (bound, uses) = Binder::with_literal_uses(statement, shape, hints.clone(), usize::MAX, context).ok()?;
         hints.resize(bound.parameters.len(), DataType::UNKNOWN);
         if !shape.long_lists().iter().all(|first| uses.sets.contains(first)) {
             return None;
@@ -107,7 +107,7 @@ impl<'a> Example<'a> {
         statement.walk_mut(&mut Replacer { shape: self.shape, readings: &readings, first }).ok()?;
         let types = readings.iter().map(|own| if own.is_string { DataType::UNKNOWN } else { own.data_type });
         let types = self.hints.iter().copied().chain(types).collect();
-        let (mut bound, _) = Binder::with_literal_uses(&statement, self.shape, types, context).ok()?;
+        let (mut bound, _) = Binder::with_literal_uses(&statement, self.shape, types, first, context).ok()?;
         let mut used = BTreeSet::new();
         let mut needs_values = bound.needs_values;
         for_each_part(&mut bound.query.rel, &mut |part| {

@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{IsolationLevel, Transaction, TransactionOptions};
 use alluvium_catalog::Catalog;
 use alluvium_storage::Lsn;
-use alluvium_syntax::ast::{ParsedStatement, TransactionModes};
+use alluvium_syntax::ast::{DiscardTarget, ParsedStatement, Statement, TransactionModes};
 
 use super::Session;
 use super::portal::State;
@@ -131,7 +131,19 @@ impl Session {
 
     /// Whether a statement runs in a transaction block, explicit or implicit.
     pub(crate) fn is_in_block(&self, parsed: &ParsedStatement) -> bool {
-        parsed.in_implicit_block || self.block.status() != TransactionStatus::Idle
+        parsed.in_implicit_block || self.in_pipeline || self.block.status() != TransactionStatus::Idle
+    }
+
+    /// Notes that an Execute message has run a portal to its end. That starts an implicit transaction block, unless the
+    /// statement controls transactions or cannot run in a block.
+    pub fn note_executed(&mut self, portal: &str) {
+        // COMMIT, ROLLBACK and DISCARD ALL may have closed their portals.
+        let parsed = self.portals.get(portal).and_then(|portal| portal.prepared.parsed.as_ref());
+        self.in_pipeline = parsed.is_some_and(|parsed| match &parsed.ast {
+            Statement::Transaction(_) | Statement::Discard(DiscardTarget::All) => false,
+            Statement::Ddl(statement) => alluvium_ddl::forbidden_in_block(statement).is_none(),
+            _ => true,
+        });
     }
 
     /// Begins an implicit transaction if none is running. Its modes can still be changed.
@@ -414,6 +426,7 @@ impl Session {
 
     /// Commits the implicit transaction, if there is one. Call this at Sync and at the end of a Query message.
     pub fn end_statement_group(&mut self) -> Result<()> {
+        self.in_pipeline = false;
         if self.has_implicit_transaction() {
             self.begin_timing_commit();
             self.before_commit()?;
@@ -430,6 +443,7 @@ impl Session {
     /// Handles the failure of a statement, and discards its writes. An implicit transaction is rolled back, and a
     /// transaction block is marked as failed.
     pub fn statement_failed(&mut self) {
+        self.in_pipeline = false;
         self.count_without_commit();
         self.copy_in = None;
         self.context.statement_failed();

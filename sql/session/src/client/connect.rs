@@ -207,6 +207,7 @@ impl Server {
             copy_in: None,
             commit_lsn: None,
             deferrable: None,
+            in_pipeline: false,
             logged: None,
             uncommitted: None,
             settings_version: 0,

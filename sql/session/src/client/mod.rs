@@ -49,6 +49,8 @@ pub struct Session {
     commit_lsn: Option<Lsn>,
     /// Whether the transaction was asked to be deferrable.
     deferrable: Option<bool>,
+    /// Whether an Execute message has completed since the last Sync. Further statements are in an implicit transaction block.
+    in_pipeline: bool,
     failed_files: FailedFiles,
     /// The running request, if its end may have to be logged.
     logged: Option<LoggedRequest>,

@@ -154,9 +154,8 @@ impl Session {
         }
     }
 
-    /// Executes DEALLOCATE ALL.
+    /// Executes DEALLOCATE ALL, which keeps the unnamed statement.
     pub(crate) fn close_statements(&mut self) {
-        self.unnamed_statement = None;
         self.context.connection.named_statements.lock().clear();
     }
 

@@ -132,7 +132,7 @@ impl Session {
                 done(&self.runner()?.create_table_as_execute(create, &prepared, &values)?)
             }
             Statement::Ddl(statement) => {
-                if self.transaction_status() == TransactionStatus::InTransaction
+                if (self.in_pipeline || self.transaction_status() == TransactionStatus::InTransaction)
                     && let Some(command) = alluvium_ddl::forbidden_in_block(statement)
                 {
                     let message = format!("{command} cannot run inside a transaction block");
@@ -216,7 +216,7 @@ impl Session {
     /// Executes SET.
     fn set(&mut self, set: &Set, parsed: &ParsedStatement) -> Result<Utility> {
         let scope = if set.local { Scope::Local } else { Scope::Session };
-        if parsed.in_implicit_block && changes_transaction(&set.action) {
+        if (parsed.in_implicit_block || self.in_pipeline) && changes_transaction(&set.action) {
             self.begin_implicit()?;
         }
         if set.local && !self.is_in_block(parsed) {
@@ -275,7 +275,6 @@ impl Session {
                         "DISCARD ALL cannot run inside a transaction block",
                     ));
                 }
-                self.unnamed_statement = None;
                 self.close_cursor(None)?;
                 self.context.discard_all()?;
                 self.discard_temporary_objects()?;

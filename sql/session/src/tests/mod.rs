@@ -743,3 +743,46 @@ impl OutOfLineSink for Short {
         Err(alluvium_base::error::SqlError::internal("a long value"))
     }
 }
+
+/// Runs the unnamed statement as the messages Bind and Execute do.
+fn execute_unnamed(session: &mut Session) -> Result<()> {
+    session.bind("", "", &[], &[], &[])?;
+    session.fetch("", &mut u64::MAX.clone(), &mut Lines::default())?;
+    session.note_executed("");
+    Ok(())
+}
+
+#[test]
+fn a_pipeline_is_a_transaction_block_after_its_first_statement() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE TABLE t (a int)");
+    for (pipeline, expected) in [
+        ("SELECT 1 | LOCK t", Ok(())),
+        ("LOCK t", Err(SqlState::NO_ACTIVE_SQL_TRANSACTION)),
+        ("SELECT 1 | COMMIT | LOCK t", Err(SqlState::NO_ACTIVE_SQL_TRANSACTION)),
+        ("SELECT 1 | VACUUM t", Err(SqlState::ACTIVE_SQL_TRANSACTION)),
+        ("VACUUM t | SELECT 1", Ok(())),
+        ("SELECT 1 | DO 'BEGIN COMMIT; END'", Err(SqlState::INVALID_TRANSACTION_TERMINATION)),
+    ] {
+        let ran = pipeline
+            .split(" | ")
+            .try_for_each(|text| session.prepare("", text, &[]).and_then(|()| execute_unnamed(&mut session)));
+        assert_eq!(
+            ran.inspect_err(|_| session.statement_failed()).map_err(|error| error.state()),
+            expected,
+            "{pipeline}"
+        );
+        session.end_statement_group().unwrap();
+    }
+}
+
+#[test]
+fn the_unnamed_statement_outlives_the_named_ones() {
+    let mut session = connect(&server());
+    for text in ["DISCARD ALL", "DEALLOCATE ALL"] {
+        session.prepare("", text, &[]).unwrap();
+        for _ in 0..2 {
+            execute_unnamed(&mut session).and_then(|()| session.end_statement_group()).expect(text);
+        }
+    }
+}

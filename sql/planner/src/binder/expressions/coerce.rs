@@ -28,6 +28,14 @@ impl Binder<'_> {
     pub(crate) fn try_coerce(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Option<Scalar>> {
         let from = scalar.data_type();
         if to.has_domain() && (from.custom, from.scope) != (to.custom, to.scope) {
+            // A client's parameter takes the domain as its type. The session checks the value when it receives it.
+            if let Scalar::Parameter { index, .. } = scalar
+                && index < self.client_parameters
+                && self.parameters.get(index).is_some_and(|known| known.is_unknown())
+            {
+                self.parameters[index] = to;
+                return Ok(Some(Scalar::Parameter { index, data_type: to }));
+            }
             // The rules of a domain are asked for once the value is of the type beneath, cut to its length.
             let context = context.max(Context::Assignment);
             // The elements of a constant are checked when it is read, and only the rules for the whole array at each evaluation.

@@ -100,7 +100,11 @@ impl<'c> Binder<'c> {
     /// Binds an expression over the rows of a table. The expression may read the parameters of this statement.
     pub(crate) fn over_row_with_parameters(&mut self, expr: &ast::Expr, table: &Table) -> Result<Scalar> {
         let (columns, collations) = columns_of(table);
-        let mut inner = Binder { parameters: self.parameters.clone(), ..self.for_own_row(&collations) };
+        let mut inner = Binder {
+            parameters: self.parameters.clone(),
+            client_parameters: self.client_parameters,
+            ..self.for_own_row(&collations)
+        };
         let mut scalar =
             inner.row_expression(expr, ScalarColumns { relation: &table.name, columns: &columns }, None)?;
         inner.apply_collations_in(&mut scalar)?;
