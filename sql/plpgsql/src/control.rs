@@ -7,7 +7,7 @@ use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{
     CASE_FIELD, PlBlock, PlHandler, PlLoop, PlPlace, PlQueryId, PlStatement, PlTarget, PlVariableId,
 };
-use alluvium_types::{DataType, Datum, Parts, Row};
+use alluvium_types::{Datum, Parts, Row};
 
 use crate::Rows;
 use crate::convert::NULL;
@@ -22,11 +22,7 @@ impl Interpreter<'_> {
         for &variable in &block.variables {
             let declared = &self.tree.variables[variable];
             self.frame.enter_phase(declared.place, Some(Phase::Initialization));
-            let value = match (declared.default, &declared.cursor) {
-                (Some(default), _) => self.evaluate(default)?,
-                (None, Some(_)) => (Datum::text(&declared.name), DataType::REFCURSOR),
-                (None, None) => NULL,
-            };
+            let value = declared.default.map_or(Ok(NULL), |default| self.evaluate(default))?;
             self.assign(variable, value)?;
         }
         let flow =

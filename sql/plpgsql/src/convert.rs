@@ -73,16 +73,17 @@ pub(crate) const NULL: Typed = (Datum::Null, DataType::UNKNOWN);
 /// 42804 with `message` unless a result has the expected columns. Results are not converted.
 pub(crate) fn check_structure(
     given: impl ExactSizeIterator<Item = DataType>,
-    expected: impl ExactSizeIterator<Item = DataType>,
+    expected: &[(String, DataType)],
     message: &str,
     eval: &EvalContext,
 ) -> Result<()> {
     let counts = (given.len(), expected.len());
-    let detail = match given.zip(expected).enumerate().find(|(_, (given, expected))| !given.same_type(*expected)) {
-        Some((at, (given, expected))) => {
+    let detail = match given.zip(expected).enumerate().find(|(_, (given, expected))| !given.same_type(expected.1)) {
+        Some((at, (given, (column, expected)))) => {
             let given = given.name(eval);
             let expected = expected.name(eval);
-            format!("Returned type {given} does not match expected type {expected} in column {}.", at + 1)
+            let place = format!("column \"{column}\" (position {})", at + 1);
+            format!("Returned type {given} does not match expected type {expected} in {place}.")
         }
         None if counts.0 == counts.1 => return Ok(()),
         None => {

@@ -88,7 +88,7 @@ impl Interpreter<'_> {
         let to = self.instance.types.result;
         match (&value, self.row_type) {
             (Datum::Record(record), Some(row_type)) if record.row_type != *row_type => {
-                check_structure(types_of(&record.row_type), types_of(row_type), message, self.eval())?;
+                check_structure(types_of(&record.row_type), &row_type.columns, message, self.eval())?;
                 let row = fit_row(fields_of(record), row_type, self.eval())?;
                 check_domain(&row, to, self.eval()).map(|()| row)
             }
@@ -135,8 +135,8 @@ impl Interpreter<'_> {
         let row_type =
             result.is_record().then(|| self.row_type.cloned().unwrap_or_else(|| self.instance.shape_of(&columns)));
         self.guard(&origin, |_| match &row_type {
-            Some(row_type) => check_structure(given(), types_of(row_type), MESSAGE, &eval),
-            None => check_structure(given(), std::iter::once(result), MESSAGE, &eval),
+            Some(row_type) => check_structure(given(), &row_type.columns, MESSAGE, &eval),
+            None => check_structure(given(), &[(String::new(), result)], MESSAGE, &eval),
         })?;
         let mut row = Row::new();
         let mut count = 0;

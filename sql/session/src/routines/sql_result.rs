@@ -59,7 +59,9 @@ impl ResultForm {
         };
         let columns = match columns {
             _ if call.result == DataType::VOID => return Ok(Self::Void),
-            None => return mismatch("Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING."),
+            None => {
+                return mismatch("Function's final statement must be SELECT or INSERT/UPDATE/DELETE/MERGE RETURNING.");
+            }
             Some(columns) => columns,
         };
         match columns {
