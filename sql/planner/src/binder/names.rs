@@ -40,6 +40,8 @@ pub(crate) struct Item {
     /// Whether the entry holds the merged columns of `USING (…) AS name`. As in PostgreSQL, its whole row is not NULL
     /// when an outer join finds no match.
     pub is_using_alias: bool,
+    /// Whether the entry is inside a JOIN. Its system columns then need a qualified name.
+    pub is_joined: bool,
     /// The table, if the query has renamed its columns. A whole-row reference keeps the table's own column names.
     pub renamed: Option<Scan>,
     /// The named row type of the entry, unless the entry is a table.
@@ -50,6 +52,8 @@ pub(crate) struct Item {
     pub entry: Option<super::definition::EntryId>,
     /// The value of `xmax`, which only the RETURNING list of an INSERT knows.
     pub xmax: Option<Box<Scalar>>,
+    /// The `tableoid` of a table's row `old` or `new` in RETURNING. The inner value is `None` if the table is not known.
+    pub returned_table: Option<Option<Box<Scalar>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -173,11 +177,13 @@ impl Item {
             is_value: false,
             is_arguments: false,
             is_using_alias: false,
+            is_joined: false,
             renamed: None,
             row: None,
             tables_below: Vec::new(),
             entry: None,
             xmax: None,
+            returned_table: None,
         }
     }
 
@@ -250,6 +256,10 @@ impl Item {
             // What the system catalogs show has committed for everyone.
             (Some(_), "xmin") if matches!(self.columns, ItemColumns::Listed(_)) => {
                 Ok(Some(Scalar::Literal { value: Datum::Oid(FROZEN_TRANSACTION), data_type: DataType::XID }))
+            }
+            (None, "tableoid") if let Some(Some(table)) = &self.returned_table => Ok(Some(Scalar::clone(table))),
+            (None, "tableoid" | "ctid" | "xmin" | "xmax" | "cmin" | "cmax") if self.returned_table.is_some() => {
+                Err(SqlError::unsupported(format!("system column {}.{name} in this RETURNING list", self.alias)))
             }
             (Some(_), "xmax") if let Some(xmax) = &self.xmax => Ok(Some(Scalar::clone(xmax))),
             (Some(_), "ctid" | "xmin" | "xmax" | "cmin" | "cmax") => {
@@ -382,14 +392,27 @@ impl Scope<'_> {
             }
             scope = level.parent;
         }
-        self.item_with_system_column(name).map_or(Ok(None), |item| Ok(item.system_column(name)?.map(Found::Column)))
+        let Some(item) = self.item_with_system_column(name) else { return Ok(None) };
+        let is_table = |other: &Item| other.oid.is_some() && other.scan().is_some() && !other.is_joined;
+        if !CURSOR_LOCATOR.contains(&name) && is_table(item) && self.siblings(item).any(is_table) {
+            return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, format!("column reference \"{name}\" is ambiguous")));
+        }
+        Ok(item.system_column(name)?.map(Found::Column))
+    }
+
+    /// Returns the other FROM entries of the query level that has `item`.
+    fn siblings<'s>(&'s self, item: &'s Item) -> impl Iterator<Item = &'s Item> {
+        let mut levels = std::iter::successors(Some(self), |level| level.parent).map(|level| &level.namespace.items);
+        let own = levels.find(|items| items.as_ptr_range().contains(&std::ptr::from_ref(item)));
+        own.into_iter().flatten().filter(move |other| !std::ptr::eq(*other, item))
     }
 
     /// The innermost FROM entry that an unqualified system column belongs to.
     pub fn item_with_system_column(&self, name: &str) -> Option<&Item> {
         let mut items =
             std::iter::successors(Some(self), |level| level.parent).flat_map(|level| &level.namespace.items);
-        items.find(|item| !matches!(item.system_column(name), Ok(None)))
+        let is_visible = |item: &Item| !item.is_joined || CURSOR_LOCATOR.contains(&name);
+        items.find(|item| is_visible(item) && !matches!(item.system_column(name), Ok(None)))
     }
 
     /// Returns the row key column of the table that has the system column `name`, if any. `relation` is the name's
@@ -445,6 +468,12 @@ impl Scope<'_> {
     /// `relation.column`.
     pub fn qualified(&self, schema: Option<&str>, relation: &str, column: &str) -> Result<Scalar> {
         let Some(item) = self.item(schema, relation) else { return Err(self.no_entry(relation)) };
+        if self.siblings(item).any(|other| other.answers_to(schema, relation)) {
+            return Err(SqlError::new(
+                SqlState::AMBIGUOUS_ALIAS,
+                format!("table reference \"{relation}\" is ambiguous"),
+            ));
+        }
         match item.find(column) {
             (Some(_), 2..) => {
                 Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, format!("column reference \"{column}\" is ambiguous")))

@@ -334,10 +334,7 @@ impl Binder<'_> {
             ));
         }
         if args.is_empty() && !call.star {
-            return Err(SqlError::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!("{}(*) must be used to call a parameterless aggregate function", call.name),
-            ));
+            return Err(missing_star(call.name));
         }
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
         let resolved = self.typed_aggregate(call.overloads.aggregate(&types)?, &types, call.pos)?;
@@ -375,6 +372,12 @@ impl Binder<'_> {
             data_type: resolved.result,
         })
     }
+}
+
+/// Returns error 42809 for the call of an aggregate with neither arguments nor `*`.
+pub(super) fn missing_star(name: &str) -> SqlError {
+    let message = format!("{name}(*) must be used to call a parameterless aggregate function");
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
 }
 
 /// Fails with 42809 if the call of a non-aggregate function has clauses that only aggregates accept.

@@ -113,6 +113,9 @@ impl Binder<'_> {
             ));
         }
         let resolved = self.typed_aggregate(call.overloads.aggregate(&types)?, &types, call.pos)?;
+        if args.is_empty() && !call.star {
+            return Err(super::call::missing_star(call.name));
+        }
         let mut coerced = Vec::with_capacity(args.len());
         for (position, arg) in args.into_iter().enumerate() {
             let to = resolved.args.get(position).copied().unwrap_or(arg.data_type());
@@ -297,7 +300,19 @@ impl Binder<'_> {
                 let error = SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message);
                 return Err(binder.place(error, offset.start()));
             }
-            let offset = binder.coerce(given, offset_type, Context::Assignment)?;
+            let given_type = given.data_type();
+            let offset = match range {
+                false => binder.coerce(given, offset_type, Context::Assignment)?,
+                true => binder.try_coerce(given, offset_type, Context::Implicit)?.ok_or_else(|| {
+                    let eval = &binder.context.eval;
+                    let message = format!(
+                        "RANGE with offset PRECEDING/FOLLOWING is not supported for column type {} and offset type {}",
+                        order_by[0].expr.data_type().name(eval),
+                        given_type.name(eval)
+                    );
+                    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                })?,
+            };
             let edge = match &key {
                 None => None,
                 Some((key, descending)) => {

@@ -89,24 +89,23 @@ impl<'c> Binder<'c> {
     }
 
     /// Binds an expression of this statement over the rows of a table, like [`bind_over_row`].
-    pub(crate) fn over_row(&self, expr: &ast::Expr, table: &Table) -> Result<Scalar> {
+    pub(crate) fn over_row(&self, expr: &ast::Expr, table: &Table, alias: &str) -> Result<Scalar> {
         let (columns, collations) = columns_of(table);
         let mut inner = self.for_own_row(&collations);
-        let mut scalar = inner.over_columns(expr, ScalarColumns { relation: &table.name, columns: &columns }, None)?;
+        let mut scalar = inner.over_columns(expr, ScalarColumns { relation: alias, columns: &columns }, None)?;
         inner.apply_collations_in(&mut scalar)?;
         Ok(scalar)
     }
 
     /// Binds an expression over the rows of a table. The expression may read the parameters of this statement.
-    pub(crate) fn over_row_with_parameters(&mut self, expr: &ast::Expr, table: &Table) -> Result<Scalar> {
+    pub(crate) fn over_row_with_parameters(&mut self, expr: &ast::Expr, table: &Table, alias: &str) -> Result<Scalar> {
         let (columns, collations) = columns_of(table);
         let mut inner = Binder {
             parameters: self.parameters.clone(),
             client_parameters: self.client_parameters,
             ..self.for_own_row(&collations)
         };
-        let mut scalar =
-            inner.row_expression(expr, ScalarColumns { relation: &table.name, columns: &columns }, None)?;
+        let mut scalar = inner.row_expression(expr, ScalarColumns { relation: alias, columns: &columns }, None)?;
         inner.apply_collations_in(&mut scalar)?;
         self.parameters = inner.parameters;
         Ok(scalar)

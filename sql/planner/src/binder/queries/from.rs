@@ -109,6 +109,7 @@ impl Binder<'_> {
             let (on, joined) = self.join_condition(kind, &join.condition, names, right_names, parent)?;
             self.record_join(written);
             names = joined;
+            names.items.iter_mut().for_each(|item| item.is_joined = true);
             rel = Rel::Join { kind, left: Box::new(rel), right: Box::new(right), on };
             if let Some(alias) = &join.alias {
                 (rel, names) = derived(rel, self.listed(alias.name.name.clone(), None, names.visible(), Some(alias))?);
@@ -148,6 +149,8 @@ impl Binder<'_> {
             self.accesses.read(&from_left);
             self.accesses.read(&from_right);
             on.push(self.using_equality(name, &from_left, &from_right)?);
+            let left_type = from_left.data_type();
+            let right_type = from_right.data_type();
             let (mut pair, data_type) = self.unify(vec![from_left, from_right], "JOIN/USING")?;
             let from_right = pair.pop().expect("two columns");
             let from_left = pair.pop().expect("two columns");
@@ -155,6 +158,8 @@ impl Binder<'_> {
                 name.clone(),
                 match kind {
                     JoinKind::Right => from_right,
+                    // The side that needs no conversion may have more digits, as 1.00 beside the integer 1.
+                    JoinKind::Inner if !left_type.same_type(data_type) && right_type.same_type(data_type) => from_right,
                     JoinKind::Full => Scalar::Coalesce { args: vec![from_left, from_right], data_type },
                     _ => from_left,
                 },

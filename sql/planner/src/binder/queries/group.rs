@@ -167,7 +167,11 @@ impl Binder<'_> {
         let position = order::output_position(expr, items.len(), "GROUP BY").map_err(|error| place(self, error))?;
         let by_name = || -> Result<Option<usize>> {
             let Some(name) = expr.as_name().map(|ident| &ident.name) else { return Ok(None) };
-            let is_system = scope.namespace.items.iter().any(|item| matches!(item.system_column(name), Ok(Some(_))));
+            let is_system = scope
+                .namespace
+                .items
+                .iter()
+                .any(|item| !item.is_joined && matches!(item.system_column(name), Ok(Some(_))));
             if scope.namespace.column(name)?.is_some() || is_system {
                 return Ok(None);
             }

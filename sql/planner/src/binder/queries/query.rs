@@ -70,6 +70,10 @@ impl Binder<'_> {
                 {
                     Some(position) => output[position].id,
                     None => self.named_output(&item.expr, &output)?.ok_or_else(|| {
+                        if let (Some(ast::Ident { name, pos, .. }), None) = (item.expr.as_name(), parent) {
+                            let message = format!("column \"{name}\" does not exist");
+                            return self.place(SqlError::new(SqlState::UNDEFINED_COLUMN, message), *pos);
+                        }
                         let error = SqlError::new(
                             SqlState::FEATURE_NOT_SUPPORTED,
                             "invalid UNION/INTERSECT/EXCEPT ORDER BY clause",
@@ -113,6 +117,10 @@ impl Binder<'_> {
         let ties = if tail.with_ties { sort_keys(&rel).to_vec() } else { Vec::new() };
         if tail.with_ties && ties.is_empty() {
             return Err(SqlError::internal("WITH TIES has found no sort keys"));
+        }
+        if tail.with_ties && limit.and_then(ast::Expr::as_literal) == Some(&ast::Literal::Null) {
+            let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
+            return Err(SqlError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
         }
         if limit.is_none() && offset.is_none() {
             return Ok(rel);

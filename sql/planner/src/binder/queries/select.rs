@@ -419,6 +419,10 @@ impl Binder<'_> {
                 if of.is_some_and(|of| of.name != item.alias) {
                     continue;
                 }
+                if of.is_some() && item.is_using_alias {
+                    let message = format!("{} cannot be applied to a join", lock.strength.clause());
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+                }
                 found = true;
                 is_derived |= !item.tables_below.is_empty();
                 let own = if let ItemColumns::Table(scan) = &item.columns { Some(scan) } else { item.renamed.as_ref() };

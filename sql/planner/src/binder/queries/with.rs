@@ -25,6 +25,8 @@ pub(crate) struct CteEntry {
     output: Vec<ColumnId>,
     /// Whether the CTE's recursive term is being bound. A reference then reads the working table.
     working: bool,
+    /// Whether the CTE is a data change without RETURNING, which cannot be read.
+    lacks_returning: bool,
     /// The columns that SEARCH and CYCLE add to the working table.
     traversal: Option<Traversal>,
 }
@@ -87,6 +89,7 @@ impl Binder<'_> {
                     columns,
                     output: output.clone(),
                     working: false,
+                    lacks_returning: output.is_empty() && !matches!(cte.body, Dml::Query(_)),
                     traversal: None,
                 });
                 let materialized = cte.materialized == Some(true);
@@ -182,6 +185,7 @@ impl Binder<'_> {
             columns: columns.clone(),
             output: output.clone(),
             working: true,
+            lacks_returning: false,
             traversal,
         });
         let term = term_of(self, right)?;
@@ -219,6 +223,7 @@ impl Binder<'_> {
             columns,
             output: output.clone(),
             working: false,
+            lacks_returning: false,
             traversal: None,
         });
         if !all {
@@ -249,6 +254,10 @@ impl Binder<'_> {
     pub(crate) fn cte_reference(&mut self, name: &str) -> Result<Option<Named>> {
         let Some(at) = self.ctes.iter().rposition(|entry| entry.name == name) else { return Ok(None) };
         let entry = &self.ctes[at];
+        if entry.lacks_returning {
+            let message = format!("WITH query \"{name}\" does not have a RETURNING clause");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         let id = entry.id;
         let columns = entry.columns.clone();
         let output = entry.output.clone();

@@ -48,7 +48,7 @@ impl Binder<'_> {
         let mut choice = None;
         let arbiter = match &clause.target {
             None => None,
-            Some(wanted) => match self.arbiter(wanted, target, &mut choice) {
+            Some(wanted) => match self.arbiter(wanted, target, &existing.alias, &mut choice) {
                 // A definition does not store an inferred arbiter, and a dump creates routines before keys.
                 Err(error) if self.recorder.is_some() && error.state() == SqlState::INVALID_COLUMN_REFERENCE => {
                     Some(None)
@@ -132,6 +132,7 @@ impl Binder<'_> {
         &mut self,
         wanted: &ConflictTarget,
         target: &WriteTarget,
+        alias: &str,
         choice: &mut Option<ArbiterChoice>,
     ) -> Result<Option<Arc<Index>>> {
         let table = target.table.newest();
@@ -153,7 +154,7 @@ impl Binder<'_> {
                 let is_plain = |key: &&ConflictKey| key.collation.is_none() && key.class.is_none();
                 let names: Vec<_> = keys.iter().filter(is_plain).filter_map(|key| key.expr.as_name()).collect();
                 if names.len() < keys.len() || predicate.is_some() {
-                    return self.inferred(keys, predicate.as_ref(), table, choice);
+                    return self.inferred(keys, predicate.as_ref(), table, alias, choice);
                 }
                 let mut wanted = Vec::with_capacity(names.len());
                 for ident in names {
@@ -189,10 +190,13 @@ impl Binder<'_> {
         keys: &[ConflictKey],
         predicate: Option<&Expr>,
         table: &Table,
+        alias: &str,
         choice: &mut Option<ArbiterChoice>,
     ) -> Result<Option<Arc<Index>>> {
-        let wanted: Vec<Scalar> = keys.iter().map(|key| self.over_row(&key.expr, table)).collect::<Result<_>>()?;
-        let condition = predicate.map(|predicate| self.over_row_with_parameters(predicate, table)).transpose()?;
+        let wanted: Vec<Scalar> =
+            keys.iter().map(|key| self.over_row(&key.expr, table, alias)).collect::<Result<_>>()?;
+        let condition =
+            predicate.map(|predicate| self.over_row_with_parameters(predicate, table, alias)).transpose()?;
         // All deterministic collations, and all operator classes that accept a key's type, agree on which values are equal.
         let mut collated = Vec::new();
         for (key, bound) in keys.iter().zip(&wanted) {

@@ -17,6 +17,9 @@ use crate::plan::{JoinKind, Recheck};
 
 impl Binder<'_> {
     pub(crate) fn merge(&mut self, merge: &ast::Merge, parent: Option<&Scope<'_>>) -> Result<Query> {
+        if merge.with.as_ref().is_some_and(|with| with.recursive) {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "WITH RECURSIVE is not supported for MERGE statement"));
+        }
         let ast::WriteTarget { relation, alias, .. } = &merge.target;
         let write = write_of(merge);
         let target = self.find_target(relation, write)?;

@@ -86,6 +86,10 @@ impl Binder<'_> {
             let exists = self.row_exists(change, is_old);
             let target = &namespace.items[target];
             let mut item = self.returned_row(name, target, scan, old_first.filter(|_| is_old), &exists);
+            // An update may have moved the row from another partition.
+            let is_known = !(is_old && has_old_values && scan.table.is_partitioned());
+            let table = target.system_column("tableoid")?;
+            item.returned_table = table.map(|table| is_known.then(|| Box::new(only_if(&exists, table))));
             self.record_returned_row(target, is_old, &mut item)?;
             markers.push((marker, only_if(&exists, Scalar::bool(true))));
             let added = Namespace { items: vec![Item { marker: Some(marker), ..item }], merged: Some(Vec::new()) };
@@ -113,6 +117,9 @@ impl Binder<'_> {
             self.columns.infos[id].origin = origin;
             exprs.push((id, scalar));
             output.push(Output { name: item.name, id });
+        }
+        if exprs.is_empty() {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "RETURNING must have at least one column"));
         }
         Ok(Returned { returning: Some(exprs), old_first, output })
     }
