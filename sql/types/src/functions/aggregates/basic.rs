@@ -442,7 +442,7 @@ table! {
         DataType::TEXT; DataType::BPCHAR; DataType::CITEXT; DataType::DATE; DataType::TIME; DataType::TIMESTAMP;
         DataType::TIMESTAMPTZ; DataType::INTERVAL; DataType::OID; DataType::TID; DataType::PG_LSN;
         DataType::TIMETZ; DataType::INET; DataType::MONEY; DataType::BYTEA; DataType::XID8;
-        DataType::new(BaseType::AnyArray); DataType::new(BaseType::AnyEnum);
+        DataType::new(BaseType::AnyArray); DataType::new(BaseType::AnyEnum); DataType::RECORD;
     }
     bits { INT2; INT4; INT8; }
 }
