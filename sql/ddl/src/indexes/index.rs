@@ -83,10 +83,14 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
     let command = if statement.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
     let _progress = work.report_build(command, &table, index.oid)?;
     let mut changed = Table::clone(&table);
-    if statement.concurrently && !work.is_temporary(table.schema) {
+    if statement.concurrently && work.can_build_elsewhere(&table) {
         work.refuse_local_constant()?;
         changed.indexes.push(work.create_online(&table, &index)?);
     } else {
+        if statement.concurrently {
+            // The weaker lock has let writers go on.
+            work.lock(table.oid, TableLockMode::ShareRowExclusive)?;
+        }
         changed.indexes.push(work.build_locked(&table, index)?);
     }
     work.put_table(changed)?;

@@ -81,6 +81,15 @@ impl Drop for WrittenKeys<'_> {
 type Items = Vec<(Vec<u8>, Vec<u8>)>;
 
 impl DdlTransaction<'_> {
+    /// Returns whether other transactions see all rows of a table, so that they can build its indexes. An event trigger or an
+    /// earlier statement of a pipeline may have written rows that are not committed yet.
+    pub fn can_build_elsewhere(&self, table: &Table) -> bool {
+        let transaction = self.context.transaction;
+        !self.is_temporary(table.schema)
+            && !transaction.is_own_tree(table.tree)
+            && !transaction.has_written_to(table.tree)
+    }
+
     /// Runs DDL in a transaction of its own, which is committed. It shares the session's locks, and does not see this one's changes.
     pub fn autonomous<T>(&self, run: impl FnOnce(&mut DdlTransaction<'_>) -> Result<T>) -> Result<T> {
         let outer = self.context;

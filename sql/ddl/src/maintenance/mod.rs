@@ -245,7 +245,9 @@ pub(super) fn reindex(work: &mut DdlTransaction<'_>, statement: &Reindex) -> Res
             work.notice(SqlState::SUCCESSFUL_COMPLETION, message.to_owned());
         }
         for table in tables.iter().filter(|table| table.primary_key.is_some() || !table.indexes.is_empty()) {
-            if work.is_temporary(table.schema) {
+            if !work.can_build_elsewhere(table) {
+                work.lock(table.oid, TableLockMode::AccessExclusive)?;
+                work.refresh()?;
                 rebuild(work, table.oid, None, false)?;
                 continue;
             }
@@ -350,7 +352,10 @@ fn rebuild_trees(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, c
     let _progress =
         work.report_build(if concurrently { "REINDEX CONCURRENTLY" } else { "REINDEX" }, &old, only.unwrap_or(0))?;
     let is_chosen = |index: &Index| only.is_none_or(|oid| oid == index.oid);
-    let is_online = concurrently && !work.is_temporary(old.schema);
+    let is_online = concurrently && work.can_build_elsewhere(&old);
+    if concurrently && !is_online {
+        work.lock(table, TableLockMode::AccessExclusive)?;
+    }
     // The statement outlasts the table's present users, as in PostgreSQL, even if only the primary key is left to skip.
     if is_online && old.primary_key.is_some() && old.indexes.is_empty() {
         work.context.transaction.wait_for_lockers(work.catalog.lock_key(table), TableLockMode::AccessExclusive)?;

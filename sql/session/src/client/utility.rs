@@ -132,13 +132,17 @@ impl Session {
                 done(&self.runner()?.create_table_as_execute(create, &prepared, &values)?)
             }
             Statement::Ddl(statement) => {
-                if (self.in_pipeline || self.transaction_status() == TransactionStatus::InTransaction)
+                let is_in_block = self.is_in_block(parsed);
+                // These statements work in other transactions, which would not see the earlier statements of a message.
+                let must_be_alone = matches!(**statement, Ddl::CreateIndex(_) | Ddl::Reindex(_) | Ddl::Drop(_));
+                if (self.in_pipeline
+                    || self.transaction_status() == TransactionStatus::InTransaction
+                    || is_in_block && must_be_alone)
                     && let Some(command) = alluvium_ddl::forbidden_in_block(statement)
                 {
                     let message = format!("{command} cannot run inside a transaction block");
                     return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
                 }
-                let is_in_block = self.is_in_block(parsed);
                 // It must be able to undo `default_transaction_read_only`.
                 if matches!(**statement, Ddl::AlterSystem(_)) && !is_in_block && !self.context.server.store.is_standby()
                 {
