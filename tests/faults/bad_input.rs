@@ -134,7 +134,11 @@ async fn statements_beyond_the_limits_are_refused_and_the_session_lives() {
         ("a long varchar", "INSERT INTO t VALUES (1, '', 'abcd')".to_owned(), &["22001"]),
         ("an overflow", "SELECT 2147483647 + 1".to_owned(), &["22003"]),
         ("a division by zero", "SELECT 1 / 0".to_owned(), &["22012"]),
-        ("an event trigger", "CREATE EVENT TRIGGER x ON login EXECUTE FUNCTION f()".to_owned(), &["0A000"]),
+        (
+            "an event trigger",
+            "CREATE EVENT TRIGGER x ON login WHEN TAG IN ('x') EXECUTE FUNCTION f()".to_owned(),
+            &["0A000"],
+        ),
     ] {
         let found = state(client.simple_query(&statement).await);
         assert!(wanted.contains(&found.as_str()), "{what}: {found}");

@@ -38,7 +38,7 @@ fn a_stream_begins_exactly_after_its_snapshot_on_the_primary_and_on_a_replica() 
         let next = run(address, &format!("{import} SELECT max(id) + 1 FROM t"));
         consumer.start(Lsn::ZERO);
         assert_eq!(consumer.transaction().0, [next]);
-        assert!(error_of(address, &import).contains("22023"), "the next command ends the export");
+        assert!(error_of(address, &import).contains("42704"), "the next command ends the export");
         assert!(error_of(program.address, "SELECT pg_drop_replication_slot('s')").contains("55006"));
         consumer.stop();
         consumer.query("DROP_REPLICATION_SLOT s WAIT");

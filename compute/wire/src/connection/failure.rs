@@ -40,7 +40,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Rolls the statement back, and waits for the commits on which its error may depend. Returns the error to report:
     /// `error`, or the reason why the wait failed.
-    async fn roll_back_and_confirm(&mut self, error: SqlError) -> SqlError {
+    pub(super) async fn roll_back_and_confirm(&mut self, error: SqlError) -> SqlError {
         // The rollback clears the interrupt. It comes first, so that other sessions do not wait for its locks meanwhile.
         let interrupted = self.hooks.interrupt.check();
         if self.session.commit_is_quick() {

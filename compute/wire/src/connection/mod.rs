@@ -15,6 +15,7 @@ mod execute;
 mod failure;
 mod flush;
 mod function_call;
+mod login_triggers;
 mod notices;
 mod reload;
 mod replication;
@@ -146,10 +147,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     }
 
     async fn serve(&mut self) -> End {
-        self.ready();
+        let mut outcome = self.begin_session().await;
         loop {
-            match self.serve_one().await {
-                Ok(()) => {}
+            match outcome {
+                Ok(()) => outcome = self.serve_one().await,
                 Err(End::Fatal(error)) => {
                     self.limit_exception_to_blocks();
                     self.withdraw_all_answers();

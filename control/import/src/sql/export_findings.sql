@@ -8,6 +8,9 @@ UNION ALL SELECT 'error', 'default_transaction_read_only', 'is set for the datab
 UNION ALL SELECT 'error', format('TRIGGER %s %s', tgrelid::regclass, tgname),
         'is enabled as ALWAYS or REPLICA, and would fire for replicated rows; use ENABLE TRIGGER or DISABLE TRIGGER'
     FROM pg_trigger WHERE tgenabled IN ('A', 'R') AND tgname <> 'alluvium_fence'
+UNION ALL SELECT 'error', 'EVENT TRIGGER ' || evtname,
+    'fires on login, and its writes would refuse every login to a read-only side; disable it until the export has finished'
+    FROM pg_event_trigger WHERE evtevent = 'login' AND evtenabled <> 'D'
 UNION ALL SELECT 'warning', 'PUBLICATION ' || pubname, 'is not exported' FROM pg_publication
 UNION ALL SELECT 'warning', 'SUBSCRIPTION ' || subname, 'is not exported, and must be disabled before the cutover'
     FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()

@@ -28,6 +28,9 @@ UNION ALL SELECT 'warning', 'encoding ' || getdatabaseencoding(), 'becomes UTF8;
     WHERE getdatabaseencoding() <> 'UTF8'
 UNION ALL SELECT 'warning', 'TABLESPACE ' || spcname, 'is replaced by the default tablespace'
     FROM pg_tablespace WHERE spcname !~ '^pg_' AND oid IN (SELECT reltablespace FROM pg_class)
+UNION ALL SELECT 'error', 'EVENT TRIGGER ' || evtname,
+    'fires on login, and its writes would refuse every login to a read-only side; disable it until the import has finished'
+    FROM pg_event_trigger WHERE evtevent = 'login' AND evtenabled <> 'D'
 UNION ALL SELECT 'warning', 'PUBLICATION ' || pubname, 'is not imported' FROM pg_publication
 UNION ALL SELECT 'warning', 'SUBSCRIPTION ' || subname, 'is not imported, and must be disabled before the cutover'
     FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()

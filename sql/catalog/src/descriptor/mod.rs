@@ -771,6 +771,9 @@ pub struct Database {
     /// Whether changes are captured for all tables of the database, and not only for published tables.
     #[serde(default, skip_serializing_if = "is_default")]
     pub captures_all: bool,
+    /// Whether the database has an event trigger on `login`. Other databases can show this without reading its catalog.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_login_triggers: bool,
     /// ALTER DATABASE … SET.
     pub settings: Vec<(String, String)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -789,6 +792,7 @@ impl Database {
             locale: Locale::default(),
             shares_oids: false,
             captures_all: false,
+            has_login_triggers: false,
             connection_limit: -1,
             settings: Vec::new(),
             privileges: Vec::new(),

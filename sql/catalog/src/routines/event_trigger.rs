@@ -1,4 +1,4 @@
-//! Event triggers: functions that run before and after the DDL statements of a database.
+//! Event triggers: functions that run before and after the DDL statements of a database, or when a client logs in.
 
 use std::sync::Arc;
 
@@ -28,11 +28,13 @@ pub enum DdlEvent {
     /// Before `End`, if the statement has dropped anything.
     Drop,
     End,
+    /// After a client has been authenticated, and before its first statement.
+    Login,
 }
 
 impl DdlEvent {
     /// All events, in the order of firing.
-    pub const ALL: [Self; 4] = [Self::Start, Self::Rewrite, Self::Drop, Self::End];
+    pub const ALL: [Self; 5] = [Self::Login, Self::Start, Self::Rewrite, Self::Drop, Self::End];
 
     /// Returns the event's name in SQL.
     pub fn name(self) -> &'static str {
@@ -41,11 +43,17 @@ impl DdlEvent {
             Self::Rewrite => "table_rewrite",
             Self::Drop => "sql_drop",
             Self::End => "ddl_command_end",
+            Self::Login => "login",
         }
     }
 }
 
 impl Catalog {
+    /// Returns whether the database has an event trigger on `login`, even a disabled one.
+    pub fn has_login_triggers(&self) -> bool {
+        self.event_triggers().any(|found| found.event == DdlEvent::Login)
+    }
+
     /// An event trigger by name.
     pub fn event_trigger_by_name(&self, name: &str) -> Option<&Arc<EventTrigger>> {
         self.event_triggers().find(|found| found.name == name)

@@ -211,7 +211,10 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDatabase) 
         require_template_locale(work, template, &database.locale)?;
     }
     match template {
-        Some(template) => database.shares_oids = super::template::copy(work, &template, database.oid)?,
+        Some(template) => {
+            database.shares_oids = super::template::copy(work, &template, database.oid)?;
+            database.has_login_triggers = template.has_login_triggers;
+        }
         None => work.put_in(database.oid, Object::Schema(Schema::public()))?,
     }
     work.put(Object::Database(database))

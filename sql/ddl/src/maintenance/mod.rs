@@ -257,6 +257,7 @@ pub(super) fn reindex(work: &mut DdlTransaction<'_>, statement: &Reindex) -> Res
                 work.refresh()?;
                 rebuild(work, table.oid, None, concurrently)
             })?;
+            work.note_reindexed(table.oid, None);
         }
         // Waits until those commits are durable.
         work.next_step_at_newest()?;
@@ -289,6 +290,7 @@ fn reindex_relation(
         (found @ Relation::System(_), ReindexScope::Table) => work.require_owner(found.owner(), "table", found.name()),
         (Relation::Index(found), ReindexScope::Index) if found.index.is_none() => {
             notice_primary_key(work, &found.table);
+            work.note_reindexed(found.table.oid, Some(found.oid()));
             Ok(())
         }
         (Relation::Index(found), ReindexScope::Index) => {
@@ -337,6 +339,7 @@ fn rebuild_lock(concurrently: bool) -> TableLockMode {
 /// Gives all secondary indexes of a locked table, or `only` one, a new tree, and marks them as ready.
 fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurrently: bool) -> Result<()> {
     rebuild_trees(work, table, only, concurrently)?;
+    work.note_reindexed(table, only);
     let is_rebuilt = |index: &Oid| only.is_none_or(|oid| oid == *index);
     let Some(marked) = work.catalog.table(table).filter(|table| table.marks.unready.iter().any(is_rebuilt)) else {
         return Ok(());

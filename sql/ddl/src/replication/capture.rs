@@ -181,7 +181,8 @@ impl DdlTransaction<'_> {
     pub fn put_unlocked_database(&mut self, database: Database) -> Result<()> {
         self.lock(database.oid, TableLockMode::ShareUpdateExclusive)?;
         self.refresh()?;
-        let Some(captures_all) = self.catalog.database(database.oid).map(|now| now.captures_all) else { return Ok(()) };
-        self.put(Object::Database(Database { captures_all, ..database }))
+        let Some(now) = self.catalog.database(database.oid) else { return Ok(()) };
+        let Database { captures_all, has_login_triggers, .. } = **now;
+        self.put(Object::Database(Database { captures_all, has_login_triggers, ..database }))
     }
 }

@@ -130,6 +130,7 @@ impl Server {
         settings.take_changed_reports();
         let mut session = self.new_session(request, settings, login_role, database, interrupt, true)?;
         session.settings_version = own.version();
+        session.has_login_triggers = own.has_login_triggers();
         self.activity.enter(session.context.activity.clone(), role, database)?;
         self.usage.enter(&session.context.connection.usage, &self.catalogs);
         invalid.into_iter().for_each(|error| session.notify(Severity::Warning, error));
@@ -211,6 +212,7 @@ impl Server {
             logged: None,
             uncommitted: None,
             settings_version: 0,
+            has_login_triggers: false,
             failed_files: Default::default(),
         })
     }

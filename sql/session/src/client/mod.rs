@@ -9,6 +9,7 @@ mod first_password;
 mod fragment;
 mod function_call;
 mod log_event;
+mod login_triggers;
 pub(crate) mod portal;
 mod portal_map;
 mod prepared;
@@ -57,6 +58,8 @@ pub struct Session {
     uncommitted: Option<Uncommitted>,
     /// The catalog version at which the session last applied the values of ALTER SYSTEM.
     settings_version: u64,
+    /// Whether the database had an event trigger on `login` when the session began.
+    has_login_triggers: bool,
 }
 
 impl Session {

@@ -5,6 +5,7 @@ mod client;
 mod encodings;
 mod function_calls;
 mod lock_waits;
+mod login_triggers;
 mod notices;
 #[cfg(target_arch = "x86_64")]
 mod shared_mutexes;

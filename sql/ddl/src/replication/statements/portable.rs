@@ -31,6 +31,8 @@ pub fn is_replicable(statement: &Ddl) -> bool {
             ..
         }) => false,
         Ddl::ReassignOwned(_) => true,
+        // It fires event triggers, but changes no definition.
+        Ddl::Reindex(_) => false,
         _ => crate::fires_event_triggers(statement),
     }
 }

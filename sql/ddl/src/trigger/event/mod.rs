@@ -8,7 +8,7 @@ pub(crate) mod tags;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::{Object, ObjectKind};
-use alluvium_catalog::{DdlEvent, EventTrigger, Firing, Oid, Table, class};
+use alluvium_catalog::{Database, DdlEvent, EventTrigger, Firing, Oid, Table, class};
 use alluvium_syntax::ast::{self, AlterEventTrigger, CreateEventTrigger, FunctionName, RoutineSignature};
 use alluvium_types::BaseType;
 
@@ -26,7 +26,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateEventTrigg
     let function = lock_function(work, &statement.function)?;
     let oid = work.allocate_oid()?;
     let owner = work.context.role;
-    work.put(Object::EventTrigger(EventTrigger { oid, name, owner, event, function, firing: Firing::Origin, tags }))
+    work.put(Object::EventTrigger(EventTrigger { oid, name, owner, event, function, firing: Firing::Origin, tags }))?;
+    if event == DdlEvent::Login { work.update_login_flag() } else { Ok(()) }
 }
 
 /// ALTER EVENT TRIGGER … ENABLE and DISABLE.
@@ -36,10 +37,10 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterEventTrigger
 }
 
 fn event(name: &str) -> Result<DdlEvent> {
-    DdlEvent::ALL.into_iter().find(|event| event.name() == name).ok_or_else(|| match name {
-        "login" => SqlError::unsupported(format!("the event {name}")),
-        _ => SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized event name \"{name}\"")),
-    })
+    DdlEvent::ALL
+        .into_iter()
+        .find(|event| event.name() == name)
+        .ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized event name \"{name}\"")))
 }
 
 fn lock_function(work: &mut DdlTransaction<'_>, name: &FunctionName) -> Result<Oid> {
@@ -86,6 +87,29 @@ impl DdlTransaction<'_> {
         self.lock(oid, TableLockMode::AccessExclusive)?;
         self.refresh()?;
         self.delete_comments(class::EVENT_TRIGGER, oid)?;
-        self.delete(ObjectKind::EventTrigger, oid)
+        let is_on_login = self.catalog.event_trigger(oid).is_some_and(|found| found.event == DdlEvent::Login);
+        self.delete(ObjectKind::EventTrigger, oid)?;
+        if is_on_login { self.update_login_flag() } else { Ok(()) }
+    }
+
+    /// Brings `pg_database.dathasloginevt` up to date, after a trigger on `login` has been created or dropped.
+    fn update_login_flag(&mut self) -> Result<()> {
+        self.lock(self.context.database, TableLockMode::ShareUpdateExclusive)?;
+        self.refresh()?;
+        let Some(old) = self.catalog.database(self.context.database) else { return Ok(()) };
+        let has_login_triggers = self.catalog.has_login_triggers();
+        self.put(Object::Database(Database { has_login_triggers, ..Database::clone(old) }))
+    }
+
+    /// Lists the indexes of a table, or `only` one of them, as the commands of a REINDEX statement.
+    pub(crate) fn note_reindexed(&self, table: Oid, only: Option<Oid>) {
+        let Some(journal) = self.journal else { return };
+        let Some(table) = self.catalog.table(table).filter(|table| !table.is_partitioned()) else { return };
+        for index in crate::indexes::order::oldest_first(table) {
+            if only.is_none_or(|oid| oid == index) {
+                let command = commands::Command::Object("REINDEX".to_owned(), (class::RELATION, index, 0));
+                journal.borrow_mut().commands.push(command);
+            }
+        }
     }
 }

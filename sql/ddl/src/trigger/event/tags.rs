@@ -25,8 +25,8 @@ fn fires(tag: &str) -> Option<bool> {
     match tag {
         "ALTER DEFAULT PRIVILEGES" | "COMMENT" | "CREATE TABLE AS" | "DROP OWNED" | "GRANT" | "REVOKE" => Some(true),
         "IMPORT FOREIGN SCHEMA" | "REFRESH MATERIALIZED VIEW" | "SECURITY LABEL" | "SELECT INTO" => Some(true),
-        "CREATE USER MAPPING" | "ALTER USER MAPPING" | "DROP USER MAPPING" => Some(true),
-        "ANALYZE" | "CLUSTER" | "REASSIGN OWNED" | "REINDEX" | "TRUNCATE TABLE" | "VACUUM" => Some(false),
+        "CREATE USER MAPPING" | "ALTER USER MAPPING" | "DROP USER MAPPING" | "REINDEX" => Some(true),
+        "ANALYZE" | "CLUSTER" | "REASSIGN OWNED" | "TRUNCATE TABLE" | "VACUUM" => Some(false),
         "GRANT ROLE" | "REVOKE ROLE" | "SELECT" | "INSERT" | "UPDATE" | "DELETE" | "MERGE" | "COPY" => Some(false),
         _ => {
             let (_, noun) = tag.split_once(' ').filter(|(verb, _)| matches!(*verb, "CREATE" | "ALTER" | "DROP"))?;
@@ -43,6 +43,10 @@ pub(super) fn of_filters(event: DdlEvent, filters: &[(Ident, Vec<String>)]) -> R
     }
     if filters.len() > 1 {
         return Err(syntax_error("filter variable \"tag\" specified more than once".to_owned()));
+    }
+    if event == DdlEvent::Login && !filters.is_empty() {
+        let message = "tag filtering is not supported for login event triggers";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     let checked = |written: &String| {
         let tag = written.to_ascii_uppercase();

@@ -70,6 +70,11 @@ impl Runner {
         self.fire_event_triggers(DdlEvent::Rewrite, tag, Arc::new(DdlEffects::of_rewrite(table, reason)))
     }
 
+    /// Fires the triggers of `login`.
+    pub(crate) fn fire_login(&self) -> Result<()> {
+        self.fire_event_triggers(DdlEvent::Login, "LOGIN", Arc::default())
+    }
+
     /// Returns whether a statement may fire event triggers. A read-only transaction fires none, because it refuses the
     /// statement or, on a replica, changes only temporary objects.
     fn may_fire_event_triggers(&self, statement: &Ddl) -> Result<bool> {
