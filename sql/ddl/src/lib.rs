@@ -202,6 +202,7 @@ fn run(
             outcome: Default::default(),
             owner_search_path: None,
             deferred_rechecks: None,
+            tables_with_virtual_columns: Vec::new(),
         };
         let tag = dispatch_and_collect(statement, &mut inner)?;
         inner.lock_published_tables(statement, &work.catalog)?;
@@ -309,6 +310,7 @@ fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag
         Ddl::CreateStatistics(create) => maintenance::statistics::create(work, create),
         Ddl::CreateCollation(create) => types::collation::create(work, create),
     }?;
+    work.require_same_virtual_columns()?;
     Ok(CommandTag(statement.tag()))
 }
 

@@ -41,6 +41,8 @@ pub(super) struct DdlTransaction<'a> {
     pub owner_search_path: Option<Vec<String>>,
     /// The constraint checks that are deferred while one statement changes the types of several columns.
     pub deferred_rechecks: Option<super::tables::retyped::Rechecks>,
+    /// The tables with virtual columns whose descriptors the statement has written.
+    pub tables_with_virtual_columns: Vec<Oid>,
 }
 
 /// The currently open storage-level statement. A DDL statement runs as a series of these steps. It is `None` if
@@ -98,6 +100,7 @@ impl<'a> DdlTransaction<'a> {
             outcome: Outcome::default(),
             owner_search_path: None,
             deferred_rechecks: None,
+            tables_with_virtual_columns: Vec::new(),
         })
     }
 
@@ -233,6 +236,9 @@ impl<'a> DdlTransaction<'a> {
         self.announce_table(&table)?;
         self.prepare_inheritance(&mut table)?;
         self.prepare_storage(&mut table)?;
+        if table.columns.iter().any(|column| column.is_virtual) {
+            self.tables_with_virtual_columns.push(table.oid);
+        }
         self.put(Object::Table(table))
     }
 

@@ -70,7 +70,7 @@ pub(super) fn require_overridable(inherited: &Column, is_virtual: bool) -> Resul
 }
 
 /// Fails with 42804 unless an existing column is generated in the same way as the column of its new parent. Their
-/// expressions may differ.
+/// expressions are not compared here.
 pub(super) fn require_same_generation(parent: &Column, child: &Column) -> Result<()> {
     if parent.generated.is_some() != child.generated.is_some() {
         let verb = if parent.generated.is_some() { "must" } else { "must not" };

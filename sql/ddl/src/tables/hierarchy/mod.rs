@@ -11,6 +11,7 @@ mod key;
 mod link;
 mod not_null;
 mod parts;
+mod virtual_columns;
 
 use std::sync::Arc;
 
