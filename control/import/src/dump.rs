@@ -26,9 +26,10 @@ impl Definition {
     /// Returns the statements for the target. A definition can call its owner's functions, which must not get the
     /// privileges of the importing role. The statements themselves are still authorized by that role, because an owner
     /// may lack the privilege to create its objects.
-    pub(crate) fn script(&self) -> String {
-        let Some(owner) = &self.owner else { return self.sql.clone() };
-        format!("SET alluvium.ddl_owner = {};\n{};\nRESET alluvium.ddl_owner", escape_literal(owner), self.sql)
+    pub(crate) fn script(&self, target_version: u32) -> String {
+        let sql = crate::versions::adapt(self, target_version);
+        let Some(owner) = &self.owner else { return sql };
+        format!("SET alluvium.ddl_owner = {};\n{sql};\nRESET alluvium.ddl_owner", escape_literal(owner))
     }
 
     fn is_about_schema(&self) -> bool {
@@ -84,7 +85,7 @@ pub fn split(mut script: &str) -> Option<Vec<Definition>> {
     let mut counts = BTreeMap::<String, usize>::new();
     while !script.is_empty() {
         let is_skipped = ["--", "\\", "\n", "SET default_table"].iter().any(|start| script.starts_with(start));
-        let length = if is_skipped { script.find('\n')? + 1 } else { line_length(script)? };
+        let length = if is_skipped { script.find('\n')? + 1 } else { length_until(script, b'\n')? };
         let (line, rest) = script.split_at(length);
         script = rest;
         if let Some(header) = line.strip_prefix("-- Name: ") {
@@ -113,15 +114,15 @@ pub fn split(mut script: &str) -> Option<Vec<Definition>> {
     Some(definitions)
 }
 
-/// The length up to the first line break outside quotes. Text inside a function's body must never be run as a statement.
-fn line_length(script: &str) -> Option<usize> {
+/// The length up to and including the first `separator` outside quotes. Text inside a function's body must never be run as a statement.
+pub(crate) fn length_until(script: &str, separator: u8) -> Option<usize> {
     let mut end = 0;
     loop {
-        end += script[end..].find(['\n', '\'', '"', '$'])?;
+        end += script[end..].find([char::from(separator), '\'', '"', '$'])?;
         let rest = &script[end..];
         let tag = rest[1..].find(|character: char| !character.is_ascii_alphabetic() && character != '_').unwrap_or(0);
         let quote = match rest.as_bytes()[0] {
-            b'\n' => return Some(end + 1),
+            byte if byte == separator => return Some(end + 1),
             b'$' if rest[1 + tag..].starts_with('$') => &rest[..tag + 2],
             // A parameter, such as $1.
             b'$' => {

@@ -40,6 +40,7 @@ mod state;
 mod stream;
 pub mod testing;
 mod transfer;
+mod versions;
 
 use std::sync::Arc;
 

@@ -24,6 +24,10 @@ const ATTRIBUTES: &str = "(SELECT string_agg(CASE WHEN is_set THEN word ELSE 'NO
 
 /// The first version in which a membership has the options INHERIT and SET, and CREATEROLE needs the ADMIN option.
 const MEMBERSHIP_OPTIONS_VERSION: u32 = 16;
+/// The first version with privileges on parameters.
+const PARAMETER_PRIVILEGES_VERSION: u32 = 15;
+/// The beginning of the label of a privilege on a parameter.
+const PARAMETER_LABEL: &str = "PARAMETER ";
 
 /// The record of a role or database property that has been applied.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,7 +141,34 @@ impl Globals {
                 globals.add(row.parse(0)?, &roles, row.parse(1)?, row.parse(2)?);
             }
         }
+        if source.version >= PARAMETER_PRIVILEGES_VERSION {
+            globals.add_parameter_privileges(source, &is_foreign)?;
+        }
         Ok(globals)
+    }
+
+    /// Adds the privileges on parameters. They apply in all databases, so PUBLIC and the target's own roles do not get them.
+    fn add_parameter_privileges(&mut self, source: &mut Server, is_foreign: &dyn Fn(&str) -> bool) -> Result<()> {
+        for row in source.rows(
+            "SELECT parname, privilege_type, rolname, bool_or(is_grantable)
+             FROM pg_parameter_acl, aclexplode(paracl) a LEFT JOIN pg_roles r ON r.oid = a.grantee
+             WHERE a.grantee <> 10 GROUP BY 1, 2, 3",
+        )? {
+            let parameter = row.text(0)?;
+            let privilege = row.text(1)?;
+            let role = row.optional(2)?;
+            let label = format!("{PARAMETER_LABEL}{parameter}, {privilege} for {}", role.unwrap_or("PUBLIC"));
+            let Some(role) = role.filter(|role| !is_foreign(role)) else {
+                self.warn(&label, "is not granted, because roles of the target would gain it");
+                continue;
+            };
+            let subject = format!("{privilege} ON PARAMETER {}", escape_identifier(parameter));
+            let grantee = escape_identifier(role);
+            let option = if row.text(3)? == "t" { " WITH GRANT OPTION" } else { "" };
+            let undo = format!("REVOKE {subject} FROM {grantee} CASCADE");
+            self.add(label, &[role], format!("GRANT {subject} TO {grantee}{option}"), undo);
+        }
+        Ok(())
     }
 
     fn add(&mut self, label: String, roles: &[&str], sql: String, undo: String) {
@@ -272,6 +303,7 @@ pub(crate) fn carry_back(context: &Context, state: &mut State, source: &mut Serv
         }
         let setting = label.strip_prefix("SETTING ").and_then(|rest| rest.split(' ').next());
         if subjects().all(|name| roles.contains(name))
+            && !label.starts_with(PARAMETER_LABEL)
             && setting.is_none_or(|key| settings.contains(&key.to_lowercase()))
         {
             context.say(format!("  {label} has changed at the target"));

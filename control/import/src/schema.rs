@@ -9,7 +9,7 @@ use postgres_protocol::escape::escape_literal;
 use crate::dump::Definition;
 use crate::server::Server;
 use crate::state::Plan;
-use crate::{Context, Finding, Level};
+use crate::{Context, Finding, Level, versions};
 
 /// Returns whether an error is transient rather than caused by its statement. Such an error must not be reported as a
 /// finding or cause an object to be skipped.
@@ -94,8 +94,10 @@ pub(crate) fn try_all(scratch: &mut Server, definitions: &[Definition], plan: &m
             if plan.late.contains(label) != is_late {
                 continue;
             }
-            match attempt(scratch, &definition.script())? {
+            let version = scratch.version;
+            match attempt(scratch, &definition.script(version))? {
                 Ok(notices) => {
+                    findings.extend(versions::warning(definition, version));
                     findings.extend(notices.iter().map(|notice| Finding::new(Level::Warning, label, notice.message())))
                 }
                 // It may depend on a late one, as the comment on an index does.
@@ -105,7 +107,12 @@ pub(crate) fn try_all(scratch: &mut Server, definitions: &[Definition], plan: &m
                 Err(error) => {
                     // Managed services give their own roles settings and memberships that no application needs.
                     let level = if definition.kind.is_empty() { Level::Warning } else { Level::Unsupported };
-                    findings.push(Finding::new(level, label, &format!("is not imported; {}", error.message())));
+                    let reason = if error.state() == SqlState::SYNTAX_ERROR && !scratch.is_alluvium {
+                        format!("uses a feature that PostgreSQL {version} lacks")
+                    } else {
+                        "is not imported".to_owned()
+                    };
+                    findings.push(Finding::new(level, label, &format!("{reason}; {}", error.message())));
                     plan.late.remove(label);
                     plan.refused.insert(label.clone());
                 }
@@ -120,7 +127,7 @@ fn naming(label: &str, error: &SqlError) -> SqlError {
 }
 
 pub(crate) fn create(target: &mut Server, definition: &Definition) -> Result<()> {
-    target.run(&definition.script()).map_err(|error| naming(&definition.label, &error))
+    target.run(&definition.script(target.version)).map_err(|error| naming(&definition.label, &error))
 }
 
 /// Creates an object in a transaction of its own, unless an earlier command has done so.

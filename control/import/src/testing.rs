@@ -2,3 +2,4 @@
 
 pub use crate::dump::{Definition, split};
 pub use crate::progress::{Meter, rows};
+pub use crate::versions::adapt;

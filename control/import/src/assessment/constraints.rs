@@ -33,7 +33,8 @@ impl CheckConstraint {
         let mut checks = BTreeMap::<String, Self>::new();
         for row in target.rows(&with_relations(include_str!("checks.sql")))? {
             let as_owner = |column: usize| -> Result<String> {
-                Ok(Definition { owner: Some(row.parse(1)?), sql: row.parse(column)?, ..Definition::default() }.script())
+                Ok(Definition { owner: Some(row.parse(1)?), sql: row.parse(column)?, ..Definition::default() }
+                    .script(target.version))
             };
             let check = Self {
                 label: row.parse(0)?,
