@@ -243,6 +243,21 @@ impl DdlTransaction<'_> {
         dependents.into_iter().map(whole).collect()
     }
 
+    /// Drops the extensions that have a member among the objects which a CASCADE has reached.
+    pub fn drop_extensions_of(&mut self, dependents: &[Target]) -> Result<()> {
+        for dependent in dependents {
+            let Some(oid) = self.requiring_extension(*dependent).map(|extension| extension.oid) else { continue };
+            self.lock(oid, TableLockMode::AccessExclusive)?;
+            self.refresh()?;
+            // The object may have left the extension during the wait.
+            if self.requiring_extension(*dependent).is_some_and(|extension| extension.oid == oid) {
+                self.cascade_notice(&[format!("drop cascades to {}", self.describe(Target::Extension(oid)))]);
+                self.drop_targets(vec![Target::Extension(oid)], true)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Fails with 2BP01 if the objects that a DROP names include a member of an extension, but not that extension.
     pub fn protect_extension_members(&self, roots: &[Target]) -> Result<()> {
         for member in roots {

@@ -766,7 +766,7 @@ impl DdlTransaction<'_> {
             }
             Target::Column(table, column) => {
                 let Some(table) = self.catalog.table(table).cloned() else { return Ok(()) };
-                self.drop_column(&table, &table.columns[column].name, true, true)
+                self.remove_column(&table, &table.columns[column].name, true, true)
             }
             Target::Default(oid, column) => {
                 if let Some(view) = self.catalog.view(oid).cloned() {

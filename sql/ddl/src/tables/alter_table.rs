@@ -536,7 +536,30 @@ impl DdlTransaction<'_> {
         readers.chain(members.map(|member| Target::PublicationMember(table.oid, member.oid))).collect()
     }
 
+    /// Executes DROP COLUMN. CASCADE also drops the extensions whose members depend on the column.
     pub(crate) fn drop_column(&mut self, old: &Arc<Table>, name: &str, if_exists: bool, cascade: bool) -> Result<()> {
+        let Some(at) = old.column(name).filter(|_| cascade) else {
+            return self.remove_column(old, name, if_exists, cascade);
+        };
+        let columns = generated_from(old, at).into_iter().chain([at]);
+        let users: Vec<Target> = columns.flat_map(|at| self.column_users(old, at)).collect();
+        self.drop_extensions_of(&users)?;
+        match self.catalog.table(old.oid).cloned() {
+            Some(table) if table.column(name).is_some() => self.remove_column(&table, name, if_exists, cascade),
+            // The column had a type of such an extension.
+            Some(_) => Ok(()),
+            None => {
+                let message = format!(
+                    "cannot DROP TABLE \"{}\" because it is being used by active queries in this session",
+                    old.name
+                );
+                Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
+            }
+        }
+    }
+
+    /// Drops a column of a locked table. No member of an extension may depend on the column.
+    pub(crate) fn remove_column(&mut self, old: &Arc<Table>, name: &str, if_exists: bool, cascade: bool) -> Result<()> {
         let Some(at) = old.column(name) else {
             let message = format!("column \"{name}\" of relation \"{}\" does not exist", old.name);
             if if_exists {
@@ -568,7 +591,7 @@ impl DdlTransaction<'_> {
         self.drop_targets(keys.into_iter().map(|(table, key)| Target::ForeignKey(table, key)).collect(), true)?;
         for column in generated {
             let table = table_of(self, old.oid)?;
-            self.drop_column(&table, &old.columns[column].name, true, true)?;
+            self.remove_column(&table, &old.columns[column].name, true, true)?;
         }
         views
             .iter()

@@ -172,6 +172,15 @@ impl Recursion<'_, '_> {
             );
         }
         self.on_table()?;
+        if self.only {
+            // The column becomes local even if another parent has it, so that it outlives that parent's column too.
+            for child in self.work.children_of(self.table.oid) {
+                self.work.change_table(child, |child| {
+                    let at = child.column(name);
+                    child.inheritance.inherited_columns.retain(|other| Some(*other) != at);
+                })?;
+            }
+        }
         self.drop_inherited(self.table.oid, &|work, child| {
             let is_inherited = child.column(name).is_some_and(|at| child.inheritance.inherited_columns.contains(&at));
             if !is_inherited || work.catalog.column_inheritance_count(child, name) > 0 {
