@@ -120,6 +120,17 @@ pub fn is_verifier(text: &str) -> bool {
         && keys.split_once(':').is_some_and(|(stored, server)| well_formed(stored, 44) && well_formed(server, 44))
 }
 
+/// Returns whether a text is a verifier of this password.
+pub fn is_verifier_of(text: &str, password: &str) -> crate::error::Result<bool> {
+    let mut parts = text.split(['$', ':']).skip(1);
+    let iterations = parts.next().and_then(|count| count.parse().ok());
+    let salt = parts.next().and_then(|salt| STANDARD.decode(salt).ok());
+    match iterations.zip(salt) {
+        Some((iterations, salt)) if is_verifier(text) => Ok(verifier(password, &salt, iterations)? == text),
+        _ => Ok(false),
+    }
+}
+
 /// Whether a stored password is an MD5 hash: `md5`, and the 32 hexadecimal digits of the password followed by the role's name.
 pub fn is_md5_hash(text: &str) -> bool {
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');

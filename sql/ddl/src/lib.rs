@@ -219,7 +219,7 @@ pub fn bind_copy_filter(
     context: &DdlContext<'_>,
 ) -> Result<plan::Expr> {
     in_statement(context, |work| {
-        let definition = work.define_condition(filter, table, "WHERE")?;
+        let definition = work.redefine_condition(filter, table, "WHERE")?;
         if definition.columns().any(|at| table.columns[at].generated.is_some()) {
             let message = "generated columns are not supported in COPY FROM WHERE conditions";
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));

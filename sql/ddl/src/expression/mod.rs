@@ -20,9 +20,37 @@ pub(super) fn domain_scope(data_type: DataType) -> [(String, DataType); 1] {
 }
 
 impl DdlTransaction<'_> {
+    /// Binds a new definition like [`Self::bind_and_lock`], and checks that the role may use its types.
+    pub fn define(&mut self, bind: impl Fn(Definer, &PlanContext<'_>) -> Result<Definition>) -> Result<Definition> {
+        let definition = self.bind_and_lock(&bind)?;
+        self.require_usable_types(&definition).map(|()| definition)
+    }
+
+    /// Fails with 42501 unless the role has USAGE on the user-defined types that a definition names. The definition would keep their owners
+    /// from changing or dropping them.
+    pub fn require_usable_types(&self, definition: &Definition) -> Result<()> {
+        definition.dependencies().iter().try_for_each(|on| match *on {
+            Dependency::Type(custom) => self.require_type_usage(DataType { custom, ..DataType::RECORD }),
+            _ => Ok(()),
+        })
+    }
+
+    /// Binds an existing expression over the rows of a table again. The role needs no privilege on its types.
+    pub fn redefine_over(&mut self, expr: &Expr, table: &Table, target: Option<DataType>) -> Result<Definition> {
+        let columns = ScalarColumns { relation: &table.name, columns: &scope(table) };
+        self.bind_and_lock(&|definer, context| definer.expression(expr, columns, target, context))
+    }
+
+    /// Binds a condition like [`Self::define_condition`], if it exists already or is not stored. The role needs no privilege on its types.
+    pub fn redefine_condition(&mut self, expr: &Expr, table: &Table, clause: &str) -> Result<Definition> {
+        let columns = ScalarColumns { relation: &table.name, columns: &scope(table) };
+        self.redefine_over(expr, table, Some(DataType::BOOL))
+            .map_err(|error| self.condition_error(error, expr, columns, clause))
+    }
+
     /// Binds a definition and locks what it refers to. It is bound again after new locks, because a name may have come to mean
     /// another object while one was awaited.
-    pub fn define(&mut self, bind: impl Fn(Definer, &PlanContext<'_>) -> Result<Definition>) -> Result<Definition> {
+    fn bind_and_lock(&mut self, bind: &dyn Fn(Definer, &PlanContext<'_>) -> Result<Definition>) -> Result<Definition> {
         let mut locked: Vec<Oid> = Vec::new();
         loop {
             let context = PlanContext { source: self.source, ..self.plan_context() };

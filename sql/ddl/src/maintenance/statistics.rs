@@ -42,6 +42,11 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateStatistics
             (schema, name.name)
         }
         None => {
+            work.catalog.require_schema_privilege(
+                work.context.role,
+                table.schema,
+                alluvium_catalog::Privilege::Create,
+            )?;
             let parts = statement.keys.iter().map(|key| key.as_name().map_or("expr", |name| name.name.as_str()));
             (table.schema, work.free_statistics_name(&table, &parts.collect::<Vec<_>>())?)
         }

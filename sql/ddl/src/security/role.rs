@@ -144,7 +144,13 @@ impl DdlTransaction<'_> {
 
 /// The stored form of a role's password, by `password_encryption`; the empty one has none.
 fn password(work: &DdlTransaction<'_>, text: &str, role: &str) -> Result<Option<String>> {
-    if text.is_empty() {
+    /// The maximum length of a stored verifier, as in PostgreSQL.
+    const MAX_VERIFIER_BYTES: usize = 512;
+    if text.len() > MAX_VERIFIER_BYTES && scram::is_verifier(text) {
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "encrypted password is too long")
+            .with_detail(format!("Encrypted passwords must be no longer than {MAX_VERIFIER_BYTES} bytes.")));
+    }
+    if text.is_empty() || text == md5_hash("", role) || scram::is_verifier_of(text, "")? {
         work.notice(SqlState::SUCCESSFUL_COMPLETION, "empty string is not a valid password, clearing password");
         return Ok(None);
     }
@@ -162,13 +168,17 @@ fn password(work: &DdlTransaction<'_>, text: &str, role: &str) -> Result<Option<
         if scram::is_md5_hash(text) {
             return Ok(Some(text.to_owned()));
         }
-        let digest = Md5::new().chain_update(text).chain_update(role).finalize();
-        return Ok(Some(digest.iter().fold("md5".to_owned(), |hash, byte| hash + &format!("{byte:02x}"))));
+        return Ok(Some(md5_hash(text, role)));
     }
     let mut salt = [0; scram::SALT_BYTES];
     (work.context.random)(&mut salt);
     let iterations = session.setting("scram_iterations").ok().and_then(|count| count.parse().ok());
     scram::verifier(text, &salt, iterations.unwrap_or(scram::ITERATIONS)).map(Some)
+}
+
+fn md5_hash(password: &str, role: &str) -> String {
+    let digest = Md5::new().chain_update(password).chain_update(role).finalize();
+    digest.iter().fold("md5".to_owned(), |hash, byte| hash + &format!("{byte:02x}"))
 }
 
 /// ALTER ROLE … RENAME TO.

@@ -85,6 +85,7 @@ impl LikeClauses {
                 let owner = OwningColumn { name: &column.name, position };
                 copy.identity = Some(work.new_identity(table, owner, column.data_type, identity.always, &spec)?);
             }
+            copy.default.iter().try_for_each(|default| work.require_usable_types(default))?;
             work.add_own_column(table, copy)?;
         }
         self.0.push((like, source));

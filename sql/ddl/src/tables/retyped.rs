@@ -34,7 +34,7 @@ impl Rechecks {
 impl DdlTransaction<'_> {
     /// Binds an expression again that reads a column with a new type. Its conversions are derived anew, as in PostgreSQL.
     pub(crate) fn retyped_definition(&mut self, definition: &Definition, table: &Table) -> Result<Definition> {
-        self.define_over(&self.with_all_casts(definition, table)?, table, None)
+        self.redefine_over(&self.with_all_casts(definition, table)?, table, None)
     }
 
     /// Rebinds a condition that reads a column whose type has changed. `clause` names the condition in messages.
@@ -44,7 +44,7 @@ impl DdlTransaction<'_> {
         table: &Table,
         clause: &str,
     ) -> Result<Definition> {
-        self.define_condition(&self.with_all_casts(condition, table)?, table, clause)
+        self.redefine_condition(&self.with_all_casts(condition, table)?, table, clause)
     }
 
     fn with_all_casts(&self, definition: &Definition, table: &Table) -> Result<Expr> {
@@ -88,7 +88,7 @@ impl DdlTransaction<'_> {
         let Some(needed) = cast.filter(|cast| cast.context <= CastContext::Assignment).map(|cast| cast.oid) else {
             return Ok(old.clone());
         };
-        self.define_over(&old.expression_with_casts(Some(table), [needed])?, table, Some(to))
+        self.redefine_over(&old.expression_with_casts(Some(table), [needed])?, table, Some(to))
     }
 
     /// The constraints on a column that gets new values, with the tables of its foreign keys locked.
