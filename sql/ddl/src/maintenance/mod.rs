@@ -50,7 +50,7 @@ impl Options {
     /// Checks the options of a command.
     fn new(options: &[UtilityOption], command: &str, known: &[&'static str]) -> Result<Self> {
         let syntax = |message: String| SqlError::new(SqlState::SYNTAX_ERROR, message);
-        let mut enabled = Vec::new();
+        let mut enabled = vec!["process_main", "process_toast"];
         for option in options {
             let Some(name) = known.iter().copied().find(|known| *known == option.name.name) else {
                 return Err(syntax(format!("unrecognized {command} option \"{}\"", option.name.name)));
@@ -58,12 +58,15 @@ impl Options {
             match name {
                 "tablespace" => super::tables::options::require_default_tablespace(Some(&Ident::new(option.text()?)))?,
                 "index_cleanup" if option.text().is_ok_and(|value| value.eq_ignore_ascii_case("auto")) => {}
-                "parallel" if option.text().is_ok_and(|workers| matches!(workers.parse(), Ok(0..=1024_u16))) => {}
-                "parallel" => return Err(syntax("parallel workers for vacuum must be between 0 and 1024".into())),
-                "process_main" | "only_database_stats" if option.boolean()? != (name == "process_main") => {
-                    return Err(SqlError::unsupported(format!("{command} option \"{name}\"")));
+                "parallel" if option.text().is_ok_and(|workers| workers == "0") => {}
+                "parallel" if option.text().is_ok_and(|workers| matches!(workers.parse(), Ok(1..=1024_u16))) => {
+                    enabled.push(name)
                 }
-                "buffer_usage_limit" => return Err(SqlError::unsupported(format!("{command} option \"{name}\""))),
+                "parallel" => return Err(syntax("parallel workers for vacuum must be between 0 and 1024".into())),
+                "buffer_usage_limit" => {
+                    check_buffer_usage_limit(&option.text()?)?;
+                    enabled.push(name);
+                }
                 _ if option.boolean()? => enabled.push(name),
                 _ => enabled.retain(|other| *other != name),
             }
@@ -84,6 +87,43 @@ impl Options {
 
     fn has(&self, name: &str) -> bool {
         self.0.contains(&name)
+    }
+
+    /// Fails with 0A000 if options of VACUUM contradict each other.
+    fn require_consistent(&self, lists_tables: bool) -> Result<()> {
+        let is_full = self.has("full");
+        let is_only_stats = self.has("only_database_stats");
+        let has_work = ["analyze", "full", "freeze", "skip_locked", "disable_page_skipping", "skip_database_stats"]
+            .iter()
+            .any(|name| self.has(name));
+        let refusals = [
+            (is_full && self.has("parallel"), "VACUUM FULL cannot be performed in parallel"),
+            (
+                is_full && self.has("buffer_usage_limit") && !self.has("analyze"),
+                "BUFFER_USAGE_LIMIT cannot be specified for VACUUM FULL",
+            ),
+            (
+                is_full && self.has("disable_page_skipping"),
+                "VACUUM option DISABLE_PAGE_SKIPPING cannot be used with FULL",
+            ),
+            (is_full && !self.has("process_toast"), "PROCESS_TOAST required with VACUUM FULL"),
+            (is_only_stats && lists_tables, "ONLY_DATABASE_STATS cannot be specified with a list of tables"),
+            (is_only_stats && has_work, "ONLY_DATABASE_STATS cannot be specified with other VACUUM options"),
+        ];
+        let refusal = refusals.into_iter().find(|(applies, _)| *applies);
+        refusal.map_or(Ok(()), |(_, message)| Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)))
+    }
+}
+
+/// Checks the value of BUFFER_USAGE_LIMIT. The option has no effect, because there is no ring of buffers.
+fn check_buffer_usage_limit(value: &str) -> Result<()> {
+    let setting = alluvium_settings::Definition::find("vacuum_buffer_usage_limit").expect("the setting is built in");
+    match alluvium_settings::assignment::normalise(setting, value) {
+        Ok(kilobytes) if !matches!(kilobytes.parse(), Ok(1..128_u32)) => Ok(()),
+        _ => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "BUFFER_USAGE_LIMIT option must be 0 or between 128 kB and 16777216 kB",
+        )),
     }
 }
 
@@ -122,8 +162,13 @@ pub(super) fn is_plain_vacuum(statement: &Ddl) -> bool {
 /// Executes VACUUM or ANALYZE. VACUUM only moves the pending rows of vector indexes into their clusters.
 pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Result<()> {
     let options = Options::of_vacuum(statement)?;
+    options.require_consistent(!statement.relations.is_empty())?;
+    // The option asks only for a new `datfrozenxid`, which never changes.
+    if options.has("only_database_stats") {
+        return work.require_primary();
+    }
     let analyzes = statement.analyze_only || options.has("analyze");
-    let relations = listed_relations(work, &statement.relations, analyzes)?;
+    let relations = listed_relations(work, statement, analyzes)?;
     if statement.relations.is_empty() || relations.iter().any(|relation| !work.is_temporary(relation.schema())) {
         work.require_primary()?;
     }
@@ -146,6 +191,7 @@ fn drain_indexes(work: &mut DdlTransaction<'_>, relations: &[Relation], options:
     let mut has_any = false;
     for relation in relations {
         if let Relation::Table(table) = relation
+            && options.has("process_main")
             && !work.context.transaction.options().read_only
             && may_maintain(work, table)
         {
@@ -184,11 +230,8 @@ fn all_tables(work: &DdlTransaction<'_>) -> Vec<Arc<Table>> {
 }
 
 /// The relations that are listed; an empty list means all tables. The columns are only checked: one pass samples all.
-fn listed_relations(
-    work: &DdlTransaction<'_>,
-    listed: &[(RelationRef, Vec<Ident>)],
-    takes_columns: bool,
-) -> Result<Vec<Relation>> {
+fn listed_relations(work: &DdlTransaction<'_>, statement: &Vacuum, takes_columns: bool) -> Result<Vec<Relation>> {
+    let listed = &statement.relations;
     if listed.is_empty() {
         return Ok(all_tables(work).into_iter().map(Relation::Table).collect());
     }
@@ -200,19 +243,25 @@ fn listed_relations(
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         if let Relation::Table(table) = &found {
-            columns
-                .iter()
-                .try_for_each(|column| super::tables::alter_table::position(table, &column.name).map(drop))?;
+            for (at, Ident { name, .. }) in columns.iter().enumerate() {
+                super::tables::alter_table::position(table, name)?;
+                if columns[..at].iter().any(|earlier| earlier.name == *name) {
+                    let message = format!("column \"{name}\" of relation \"{}\" appears more than once", table.name);
+                    return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+                }
+            }
+            if relation.only && table.is_partitioned() && !statement.analyze_only {
+                work.warning(format!("VACUUM ONLY of partitioned table \"{}\" has no effect", table.name));
+            }
         }
         Ok(found)
     };
     let mut relations = Vec::new();
     for entry in listed {
         let found = find(entry)?;
-        let is_partitioned = matches!(&found, Relation::Table(table) if table.is_partitioned() && !entry.0.only);
-        let partitions = if is_partitioned { work.catalog.descendants(found.oid()) } else { Vec::new() };
+        let descendants = if entry.0.only { Vec::new() } else { work.catalog.descendants(found.oid()) };
         relations.push(found);
-        relations.extend(partitions.into_iter().cloned().map(Relation::Table));
+        relations.extend(descendants.into_iter().cloned().map(Relation::Table));
     }
     Ok(relations)
 }

@@ -66,10 +66,13 @@ fn vacuum_values(name: &str) -> Option<Values> {
             Words(&["auto", "on", "off", "true", "false", "yes", "no", "1", "0"], r#""on", "off", and "auto""#)
         }
         "autovacuum_vacuum_threshold" => Integer(0, i32::MAX),
-        "autovacuum_vacuum_insert_threshold" | "log_autovacuum_min_duration" => Integer(-1, i32::MAX),
+        "autovacuum_vacuum_insert_threshold" | "autovacuum_vacuum_max_threshold" | "log_autovacuum_min_duration" => {
+            Integer(-1, i32::MAX)
+        }
         "autovacuum_vacuum_scale_factor" | "autovacuum_vacuum_insert_scale_factor" | "autovacuum_vacuum_cost_delay" => {
             Real(0.0, 100.0)
         }
+        "vacuum_max_eager_freeze_failure_rate" => Real(0.0, 1.0),
         "autovacuum_vacuum_cost_limit" => Integer(1, 10_000),
         "autovacuum_freeze_min_age" | "autovacuum_multixact_freeze_min_age" => Integer(0, 1_000_000_000),
         "autovacuum_freeze_max_age" => Integer(100_000, 2_000_000_000),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::{Column, Relation, ReplicaIdentity, Table, TableIndex};
+use alluvium_catalog::{Column, Oid, Relation, ReplicaIdentity, Table, TableIndex};
 use alluvium_syntax::ast::{Cluster, Ident};
 use alluvium_types::functions::EvalContext;
 
@@ -185,8 +185,19 @@ impl DdlTransaction<'_> {
 
     /// CLUSTER ON or, without an index, SET WITHOUT CLUSTER.
     pub(crate) fn set_clustered(&mut self, table: &Table, name: Option<&Ident>) -> Result<()> {
-        let found = name.map(|name| self.index_of(table, name)).transpose()?;
-        if let Some(index) = found.as_ref().and_then(|found| found.index.as_ref()) {
+        let index = name.map(|name| self.clustering_index(table, name)).transpose()?;
+        if table.is_partitioned() {
+            return Err(not_supported("cannot mark index clustered in partitioned table".to_owned()));
+        }
+        let mut table = table.clone();
+        table.marks.clustered = index;
+        self.put_table(table)
+    }
+
+    /// Looks up an index by which a table can be clustered.
+    fn clustering_index(&self, table: &Table, name: &Ident) -> Result<Oid> {
+        let found = self.index_of(table, name)?;
+        if let Some(index) = &found.index {
             let name = &index.name;
             if index.predicate.is_some() {
                 return Err(not_supported(format!("cannot cluster on partial index \"{name}\"")));
@@ -197,9 +208,7 @@ impl DdlTransaction<'_> {
                 )));
             }
         }
-        let mut table = table.clone();
-        table.marks.clustered = found.map(|found| found.oid());
-        self.put_table(table)
+        Ok(found.oid())
     }
 
     /// Warns if the rows of a table are not in the order of its clustered index. Those of a primary key always are.
@@ -235,7 +244,12 @@ pub(crate) fn cluster(work: &mut DdlTransaction<'_>, statement: &Cluster) -> Res
     if !work.is_temporary(table.schema) {
         work.require_primary()?;
     }
-    if statement.index.is_some() {
+    if let Some(index) = statement.index.as_ref().filter(|_| table.is_partitioned()) {
+        // A partitioned table does not remember its index.
+        let mut marked = Table::clone(&table);
+        marked.marks.clustered = Some(work.clustering_index(&table, index)?);
+        work.warn_unless_clustered(&marked);
+    } else if statement.index.is_some() {
         work.set_clustered(&table, statement.index.as_ref())?;
     } else if table.marks.clustered.and_then(|oid| work.catalog.index_by_oid(oid)).is_none() {
         let message = format!("there is no previously clustered index for table \"{}\"", table.name);
