@@ -475,8 +475,19 @@ impl Sink {
             return Ok(());
         }
         let inserted = self.writer.insert(&mut self.row, &mut self.buffer, &self.context);
-        self.progress.rows_processed.add(u64::from(inserted.map_err(|failure| self.in_row(failure))?));
+        // The row of a view counts whatever its trigger returns.
+        let is_counted = inserted.map_err(|failure| self.in_row(failure))? || self.is_into_view();
+        self.progress.rows_processed.add(u64::from(is_counted));
         Ok(())
+    }
+
+    fn is_into_view(&self) -> bool {
+        self.writer
+            .access()
+            .table()
+            .triggers
+            .iter()
+            .any(|trigger| trigger.timing == alluvium_catalog::TriggerTiming::InsteadOf)
     }
 
     fn table_name(&self) -> &str {

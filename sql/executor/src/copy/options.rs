@@ -310,14 +310,14 @@ impl Given {
             return Err(invalid(format!("COPY delimiter cannot be \"{}\"", char::from(delimiter))));
         }
         let only_in_csv = [
-            ("quote", self.quote.is_some()),
-            ("escape", self.escape.is_some()),
-            ("force quote", self.force_quote != Columns::None),
-            ("force not null", self.force_not_null != Columns::None),
-            ("force null", self.force_null != Columns::None),
+            ("QUOTE", self.quote.is_some()),
+            ("ESCAPE", self.escape.is_some()),
+            ("FORCE_QUOTE", self.force_quote != Columns::None),
+            ("FORCE_NOT_NULL", self.force_not_null != Columns::None),
+            ("FORCE_NULL", self.force_null != Columns::None),
         ];
         if let Some((name, _)) = only_in_csv.iter().find(|(_, given)| *given && !csv) {
-            return Err(unavailable(format!("COPY {name} available only in CSV mode")));
+            return Err(unavailable(format!("COPY {name} requires CSV mode")));
         }
         if csv && delimiter == quote {
             return Err(invalid("COPY delimiter and quote must be different"));
@@ -326,16 +326,16 @@ impl Given {
             return Err(unavailable("cannot use \"match\" with HEADER in COPY TO"));
         }
         if from && self.force_quote != Columns::None {
-            return Err(unavailable("COPY force quote only available using COPY TO"));
+            return Err(unavailable("COPY FORCE_QUOTE cannot be used with COPY FROM"));
         }
         if !from && self.force_not_null != Columns::None {
-            return Err(unavailable("COPY force not null only available using COPY FROM"));
+            return Err(invalid("COPY FORCE_NOT_NULL cannot be used with COPY TO"));
         }
         if !from && self.force_null != Columns::None {
-            return Err(unavailable("COPY force null only available using COPY FROM"));
+            return Err(invalid("COPY FORCE_NULL cannot be used with COPY TO"));
         }
         if null.as_bytes().contains(&delimiter) {
-            return Err(invalid("COPY delimiter must not appear in the NULL specification"));
+            return Err(invalid("COPY delimiter character must not appear in the NULL specification"));
         }
         if csv && null.as_bytes().contains(&quote) {
             return Err(invalid("CSV quote character must not appear in the NULL specification"));

@@ -192,13 +192,13 @@ fn options_are_refused_as_postgres_refuses_them() {
     let cases = [
         ("(format xml)", true, "COPY format \"xml\" not recognized"),
         ("(delimiter 'a')", true, "COPY delimiter cannot be \"a\""),
-        ("(quote '!')", true, "COPY quote available only in CSV mode"),
+        ("(quote '!')", true, "COPY QUOTE requires CSV mode"),
         ("(format csv, delimiter '\"')", true, "COPY delimiter and quote must be different"),
-        ("(format csv, force_quote (a))", true, "COPY force quote only available using COPY TO"),
-        ("(format csv, force_null (a))", false, "COPY force null only available using COPY FROM"),
+        ("(format csv, force_quote (a))", true, "COPY FORCE_QUOTE cannot be used with COPY FROM"),
+        ("(format csv, force_null (a))", false, "COPY FORCE_NULL cannot be used with COPY TO"),
         ("(header match)", false, "cannot use \"match\" with HEADER in COPY TO"),
         ("(format binary, null 'x')", true, "cannot specify NULL in BINARY mode"),
-        ("(null E'a\\tb')", true, "COPY delimiter must not appear in the NULL specification"),
+        ("(null E'a\\tb')", true, "COPY delimiter character must not appear in the NULL specification"),
         ("(encoding 'latin')", true, "argument to option \"encoding\" must be a valid encoding name"),
     ];
     for (text, from, message) in cases {

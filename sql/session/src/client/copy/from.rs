@@ -194,6 +194,11 @@ impl Session {
             CopyRelation::Table { name: table_name, columns } => {
                 let table = self.copied_table(table_name, "from")?;
                 oid = table.oid;
+                if table.materialized.as_ref().is_some_and(|view| !view.populated) {
+                    let message = format!("cannot copy from unpopulated materialized view \"{}\"", table.name);
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                        .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
+                }
                 if table.is_partitioned() {
                     let message = format!("cannot copy from partitioned table \"{}\"", table.name);
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
@@ -264,7 +269,7 @@ impl Session {
             return Err(SqlError::unsupported("a table of another database"));
         }
         match self.context.catalog()?.require_relation(name.schema(), &name.name, &self.context.search_path())? {
-            Relation::Table(table) if table.materialized.is_none() => Ok(table),
+            Relation::Table(table) if table.materialized.is_none() || direction == "from" => Ok(table),
             Relation::View(view) if direction == "to" && view.has_instead_of(TriggerEvent::Insert) => {
                 Ok(Arc::new(view.as_table()))
             }
