@@ -211,7 +211,16 @@ fn add_parts(catalog: &Catalog, table: &Arc<Table>, add: &mut dyn FnMut(Address,
                     .filter(|key| key.expression().is_none())
                     .for_each(|key| add((class::CONSTRAINT, constraint, 0), column(table.oid, key.column), "a"));
             }
-            None => add(relation(index.oid()), relation(table.oid), "a"),
+            None => {
+                let keys = index.columns();
+                let plain = keys.iter().filter(|key| key.expression().is_none()).map(|key| key.column);
+                let columns = std::collections::BTreeSet::from_iter(plain.chain(index.included().iter().copied()));
+                columns.iter().for_each(|at| add(relation(index.oid()), column(table.oid, *at), "a"));
+                // The index has only expressions, which need not read any column.
+                if columns.is_empty() {
+                    add(relation(index.oid()), relation(table.oid), "a");
+                }
+            }
         }
         if let Some(whole) = table.attached_to(index.oid()) {
             add(relation(index.oid()), relation(whole), "P");

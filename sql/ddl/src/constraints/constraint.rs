@@ -51,6 +51,14 @@ impl ConstraintKind {
         }
     }
 
+    /// Returns whether this is a foreign key, enforced or not.
+    pub fn is_foreign_key(&self) -> bool {
+        match self {
+            Self::Unenforced(kind) => kind.is_foreign_key(),
+            kind => matches!(kind, Self::ForeignKey(_)),
+        }
+    }
+
     /// Returns the constraint's sort position among the constraints of a new table. Keys come first, so that a
     /// generated CHECK name never takes the name of a key.
     pub fn rank(&self) -> u8 {
@@ -290,7 +298,7 @@ impl DdlTransaction<'_> {
         let own: Vec<String> = names_of(table);
         let name = match given {
             Some(name) => name,
-            None => self.free_name(table.schema, &table.name, &columns.join("_"), suffix, &own),
+            None => self.free_name(table.schema, &table.name, &numbered(columns).join("_"), suffix, &own),
         };
         self.lock_name(table.schema, &name)?;
         if own.contains(&name) || self.catalog.relation_in(table.schema, &name).is_some() {
@@ -365,4 +373,16 @@ pub(crate) fn constraint_oid(table: &Table, name: &str) -> Option<Oid> {
         Some(FoundConstraint::NotNull(at)) => table.columns[at].not_null.as_ref().map(|constraint| constraint.oid),
         None => table.constraint_trigger(name).map(|constraint| constraint.oid),
     }
+}
+
+/// Returns the names of an index's columns, with a number after each name that has occurred before.
+fn numbered(columns: &[String]) -> Vec<String> {
+    let mut names = Vec::new();
+    for column in columns {
+        let mut candidates =
+            std::iter::once(column.clone()).chain((1..=columns.len()).map(|number| format!("{column}{number}")));
+        let free = candidates.find(|name| !names.contains(name));
+        names.push(free.expect("there are more candidates than names"));
+    }
+    names
 }

@@ -213,7 +213,7 @@ fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, statement: &D
     let index = found.name().to_owned();
     let table = &found.table;
     work.refuse_dropping_part(table, found.oid(), |_, index| format!("index {}", work.shown_name(index)))?;
-    if concurrently && table.is_partitioned() {
+    if concurrently && table.is_partitioned() && !work.is_temporary(table.schema) {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             format!("cannot drop partitioned index \"{index}\" concurrently"),

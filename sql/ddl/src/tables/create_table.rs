@@ -83,10 +83,12 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     let (first, last): (Vec<_>, Vec<_>) = without_repeated_keys(constraints)
         .into_iter()
         .partition(|constraint| !table.is_partition() || constraint.kind.is_check());
-    for constraint in first {
-        work.attach_constraint(&mut table, constraint)?;
-    }
+    // A foreign key may refer to a key that LIKE copies.
+    let (foreign_keys, others): (Vec<_>, Vec<_>) =
+        first.into_iter().partition(|constraint| constraint.kind.is_foreign_key());
+    others.into_iter().try_for_each(|constraint| work.attach_constraint(&mut table, constraint))?;
     likenesses.finish(work, &mut table)?;
+    foreign_keys.into_iter().try_for_each(|constraint| work.attach_constraint(&mut table, constraint))?;
     work.define_not_nulls(&mut table, not_nulls)?;
     likenesses.copy_not_null_comments(work, &table)?;
     work.put_table(table)?;
@@ -303,6 +305,7 @@ impl DdlTransaction<'_> {
         }
         // The rules of a domain need not be immutable.
         let bound = self.bind_stored(&definition, table, Some(data_type.beneath()))?;
+        super::generated::refuse_whole_row(&bound, at)?;
         require_immutable(&bound, "").map_err(|error| match error.state() {
             SqlState::INVALID_OBJECT_DEFINITION => {
                 SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, "generation expression is not immutable")

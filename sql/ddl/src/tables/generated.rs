@@ -7,6 +7,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::stored::{Definition, Dependency};
 use alluvium_catalog::{Column, Table};
+use alluvium_planner::plan::Expr;
 use alluvium_types::DataType;
 
 fn unsupported(message: impl Into<String>) -> SqlError {
@@ -41,6 +42,21 @@ pub(super) fn require_built_in(table: &Table, column: &Column, expression: &Defi
     };
     let detail = format!("Virtual generated columns that make use of user-defined {kinds} are not yet supported.");
     Err(unsupported(message).with_detail(detail))
+}
+
+/// Fails with 42P17 if the expression of a generated column reads that column. The caller has refused references by name, so only a
+/// reference to the whole row can do so.
+pub(super) fn refuse_whole_row(expression: &Expr, column: usize) -> Result<()> {
+    let mut unvisited = vec![expression];
+    while let Some(part) = unvisited.pop() {
+        if matches!(part, Expr::Column { index, .. } if *index == column) {
+            let message = "cannot use whole-row variable in column generation expression";
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+                .with_detail("This would cause the generated column to depend on its own value."));
+        }
+        part.for_each_child(&mut |child| unvisited.push(child));
+    }
+    Ok(())
 }
 
 /// Fails with 0A000 if an index or a constraint uses a virtual column. `objects` names its kind in the plural.

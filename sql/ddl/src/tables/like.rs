@@ -149,6 +149,9 @@ impl DdlTransaction<'_> {
         for oid in crate::indexes::order::oldest_first(source) {
             let Some(index) = source.index(oid) else {
                 self.copy_primary_key(table, source)?;
+                if let Some(copied) = table.primary_key.as_ref().map(|key| key.oid) {
+                    self.copy_comment(comments, (class::RELATION, oid, 0), copied, 0)?;
+                }
                 continue;
             };
             let copied =

@@ -47,6 +47,21 @@ pub(crate) fn may_be_temporary(statement: &Ddl) -> bool {
     }
 }
 
+/// Fails with 0A000 if a table that keeps its rows refers to a table that every commit empties.
+fn require_no_lasting_references(work: &DdlTransaction<'_>, emptied: &Table) -> Result<()> {
+    for (child, _) in work.catalog.references_into(emptied) {
+        if !work.context.temporary.on_commit().iter().any(|(oid, _)| *oid == child.oid) {
+            let detail = format!(
+                "Table \"{}\" references \"{}\", but they do not have the same ON COMMIT setting.",
+                child.name, emptied.name
+            );
+            let message = "unsupported ON COMMIT and foreign key combination";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
+        }
+    }
+    Ok(())
+}
+
 /// Before a commit: empties tables ON COMMIT DELETE ROWS and drops those ON COMMIT DROP.
 pub fn run_on_commit(context: &DdlContext<'_>) -> Result<()> {
     in_statement(context, |work| {
@@ -57,6 +72,9 @@ pub fn run_on_commit(context: &DdlContext<'_>) -> Result<()> {
                 gone.push(oid);
                 continue;
             };
+            if matches!(action, OnCommit::DeleteRows) {
+                require_no_lasting_references(work, &table)?;
+            }
             match action {
                 OnCommit::Drop => dropped.push(Target::Table(oid)),
                 OnCommit::DeleteRows if work.is_empty(&table)? => {}

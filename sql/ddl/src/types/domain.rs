@@ -21,6 +21,10 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) ->
     let name = qualified(&statement.name, work)?;
     let schema = work.claim_type_name(&name)?;
     let data_type = column_type(work, &statement.data_type, &name.name)?;
+    if data_type.base.is_signature_only() {
+        let message = format!("\"{}\" is not a valid base type for a domain", data_type.builtin_name());
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+    }
     if data_type.scope == DomainScope::NestedArrays {
         return Err(SqlError::unsupported("a domain over an array of a domain over an array"));
     }

@@ -54,6 +54,9 @@ pub trait LargeObjectSession {
     /// Prepares the transaction for a write by `command`. Fails with 25006 in a read-only transaction.
     fn begin_write(&self, command: &str) -> Result<()>;
 
+    /// Fails with 25006 in a read-only transaction.
+    fn require_writable(&self, command: &str) -> Result<()>;
+
     /// Creates the tree that stores the large objects of the database.
     fn create_tree(&self) -> Result<()>;
 
@@ -293,6 +296,9 @@ impl LargeObjectCall<'_> {
             return Err(invalid(format!("invalid flags for opening a large object: {mode}")));
         }
         let writes = mode & INV_WRITE != 0;
+        if writes {
+            self.session.require_writable("lo_open(INV_WRITE)")?;
+        }
         let tree = self.tree(oid)?;
         let statement = if writes { self.begin_newest()? } else { self.callers_view()? };
         let found = LargeObjects { statement: &statement, tree }.metadata(oid)?;

@@ -101,8 +101,15 @@ impl SessionFunctions for SessionContext {
             (F::CurrentDatabase | F::CurrentCatalog, []) => Ok(Datum::text(&self.activity.database)),
             (F::CurrentSchema, []) => {
                 let catalog = self.catalog()?;
-                let path = self.search_path().into_iter().filter(|name| !name.starts_with(TEMPORARY_SCHEMA_PREFIX));
-                let existing = path.into_iter().find(|name| catalog.schema_oid(name).is_some());
+                let names_temporary = self.settings().typed().search_path.iter().any(|name| name == "pg_temp");
+                // The temporary schema is created when it is needed.
+                let existing = self.search_path().into_iter().find(|name| {
+                    if name.starts_with(TEMPORARY_SCHEMA_PREFIX) {
+                        names_temporary
+                    } else {
+                        catalog.schema_oid(name).is_some()
+                    }
+                });
                 Ok(existing.map_or(Datum::Null, Datum::text))
             }
             (F::CurrentSchemas, [Datum::Bool(implicit)]) => {

@@ -257,7 +257,11 @@ impl Session {
         let Some(mode) = Definition::find(name).filter(|definition| definition.is_transaction_mode()) else {
             return self.context.set_setting(name, value, scope);
         };
-        let value = assignment::normalise(mode, value.unwrap_or(mode.default))?;
+        let Some(value) = value else {
+            let message = format!("parameter \"{}\" cannot be reset", mode.name);
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        };
+        let value = assignment::normalise(mode, value)?;
         self.set_transaction_modes(match mode.name {
             "transaction_isolation" => TransactionModes {
                 isolation: Some(alluvium_settings::isolation(&value)),

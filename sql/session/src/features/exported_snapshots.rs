@@ -68,7 +68,7 @@ impl ExportedSnapshots {
         SnapshotExports { registry: self.clone(), number: self.next_number.fetch_add(1, Ordering::Relaxed), database }
     }
 
-    /// Makes a transaction read at an exported snapshot. Fails with 22023 when there is none of this name.
+    /// Makes a transaction read at an exported snapshot. Fails with 42704 when there is none of this name.
     pub(crate) fn import(
         &self,
         database: Oid,
@@ -85,7 +85,8 @@ impl ExportedSnapshots {
         let (databases, sources): (Vec<Oid>, Vec<TransactionOptions>) =
             exporters.map(|exporter| (exporter.database, exporter.options)).unzip();
         if databases.is_empty() {
-            return Err(invalid().with_hint("The exporting transaction must still be open, on the same server."));
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("snapshot \"{name}\" does not exist"))
+                .with_hint("The exporting transaction must still be open, on the same server."));
         }
         if !databases.contains(&database) {
             let message = "cannot import a snapshot from a different database";

@@ -58,6 +58,10 @@ impl LargeObjectSession for Caller {
         self.0.context.settings().raw("lo_compat_privileges") == "on"
     }
 
+    fn require_writable(&self, command: &str) -> Result<()> {
+        self.0.context.require_writable(command)
+    }
+
     fn begin_write(&self, command: &str) -> Result<()> {
         self.0.context.require_writable(command)?;
         self.0.context.note_work(true, true);

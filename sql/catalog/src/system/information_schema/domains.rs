@@ -2,7 +2,7 @@
 
 use alluvium_base::error::Result;
 
-use super::{schema, sizes, type_name, type_schema, visible_tables};
+use super::{schema, sizes, type_name, type_schema, visible_tables, visible_views};
 use crate::system::SystemContext;
 use crate::system::rows::{Rows, row, system_views};
 use crate::system::types::default_of_domain;
@@ -50,7 +50,8 @@ fn domain_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
 
 fn column_domain_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let database = context.database_name();
-    for table in visible_tables(context) {
+    let views = visible_views(context).map(|view| std::sync::Arc::new(view.as_table()));
+    for table in visible_tables(context).cloned().chain(views) {
         for (_, column) in table.live_columns().filter(|(_, column)| column.data_type.is_domain()) {
             let Some(found) = context.catalog.custom_type(column.data_type.custom) else { continue };
             row!(rows,

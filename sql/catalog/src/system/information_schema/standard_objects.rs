@@ -112,6 +112,10 @@ fn add_roles(context: &SystemContext<'_>, rows: &mut Rows, only_grantable: bool)
     let reader = context.information().current_role();
     for member in context.catalog.roles().filter(|role| context.catalog.is_member(reader, role.oid)) {
         let listed = member.member_of.iter().filter(|found| found.admin_option || !only_grantable);
+        let database = context.catalog.database(context.catalog.database_oid());
+        if !only_grantable && database.is_some_and(|database| database.owner == member.oid) {
+            row!(rows, grantee: &member.name, role_name: "pg_database_owner", is_grantable: "NO");
+        }
         // Several grantors may have granted the same role.
         for (role, is_admin) in
             std::collections::BTreeSet::from_iter(listed.map(|found| (found.role, found.admin_option)))

@@ -135,12 +135,13 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    fn lock_partitioned(&mut self, name: &QualifiedName, mode: TableLockMode) -> Result<Arc<Table>> {
+    fn lock_partitioned(&mut self, name: &QualifiedName, verb: &str, mode: TableLockMode) -> Result<Arc<Table>> {
         let table = self.lock_table(name, mode)?;
         if table.is_partitioned() {
             Ok(table)
         } else {
-            error(SqlState::INVALID_OBJECT_DEFINITION, format!("table \"{}\" is not partitioned", table.name))
+            wrong_kind(format!("ALTER action {verb} PARTITION cannot be performed on relation \"{}\"", table.name))
+                .map_err(|error| error.with_detail("This operation is not supported for tables."))
         }
     }
 
@@ -151,7 +152,7 @@ impl DdlTransaction<'_> {
         name: &ast::QualifiedName,
         bound: &ast::PartitionBound,
     ) -> Result<()> {
-        let parent = self.lock_partitioned(parent, TableLockMode::ShareUpdateExclusive)?;
+        let parent = self.lock_partitioned(parent, "ATTACH", TableLockMode::ShareUpdateExclusive)?;
         let child = self.lock_table(&qualified(name, self)?, TableLockMode::AccessExclusive)?;
         self.lock_descendants(child.oid, TableLockMode::AccessExclusive)?;
         self.require_unused(&child, "ALTER TABLE")?;
@@ -221,7 +222,7 @@ impl DdlTransaction<'_> {
         mode: Option<DetachMode>,
     ) -> Result<()> {
         let first = if mode.is_some() { TableLockMode::ShareUpdateExclusive } else { TableLockMode::AccessExclusive };
-        let parent = self.lock_partitioned(parent, first)?;
+        let parent = self.lock_partitioned(parent, "DETACH", first)?;
         let child = self.lock_table(&qualified(name, self)?, first)?;
         if child.partition_of() != Some(parent.oid) {
             return error(
