@@ -185,6 +185,7 @@ impl<'a> DdlTransaction<'a> {
             return Ok(());
         }
         self.require_primary()?;
+        self.keep_roles_of(&object)?;
         self.context.manager.reserve_oids(&self.catalog, &mut self.context.changes.lock())?;
         let key = key.encode();
         let tree = self.context.manager.store().catalog_tree();
@@ -446,7 +447,7 @@ impl<'a> DdlTransaction<'a> {
         self.refresh()?;
         match self.catalog.schema_name(schema) {
             Some(_) => Ok(schema),
-            None => Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, "the schema was concurrently dropped")),
+            None => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, "referenced schema was concurrently dropped")),
         }
     }
 

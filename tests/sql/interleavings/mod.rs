@@ -362,3 +362,8 @@ async fn a_row_takes_its_keys_in_the_order_in_which_they_were_declared() {
 async fn merge_rechecks_rows_that_are_not_matched_by_source() {
     run("merge_by_source").await.0.stop();
 }
+
+#[tokio::test]
+async fn no_object_refers_to_a_concurrently_dropped_role() {
+    run("locks/dropped_roles").await.0.stop();
+}

@@ -9,6 +9,7 @@ mod parameter;
 pub(crate) mod policy;
 pub(crate) mod privilege;
 pub(crate) mod role;
+mod role_references;
 mod role_rights;
 mod row_type;
 mod store;

@@ -389,6 +389,6 @@ impl DdlTransaction<'_> {
 }
 
 /// Returns whether an entry grants nothing, like the entry of an owner without privileges.
-fn is_nothing(grant: &Grant) -> bool {
+pub(super) fn is_nothing(grant: &Grant) -> bool {
     grant.privileges.iter().map(|(privilege, _)| *privilege).collect::<Privileges>().is_empty()
 }

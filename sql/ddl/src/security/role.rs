@@ -294,8 +294,10 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropRole) -> Resul
     // Dependencies are checked last, because one of the roles may have granted a membership to another.
     for role in dropped {
         let name = &role.name;
-        let mut owned = work.dependents_of_role(role.oid)?;
-        owned.extend(work.large_objects_of_role(role.oid)?);
+        // GRANT takes the locks of these two searches in the same order.
+        let large_objects = work.large_objects_of_role(role.oid)?;
+        let mut owned = work.settled_dependents_of_role(role.oid)?;
+        owned.extend(large_objects);
         let schema = work.context.temporary.schema();
         let registry = work.context.manager.temporary();
         let elsewhere = work.context.changes.lock().owned_elsewhere(role.oid, schema, registry);

@@ -72,7 +72,7 @@ fn lock_schema(work: &mut DdlTransaction<'_>, schema: Oid) -> Result<String> {
     work.lock(schema, TableLockMode::AccessShare)?;
     work.refresh()?;
     match work.catalog.schema_name(schema) {
-        None => Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, "the schema was concurrently dropped")),
+        None => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, "referenced schema was concurrently dropped")),
         // In a search path, `$user` means another schema even if it is quoted.
         Some(name) if name == "$user" || work.is_temporary(schema) => {
             Err(SqlError::unsupported(format!("an extension in schema \"{name}\"")))
