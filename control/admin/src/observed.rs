@@ -54,7 +54,12 @@ pub fn listed_text(text: &StatementText) -> String {
 
 /// The name of a wait event in the console.
 pub fn wait_name(wait: Option<Wait>) -> String {
-    wait.map_or_else(|| "CPU".to_owned(), |wait| format!("{wait:?}"))
+    match wait {
+        None => "CPU".to_owned(),
+        // The console has one event for all waits for other sessions.
+        Some(Wait::SafeSnapshot) => "Lock".to_owned(),
+        Some(wait) => format!("{wait:?}"),
+    }
 }
 
 /// Answers a question, on a thread that may wait for pages. `secret`: the cluster token, if other processes ask.

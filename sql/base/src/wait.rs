@@ -16,10 +16,13 @@ pub enum Wait {
     Client,
     /// The statement sleeps in `pg_sleep`.
     Sleep,
+    /// A read-only serializable transaction waits for a snapshot at which it cannot fail.
+    SafeSnapshot,
 }
 
 impl Wait {
-    const ALL: [Wait; 6] = [Wait::Lock, Wait::PageRead, Wait::Log, Wait::Backpressure, Wait::Client, Wait::Sleep];
+    const ALL: [Wait; 7] =
+        [Wait::Lock, Wait::PageRead, Wait::Log, Wait::Backpressure, Wait::Client, Wait::Sleep, Wait::SafeSnapshot];
 
     /// The inverse of `as u8`; `None` for 0.
     pub(crate) fn of_code(code: u8) -> Option<Wait> {
@@ -45,6 +48,7 @@ impl Wait {
             Wait::Backpressure => "Writes are delayed because a consumer of the log is behind",
             Wait::Client => "The client has not read the rows that were sent",
             Wait::Sleep => "The statement sleeps in pg_sleep",
+            Wait::SafeSnapshot => "A read-only serializable transaction needs a snapshot at which it cannot fail",
         }
     }
 
@@ -57,6 +61,7 @@ impl Wait {
             Wait::Backpressure => ("IO", "WalWrite"),
             Wait::Client => ("Client", "ClientWrite"),
             Wait::Sleep => ("Timeout", "PgSleep"),
+            Wait::SafeSnapshot => ("IPC", "SafeSnapshot"),
         }
     }
 }

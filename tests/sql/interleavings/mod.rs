@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! a: BEGIN; UPDATE t SET n = 1      session `a` runs this, and it must succeed
-//! b: UPDATE t SET n = 2 => waits    it blocks on a lock
+//! b: UPDATE t SET n = 2 => waits    it blocks on a lock, or for a safe snapshot
 //! a: COMMIT
 //! b: => #1                          the outcome of the blocked statement: the count of its command tag,
 //! b: TABLE t => 1|2; 2|NULL         rows, a SQLSTATE, or `closed`
@@ -86,12 +86,15 @@ impl Session {
         Session { client, process, running: None }
     }
 
-    /// Starts a statement unless one is running. With an `observer`, returns as soon as it waits for a lock.
+    /// Starts a statement unless one is running. With an `observer`, returns as soon as it is blocked.
     async fn step(&mut self, statement: String, observer: Option<&Client>) -> Result<String, String> {
         let client = self.client.clone();
         let start = || tokio::spawn(async move { outcome(&client, &statement).await });
         let running = self.running.take().unwrap_or_else(start);
-        let is_blocked = format!("SELECT cardinality(pg_blocking_pids({})) > 0", self.process);
+        let is_blocked = format!(
+            "SELECT cardinality(pg_blocking_pids({0})) > 0 OR pg_isolation_test_session_is_blocked({0}, '{{}}')",
+            self.process
+        );
         while let Some(observer) = observer.filter(|_| !running.is_finished()) {
             if outcome(observer, &is_blocked).await? == "t" {
                 self.running = Some(running);

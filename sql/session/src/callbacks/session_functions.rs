@@ -33,7 +33,7 @@ use crate::functions::check::{check_consistency, verify};
 use crate::functions::extensions;
 use crate::functions::large_objects::{call_large_object_function, large_object_comment};
 use crate::functions::locked_rows::locked_rows;
-use crate::functions::locks::{blockers_of, call_advisory_function};
+use crate::functions::locks::{blockers_of, call_advisory_function, is_blocked};
 use crate::functions::sequences::{nextval, require_on_sequence, sequence, setval};
 use crate::functions::signals::{signal, sleep, terminate, vacate};
 use crate::functions::transaction_numbers::transaction_information;
@@ -235,7 +235,7 @@ impl SessionFunctions for SessionContext {
                 Ok(Parts::of(blockers_of(self, *process))?.into_list(DataType::INT4))
             }
             (F::PgIsolationTestSessionIsBlocked, [Datum::Int4(process), Datum::Array(others)]) => {
-                Ok(Datum::Bool(blockers_of(self, *process).iter().any(|blocker| others.elements.contains(blocker))))
+                Ok(Datum::Bool(is_blocked(self, *process, &others.elements)))
             }
             (F::PgSettingsGetFlags, [Datum::Text(name)]) => match Definition::find(name) {
                 Some(found) => {

@@ -1,6 +1,7 @@
 //! The functions of advisory locks, and the functions and views that list locks.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Wait;
 use alluvium_base::store::{AdvisoryKey, LockTarget, WaitPolicy};
 use alluvium_monitoring::locks::lock_entry;
 use alluvium_types::Datum;
@@ -66,6 +67,14 @@ pub(crate) fn blockers_of(context: &SessionContext, process: i32) -> Vec<Datum> 
     let locks = context.server.store.locks(Some(&context.interrupt));
     let waits = locks.iter().find(|lock| !lock.granted && i64::from(lock.process) == i64::from(process));
     waits.iter().flat_map(|lock| &lock.blocked_by).map(|blocker| Datum::Int4(blocker.cast_signed())).collect()
+}
+
+/// Returns whether a session waits for a lock of one of the processes `others`, or for a safe snapshot.
+pub(crate) fn is_blocked(context: &SessionContext, process: i32, others: &[Datum]) -> bool {
+    let sessions = context.server.activity.sessions();
+    let session = sessions.iter().find(|session| session.process.cast_signed() == process);
+    session.is_some_and(|session| session.interrupt.wait() == Some(Wait::SafeSnapshot))
+        || blockers_of(context, process).iter().any(|blocker| others.contains(blocker))
 }
 
 /// All locks, for `pg_locks`.

@@ -59,7 +59,7 @@ impl EngineTransaction {
         self.engine.block_durable(at_least)?;
         let mut snapshot = self.safe_snapshot()?;
         while snapshot < at_least {
-            let _wait = waiting(Wait::Lock);
+            let _wait = waiting(Wait::SafeSnapshot);
             blocking(|| threads::sleep(INTERRUPT_POLL));
             self.shared.interrupt.check()?;
             // The next safe snapshot may follow a commit that will never be durable.
