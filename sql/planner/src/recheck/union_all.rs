@@ -1,7 +1,7 @@
 //! Rechecks of a lateral UNION ALL. A row is computed again by the branch that gave it, so the union gains columns that tell the
 //! branch and carry the rows of its relations.
 //!
-//! PostgreSQL 15 runs the whole union again and takes its first row for each of the old ones, which repeats that row.
+//! PostgreSQL runs the whole union again instead.
 
 use std::mem::{replace, take};
 
