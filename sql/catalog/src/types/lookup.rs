@@ -68,8 +68,13 @@ impl TypeLookup for Catalog {
         Catalog::range_types(self, oid)
     }
 
-    fn type_of_text(&self, text: &str, search_path: &[String]) -> Result<DataType> {
-        Catalog::type_of_text(self, text, search_path)
+    fn type_of_text(
+        &self,
+        text: &str,
+        search_path: &[String],
+        check: &dyn Fn(&ObjectName) -> Result<()>,
+    ) -> Result<DataType> {
+        Catalog::type_of_text(self, text, search_path, check)
     }
 
     fn type_of_oid(&self, oid: Oid) -> Option<DataType> {
@@ -90,7 +95,7 @@ impl TypeLookup for Catalog {
         let defined = self.function_with_arguments(schema, name, args, search_path).map(|function| function.oid);
         defined.or_else(|| {
             self.visible_functions(schema, name, search_path).builtins_at?;
-            system::function_by_signature(name, &args.iter().map(|arg| arg.oid()).collect::<Vec<_>>())
+            system::function_by_signature(name, &args.iter().map(|arg| arg.declared_oid()).collect::<Vec<_>>())
         })
     }
 

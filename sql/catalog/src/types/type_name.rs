@@ -12,14 +12,19 @@ use alluvium_types::{BaseType, DataType, IntervalFields, TYPES};
 use crate::Catalog;
 
 impl Catalog {
-    /// Looks up the type that the text of a `regtype` literal names.
-    pub fn type_of_text(&self, text: &str, search_path: &[String]) -> Result<DataType> {
+    /// Looks up the type that the text of a `regtype` literal names. `check` may refuse the name first.
+    pub fn type_of_text(
+        &self,
+        text: &str,
+        search_path: &[String],
+        check: &dyn Fn(&ObjectName) -> Result<()>,
+    ) -> Result<DataType> {
         // A position in this text would be taken for one in the statement.
         let without_position = |error: SqlError| SqlError::new(error.state(), error.message());
         let written = alluvium_syntax::parse_type_name(text).map_err(without_position)?;
         let mut parts = written.name.qualifiers.clone();
         parts.push(written.name.name.clone());
-        ObjectName::of_parts(&parts, NameKind::Other, Some(self))?;
+        check(&ObjectName::of_parts(&parts, NameKind::Other, Some(self))?)?;
         resolve_type(&written, search_path, &|| Some(self))
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 
+use crate::text::ObjectName;
 use crate::text_search::objects::{TextSearchKind, TextSearchObject};
 use crate::{DataType, EnumLabel, RowType};
 
@@ -44,7 +45,13 @@ pub trait TypeLookup: Any + Send + Sync {
     /// Returns the related range, multirange and bound types of the user-defined range or multirange type of an OID.
     fn range_types(&self, oid: u32) -> Option<RangeTypes>;
     /// Looks up the built-in or user-defined type that a `regtype` literal names. Fails with 42704 if there is none.
-    fn type_of_text(&self, text: &str, search_path: &[String]) -> Result<DataType>;
+    /// `check` may refuse the name before it is looked up.
+    fn type_of_text(
+        &self,
+        text: &str,
+        search_path: &[String],
+        check: &dyn Fn(&ObjectName) -> Result<()>,
+    ) -> Result<DataType>;
     /// The type of an OID, built in or user-defined.
     fn type_of_oid(&self, oid: u32) -> Option<DataType>;
     /// Looks up the only function with a name, for `regproc` input. Fails with 42883 if there is none, and with 42725

@@ -23,10 +23,16 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
     let missing = |state, noun: &str, name: &str| SqlError::new(state, format!("{noun} \"{name}\" does not exist"));
     match base {
         BaseType::Regtype => type_by_name(text, context).map(DataType::declared_oid),
-        BaseType::Regproc => catalog(context)?.function_by_name(text, &search_path(context)),
+        BaseType::Regproc => {
+            usable_name(text, context)?;
+            catalog(context)?.function_by_name(text, &search_path(context))
+        }
         BaseType::Regprocedure => function_with_arguments(text, context)?
             .ok_or_else(|| missing(SqlState::UNDEFINED_FUNCTION, "function", text)),
-        BaseType::Regoper => catalog(context)?.operator_by_name(text, None, &search_path(context)),
+        BaseType::Regoper => {
+            usable_name(text, context)?;
+            catalog(context)?.operator_by_name(text, None, &search_path(context))
+        }
         BaseType::Regoperator => operator_with_operands(text, context),
         BaseType::Regclass => {
             context.session.system_information().require_usage(text)?;
@@ -94,6 +100,19 @@ fn search_path(context: &EvalContext) -> Vec<String> {
     context.session.system_information().search_path()
 }
 
+/// Fails with 42501 if a name is qualified by a schema that the current role may not use.
+fn require_usage(name: &ObjectName, context: &EvalContext) -> Result<()> {
+    // The check makes a plan depend on the whole catalog, and the built-in names are no secret.
+    let Some(schema) = name.schema.as_deref().filter(|schema| *schema != "pg_catalog") else { return Ok(()) };
+    context.session.require_schema_usage(&format!("{}.{}", quote_identifier(schema), quote_identifier(&name.name)))
+}
+
+/// Parses the name of a function or an operator, and applies [`require_usage`].
+fn usable_name(text: &str, context: &EvalContext) -> Result<ObjectName> {
+    let name = ObjectName::parse(text, NameKind::Other, catalog(context)?)?;
+    require_usage(&name, context).map(|()| name)
+}
+
 fn types_by_name(names: &[&str], context: &EvalContext) -> Result<Vec<DataType>> {
     names.iter().map(|name| type_by_name(name, context)).collect()
 }
@@ -102,7 +121,7 @@ fn function_with_arguments(text: &str, context: &EvalContext) -> Result<Option<u
     let (name, args) = split_signature(text)?;
     let args = types_by_name(&args, context)?;
     let catalog = catalog(context)?;
-    let ObjectName { schema, name } = ObjectName::parse(name, NameKind::Other, catalog)?;
+    let ObjectName { schema, name } = usable_name(name, context)?;
     Ok(catalog.function_by_signature(schema.as_deref(), &name, &args, &search_path(context)))
 }
 
@@ -123,6 +142,7 @@ fn operator_with_operands(text: &str, context: &EvalContext) -> Result<u32> {
             return Err(error.with_hint("Provide two argument types for operator."));
         }
     };
+    usable_name(name, context)?;
     let found = catalog(context)?.operator_by_name(name, Some(&operands), &search_path(context));
     found.map_err(|error| if error.state() == SqlState::UNDEFINED_FUNCTION { missing() } else { error })
 }
@@ -159,7 +179,7 @@ pub fn type_by_name(name: &str, context: &EvalContext) -> Result<DataType> {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("invalid type name \"{name}\"")));
     }
     match context.types() {
-        Some(catalog) => catalog.type_of_text(name, &search_path(context)),
+        Some(catalog) => catalog.type_of_text(name, &search_path(context), &|name| require_usage(name, context)),
         // A context without a session has only the built-in types.
         None => DataType::from_name(name),
     }
