@@ -86,6 +86,11 @@ impl Binder<'_> {
         self
     }
 
+    /// Returns whether [`Binder::without_policies`] applies.
+    pub(super) fn ignores_policies(&self) -> bool {
+        self.policies.ignored
+    }
+
     /// Returns the role whose policies restrict a scan, if any. `owner` is the owner of the view that reads the table.
     pub(super) fn subject(&self, scan: &Scan, owner: Option<Oid>) -> Result<Option<Subject>> {
         if !scan.table.row_security.enabled || self.policies.ignored {
