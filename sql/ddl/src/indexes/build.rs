@@ -16,12 +16,17 @@ use alluvium_planner::plan::Expr;
 use alluvium_planner::stored::index_reads;
 use alluvium_storage::row::{ColumnWidth, RowEncoder};
 use alluvium_types::codec::column_width;
+use alluvium_types::value::hash::row_bytes;
 use alluvium_types::{BaseType, DataType, Datum, Row};
 
 use crate::transaction::DdlTransaction;
 
 /// A callback that receives a row's key and columns, and also the stored form if that is to be kept unchanged.
 pub type EachRow<'a> = &'a mut dyn FnMut(&[u8], &Row, Option<&[u8]>) -> Result<()>;
+
+/// The memory of the rows that a rewrite collects for its expression indexes. Switching to the table's owner copies the session's
+/// settings, which is too slow to do for each row.
+const PENDING_BYTES: usize = 256 << 10;
 
 /// The order in which a rewrite receives the rows, relative to the new primary key.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -204,7 +209,7 @@ impl DdlTransaction<'_> {
         source: impl FnOnce(EachRow<'_>) -> Result<()>,
     ) -> Result<()> {
         let access = TableAccess::new(new, self.context.eval);
-        let mut indexes: Vec<_> = new.indexes.iter().map(|index| IndexBuilder::new(self, new, index)).collect();
+        let mut indexes = RewrittenIndexes::new(self, new);
         // Rows come by their old key. Row ids ascend in that order, whether they are kept or assigned anew.
         let keeps_row_ids = old.primary_key.is_none() && new.primary_key.is_none();
         let sorted = new.primary_key.is_none() || order == RowOrder::Ascending;
@@ -258,9 +263,9 @@ impl DdlTransaction<'_> {
                 }
                 None => sorter.push(&key, stored)?,
             }
-            let mut each = indexes.iter_mut().zip(&new.indexes);
-            each.try_for_each(|(builder, index)| self.for_index(new, index, &mut || builder.add(&key, row)))
+            indexes.add(self, new, &key, row)
         })?;
+        indexes.flush(self, new)?;
         out_of_line.finish()?;
         if new.primary_key.is_none() {
             self.context.row_ids.raise(&**self.context.manager.store(), new.tree, last_id + 1);
@@ -278,7 +283,7 @@ impl DdlTransaction<'_> {
                 self.load(self.context.transaction.bulk_load(new.tree)?, sorter, |_, value| key_of(value))?;
             }
         }
-        indexes.into_iter().try_for_each(|index| index.finish_from_rows(self, new))
+        indexes.builders.into_iter().try_for_each(|index| index.finish_from_rows(self, new))
     }
 
     /// Loads sorted entries into a tree; `duplicate` makes the error for two equal keys.
@@ -320,6 +325,50 @@ impl DdlTransaction<'_> {
             (Some(schema), Some(table)) => error.of_table(schema, table),
             _ => error,
         }
+    }
+}
+
+/// The indexes of a table that is being rewritten.
+struct RewrittenIndexes {
+    builders: Vec<IndexBuilder>,
+    /// Whether any index has an expression or a predicate, which must be evaluated as the table's owner.
+    has_expressions: bool,
+    /// The keys and rows that the builders have not received yet.
+    pending: Vec<(Vec<u8>, Row)>,
+    pending_bytes: usize,
+}
+
+impl RewrittenIndexes {
+    fn new(work: &DdlTransaction<'_>, table: &Table) -> Self {
+        Self {
+            builders: table.indexes.iter().map(|index| IndexBuilder::new(work, table, index)).collect(),
+            has_expressions: table.indexes.iter().any(|index| index.definitions().next().is_some()),
+            pending: Vec::new(),
+            pending_bytes: 0,
+        }
+    }
+
+    /// Adds a row to all indexes. [`Self::flush`] must follow the last row.
+    fn add(&mut self, work: &DdlTransaction<'_>, table: &Table, key: &[u8], row: &Row) -> Result<()> {
+        if !self.has_expressions {
+            return self.builders.iter_mut().try_for_each(|builder| builder.add(key, row));
+        }
+        self.pending_bytes += key.len() + row_bytes(row);
+        self.pending.push((key.to_vec(), row.clone()));
+        if self.pending_bytes < PENDING_BYTES { Ok(()) } else { self.flush(work, table) }
+    }
+
+    /// Passes the pending rows to the builders.
+    fn flush(&mut self, work: &DdlTransaction<'_>, table: &Table) -> Result<()> {
+        let interrupt = work.context.transaction.interrupt();
+        for (builder, index) in self.builders.iter_mut().zip(&table.indexes) {
+            work.for_index(table, index, &mut || {
+                self.pending.iter().try_for_each(|(key, row)| interrupt.check().and_then(|()| builder.add(key, row)))
+            })?;
+        }
+        self.pending.clear();
+        self.pending_bytes = 0;
+        Ok(())
     }
 }
 
