@@ -178,6 +178,10 @@ pub mod class {
     pub const CONSTRAINT: Oid = 2606;
     /// The OID of the system catalog `pg_largeobject`.
     pub const LARGE_OBJECT: Oid = 2613;
+    /// The OID of the system catalog `pg_tablespace`.
+    pub const TABLESPACE: Oid = 1213;
+    /// The OID of the system catalog `pg_default_acl`.
+    pub const DEFAULT_ACL: Oid = 826;
     /// The OID of the system catalog `pg_language`.
     pub const LANGUAGE: Oid = 2612;
     /// The OID of the system catalog `pg_namespace`.

@@ -6,8 +6,10 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::text::type_of_oid;
 use alluvium_types::text_search::dictionary::Template;
+use alluvium_types::text_search::objects::PARSER_OID;
 
-use crate::system::derived_oid;
+use crate::security::acl::Securable;
+use crate::system::{LANGUAGES, TABLESPACES, derived_oid};
 use crate::{Catalog, Oid, OperatorClass, Relation, class};
 
 /// The catalog table, OID and column number of an object.
@@ -46,7 +48,34 @@ impl Found {
     }
 }
 
+/// The names in a row of `pg_default_acl`.
+pub(super) struct DefaultAcl<'a> {
+    pub role: &'a str,
+    pub schema: Option<&'a str>,
+    /// The kind of object as `defaclobjtype` shows it.
+    pub letter: &'static str,
+    /// The kind of object as ALTER DEFAULT PRIVILEGES names it.
+    pub objects: &'static str,
+}
+
 impl Address<'_> {
+    pub(super) fn default_acl(&self) -> Option<DefaultAcl<'_>> {
+        self.catalog.roles().find_map(|role| {
+            let (_, found) = (0..).zip(&role.default_privileges).find(|(number, defaults)| {
+                derived_oid(role.oid, *number) == self.oid && defaults.database == self.catalog.database_oid()
+            })?;
+            let (letter, objects) = match found.kind {
+                Securable::Sequence => ("S", "sequences"),
+                Securable::Schema => ("n", "schemas"),
+                Securable::Function => ("f", "functions"),
+                Securable::Type => ("T", "types"),
+                Securable::LargeObject => ("L", "large objects"),
+                _ => ("r", "tables"),
+            };
+            Some(DefaultAcl { role: &role.name, schema: self.catalog.schema_name(found.schema), letter, objects })
+        })
+    }
+
     pub(super) fn find(&self, path: &[String]) -> Result<Option<Found>> {
         let Self { catalog, oid, .. } = *self;
         let tables = || catalog.owners_of(oid).filter_map(move |owner| catalog.table(owner));
@@ -193,6 +222,21 @@ impl Address<'_> {
             class::PARAMETER_ACL => {
                 catalog.parameter_acl(oid).map(|acl| Found::unnamed("parameter ACL", None, acl.name.clone()))
             }
+            class::LANGUAGE => {
+                LANGUAGES.iter().find(|(own, ..)| *own == oid).map(|(_, name, ..)| Found::named("language", None, name))
+            }
+            class::TABLESPACE => {
+                TABLESPACES.iter().find(|(own, _)| *own == oid).map(|(_, name)| Found::named("tablespace", None, name))
+            }
+            class::TEXT_SEARCH_PARSER => (oid == PARSER_OID).then(|| Found {
+                shown: "\"default\"".to_owned(),
+                ..Found::named("text search parser", Some(crate::PG_CATALOG_OID), "default")
+            }),
+            class::DEFAULT_ACL => self.default_acl().map(|DefaultAcl { role, schema, objects, .. }| {
+                let objects = if objects == "tables" { "relations" } else { objects };
+                let within = schema.map(|schema| format!(" in schema {schema}")).unwrap_or_default();
+                Found::unnamed("default privileges", None, format!("on new {objects} belonging to role {role}{within}"))
+            }),
             class::ROLE => catalog.role(oid).map(|role| Found::named("role", None, &role.name)),
             class::DATABASE => catalog.database(oid).map(|database| Found::named("database", None, &database.name)),
             class::EXTENSION => {

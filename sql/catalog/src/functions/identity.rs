@@ -4,9 +4,11 @@ use alluvium_base::error::Result;
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{DataType, Datum, Parts};
 
-use super::address::{Address, Found};
-use crate::system::derived_oid;
-use crate::{Oid, PG_CATALOG_OID, class};
+use super::address::{Address, DefaultAcl, Found};
+use crate::system::{
+    builtin_operator, derived_oid, extension_function, function_argument_types, function_noun_and_name,
+};
+use crate::{Oid, OperatorClass, PG_CATALOG_OID, class};
 
 /// The types that SQL spells with keywords, which need no schema.
 const KEYWORD_TYPES: [&str; 16] = [
@@ -65,6 +67,10 @@ impl ObjectIdentity {
         }
     }
 
+    fn with_arguments(self, arguments: Vec<String>) -> Self {
+        Self { name: None, text: format!("{}({})", self.text, arguments.join(",")), arguments, ..self }
+    }
+
     fn column(mut self, name: &str) -> Self {
         self.names.push(name.to_owned());
         Self { kind: format!("{} column", self.kind), text: dotted(&self.names), ..self }
@@ -99,18 +105,32 @@ impl Address<'_> {
             class::CONSTRAINT if let Some(found) = self.of_domain_constraint() => Some(found),
             class::FUNCTION if let Some(function) = catalog.function(oid) => {
                 let named = ObjectIdentity::named(function.kind.noun(), self.schema(function.schema), &function.name);
-                let arguments = types(&function.argument_types());
-                let text = format!("{}({})", named.text, arguments.join(","));
-                Some(ObjectIdentity { name: None, text, arguments, ..named })
+                Some(named.with_arguments(types(&function.argument_types())))
+            }
+            class::FUNCTION
+                if let Some(((kind, name), args)) = function_noun_and_name(oid).zip(function_argument_types(oid)) =>
+            {
+                let schema = catalog.schema_of_builtin(extension_function(oid).map(|(.., extension)| extension));
+                schema.map(|schema| ObjectIdentity::named(kind, self.schema(schema), name).with_arguments(types(&args)))
             }
             class::OPERATOR if let Some(operator) = catalog.operator(oid) => {
-                let named = ObjectIdentity::named("operator", self.schema(operator.schema), &operator.name);
-                let arguments = types(&operator.operands());
-                let left = if operator.left.is_none() { "NONE," } else { "" };
-                let text =
-                    format!("{}.{}({left}{})", dotted(named.schema.as_slice()), operator.name, arguments.join(","));
-                Some(ObjectIdentity { name: None, text, arguments, ..named })
+                Some(self.of_operator(operator.schema, &operator.name, types(&operator.operands())))
             }
+            class::OPERATOR if let Some(operator) = builtin_operator(oid) => {
+                let schema = self.find(&[])?.and_then(|found| found.schema);
+                schema.map(|schema| self.of_operator(schema, operator.name, types(operator.args)))
+            }
+            class::DEFAULT_ACL => self.default_acl().map(|DefaultAcl { role, schema, letter, objects }| {
+                let within =
+                    schema.map(|schema| format!(" in schema {}", quote_identifier(schema))).unwrap_or_default();
+                ObjectIdentity {
+                    kind: "default acl".to_owned(),
+                    text: format!("for role {}{within} on {objects}", quote_identifier(role)),
+                    names: [role].into_iter().chain(schema).map(str::to_owned).collect(),
+                    arguments: vec![letter.to_owned()],
+                    ..ObjectIdentity::default()
+                }
+            }),
             class::CAST if oid >= crate::FIRST_USER_OID => catalog.cast(oid).map(|cast| {
                 let names = types(&[cast.source]);
                 let arguments = types(&[cast.target]);
@@ -155,6 +175,13 @@ impl Address<'_> {
             found.text.push_str("[]");
         }
         ObjectIdentity { names: vec![found.text.clone()], ..found }
+    }
+
+    fn of_operator(&self, schema: Oid, symbol: &str, arguments: Vec<String>) -> ObjectIdentity {
+        let named = ObjectIdentity::named("operator", self.schema(schema), symbol);
+        let left = if arguments.len() == 1 { "NONE," } else { "" };
+        let text = format!("{}.{symbol}({left}{})", dotted(named.schema.as_slice()), arguments.join(","));
+        ObjectIdentity { name: None, text, arguments, ..named }
     }
 
     fn of_default(&self) -> Option<ObjectIdentity> {
@@ -209,11 +236,17 @@ impl Address<'_> {
             part.schema.take_if(|_| self.class == class::REWRITE);
             return ObjectIdentity { name: None, ..part };
         }
-        match name {
-            Some(name) if !matches!(self.class, class::OPERATOR_CLASS | class::OPERATOR_FAMILY) => {
-                ObjectIdentity::named(kind, schema, &name)
-            }
-            name => ObjectIdentity { kind: kind.to_owned(), schema, name, text: shown, ..ObjectIdentity::default() },
+        let Some(name) = name else {
+            let names = Vec::from_iter((self.class == class::PARAMETER_ACL).then(|| shown.clone()));
+            return ObjectIdentity { kind: kind.to_owned(), schema, text: shown, names, ..ObjectIdentity::default() };
+        };
+        let mut named = ObjectIdentity::named(kind, schema, &name);
+        if matches!(self.class, class::OPERATOR_CLASS | class::OPERATOR_FAMILY)
+            && let Some(found) = OperatorClass::all().iter().find(|found| [found.oid, found.family].contains(&self.oid))
+        {
+            named.text = format!("{} USING {}", named.text, found.method.name());
+            named.names.insert(0, found.method.name().to_owned());
         }
+        named
     }
 }

@@ -437,8 +437,12 @@ pub fn function_name(oid: u32) -> Option<String> {
 /// The name and the argument types of a function of an extension, and the name of that extension.
 pub(crate) fn extension_function(oid: u32) -> Option<(&'static str, Vec<DataType>, &'static str)> {
     let routine = routine(oid)?;
-    let args = routine.args.iter().copied().map(DataType::from_oid).collect::<Option<_>>()?;
-    Some((&routine.name, args, extension_of(routine)?))
+    Some((&routine.name, function_argument_types(oid)?, extension_of(routine)?))
+}
+
+/// Returns the argument types of a built-in function.
+pub(crate) fn function_argument_types(oid: u32) -> Option<Vec<DataType>> {
+    routine(oid)?.args.iter().copied().map(DataType::from_oid).collect()
 }
 
 /// A function's name and arguments as `regprocedure` shows them.

@@ -15,9 +15,6 @@ system_views! {
     pg_shdepend,
 }
 
-/// The OID of the system catalog `pg_default_acl`.
-const DEFAULT_ACL: Oid = 826;
-
 /// Returns whether a role can never be dropped. As in PostgreSQL, dependencies on such a role are not listed.
 fn is_pinned(role: Oid) -> bool {
     role == PUBLIC_ROLE || role == BOOTSTRAP_ROLE_OID || is_predefined(role)
@@ -85,7 +82,7 @@ impl Dependencies<'_> {
         for role in catalog.roles() {
             for (number, defaults) in (0..).zip(&role.default_privileges) {
                 if defaults.database == self.database {
-                    self.add_object(DEFAULT_ACL, derived_oid(role.oid, number), role.oid, &defaults.privileges);
+                    self.add_object(class::DEFAULT_ACL, derived_oid(role.oid, number), role.oid, &defaults.privileges);
                 }
             }
         }

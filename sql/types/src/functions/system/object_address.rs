@@ -5,10 +5,23 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::view_query::lookup;
 use crate::functions::framework::define::{array, int4, oid, scalar, string};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, SessionFunction, TableFunction};
-use crate::text::{parse, quote_identifier};
+use crate::text::{NameKind, ObjectName, parse, quote_identifier};
 use crate::{BaseType, DataType as T, Datum, Row};
 
 const TEXTS: T = T::array_of(BaseType::Text);
+
+/// The kinds of object that `pg_identify_object` can name, but that PostgreSQL does not look up either.
+const WITHOUT_ADDRESS: &[&str] = &[
+    "composite type",
+    "composite type column",
+    "index column",
+    "materialized view column",
+    "role membership",
+    "sequence column",
+    "toast table",
+    "toast table column",
+    "view column",
+];
 
 /// The signature of `pg_get_acl`.
 pub static FUNCTIONS: &[ScalarFunction] = &[scalar("pg_get_acl", &[T::OID, T::OID, T::INT4], TEXTS, acl).volatile()];
@@ -77,6 +90,42 @@ impl Named<'_> {
         parse(name, T::new(by), self.context)
     }
 
+    /// Returns the OID of another object, whose name has one part.
+    fn other(&self, kind: &str, name: &str) -> Result<Datum> {
+        Ok(Named { context: self.context, kind, names: vec![name], arguments: Vec::new() }.address()?.swap_remove(1))
+    }
+
+    /// Returns the OID of an object in the schema that its name gives, or in the search path. Returns NULL if there is none.
+    /// The names of the catalog's columns begin with `prefix`. An operator class or family also has an access `method`.
+    fn in_schema(&self, catalog: &str, prefix: &str, names: &[&str], method: Option<&Datum>) -> Result<Datum> {
+        if names.is_empty() {
+            return Err(invalid("name list length must be at least 2"));
+        }
+        let session = &self.context.session;
+        let parts: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+        let ObjectName { schema, name } = ObjectName::of_parts(&parts, NameKind::Other, self.context.types())?;
+        let mut schemas = session.system_information().search_path();
+        if let Some(schema) = schema {
+            self.other("schema", &schema)?;
+            session.require_schema_usage(&dotted(names))?;
+            schemas = vec![schema];
+        } else if !schemas.iter().any(|schema| schema == "pg_catalog") {
+            schemas.insert(0, "pg_catalog".to_owned());
+        }
+        let columns = ["name", "namespace", "method"].map(|column| format!("{prefix}{column}"));
+        let name = Datum::text(name);
+        for schema in schemas {
+            let Some(schema) = session.object_oid(BaseType::Regnamespace, &schema)?.map(Datum::Oid) else { continue };
+            let keys: Vec<_> =
+                columns.iter().map(String::as_str).zip([&name, &schema].into_iter().chain(method)).collect();
+            let found = lookup(self.context, catalog, &keys, "oid", T::OID)?;
+            if !found.is_null() {
+                return Ok(found);
+            }
+        }
+        Ok(Datum::Null)
+    }
+
     fn address(&self) -> Result<Row> {
         let Self { context, kind, names, arguments } = self;
         let (last, qualifiers) = names.split_last().ok_or_else(|| invalid("name list length must be at least 1"))?;
@@ -110,18 +159,45 @@ impl Named<'_> {
             [] => row(catalog, &[(key, &name)]),
             _ => Err(invalid("name list length must be exactly 1")),
         };
+        let in_schema = |catalog: &'static str, prefix: &str| {
+            self.in_schema(catalog, prefix, names, None).map(|oid| (catalog, oid))
+        };
+        let of_method = |catalog: &'static str, prefix: &str, names: &[&str]| {
+            let [method, names @ ..] = names else { return Err(invalid("name list length must be at least 3")) };
+            let method = self.other("access method", method)?;
+            self.in_schema(catalog, prefix, names, Some(&method)).map(|oid| (catalog, oid))
+        };
+        let of_family = |catalog: &'static str, columns: [&str; 4]| {
+            let [left, right] = arguments[..] else { return Err(invalid("argument list length must be exactly 2")) };
+            let (_, family) = of_method("pg_opfamily", "opf", qualifiers)?;
+            if family.is_null() {
+                return Ok((catalog, family));
+            }
+            let values = [family, of_type(left)?, of_type(right)?, parse(last, T::INT4, context)?];
+            row(catalog, &columns.into_iter().zip(&values).collect::<Vec<_>>())
+        };
+        let publication = || self.other("publication", argument()?);
         let signature = || format!("{}({})", dotted(names), arguments.join(","));
         let (catalog, object) = match *kind {
-            "table" | "index" | "sequence" | "view" | "materialized view" => {
+            "table" | "index" | "sequence" | "view" | "materialized view" | "foreign table" => {
                 ("pg_class", self.resolve(&dotted(names), BaseType::Regclass)?)
             }
-            "table column" => ("pg_class", parent()?),
+            "table column" | "foreign table column" => ("pg_class", parent()?),
             "default value" => row("pg_attrdef", &[("adrelid", &parent()?), ("adnum", &column()?)])?,
             "table constraint" => row("pg_constraint", &[("conrelid", &parent()?), ("conname", &name)])?,
             "policy" => row("pg_policy", &[("polrelid", &parent()?), ("polname", &name)])?,
             "rule" => row("pg_rewrite", &[("ev_class", &parent()?), ("rulename", &name)])?,
             "trigger" => row("pg_trigger", &[("tgrelid", &parent()?), ("tgname", &name)])?,
-            "type" | "domain constraint" | "cast" if names.len() > 1 => {
+            "type"
+            | "domain constraint"
+            | "cast"
+            | "schema"
+            | "role"
+            | "large object"
+            | "subscription"
+            | "publication namespace"
+                if names.len() > 1 =>
+            {
                 return Err(invalid("name list length must be exactly 1"));
             }
             "type" => ("pg_type", of_type(last)?),
@@ -130,6 +206,7 @@ impl Named<'_> {
             }
             "cast" => row("pg_cast", &[("castsource", &of_type(last)?), ("casttarget", &of_type(argument()?)?)])?,
             "function" | "procedure" | "aggregate" => ("pg_proc", self.resolve(&signature(), BaseType::Regprocedure)?),
+            "operator" if arguments.len() != 2 => return Err(invalid("argument list length must be exactly 2")),
             "operator" => ("pg_operator", self.resolve(&signature(), BaseType::Regoperator)?),
             "text search configuration" => ("pg_ts_config", self.resolve(&dotted(names), BaseType::Regconfig)?),
             "text search dictionary" => ("pg_ts_dict", self.resolve(&dotted(names), BaseType::Regdictionary)?),
@@ -143,7 +220,52 @@ impl Named<'_> {
             "parameter ACL" => global("pg_parameter_acl", "parname")?,
             "publication" => global("pg_publication", "pubname")?,
             "tablespace" => global("pg_tablespace", "spcname")?,
-            _ => return Err(SqlError::unsupported(format!("pg_get_object_address of the object type \"{kind}\""))),
+            "foreign-data wrapper" => global("pg_foreign_data_wrapper", "fdwname")?,
+            "server" => global("pg_foreign_server", "srvname")?,
+            "collation" => in_schema("pg_collation", "coll")?,
+            "conversion" => in_schema("pg_conversion", "con")?,
+            "statistics object" => in_schema("pg_statistic_ext", "stx")?,
+            "text search parser" => in_schema("pg_ts_parser", "prs")?,
+            "text search template" => in_schema("pg_ts_template", "tmpl")?,
+            "operator class" => of_method("pg_opclass", "opc", names)?,
+            "operator family" => of_method("pg_opfamily", "opf", names)?,
+            "operator of access method" => {
+                of_family("pg_amop", ["amopfamily", "amoplefttype", "amoprighttype", "amopstrategy"])?
+            }
+            "function of access method" => {
+                of_family("pg_amproc", ["amprocfamily", "amproclefttype", "amprocrighttype", "amprocnum"])?
+            }
+            "publication namespace" => row(
+                "pg_publication_namespace",
+                &[("pnnspid", &self.other("schema", last)?), ("pnpubid", &publication()?)],
+            )?,
+            "publication relation" => {
+                let relation = self.resolve(&dotted(names), BaseType::Regclass)?;
+                row("pg_publication_rel", &[("prrelid", &relation), ("prpubid", &publication()?)])?
+            }
+            "subscription" => {
+                let own =
+                    Datum::text(context.types().and_then(|catalog| catalog.current_database()).unwrap_or_default());
+                let (_, database) = row("pg_database", &[("datname", &own)])?;
+                row("pg_subscription", &[("subdbid", &database), ("subname", &name)])?
+            }
+            "large object" => {
+                ("pg_largeobject", row("pg_largeobject_metadata", &[("oid", &parse(last, T::OID, context)?)])?.1)
+            }
+            "default acl" => {
+                let objects = Datum::text(argument()?);
+                let role = self.other("role", names[0])?;
+                let schema = names.get(1).map_or(Ok(Datum::Oid(0)), |schema| self.other("schema", schema))?;
+                row(
+                    "pg_default_acl",
+                    &[("defaclrole", &role), ("defaclnamespace", &schema), ("defaclobjtype", &objects)],
+                )?
+            }
+            // Objects of these two kinds cannot be created.
+            "user mapping" => ("pg_user_mapping", Datum::Null),
+            "transform" => ("pg_transform", Datum::Null),
+            _ if WITHOUT_ADDRESS.contains(kind) => return Err(invalid(format!("unsupported object type \"{kind}\""))),
+            _ => return Err(invalid(format!("unrecognized object type \"{kind}\""))),
         };
         if object.is_null() {
             return Err(SqlError::new(
@@ -152,16 +274,17 @@ impl Named<'_> {
             ));
         }
         let class = self.resolve(&format!("pg_catalog.{catalog}"), BaseType::Regclass)?;
-        if *kind == "table column" {
+        if kind.ends_with(" column") {
             return Ok(vec![class, object, column()?]);
         }
         let address = vec![class, object, Datum::Int4(0)];
-        // The name of a relation does not tell its kind.
-        if catalog == "pg_class" {
+        // The name of a relation or a routine does not tell its kind.
+        if matches!(catalog, "pg_class" | "pg_proc") {
             let identity =
                 context.session.call_for_record(SessionFunction::PgIdentifyObjectAsAddress, &address, context)?;
-            if identity.is_none_or(|fields| fields[0] != Datum::text(*kind)) {
-                let article = if *kind == "index" { "an" } else { "a" };
+            let is_of_kind = |kind: &str| identity.as_ref().is_some_and(|fields| fields[0] == Datum::text(kind));
+            if !(is_of_kind(kind) || *kind == "function" && is_of_kind("aggregate")) {
+                let article = if matches!(*kind, "index" | "aggregate") { "an" } else { "a" };
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{last}\" is not {article} {kind}")));
             }
         }
