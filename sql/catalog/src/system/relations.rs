@@ -203,10 +203,15 @@ fn composites<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = (&'a Cust
 /// `attalign` by length, `attstorage`, `attcollation`.
 pub(super) fn type_layout(data_type: DataType) -> (&'static str, &'static str, Oid) {
     let length = data_type.length();
+    // An array or a range is aligned like its elements, but at least like its header.
+    let element = if data_type.array { Some(DataType::new(data_type.base)) } else { data_type.base.range_subtype() };
     let align = match (data_type.base, length) {
-        (BaseType::Name | BaseType::Uuid | BaseType::Unknown, _) if !data_type.array => "c",
-        (BaseType::Interval, _) if !data_type.array => "d",
-        (BaseType::Record, _) => "d",
+        _ if element.is_some_and(|element| type_layout(element).0 == "d") => "d",
+        _ if element.is_some() => "i",
+        (BaseType::Name | BaseType::Uuid | BaseType::Unknown, _) | (_, -2) => "c",
+        (BaseType::Interval | BaseType::Timetz | BaseType::Record | BaseType::AnyArray, _) => "d",
+        (BaseType::Macaddr8, _) => "i",
+        (BaseType::Tid, _) => "s",
         (base, _) if base.is_geometric() => "d",
         (_, 1) => "c",
         (_, 2) => "s",
@@ -215,7 +220,7 @@ pub(super) fn type_layout(data_type: DataType) -> (&'static str, &'static str, O
     };
     let storage = match data_type.base {
         _ if data_type.array => "x",
-        BaseType::Numeric => "m",
+        BaseType::Numeric | BaseType::Inet | BaseType::Cidr => "m",
         BaseType::Int2Vector | BaseType::OidVector => "p",
         _ if length == -1 => "x",
         _ => "p",

@@ -214,6 +214,8 @@ fn add_type(rows: &mut Rows, data_type: DataType, schema: Oid, array: u32) {
     };
     let name = data_type.builtin_internal_name();
     let functions = type_functions(&data_type.builtin_internal_name());
+    // An array takes the modifiers of its elements.
+    let scalar = type_functions(data_type.base.info().name);
     let element = data_type.subscripted().map_or(0, DataType::oid);
     let subscript = match (element, data_type.element()) {
         (0, _) => 0,
@@ -227,7 +229,7 @@ fn add_type(rows: &mut Rows, data_type: DataType, schema: Oid, array: u32) {
         typdelim: data_type.delimiter().to_string(),
         typsubscript: subscript, typelem: element, typarray: array, typinput: functions.input,
         typoutput: functions.output, typreceive: functions.receive, typsend: functions.send,
-        typmodin: functions.modifier_input, typmodout: functions.modifier_output, typalign: align,
+        typmodin: scalar.modifier_input, typmodout: scalar.modifier_output, typalign: align,
         typstorage: storage, typtypmod: -1i32, typcollation: collation);
 }
 

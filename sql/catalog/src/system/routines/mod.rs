@@ -311,15 +311,17 @@ fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         };
         let last = routine.args.last().filter(|_| routine.variadic).copied().unwrap_or(0);
         let last = DataType::from_oid(last).and_then(|array| array.element()).map_or(last, |element| element.oid());
-        // With output columns the modes and names of all arguments are listed.
+        // With output columns or a variadic argument, the modes of all arguments are listed.
         let mut types = Datum::Null;
         let mut modes = Datum::Null;
         let mut names = Datum::Null;
-        if !routine.columns.is_empty() {
+        if !routine.columns.is_empty() || routine.variadic {
             let outputs = routine.columns.iter().map(|(_, data_type)| data_type.oid());
             types = oid_array(routine.args.iter().copied().chain(outputs));
             let mode = |number: usize| if routine.variadic && number == routine.args.len() { "v" } else { "i" };
             modes = char_array((1..=routine.args.len()).map(mode).chain(routine.columns.iter().map(|_| "o")));
+        }
+        if !routine.columns.is_empty() {
             names = text_array(routine.args.iter().map(|_| "").chain(routine.columns.iter().map(|(name, _)| *name)));
         }
         row!(rows,
