@@ -33,7 +33,11 @@ pub fn check_grantable_name(name: &str) -> Result<()> {
     if Definition::find(name).is_some() {
         return Ok(());
     }
-    check_custom_name(name)?;
+    check_custom_name(name)
+}
+
+/// Fails with 42602 unless each part of a dotted name could be written without quotes.
+fn require_simple_parts(name: &str) -> Result<()> {
     let begins = |first: char| first.is_ascii_alphabetic() || first == '_' || !first.is_ascii();
     let continues = |next: char| begins(next) || next.is_ascii_digit() || next == '$';
     if name.split('.').all(|part| part.starts_with(begins) && part.chars().all(continues)) {
@@ -92,7 +96,7 @@ pub(super) fn check_custom_name(name: &str) -> Result<()> {
     match name.split_once('.') {
         None => Err(unrecognized(name)),
         Some((prefix, _)) if prefix.eq_ignore_ascii_case("alluvium") => Err(reserved(name, "alluvium")),
-        Some(_) => Ok(()),
+        Some(_) => require_simple_parts(name),
     }
 }
 
