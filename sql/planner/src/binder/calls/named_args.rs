@@ -20,6 +20,8 @@ const SIGNATURES: &[(&str, &[&str], bool)] = &[
     ("jsonb_strip_nulls", &["target", "strip_in_arrays"], false),
     ("jsonb_path", &["target", "path", "vars", "silent"], false),
     ("parse_ident", &["str", "strict"], false),
+    ("pg_clear_attribute_stats", &["schemaname", "relname", "attname", "inherited"], false),
+    ("pg_clear_relation_stats", &["schemaname", "relname"], false),
     ("pg_create_logical_replication_slot", &["slot_name", "plugin", "temporary", "twophase", "failover"], false),
     ("pg_logical_emit_message", &["transactional", "prefix", "message", "flush"], false),
     ("pg_logical_slot", &["slot_name", "upto_lsn", "upto_nchanges", "options"], false),
