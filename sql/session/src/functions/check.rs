@@ -90,6 +90,6 @@ fn with_check<T>(
         session_catalog: &|| context.catalog(),
         database: &context.activity.database,
         eval: caller,
-        as_owner: &|owner, run| context.restricted(owner, run),
+        as_owner: &|owner, run| context.maintain_as(owner, run),
     })
 }

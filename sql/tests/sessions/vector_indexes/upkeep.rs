@@ -206,7 +206,7 @@ fn the_check_finds_a_row_whose_value_has_changed_unnoticed() {
     bed.run(&function("v"));
     bed.run("create index i on t using hnsw ((f(v)::vector(8)) vector_l2_ops)");
     bed.check("t");
-    bed.run(&function("v + v"));
+    bed.run(&function("v operator(public.+) v"));
     assert_eq!(bed.rows("select distinct relation from alluvium_check('t')"), ["i"]);
 }
 
