@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
+/// The maximum length of a connection string, which is copied for each of its hosts. It leaves room for a bundle of certificates.
+pub(super) const MAX_BYTES: usize = 512 << 10;
+
 /// The keywords and values of a connection string. It has no `Debug` or `Display`, so that it cannot be logged by accident.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ConnectionString(BTreeMap<String, String>);
@@ -15,6 +18,10 @@ pub(super) fn invalid(reason: impl std::fmt::Display) -> SqlError {
 impl ConnectionString {
     /// Reads `key=value` pairs or a `postgres://` URL. Only the syntax is checked.
     pub fn parse(text: &str) -> Result<Self> {
+        if text.len() > MAX_BYTES {
+            let message = format!("connection string exceeds the limit of {MAX_BYTES} bytes");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
         let mut parsed = Self::default();
         match text.strip_prefix("postgres://").or_else(|| text.strip_prefix("postgresql://")) {
             Some(url) => parsed.read_url(url)?,

@@ -41,7 +41,9 @@ fn both_forms_of_connection_strings_are_read() {
 #[test]
 fn refusals_of_connection_strings_quote_no_value() {
     let too_many = format!("host=a{}", ",secret".repeat(super::hosts::MAX_HOSTS));
+    let too_long = format!("password=secret{}", "x".repeat(super::connection_string::MAX_BYTES));
     for (text, expected) in [
+        (too_long.as_str(), "54000"),
         ("password=my secret", "42601"),
         ("password=my secret host=a", "42601"),
         ("password='secret", "42601"),
