@@ -370,3 +370,8 @@ async fn merge_rechecks_rows_that_are_not_matched_by_source() {
 async fn no_object_refers_to_a_concurrently_dropped_role() {
     run("locks/dropped_roles").await.0.stop();
 }
+
+#[tokio::test]
+async fn a_referential_action_stays_with_a_renamed_table() {
+    run("locks/renamed_referencing_table").await.0.stop();
+}

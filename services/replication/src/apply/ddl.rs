@@ -5,7 +5,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::changes::DdlRow;
-use alluvium_catalog::{Catalog, Oid, Subscription, Table};
+use alluvium_catalog::{Access, Catalog, Oid, Subscription, Table};
 use alluvium_session::{FrameKind, Runner};
 use alluvium_settings::Scope;
 use alluvium_storage::Lsn;
@@ -110,7 +110,7 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
         // The table's rows follow, so foreign keys are not checked.
         [truncate @ ParsedStatement { ast: Statement::Ddl(ddl), .. }] => {
             let Ddl::Truncate(Truncate { tables, cascade: false, .. }) = &**ddl else { return Err(unexpected()) };
-            tables.iter().try_for_each(|table| require_owner(runner, role, &table.name))?;
+            tables.iter().try_for_each(|table| require_owner(runner, role, &table.name).map(drop))?;
             return runner.context.restricted(role, || {
                 let _apply = runner.context.enter(FrameKind::Apply);
                 runner.run_command(truncate).map(drop)
@@ -118,12 +118,16 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
         }
         // PostgreSQL's event trigger sends the rows of a rewritten table in this form.
         [ParsedStatement { ast: Statement::Dml(Dml::Insert(insert)), .. }] if insert.with.is_none() => {
-            require_owner(runner, role, &insert.target.relation.name)?;
+            let table = require_owner(runner, role, &insert.target.relation.name)?;
             return as_at_source(runner, role, row, || {
                 let _apply = runner.context.enter(FrameKind::Apply);
                 let prepared = runner.prepare_private(text, &[])?;
                 let values = Row::new();
-                let plan = runner.locked_plan(&prepared, &values)?;
+                let plan = runner.locked_plan_on(&[table], &prepared, &values)?.ok_or_else(unexpected)?;
+                // The source has written this statement, so it may not call more than its role may.
+                let mut others = plan.planned.access.to_vec();
+                others.retain(|access| !matches!(access, Access::Relation { .. }));
+                runner.context.catalog()?.require_access(role, &others)?;
                 runner.start(&plan, values.into(), runner.context.eval_context()).map(drop)
             });
         }
@@ -145,13 +149,13 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
 }
 
 /// Fails with 42501 unless a role could have rewritten a table as its owner. Any role at a PostgreSQL source can send
-/// statements, and these bypass triggers and foreign keys.
-fn require_owner(runner: &Runner, role: Oid, name: &QualifiedName) -> Result<()> {
+/// statements, and these bypass triggers and foreign keys. Returns the table's OID.
+fn require_owner(runner: &Runner, role: Oid, name: &QualifiedName) -> Result<Oid> {
     let catalog = runner.context.catalog()?;
     let missing = || SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", name.dotted()));
     let found = catalog.relation(name.schema(), &name.name, &[]).ok_or_else(missing)?;
     if catalog.table(found.oid()).is_some_and(|table| catalog.acts_as(role, table.owner)) {
-        return Ok(());
+        return Ok(found.oid());
     }
     Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("must be owner of table {}", name.name)))
 }

@@ -159,7 +159,8 @@ impl WorkerSession {
                 &*runner.context.catalog()?,
             )?);
             let prepared = runner.prepare_private(&target.insert_text(), &[])?;
-            let plan = runner.locked_plan(&prepared, &[])?;
+            let plan =
+                runner.locked_plan_on(&[*destination], &prepared, &[])?.ok_or_else(|| concurrent_rename(name))?;
             let into = match &plan.planned.plan.node {
                 Node::Insert(insert) if insert.target.table.oid == *destination => {
                     CopyTarget::of_insert(insert, target.positions)

@@ -180,7 +180,8 @@ fn ddl(row: [&str; 3]) -> [Message<'_>; 2] {
 #[test]
 fn replicated_ddl_has_no_more_rights_than_the_subscription_gives() {
     const SETUP: &str = "CREATE ROLE app; CREATE ROLE stranger; CREATE ROLE boss SUPERUSER; GRANT boss TO app; GRANT ALL ON other TO app;
-        GRANT CREATE ON SCHEMA public TO app, stranger; ALTER TABLE t OWNER TO app; ALTER SUBSCRIPTION s SET (ddl_role = app)";
+        GRANT CREATE ON SCHEMA public TO app, stranger; ALTER TABLE t OWNER TO app; ALTER SUBSCRIPTION s SET (ddl_role = app);
+        REVOKE ALL ON FUNCTION pg_backend_pid() FROM PUBLIC";
     let create = "CREATE TABLE public.n ()";
     let long = format!("{{{}}}", " ".repeat(1 << 20));
     let escape = "CREATE MATERIALIZED VIEW public.v AS SELECT set_config('role', 'boss', false)";
@@ -195,6 +196,9 @@ fn replicated_ddl_has_no_more_rights_than_the_subscription_gives() {
         (["app", "{}", "TRUNCATE ONLY public.t"], 19, Some("55000")),
         (["app", "{}", "INSERT INTO public.other DEFAULT VALUES"], 30, Some("42501")),
         (["app", "{}", "WITH d AS (DELETE FROM public.other) INSERT INTO public.t VALUES (1)"], 30, Some("08P01")),
+        (["app", "{}", "INSERT INTO public.t VALUES (1)"], 30, None),
+        (["app", "{}", "INSERT INTO public.t SELECT count(*) FROM pg_authid"], 30, Some("08P01")),
+        (["app", "{}", "INSERT INTO public.t VALUES (pg_backend_pid())"], 30, Some("42501")),
         (["app", "{}", escape], 30, Some("42501")),
         (["app", "{}", "ALTER ROLE app PASSWORD 'known'"], 30, Some("08P01")),
         (["app", "{}", "CREATE TABLE public.n (); COMMIT"], 30, Some("08P01")),
@@ -246,4 +250,20 @@ fn an_ordinary_owner_writes_only_within_its_rights() {
         let failure = world.send(&[begin(20), change, commit(20)]).err();
         assert_eq!(failure.as_ref().map(|failure| failure.error.code()), expected, "{rights}");
     }
+}
+
+#[test]
+fn a_view_that_takes_the_name_of_a_table_receives_no_change() {
+    // The input of a value renames the schemas, after the table has been locked and before the statement is planned.
+    let mut world = World::after(
+        "CREATE SCHEMA decoy;
+        CREATE FUNCTION swap() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+            IF to_regnamespace('decoy') IS NOT NULL THEN ALTER SCHEMA public RENAME TO old; ALTER SCHEMA decoy RENAME TO public; END IF;
+            RETURN true;
+        END $$;
+        CREATE DOMAIN trap AS int CHECK (swap()); CREATE TYPE wrapper AS (inner_value trap);
+        DROP TABLE t; CREATE TABLE t (id wrapper); CREATE TABLE victim (id wrapper);
+        CREATE VIEW decoy.t AS SELECT id FROM victim WHERE NOT EXISTS (SELECT FROM public.t) WITH CHECK OPTION",
+    );
+    assert_eq!(world.send(&[begin(20), insert(1, "(1)")]).unwrap_err().error.code(), "40001");
 }

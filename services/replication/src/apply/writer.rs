@@ -143,11 +143,8 @@ impl TableWriter {
         {
             return runner.start(plan, values.into(), eval);
         }
-        let plan = runner.locked_plan(&known.prepared, &values)?;
-        // The lock of a table does not keep its schema from being renamed.
-        if !plan.planned.tables.iter().any(|(table, _)| *table == self.target.table.oid) {
-            return Err(concurrent_rename(&self.target.name));
-        }
+        let plan = runner.locked_plan_on(&[self.target.table.oid], &known.prepared, &values)?;
+        let plan = plan.ok_or_else(|| concurrent_rename(&self.target.name))?;
         // The values decide which partitions are locked.
         known.locked = (!self.target.table.is_partitioned()).then(|| (self.epoch, plan.clone()));
         runner.start(&plan, values.into(), eval)

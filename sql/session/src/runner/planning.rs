@@ -7,7 +7,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::plan_options::{EngineUse, OperatorMethods, ScanMethods};
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::Catalog;
+use alluvium_catalog::{Access, Catalog, Oid};
 use alluvium_executor::engine::Engine;
 use alluvium_planner::binder::{Bound, VariableScope, Variables};
 use alluvium_planner::dependencies::PlanDependencies;
@@ -56,7 +56,7 @@ impl Runner {
     }
 
     /// Prepares a statement that the server has generated, without privilege checks. The statement is kept in the plan
-    /// cache.
+    /// cache, and is run through [`Runner::locked_plan_on`].
     pub(crate) fn prepare_unchecked(&self, text: &str, types: &[DataType]) -> Result<Arc<Prepared>> {
         let types = oids(types);
         let environment = self.context.environment();
@@ -74,6 +74,7 @@ impl Runner {
     }
 
     /// Plans an internal statement, to which neither privileges nor policies apply. No other session gets its plan.
+    /// It is run through [`Runner::locked_plan_on`].
     pub fn prepare_private(&self, text: &str, types: &[DataType]) -> Result<Prepared> {
         let hints: Vec<_> = types.iter().copied().map(Some).collect();
         self.prepare_as(parse_internal(text)?, &hints, None, true)
@@ -238,9 +239,31 @@ impl Runner {
         self.locked_plan_if_same(prepared, values)?.ok_or_else(SqlError::result_type_changed)
     }
 
+    /// Chooses and locks the plan of an internal statement, whose privileges are not checked. Returns `None` if the statement
+    /// uses any relation other than `tables`.
+    ///
+    /// The text of a statement is resolved again after a wait for a lock. By then, a name in it may belong to a view of any table.
+    /// A lock on the intended table does not prevent this, because the table's schema can still be renamed.
+    pub fn locked_plan_on(
+        &self,
+        tables: &[Oid],
+        prepared: &Prepared,
+        values: &[Datum],
+    ) -> Result<Option<Arc<CachedPlan>>> {
+        let is_foreign =
+            |access: &Access| matches!(access, Access::Relation { relation, .. } if !tables.contains(relation));
+        let locked = self.lock_chosen_plan(prepared, values, |catalog| {
+            let plan = self.choose_plan(prepared, values, catalog)?.ok_or_else(SqlError::result_type_changed)?;
+            Ok((!plan.planned.access.iter().any(is_foreign)).then_some(plan))
+        })?;
+        // Internal statements read the newest rows, so the plan is not adapted to the transaction's snapshot.
+        Ok(locked.map(|(plan, _)| plan))
+    }
+
     /// Chooses the plan to run and locks its tables. Returns `None` if the types of the result have changed.
     pub(crate) fn locked_plan_if_same(&self, prepared: &Prepared, values: &[Datum]) -> Result<Option<Arc<CachedPlan>>> {
         assert!(!prepared.is_template, "a template has no plan without an instance: {}", prepared.text());
+        assert!(!prepared.unchecked, "an internal statement must be confined to its tables: {}", prepared.text());
         let locked = self.lock_chosen_plan(prepared, values, |catalog| self.choose_plan(prepared, values, catalog))?;
         locked.map(|(plan, catalog)| self.plan_for_snapshot(prepared, plan, &catalog)).transpose()
     }
@@ -300,10 +323,6 @@ impl Runner {
         plan: Arc<CachedPlan>,
         catalog: &Arc<Catalog>,
     ) -> Result<Arc<CachedPlan>> {
-        // Referential actions read the newest rows.
-        if prepared.unchecked {
-            return Ok(plan);
-        }
         let server = &self.context.server;
         let adapted = plan.planned.adapt_to_snapshot(
             &server.catalogs,

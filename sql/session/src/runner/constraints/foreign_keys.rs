@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{StatementMode, TableLockMode, WaitPolicy};
 use alluvium_catalog::{Catalog, ForeignKeyAction, Oid};
 use alluvium_executor::Execution;
@@ -89,10 +89,11 @@ impl Runner {
         eval: &Arc<EvalContext>,
         state: &mut ActionState,
     ) -> Result<()> {
-        // The table as it is called now; dropped meanwhile, it has no rows that refer to anything.
-        let catalog = self.context.catalog()?;
-        let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(()) };
-        let text = action_statement(child, key, action, &catalog);
+        // The statement's own lock is taken first, so that the table and its columns keep their names.
+        let only_reads = matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict);
+        let mode = if only_reads { TableLockMode::RowShare } else { TableLockMode::RowExclusive };
+        let lock_key = self.context.lock_space | u64::from(key.constraint.child().oid);
+        self.transaction.lock_table(lock_key, mode, WaitPolicy::Block)?;
         let missing = key.is_new_reference.then(|| old.clone());
         let mut values = old;
         let mut types = types;
@@ -100,9 +101,22 @@ impl Runner {
             types.extend(key.constraint.parent_types());
             values.extend(new.iter().cloned());
         }
-        let prepared = self.prepare_unchecked(&text, &types)?;
+        // The loop repeats if the table's schema has been renamed, and another relation has taken the table's name.
+        let (child, text, prepared, plan) = loop {
+            // The table as it is called now; dropped meanwhile, it has no rows that refer to anything.
+            let catalog = self.context.catalog()?;
+            let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(()) };
+            let text = action_statement(child, key, action, &catalog);
+            let prepared = self.prepare_unchecked(&text, &types)?;
+            if let Some(plan) = self.locked_plan_on(&[child.oid], &prepared, &values)? {
+                break (Arc::clone(child), text, prepared, plan);
+            }
+            if Arc::ptr_eq(&catalog, &self.context.catalog()?) {
+                return Err(SqlError::internal(format!("a referential action uses another relation: {text}")));
+            }
+            self.context.interrupt.check()?;
+        };
         let transaction = &self.transaction;
-        let plan = self.locked_plan(&prepared, &values)?;
         // REPEATABLE READ would return to the snapshot of the transaction.
         let newest = !state.has_seen_newest || !transaction.options().isolation.is_by_statement();
         state.has_seen_newest |= !child.tree.is_temporary();
@@ -115,7 +129,7 @@ impl Runner {
         let context = self.exec_context(statement.handle(), values.into(), eval.clone())?;
         let mut execution = Execution::open(plan.compiled.clone(), context)?;
         let mut timing = NestedTiming::new(&self.context, || prepared.shaped().clone());
-        if matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict) {
+        if only_reads {
             if NestedTiming::measure(&mut timing, || execution.next(&mut Row::new()))? {
                 if key.is_new_reference
                     && let Some(bytes) = key.constraint.key_of_values(&key.old)?

@@ -42,7 +42,7 @@ impl Runner {
         let query = "SELECT pg_catalog.to_tsvector($1::pg_catalog.regconfig, $2)";
         let prepared = self.prepare_unchecked(query, &[DataType::TEXT; 2])?;
         let values: Arc<[Datum]> = Arc::from([Datum::text(configuration), Datum::text(document)]);
-        let plan = self.locked_plan(&prepared, &values)?;
+        let plan = self.locked_plan_on(&[], &prepared, &values)?.expect("the query names no relation");
         let mut computed = Row::new();
         self.start(&plan, values, self.context.eval_context())?.next(&mut computed)?;
         Ok(computed.pop().unwrap_or(Datum::Null))
