@@ -1,5 +1,5 @@
 //! Which rights each statement needs. Every statement of the table runs with all of its rights, and then once for each
-//! right without that one: 42501. PostgreSQL 15 must agree.
+//! right without that one: 42501. PostgreSQL 18 must agree.
 
 use std::fmt::Write;
 use std::net::SocketAddr;
