@@ -1,4 +1,9 @@
 //! The Daitch-Mokotoff Soundex system (1985). Some letters have two pronunciations, so a name can have several codes.
+//!
+//! Applications store the codes, so they must equal those of PostgreSQL, which departs from the system in rare clusters
+//! of consonants. It does not distinguish pronunciations that have led to the same digits, and it can omit a digit.
+
+use std::collections::BTreeMap;
 
 use alluvium_base::error::Result;
 use alluvium_base::supervision::poll;
@@ -38,14 +43,42 @@ const CHART: &[(&str, &[Sound])] = &[
     ("RS RZ", &[["94"; 3], ["4"; 3]]),
 ];
 
-/// The start of a code, for one way to pronounce the letters so far.
-#[derive(Clone, Default, PartialEq)]
-struct Reading {
-    digits: String,
-    /// The last digit of the previous sound, if that sound has one. Adjacent sounds do not repeat a digit.
-    last: Option<char>,
-    /// Whether the reading takes the next sound for a vowel. It is `None` at the start of the name.
-    before_vowel: Option<bool>,
+/// The combined properties of all pronunciations that have led to one prefix of a code.
+#[derive(Clone, Copy, Default)]
+struct Endings {
+    /// Whether one ends with the last digit of the prefix. An adjacent sound does not repeat that digit.
+    coded: bool,
+    /// Whether one ends with a sound that has no digit.
+    uncoded: bool,
+    before_vowel: bool,
+    before_consonant: bool,
+}
+
+impl Endings {
+    /// Whether the sound can follow. This matters for J, which is either a vowel or a consonant.
+    fn admit(self, sound: &Sound) -> bool {
+        self.before_vowel == self.before_consonant || self.before_vowel == is_vowel(sound)
+    }
+}
+
+/// The position of a sound in a name, as an index into [`Sound`].
+#[derive(Clone, Copy, PartialEq)]
+enum Position {
+    Start,
+    BeforeVowel,
+    Elsewhere,
+}
+
+/// The state of the coding of one name. Its size is bounded, because prefixes have fewer than [`LENGTH`] digits.
+#[derive(Default)]
+struct Coder {
+    complete: Vec<String>,
+    /// The prefixes that the next spelling continues.
+    open: Vec<String>,
+    /// The endings from earlier spellings, including those between the two digits of a sound.
+    earlier: BTreeMap<String, Endings>,
+    /// The endings from the current spelling.
+    current: BTreeMap<String, Endings>,
 }
 
 /// Returns the letter of the chart that a character counts as.
@@ -80,16 +113,71 @@ fn is_vowel(sound: &Sound) -> bool {
     matches!(sound[0], "0" | "1")
 }
 
-impl Reading {
-    fn followed_by(&self, sound: &Sound, before_vowel: bool) -> Self {
-        let new = match self.before_vowel {
-            None => sound[0],
-            Some(_) if before_vowel => sound[1],
-            Some(_) => sound[2],
+impl Coder {
+    /// Continues each open prefix with each pronunciation of a spelling.
+    fn add_spelling(&mut self, sounds: &[Sound], positions: &[Position]) {
+        let prefixes = std::mem::take(&mut self.open);
+        for prefix in &prefixes {
+            for sound in sounds {
+                for position in positions {
+                    self.add_sound(prefix, sound, *position);
+                }
+            }
+        }
+        self.earlier.retain(|prefix, _| !prefixes.contains(prefix));
+        self.earlier.append(&mut self.current);
+    }
+
+    fn add_sound(&mut self, prefix: &str, sound: &Sound, position: Position) {
+        let endings = self.endings(prefix);
+        if !endings.admit(sound) {
+            return;
+        }
+        let digits = sound[position as usize];
+        let Some((first, second)) = digits.split_at_checked(1) else {
+            return self.keep(prefix.to_owned(), position, false);
         };
-        let mut digits = self.digits.clone() + self.last.and_then(|last| new.strip_prefix(last)).unwrap_or(new);
-        digits.truncate(LENGTH);
-        Self { digits, last: new.chars().last(), before_vowel: Some(before_vowel) }
+        let repeats = endings.coded && prefix.ends_with(first);
+        let longer = prefix.to_owned() + first;
+        let also_separate = repeats && endings.uncoded;
+        if also_separate && longer.len() == LENGTH {
+            add_once(&mut self.complete, longer.clone());
+        }
+        let middle = if repeats { prefix } else { &longer };
+        if second.is_empty() || middle.len() == LENGTH {
+            self.keep(middle.to_owned(), position, true);
+        } else {
+            self.record(middle, position, true);
+            if self.endings(middle).admit(sound) {
+                self.keep(middle.to_owned() + second, position, true);
+            }
+        }
+        if also_separate {
+            // PostgreSQL omits the second digit from this alternative.
+            self.keep(longer, position, true);
+        }
+    }
+
+    fn endings(&self, prefix: &str) -> Endings {
+        self.earlier.get(prefix).copied().unwrap_or_default()
+    }
+
+    fn record(&mut self, prefix: &str, position: Position, coded: bool) {
+        let endings = self.current.entry(prefix.to_owned()).or_default();
+        endings.coded |= coded;
+        endings.uncoded |= !coded;
+        endings.before_vowel |= position == Position::BeforeVowel;
+        endings.before_consonant |= position == Position::Elsewhere;
+    }
+
+    /// Keeps digits as a complete code or as an open prefix.
+    fn keep(&mut self, digits: String, position: Position, coded: bool) {
+        if digits.len() == LENGTH {
+            add_once(&mut self.complete, digits);
+        } else {
+            self.record(&digits, position, coded);
+            add_once(&mut self.open, digits);
+        }
     }
 }
 
@@ -97,32 +185,22 @@ impl Reading {
 pub(super) fn codes(name: &str) -> Result<Vec<String>> {
     let letters: String = name.chars().filter_map(letter).collect();
     let mut rest = letters.as_str();
-    let mut codes = Vec::new();
-    let mut open = vec![Reading::default()];
+    let Some(first) = take_sounds(&mut rest) else { return Ok(Vec::new()) };
+    let mut coder = Coder { open: vec![String::new()], ..Coder::default() };
+    coder.add_spelling(first, &[Position::Start]);
     let mut next = take_sounds(&mut rest);
-    while let Some(sounds) = next.filter(|_| !open.is_empty()) {
+    while let Some(sounds) = next.filter(|_| !coder.open.is_empty()) {
         poll()?;
         next = take_sounds(&mut rest);
-        for reading in std::mem::take(&mut open) {
-            for sound in sounds.iter().filter(|sound| reading.before_vowel != Some(!is_vowel(sound))) {
-                for following in next.unwrap_or(&[[""; 3]]) {
-                    let longer = reading.followed_by(sound, is_vowel(following));
-                    if longer.digits.len() == LENGTH {
-                        add_once(&mut codes, longer.digits);
-                    } else {
-                        add_once(&mut open, longer);
-                    }
-                }
-            }
-        }
+        let before = |following| if is_vowel(following) { Position::BeforeVowel } else { Position::Elsewhere };
+        let positions: Vec<Position> = next.unwrap_or(&[[""; 3]]).iter().map(before).collect();
+        coder.add_spelling(sounds, &positions);
     }
-    for reading in open.iter().filter(|_| !letters.is_empty()) {
-        add_once(&mut codes, format!("{:0<LENGTH$}", reading.digits));
-    }
-    Ok(codes)
+    coder.complete.extend(coder.open.iter().map(|prefix| format!("{prefix:0<LENGTH$}")));
+    Ok(coder.complete)
 }
 
-fn add_once<T: PartialEq>(list: &mut Vec<T>, new: T) {
+fn add_once(list: &mut Vec<String>, new: String) {
     if !list.contains(&new) {
         list.push(new);
     }
