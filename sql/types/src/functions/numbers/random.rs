@@ -118,7 +118,12 @@ fn big_up_to(context: &EvalContext, most: &BigUint, scale: u16) -> Result<BigUin
         while missing > 0 {
             alluvium_base::supervision::poll()?;
             let run = if missing >= 16 { 16 } else { missing.min(4) };
-            drawn = drawn * 10u64.pow(run) + up_to(context, 10u64.pow(run) - 1);
+            let mut part = up_to(context, 10u64.pow(run) - 1);
+            if run == 16 {
+                // The four groups of a long run are used in reverse order.
+                part = (0..4).fold(0, |reversed, group| reversed * 10_000 + part / 10_000u64.pow(group) % 10_000);
+            }
+            drawn = drawn * 10u64.pow(run) + part;
             missing -= run;
         }
         if drawn <= *most {
