@@ -302,7 +302,7 @@ fn pg_prepared_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Resul
     for entry in context.information().prepared_statements() {
         row!(rows,
             name: entry.name, statement: entry.statement, prepare_time: Datum::Timestamptz(entry.prepare_time_us),
-            parameter_types: regtype_array(entry.parameter_types.iter().map(|data_type| data_type.oid())),
+            parameter_types: regtype_array(entry.parameter_types.iter().map(|data_type| data_type.declared_oid())),
             result_types: entry.result_types.map(|types| regtype_array(types.iter().map(|data_type| data_type.declared_oid()))),
             from_sql: entry.from_sql, generic_plans: entry.generic_plans, custom_plans: entry.custom_plans);
     }
