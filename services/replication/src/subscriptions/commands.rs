@@ -79,6 +79,12 @@ pub(crate) fn with_subscription_steps<T>(
             with_progress(runner, subscription.oid, |rows| rows.put_origin(origin))?;
             report_slot(runner, "created", slot);
         }
+    } else if action.is_none() {
+        let warning = SqlError::new(SqlState::WARNING, "subscription was created, but is not connected").with_hint(
+            "To initiate replication, you must manually create the replication slot, enable the subscription, and \
+             refresh the subscription.",
+        );
+        runner.context.notify(Severity::Warning, warning);
     }
     Ok(result)
 }

@@ -13,7 +13,7 @@ use alluvium_types::text::{MAX_NAME_BYTES, parse_bool};
 
 use super::options::{Options, invalid, syntax_error};
 use crate::transaction::DdlTransaction;
-use crate::{DdlContext, Notice, in_statement};
+use crate::{DdlContext, in_statement};
 
 /// The options that ALTER SUBSCRIPTION … SET takes.
 const SETTABLE: &[&str] = &[
@@ -167,13 +167,6 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSubscripti
     work.claim_standalone_name::<Subscription>(name)?;
     subscription.oid = work.allocate_unique_oid()?;
     change_publications(&mut subscription, ListChange::Set, &statement.publications)?;
-    if !connects {
-        let warning = SqlError::new(SqlState::WARNING, "subscription was created, but is not connected").with_hint(
-            "To initiate replication, you must manually create the replication slot, enable the subscription, and \
-             refresh the subscription.",
-        );
-        work.context.notices.lock().push(Notice { warning: true, error: warning });
-    }
     work.put(Object::Subscription(subscription))
 }
 
