@@ -290,7 +290,7 @@ impl SqlError {
     pub fn of_spill(error: SpillError) -> Self {
         let state = match error {
             SpillError::Limit { limit_bytes } => {
-                let message = format!("temporary file size exceeds temp_file_limit ({}kB)", limit_bytes / 1024);
+                let message = format!("temporary file size exceeds \"temp_file_limit\" ({}kB)", limit_bytes / 1024);
                 return Self::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message);
             }
             SpillError::Share { used_bytes, free_bytes } => {

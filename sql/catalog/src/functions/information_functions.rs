@@ -198,10 +198,7 @@ pub fn call(
         (F::PgTablespaceLocation, [Datum::Oid(_)]) => Ok(Datum::text("")),
         (F::PgSequenceLastValue, [Datum::Oid(oid)]) => {
             if let Some(other) = catalog.relation_by_oid(*oid).filter(|_| catalog.sequence(*oid).is_none()) {
-                return Err(SqlError::new(
-                    SqlState::WRONG_OBJECT_TYPE,
-                    format!("\"{}\" is not a sequence", other.name()),
-                ));
+                return Err(other.cannot_open());
             }
             if catalog.require_one_of(caller, *oid, &[Privilege::Select, Privilege::Usage]).is_err() {
                 return Ok(Datum::Null);

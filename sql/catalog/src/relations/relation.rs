@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{SqlError, SqlState};
 use alluvium_types::DataType;
 
 use crate::stored::Definition;
@@ -181,6 +182,17 @@ impl Relation {
             Relation::Table(table) => table.materialized.as_ref().map(|view| &view.query),
             _ => None,
         }
+    }
+
+    /// Creates the error 42809 for an operation that cannot read a relation of this kind.
+    pub fn cannot_open(&self) -> SqlError {
+        let kinds = match self {
+            Relation::Table(table) if table.is_partitioned() => "partitioned tables".to_owned(),
+            Relation::Index(_) => "indexes".to_owned(),
+            _ => format!("{}s", self.kind_name()),
+        };
+        SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot open relation \"{}\"", self.name()))
+            .with_detail(format!("This operation is not supported for {kinds}."))
     }
 
     /// Returns the relation's kind for messages: `table`, `materialized view`, `index`, `view` or `sequence`.

@@ -14,9 +14,7 @@ pub(crate) fn sequence(context: &SessionContext, oid: u32) -> Result<Arc<alluviu
     let catalog = context.catalog()?;
     match catalog.relation_by_oid(oid) {
         Some(Relation::Sequence(sequence)) => Ok(sequence),
-        Some(other) => {
-            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a sequence", other.name())))
-        }
+        Some(other) => Err(other.cannot_open()),
         None => Err(SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {oid} does not exist"))),
     }
 }
