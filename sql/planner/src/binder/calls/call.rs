@@ -105,7 +105,7 @@ impl Binder<'_> {
         }
         require_plain_call(function).map_err(|error| place(self, error))?;
         let bound = bound.map_or_else(|| self.args(call.args, scope), Ok)?;
-        self.plain_call(&call, bound, scope).map_err(|error| self.place_call(error, call.args, pos))
+        self.plain_call(&call, bound, function.variadic, scope).map_err(|error| self.place_call(error, call.args, pos))
     }
 
     /// Binds a call of a built-in function whose last argument is `VARIADIC array`.
@@ -176,9 +176,9 @@ impl Binder<'_> {
 
     /// Resolves a call whose arguments are already bound. The name may refer to a scalar function, a set-returning
     /// function or a function-style cast.
-    fn plain_call(&mut self, call: &Call<'_>, args: Vec<Scalar>, scope: &Scope<'_>) -> Result<Scalar> {
+    fn plain_call(&mut self, call: &Call<'_>, args: Vec<Scalar>, variadic: bool, scope: &Scope<'_>) -> Result<Scalar> {
         let name = call.name;
-        let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
+        let types = resolve::argument_types(name, &args, variadic);
         // A type's name with an untyped literal is a cast, whatever functions have that name. So is a string type's with an
         // untyped parameter.
         if let [arg] = args.as_slice()

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_types::functions::system::replication::takes_variadic_array;
 use alluvium_types::functions::{EvalContext, FunctionRef, Overloads, TableFunctionRef};
 use alluvium_types::{BaseType, DataType, Datum, RowType, text};
 
@@ -29,6 +30,19 @@ impl ResolvedTable {
 /// Resolves a built-in operator, ignoring any user-defined operator that comes earlier in the search path.
 pub(crate) fn builtin_operator(symbol: &str, left: Option<DataType>, right: DataType) -> Result<Resolved> {
     Overloads::builtin(symbol).operator(left, right)
+}
+
+/// Returns the types by which a call is resolved. Some built-in functions have one signature for a list of texts and one
+/// for `VARIADIC array`. Without the keyword, an untyped last argument is an element of the list.
+pub(crate) fn argument_types(name: &str, args: &[Scalar], variadic: bool) -> Vec<DataType> {
+    let mut types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
+    if let Some(last) = types.last_mut().filter(|last| last.is_unknown())
+        && !variadic
+        && takes_variadic_array(name, args.len())
+    {
+        *last = DataType::TEXT;
+    }
+    types
 }
 
 /// Resolves a call of a set-returning function. Returns `None` if the call refers to another kind of function.

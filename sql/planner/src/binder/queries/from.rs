@@ -306,12 +306,7 @@ impl Binder<'_> {
                 Ok(derived(rel, names))
             }
             Relation::Sequence(sequence) => self.sequence(&sequence, visible, alias),
-            Relation::Index(_) => {
-                let error =
-                    SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("cannot open relation \"{relation_name}\""))
-                        .with_detail("This operation is not supported for indexes.");
-                Err(self.place(error, name.pos))
-            }
+            index @ Relation::Index(_) => Err(self.place(index.cannot_open(), name.pos)),
         }
     }
 
@@ -505,7 +500,7 @@ impl Binder<'_> {
         if function_name == "unnest" && bound.len() > 1 {
             return self.side_by_side(bound, ordinality, visible, alias);
         }
-        let types: Vec<DataType> = bound.iter().map(Scalar::data_type).collect();
+        let types = resolve::argument_types(&function_name, &bound, call.is_some_and(|call| call.variadic));
         let Some(resolved) =
             resolve::table_function(&overloads, &types).map_err(|error| self.place(error, expr.pos))?
         else {
