@@ -40,8 +40,19 @@ fn entry(script: &Path, step: &str) -> String {
     format!("{}: {}", script.file_name().unwrap_or_default().display(), beginning.trim_end())
 }
 
-/// Drops the databases and roles of the last script, and makes an empty database.
+/// Drops the databases, roles and other shared objects of the last script, and makes an empty database.
+///
+/// It never connects to a script's database, where a login trigger could refuse the connection.
 async fn reset(admin: &Client) {
+    // A subscription blocks DROP DATABASE, and a membership blocks DROP ROLE of its grantor. Their rows are deleted,
+    // because DROP SUBSCRIPTION works only in the subscription's database, and REVOKE depends on the order of the grants.
+    let shared = "
+        DELETE FROM pg_subscription;
+        DELETE FROM pg_replication_origin;
+        DELETE FROM pg_auth_members WHERE oid >= 16384;
+        DELETE FROM pg_parameter_acl;
+        DELETE FROM pg_shdepend WHERE classid = ANY ('{pg_subscription, pg_auth_members, pg_parameter_acl}'::regclass[])";
+    admin.batch_execute(shared).await.expect("the shared catalogs can be changed");
     let commands = "
         SELECT unnest(ARRAY[format('ALTER DATABASE %I IS_TEMPLATE false', datname), format('DROP DATABASE %I (FORCE)', datname)])
             FROM pg_database WHERE oid >= 16384
