@@ -28,6 +28,7 @@ pub mod error;
 pub mod handoff;
 pub mod interrupt;
 pub mod log_format;
+pub mod log_writes;
 pub mod memory;
 pub mod name_groups;
 pub mod page_reads;

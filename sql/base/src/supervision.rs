@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::error::Result;
 use crate::interrupt::Interrupt;
+use crate::log_writes::LogWrites;
 use crate::page_reads::ThreadReads;
 use crate::stack::{self, Depth};
 
@@ -20,6 +21,8 @@ thread_local! {
     static WAITS: RefCell<Option<Arc<Interrupt>>> = const { RefCell::new(None) };
     /// The page reads of this thread. Only differences have a meaning.
     pub static PAGE_READS: ThreadReads = const { ThreadReads::new() };
+    /// The writes of this thread to the log. Only differences have a meaning.
+    pub(crate) static LOG_WRITES: Cell<LogWrites> = const { Cell::new(LogWrites { bytes: 0, records: 0, pages: 0 }) };
     /// The bytes that this thread has appended to the log, and that backpressure has not yet delayed it for.
     pub static LOG_DEBT_BYTES: Cell<u64> = const { Cell::new(0) };
 }

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::hash::BuildHasher;
 use std::sync::{Arc, Weak};
 
+use alluvium_base::log_writes::LogWrites;
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::striped::Striped;
 use alluvium_base::supervision::unsupervised;
@@ -65,6 +66,8 @@ pub struct Call {
     pub rows: u64,
     /// The pages that the execution has read.
     pub reads: PageReads,
+    /// The writes to the log by the execution, and by the commit that is attributed to it.
+    pub writes: LogWrites,
 }
 
 /// The key of a statement's statistics: the role's OID, the database's OID, the query ID, and whether the statement is
@@ -102,7 +105,7 @@ struct PendingPlan {
 impl StatementStatistics {
     /// Adds an execution by a process. Returns whether it is among the first few since the pending totals were merged.
     pub fn add(&self, process: u32, shaped: &Shaped, plan: Option<&RecordedPlan>, call: &Call) -> bool {
-        let &Call { role, database, is_nested, begun_us, spent_us, rows, reads } = call;
+        let &Call { role, database, is_nested, begun_us, spent_us, rows, reads, writes } = call;
         let ms = spent_us as f64 / 1e3;
         let pending = &mut *self.pending.lock(process);
         let number = plan.map_or(0, |plan| plan.id ^ plan.catalog_version.cast_signed());
@@ -132,6 +135,7 @@ impl StatementStatistics {
         totals.squares += before * (ms - totals.mean_ms);
         totals.total_ms += ms;
         totals.reads += reads;
+        totals.writes += writes;
         totals.least_ms = totals.least_ms.min(ms);
         totals.most_ms = totals.most_ms.max(ms);
         totals.rows = totals.rows.saturating_add(i64::try_from(rows).unwrap_or(i64::MAX));
@@ -185,6 +189,7 @@ impl StatementStatistics {
         totals.since_us = totals.since_us.min(more.since_us);
         totals.total_ms += more.total_ms;
         totals.reads += more.reads;
+        totals.writes += more.writes;
         totals.least_ms = totals.least_ms.min(more.least_ms);
         totals.most_ms = totals.most_ms.max(more.most_ms);
         totals.rows = totals.rows.saturating_add(more.rows);

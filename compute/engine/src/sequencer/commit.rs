@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::log_writes::LogWrites;
 use alluvium_base::supervision::check_interrupt;
 use alluvium_storage::batch::{CatalogChange, CatalogKeys};
 use alluvium_storage::btree::{self, Depth, Location, Prepared};
@@ -376,7 +377,7 @@ impl Sequencer {
                 inner.encoder.list_catalog_keys(keys);
             }
         }
-        let outcome = {
+        let (outcome, records) = {
             let Inner { encoder, changes, freed, unapplied, applying, .. } = inner;
             let mut writer = BatchWriter::new(
                 &self.cache,
@@ -386,10 +387,11 @@ impl Sequencer {
                 copies,
                 &guard,
             );
-            match captured {
+            let outcome = match captured {
                 None => change(&mut writer),
                 Some(captured) => self.with_changes(&mut writer, captured, commit_time_us, change),
-            }
+            };
+            (outcome, writer.records)
         };
         if let Err(error) = outcome {
             if !inner.applying {
@@ -417,6 +419,8 @@ impl Sequencer {
         assert!(sealed < lsn, "the batch that ends at {lsn} would change the snapshot at {sealed}");
         // SAFETY: the caller holds the sequencer; the writer and its references are gone.
         unsafe { self.cache.stamp(&inner.changes, lsn, &mut inner.replaced) };
+        let bytes = lsn.since(self.positions.applied());
+        LogWrites { bytes, records, pages: (inner.changes.len() + inner.unapplied.len()) as u64 }.add_to_thread();
         inner.changes.clear();
         for page in std::mem::take(&mut inner.freed) {
             // A page that the same batch has allocated again has a new version, which must stay readable.
@@ -428,7 +432,7 @@ impl Sequencer {
             inner.replaced.extend(self.cache.note_unapplied(leaf, lsn));
         }
         inner.applying = false;
-        crate::backpressure::charge(lsn.since(self.positions.applied()));
+        crate::backpressure::charge(bytes);
         self.positions.set_applied(lsn);
         self.unshipped_bytes.store(inner.encoder.buffered_bytes() as u64, Ordering::Relaxed);
         inner.gathered += 1;

@@ -37,6 +37,8 @@ pub(super) struct BatchWriter<'a> {
     pub(super) feed_pages: usize,
     /// The segment of the change feed that the rest of the batch writes to.
     pub(super) segment: Option<TreeId>,
+    /// The number of redo records in the batch so far.
+    pub(super) records: u64,
 }
 
 impl<'a> BatchWriter<'a> {
@@ -50,7 +52,19 @@ impl<'a> BatchWriter<'a> {
         guard: &'a Guard,
     ) -> Self {
         let ChangedPages { changes, freed, unapplied } = pages;
-        Self { cache, encoder, changes, freed, unapplied, applying, copies, guard, feed_pages: 0, segment: None }
+        Self {
+            cache,
+            encoder,
+            changes,
+            freed,
+            unapplied,
+            applying,
+            copies,
+            guard,
+            feed_pages: 0,
+            segment: None,
+            records: 0,
+        }
     }
 
     /// Reserves buffer space for `bytes` of records.
@@ -74,6 +88,7 @@ impl<'a> BatchWriter<'a> {
         if records.count > 0 {
             *self.applying = true;
             self.encoder.push_encoded(&records.encoded, records.count);
+            self.records += u64::from(records.count);
             self.unapplied.push(leaf);
         }
         Ok(())
@@ -89,6 +104,7 @@ impl<'a> BatchWriter<'a> {
         *self.applying = true;
         assert!(copy.is_of_current(self.cache, self.guard), "page {page} has changed since it was copied");
         self.encoder.push_encoded(&records.encoded, records.count);
+        self.records += u64::from(records.count);
         // SAFETY: the maker holds the sequencer, and the exclusive borrow has ended all references to pages.
         unsafe { self.cache.change(page, false, |source, lsn| copy.of(source, lsn), self.changes, self.guard) };
     }
@@ -119,6 +135,7 @@ impl PageWriter for BatchWriter<'_> {
         }
         *self.applying = true;
         self.encoder.push(page, op);
+        self.records += 1;
         // A batch may free more pages than there are frames.
         if matches!(op, RedoOp::Free) && !self.cache.changes_in_place(page, self.guard) {
             self.freed.push(page);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::log_writes::LogWrites;
 use alluvium_base::store::{IsolationLevel, Transaction, TransactionOptions};
 use alluvium_catalog::Catalog;
 use alluvium_storage::Lsn;
@@ -427,12 +428,16 @@ impl Session {
     /// Commits the implicit transaction, if there is one. Call this at Sync and at the end of a Query message.
     pub fn end_statement_group(&mut self) -> Result<()> {
         self.in_pipeline = false;
+        let writes_before = LogWrites::of_thread();
         if self.has_implicit_transaction() {
             self.begin_timing_commit();
             self.before_commit()?;
         }
         match std::mem::take(&mut self.block) {
-            Block::Implicit(open) => self.commit_open(open)?,
+            Block::Implicit(open) => {
+                self.commit_open(open)?;
+                self.add_commit_writes(LogWrites::of_thread() - writes_before);
+            }
             // SET alone needs no transaction, and no later one may undo it.
             Block::Idle => self.context.end_settings(true),
             other => self.block = other,

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::log_writes::LogWrites;
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::store;
 use alluvium_catalog::Oid;
@@ -47,8 +48,8 @@ pub struct Portal {
     pub(crate) suspended_rows: u64,
     /// The portal's execution time so far, in microseconds.
     pub(crate) spent_us: i64,
-    /// The page reads of the portal's earlier fetches.
-    pub(crate) reads: Option<Box<PageReads>>,
+    /// The page reads and the log writes of the portal's earlier fetches.
+    pub(crate) io: Option<Box<(PageReads, LogWrites)>>,
     /// Whether the portal's plan is read-only and reads a large amount of data.
     pub(crate) is_bulk: bool,
     /// The plan to run, if it was chosen in advance. Its tables are then already locked.
@@ -390,20 +391,23 @@ impl Session {
         let prepared = self
             .portals
             .get_mut(name)
-            .map(|portal| (portal.prepared.clone(), portal.spent_us, portal.reads.take(), portal.suspended_rows));
+            .map(|portal| (portal.prepared.clone(), portal.spent_us, portal.io.take(), portal.suspended_rows));
         let reads_before = self.context.server.store.page_reads();
+        let writes_before = LogWrites::of_thread();
         let begun_us = (self.context.server.clock)();
         self.context.interrupt.begin_work();
         let fetched = self.advance(name, limit, sink).map_err(|error| self.with_schema_name(error))?;
-        let Some((prepared, before_us, earlier_reads, suspended_rows)) = prepared else { return Ok(fetched) };
+        let Some((prepared, before_us, earlier_io, suspended_rows)) = prepared else { return Ok(fetched) };
         if self.context.interrupt.has_run_long() {
             // The statement may have been taken for point work. Its next executions and its commit are not.
             prepared.note_long_execution();
             self.context.note_work(!matches!(self.block, Block::Idle), false);
         }
         let mut reads = self.context.server.store.page_reads() - reads_before;
-        if let Some(earlier) = earlier_reads {
-            reads += *earlier;
+        let mut writes = LogWrites::of_thread() - writes_before;
+        if let Some(&(earlier_reads, earlier_writes)) = earlier_io.as_deref() {
+            reads += earlier_reads;
+            writes += earlier_writes;
         }
         let spent_us = before_us + (self.context.server.clock)().saturating_sub(begun_us).max(0);
         if let Fetched::Complete(tag) = &fetched {
@@ -412,7 +416,8 @@ impl Session {
             if !prepared.unchecked {
                 let plan = self.portals.get_mut(name).and_then(|portal| portal.started_plan.take());
                 let rows = counted.map_or(0, |(_, rows)| rows);
-                self.count_statement(name, prepared, plan, Call { begun_us, spent_us, rows, reads, ..Call::default() });
+                let call = Call { begun_us, spent_us, rows, reads, writes, ..Call::default() };
+                self.count_statement(name, prepared, plan, call);
             }
             // As in PostgreSQL, the tag counts the rows of the last Execute message only.
             if let Some((command, rows)) = counted.filter(|_| suspended_rows > 0) {
@@ -420,7 +425,7 @@ impl Session {
             }
         } else if let Some(portal) = self.portals.get_mut(name) {
             portal.spent_us = spent_us;
-            portal.reads = Some(Box::new(reads));
+            portal.io = Some(Box::new((reads, writes)));
             if matches!(fetched, Fetched::Suspended) {
                 portal.suspended_rows = portal.rows;
             }
@@ -766,7 +771,7 @@ impl Portal {
             state: State::New,
             rows: 0,
             spent_us: 0,
-            reads: None,
+            io: None,
             suspended_rows: 0,
             is_bulk: false,
             plan: None,

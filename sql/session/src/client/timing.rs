@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alluvium_base::log_writes::LogWrites;
 use alluvium_monitoring::plan_history::{RecordedPlan, TOO_LARGE, Uses, clipped};
 use alluvium_monitoring::statement_statistics::{Call, Shaped};
 use alluvium_settings::TrackedStatements;
@@ -81,6 +82,14 @@ impl Session {
     pub(crate) fn begin_timing_commit(&mut self) {
         if let Some(uncommitted) = &mut self.uncommitted {
             uncommitted.committing_since_us.get_or_insert_with(|| (self.context.server.clock)());
+        }
+    }
+
+    /// Attributes the log writes of an implicit transaction's commit to its last statement.
+    #[inline]
+    pub(crate) fn add_commit_writes(&mut self, writes: LogWrites) {
+        if let Some(uncommitted) = &mut self.uncommitted {
+            uncommitted.call.writes += writes;
         }
     }
 

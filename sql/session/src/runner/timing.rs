@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_base::log_writes::LogWrites;
 use alluvium_base::page_reads::PageReads;
 use alluvium_monitoring::statement_statistics::{Call, Shaped};
 use alluvium_settings::TrackedStatements;
@@ -34,18 +35,19 @@ impl NestedTiming {
     pub(crate) fn measure<T>(timing: &mut Option<Box<Self>>, work: impl FnOnce() -> Result<T>) -> Result<T> {
         let before = timing.as_ref().map(|timing| timing.now());
         let result = work();
-        if let (Some(timing), Some((began_us, reads_before))) = (timing, before) {
-            let (now_us, reads) = timing.now();
+        if let (Some(timing), Some((began_us, reads_before, writes_before))) = (timing, before) {
+            let (now_us, reads, writes) = timing.now();
             timing.call.begun_us = began_us;
             timing.call.spent_us += now_us.saturating_sub(began_us).max(0);
             timing.call.reads += reads - reads_before;
+            timing.call.writes += writes - writes_before;
             timing.has_failed |= result.is_err();
         }
         result
     }
 
-    fn now(&self) -> (i64, PageReads) {
-        ((self.context.server.clock)(), self.context.server.store.page_reads())
+    fn now(&self) -> (i64, PageReads, LogWrites) {
+        ((self.context.server.clock)(), self.context.server.store.page_reads(), LogWrites::of_thread())
     }
 }
 

@@ -64,3 +64,23 @@ fn the_wait_for_a_commit_counts_and_the_wait_for_the_client_does_not() {
     let times = "SELECT left(query, 6), max_exec_time FROM pg_stat_statements WHERE query !~ 'pg_stat' ORDER BY 1";
     assert_eq!(query(&mut session, times), "BEGIN|0 COMMIT|7 DELETE|0 INSERT|7 SELECT|0 SELECT 5");
 }
+
+#[test]
+fn the_log_writes_of_a_commit_count_for_the_statement_that_ends_the_transaction() {
+    let mut session = connect(&server());
+    for statement in [
+        "CREATE TABLE t (a int PRIMARY KEY, b text); INSERT INTO t VALUES (0, '')",
+        "SELECT pg_stat_statements_reset()",
+        "INSERT INTO t SELECT a, md5(a::text) FROM generate_series(1, 1000) a",
+        "BEGIN",
+        "DELETE FROM t WHERE a = 1",
+        "COMMIT",
+        "TABLE t LIMIT 1",
+    ] {
+        query(&mut session, statement);
+    }
+    let counted =
+        "SELECT left(query, 5), wal_records > 0, wal_bytes > 0, wal_bytes > 32000, least(shared_blks_dirtied, 4)
+        FROM pg_stat_statements WHERE query ~ '^(INSERT|DELETE|COMMIT|TABLE)' ORDER BY 1";
+    assert_eq!(query(&mut session, counted), "COMMI|t|t|f|1 DELET|f|f|f|0 INSER|t|t|t|4 TABLE|f|f|f|0 SELECT 4");
+}

@@ -1,7 +1,7 @@
 //! The views of the extension `pg_stat_statements`.
 
 use alluvium_base::error::Result;
-use alluvium_types::Datum;
+use alluvium_types::{Datum, Numeric};
 
 use crate::READ_ALL_STATS_OID;
 use crate::functions::usage::{count, counted_since};
@@ -30,7 +30,8 @@ fn pg_stat_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
             shared_blk_read_time: totals.reads.wait_us as f64 / 1000.0, stats_since: Datum::Timestamptz(totals.since_us),
             minmax_stats_since: Datum::Timestamptz(totals.extremes_reset_us.unwrap_or(totals.since_us)),
             local_disk_blks_read: disk, cache_node_blks_read: cache_nodes, page_server_blks_read: page_servers,
-            round_trips: totals.reads.round_trips as i64);
+            round_trips: totals.reads.round_trips as i64, shared_blks_dirtied: count(totals.writes.pages),
+            wal_records: count(totals.writes.records), wal_bytes: Datum::Numeric(Numeric::new(totals.writes.bytes.into(), 0)));
     }
     Ok(())
 }

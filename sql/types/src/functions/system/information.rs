@@ -203,6 +203,7 @@ pub struct StatementTotals {
     /// The sum of the squared deviations of the execution times from their mean.
     pub squares: f64,
     pub reads: alluvium_base::page_reads::PageReads,
+    pub writes: alluvium_base::log_writes::LogWrites,
     /// The time of the first counted execution, in microseconds since 2000-01-01 UTC.
     pub since_us: i64,
     /// The time at which `least_ms` and `most_ms` were last reset.
