@@ -69,10 +69,16 @@ fn modifier(context: &EvalContext, numbers: &Datum, base: BaseType) -> Result<Da
 /// The error of reading the first argument as the type that the second names. Errors that are not about the value are raised.
 fn input_error(context: &EvalContext, args: &[Datum]) -> Result<Option<SqlError>> {
     let to = text::type_by_name(string(&args[1])?, context)?;
-    let read = text::parse(string(&args[0])?, to, context).and_then(|value| context.check_domain(&value, to));
-    match read {
-        Err(error) if !["22", "23", "3F", "42"].iter().any(|class| error.code().starts_with(class)) => Err(error),
-        read => Ok(read.err()),
+    let value = match text::parse(string(&args[0])?, to, context) {
+        Err(error) if ["22", "23", "3F", "42"].iter().any(|class| error.code().starts_with(class)) => {
+            return Ok(Some(error));
+        }
+        read => read?,
+    };
+    match context.check_domain(&value, to) {
+        // The condition of a constraint could not be evaluated.
+        Err(error) if !error.code().starts_with("23") => Err(error),
+        checked => Ok(checked.err()),
     }
 }
 

@@ -46,7 +46,7 @@ pub static FUNCTIONS: &[ScalarFunction] =
         scalar("pg_numa_available", &[], T::BOOL, |_, _| Ok(Datum::Bool(false))).stable(),
         // Only `stats_fetch_consistency = snapshot` would take a snapshot of all statistics.
         scalar("pg_stat_get_snapshot_timestamp", &[], T::TIMESTAMPTZ, |_, _| Ok(Datum::Null)).stable(),
-        scalar("pg_xact_commit_timestamp", &[T::XID], T::TIMESTAMPTZ, |_, _| no_commit_timestamps()).volatile(),
+        scalar("pg_xact_commit_timestamp", &[T::XID], T::TIMESTAMPTZ, |_, args| commit_timestamp(&args[0])).volatile(),
     ];
 
 /// Defines a strict function whose record the session computes.
@@ -97,7 +97,7 @@ pub static RECORD_FUNCTIONS: &[TableFunction] = &[
         name: "pg_xact_commit_timestamp_origin",
         args: &[T::XID],
         columns: &[("timestamp", T::TIMESTAMPTZ), ("roident", T::OID)],
-        open: |_, _| no_commit_timestamps(),
+        open: |_, args| Ok(Box::new(std::iter::once(Ok(vec![commit_timestamp(&args[0])?, Datum::Null])))),
     },
 ];
 
@@ -129,6 +129,17 @@ pub fn returns_record(name: &str) -> bool {
     matches!(name, "pg_get_object_address" | "pg_identify_object" | "pg_input_error_info")
         || RECORD_FUNCTIONS.iter().any(|function| function.name == name)
         || super::replication::returns_one_row(name)
+}
+
+/// Answers as PostgreSQL does with `track_commit_timestamp = off`. The bootstrap and frozen IDs never have a timestamp.
+fn commit_timestamp(xid: &Datum) -> Result<Datum> {
+    match xid {
+        Datum::Oid(0) => {
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "cannot retrieve commit timestamp for transaction 0"))
+        }
+        Datum::Oid(1 | 2) | Datum::Null => Ok(Datum::Null),
+        _ => no_commit_timestamps(),
+    }
 }
 
 fn no_commit_timestamps<R>() -> Result<R> {
