@@ -50,9 +50,9 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRoutine) -
         .is_ok_and(|value| value == "off")
         && alluvium_syntax::with_escape_strings(&function.source).is_some()
     {
-        let message =
-            "backslashes in the plain strings of a routine's body are not escapes; write E'…' if they are meant to be";
-        work.warning_of(SqlState::NONSTANDARD_USE_OF_ESCAPE_CHARACTER, message.to_owned());
+        // The body is parsed once for all sessions, by the standard rules, so it would not mean what its author meant.
+        let feature = "a backslash in a plain string of a routine with standard_conforming_strings = off";
+        return Err(SqlError::unsupported(feature).with_hint("Use the escape string syntax E'...' in the body."));
     }
     let oid = work.put_function(function, statement.or_replace)?;
     work.context.eval.session.clone().validate_function(oid)
