@@ -6,6 +6,7 @@
 
 mod arithmetic;
 mod functions;
+pub(crate) mod squares;
 #[cfg(test)]
 mod tests;
 mod text;

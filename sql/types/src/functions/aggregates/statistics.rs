@@ -6,6 +6,7 @@ use super::super::operators::mistyped;
 use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::aggregate;
 use super::basic::check_overflow;
+use crate::numeric::squares::SquareSums;
 use crate::{DataType, Datum, Numeric};
 
 /// The statistic to compute from the sums of squares.
@@ -19,8 +20,7 @@ struct Wanted {
 struct ExactSquares {
     wanted: Wanted,
     count: i64,
-    sum: Numeric,
-    squares: Numeric,
+    sums: SquareSums,
 }
 
 impl AggregateState for ExactSquares {
@@ -30,9 +30,7 @@ impl AggregateState for ExactSquares {
         }
         let value = args[0].as_numeric().ok_or_else(|| mistyped("variance", args))?;
         self.count += 1;
-        self.sum = self.sum.add(&value)?;
-        self.squares = self.squares.add(&value.mul(&value)?)?;
-        Ok(())
+        self.sums.add(&value)
     }
 
     fn restore(&mut self, sums: &[Datum]) -> Result<()> {
@@ -40,8 +38,7 @@ impl AggregateState for ExactSquares {
             return Err(mistyped("variance", sums));
         };
         self.count = *count;
-        self.sum = sum.clone();
-        self.squares = squares.clone();
+        self.sums = SquareSums::new(sum.clone(), squares.clone());
         Ok(())
     }
 
@@ -51,7 +48,7 @@ impl AggregateState for ExactSquares {
             return Ok(Datum::Null);
         }
         let count = Numeric::from(self.count);
-        let spread = count.mul(&self.squares)?.sub(&self.sum.mul(&self.sum)?)?;
+        let spread = self.sums.spread(self.count)?;
         if spread.is_finite() && spread.signum() <= 0 {
             return Ok(Datum::Numeric(Numeric::from(0i64)));
         }
@@ -206,8 +203,8 @@ macro_rules! squares {
 }
 
 fn exact(sample: bool, root: bool) -> Box<dyn AggregateState> {
-    let zero = Numeric::from(0i64);
-    Box::new(ExactSquares { wanted: Wanted { sample, root }, count: 0, sum: zero.clone(), squares: zero })
+    let sums = SquareSums::new(Numeric::ZERO, Numeric::ZERO);
+    Box::new(ExactSquares { wanted: Wanted { sample, root }, count: 0, sums })
 }
 
 fn float(sample: bool, root: bool) -> Box<dyn AggregateState> {
