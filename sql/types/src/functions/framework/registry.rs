@@ -89,6 +89,7 @@ static TABLE_FUNCTIONS: LazyLock<Vec<&[TableFunction]>> =
 static AGGREGATE_TOPICS: &[&[AggregateFunction]] = &[
     crate::functions::aggregates::basic::AGGREGATES,
     crate::functions::aggregates::statistics::AGGREGATES,
+    crate::functions::strings::bits::AGGREGATES,
     crate::functions::aggregates::collect::AGGREGATES,
     crate::functions::aggregates::ordered_set::AGGREGATES,
     crate::functions::aggregates::json::AGGREGATES,

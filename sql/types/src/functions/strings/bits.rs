@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use crate::functions::ScalarFunction;
+use crate::functions::aggregates::aggregate;
 use crate::functions::framework::define::{int4, scalar, unexpected};
+use crate::functions::{AggregateFunction, AggregateState, EvalContext, ScalarFunction};
 use crate::{BitString, DataType as T, Datum};
 
 fn bits(value: &Datum) -> Result<&BitString> {
@@ -27,6 +28,50 @@ fn combine(args: &[Datum], name: &str, with: fn(bool, bool) -> bool) -> Result<D
         return Err(SqlError::new(SqlState::STRING_DATA_LENGTH_MISMATCH, message));
     }
     datum(BitString::collect(left.bits().zip(right.bits()).map(|(a, b)| with(a, b)))?)
+}
+
+/// The bitwise aggregates of bit strings.
+pub const AGGREGATES: &[AggregateFunction] = &[
+    aggregate("bit_and", &[T::BIT], T::BIT, || {
+        Box::new(Combined { so_far: Datum::Null, name: "AND", with: |a, b| a & b })
+    }),
+    aggregate("bit_or", &[T::BIT], T::BIT, || {
+        Box::new(Combined { so_far: Datum::Null, name: "OR", with: |a, b| a | b })
+    }),
+    aggregate("bit_xor", &[T::BIT], T::BIT, || {
+        Box::new(Combined { so_far: Datum::Null, name: "XOR", with: |a, b| a ^ b })
+    }),
+];
+
+/// The state of a bitwise aggregate.
+struct Combined {
+    so_far: Datum,
+    /// The operation's name in messages.
+    name: &'static str,
+    with: fn(bool, bool) -> bool,
+}
+
+impl AggregateState for Combined {
+    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+        if self.so_far.is_null() {
+            self.so_far.clone_from(&args[0]);
+        } else if !args[0].is_null() {
+            self.so_far = combine(&[self.so_far.clone(), args[0].clone()], self.name, self.with)?;
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+        Ok(self.so_far.clone())
+    }
+
+    fn resumable(&self) -> bool {
+        true
+    }
+
+    fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + if let Datum::Bits(value) = &self.so_far { value.len() as usize / 8 } else { 0 }
+    }
 }
 
 /// Moves the bits to the left, or to the right by a negative number; the length stays.
