@@ -25,6 +25,8 @@ pub(super) struct SequenceSpec {
     pub max: Option<Option<i64>>,
     pub cache: Option<i64>,
     pub cycle: Option<bool>,
+    /// The LOGGED or UNLOGGED option of an identity column.
+    pub is_unlogged: Option<bool>,
 }
 
 impl SequenceSpec {
@@ -135,6 +137,7 @@ pub(super) fn define(base: Option<&Sequence>, spec: &SequenceSpec) -> Result<Seq
         cycle,
         owned_by: None,
         identity: false,
+        is_unlogged: false,
         state: 0,
         privileges: Vec::new(),
     };
@@ -273,7 +276,7 @@ impl Clauses {
                 Restart(number) => once(&mut found.restart, optional(number)?),
                 OwnedBy(column) => once(&mut found.owned_by, column.clone()),
                 Name(name) => once(&mut found.name, name.clone()),
-                Logged(_) => Err(SqlError::unsupported("LOGGED or UNLOGGED as an option of a sequence")),
+                Logged(logged) => once(&mut spec.is_unlogged, !logged),
             }?;
         }
         Ok(found)
@@ -284,6 +287,9 @@ impl Clauses {
         match Self::new(options)? {
             Self { name: Some(_), .. } => {
                 Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid sequence option SEQUENCE NAME"))
+            }
+            clauses if clauses.spec.is_unlogged.is_some() => {
+                Err(SqlError::unsupported("LOGGED or UNLOGGED as an option of a sequence"))
             }
             clauses => Ok(clauses),
         }
@@ -313,7 +319,8 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSequence) 
         return Err(duplicate_relation(&name.name));
     }
     let owned_by = owned_by.map(|name| work.resolve_owned_by(&name)).transpose()?.flatten();
-    work.create_sequence(schema, name.name, Sequence { owned_by, ..sequence })?;
+    let is_unlogged = statement.persistence == Persistence::Unlogged;
+    work.create_sequence(schema, name.name, Sequence { owned_by, is_unlogged, ..sequence })?;
     Ok(())
 }
 

@@ -670,6 +670,9 @@ pub struct Sequence {
     pub owned_by: Option<(Oid, usize)>,
     /// Whether the sequence belongs to an identity column. It is then created and dropped only with that column.
     pub identity: bool,
+    /// Whether the sequence was declared UNLOGGED. The catalogs and dumps show that, but the sequence is logged like any other.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_unlogged: bool,
     /// The identifier of the row that holds the sequence's current value. ALTER SEQUENCE … RESTART and TRUNCATE …
     /// RESTART IDENTITY allocate a new row, so that they roll back with their transaction although `nextval` does not.
     pub state: u64,

@@ -481,6 +481,7 @@ mod tests {
             cycle: false,
             owned_by: None,
             identity: false,
+            is_unlogged: false,
             state: oid.into(),
             privileges: Vec::new(),
         }

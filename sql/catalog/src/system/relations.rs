@@ -101,12 +101,12 @@ fn access_method(index: &TableIndex) -> Oid {
     index.index.as_ref().map_or(IndexMethod::BTree, |index| index.method).oid()
 }
 
-/// `relpersistence`: temporary relations are those in temporary schemas. Indexes and sequences follow their table.
-fn persistence(context: &SystemContext<'_>, schema: Oid, table: Option<&std::sync::Arc<Table>>) -> &'static str {
-    match table {
+/// `relpersistence`: temporary relations are those in temporary schemas. Indexes follow their table.
+fn persistence(context: &SystemContext<'_>, schema: Oid, is_unlogged: bool) -> &'static str {
+    match is_unlogged {
         _ if context.catalog.is_temporary(schema) => "t",
-        Some(table) if table.marks.is_unlogged => "u",
-        _ => "p",
+        true => "u",
+        false => "p",
     }
 }
 
@@ -134,7 +134,7 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             relispartition: table.is_partition(), relpartbound: bound.transpose()?, relpages: pages as i32,
             reltuples: statistics.map_or(-1.0, |found| found.rows as f32),
             relhasindex: table.primary_key.is_some() || !table.indexes.is_empty(),
-            relpersistence: persistence(context, table.schema, Some(table)),
+            relpersistence: persistence(context, table.schema, table.marks.is_unlogged),
             relkind: if materialized.is_some() { "m" } else if partitioned { "p" } else { "r" }, relnatts: table.columns.len() as i16,
             relchecks: table.checks.len() as i16, relhasrules: materialized.is_some(),
             relhastriggers: !table.triggers.is_empty() || !table.foreign_keys.is_empty() || !catalog.references_to(table.oid).is_empty(),
@@ -149,7 +149,8 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 relhassubclass: context.catalog.children(table.oid).any(|child| child.part_of(index.oid()).is_some()),
                 relispartition: table.attached_to(index.oid()).is_some(),
                 reltuples: statistics.map_or(-1.0, |found| found.rows as f32),
-                relpersistence: persistence(context, table.schema, Some(table)), relkind: if partitioned { "I" } else { "i" },
+                relpersistence: persistence(context, table.schema, table.marks.is_unlogged),
+                relkind: if partitioned { "I" } else { "i" },
                 relnatts: (index.columns().len() + index.included().len()) as i16, relispopulated: true, relreplident: "n",
                 reloptions: text_array_or_null(options));
         }
@@ -158,17 +159,16 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let acl = catalog.acl(&Relation::View(view.clone()));
         row!(rows,
             oid: view.oid, relname: &view.name, relnamespace: view.schema, reltype: row_type_oid(view.oid),
-            relowner: view.owner, reltuples: -1.0f32, relpersistence: persistence(context, view.schema, None), relkind: "v", relnatts: view.columns.len() as i16,
+            relowner: view.owner, reltuples: -1.0f32, relpersistence: persistence(context, view.schema, false), relkind: "v", relnatts: view.columns.len() as i16,
             relhasrules: true, relhastriggers: !view.triggers.is_empty(), relispopulated: true, relreplident: "n", relacl: acl_items(acl),
             reloptions: text_array_or_null(&view.options));
     }
     for sequence in context.sequences() {
         let acl = catalog.acl(&Relation::Sequence(sequence.clone()));
-        let table = sequence.owned_by.and_then(|(table, _)| catalog.table(table));
         row!(rows,
             oid: sequence.oid, relname: &sequence.name, relnamespace: sequence.schema, relowner: sequence.owner,
             relfilenode: sequence.oid, relpages: 1i32, reltuples: 1.0f32,
-            relpersistence: persistence(context, sequence.schema, table), relkind: "S",
+            relpersistence: persistence(context, sequence.schema, sequence.is_unlogged), relkind: "S",
             relnatts: 3i16, relispopulated: true, relreplident: "n", relacl: acl_items(acl));
     }
     for (found, composite) in composites(context) {

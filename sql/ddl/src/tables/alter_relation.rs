@@ -252,11 +252,25 @@ pub(crate) fn set_persistence(work: &mut DdlTransaction<'_>, name: &QualifiedNam
         require_logged_parents(work, &table)?;
         work.outcome.note_uncaptured(table.oid);
         work.put_table(table)?;
+        for sequence in Vec::from_iter(work.catalog.owned_sequences(old.oid).map(|sequence| sequence.oid)) {
+            set_sequence_persistence(work, sequence, unlogged)?;
+        }
+    }
+    if let Relation::Sequence(sequence) = &found {
+        set_sequence_persistence(work, sequence.oid, unlogged)?;
     }
     if unlogged {
         work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("{kind} \"{name}\" stays logged"));
     }
     Ok(())
+}
+
+fn set_sequence_persistence(work: &mut DdlTransaction<'_>, oid: Oid, is_unlogged: bool) -> Result<()> {
+    work.lock(oid, TableLockMode::AccessExclusive)?;
+    // The sequence may have been changed or dropped during the wait.
+    work.refresh()?;
+    let changed = work.catalog.sequence(oid).map(|found| Sequence { is_unlogged, ..Sequence::clone(found) });
+    changed.map_or(Ok(()), |changed| work.put(Object::Sequence(changed)))
 }
 
 /// Fails with 42P16 if SET LOGGED or SET UNLOGGED on `table` would leave a foreign key from a logged table to an

@@ -346,7 +346,8 @@ impl DdlTransaction<'_> {
         spec: &SequenceSpec,
         identity: bool,
     ) -> Result<Oid> {
-        let sequence = define(None, spec)?;
+        let mut sequence = define(None, spec)?;
+        sequence.is_unlogged = spec.is_unlogged.unwrap_or(table.marks.is_unlogged);
         self.create_column_sequence(table.schema, &table.name, table.oid, column, sequence, identity)
     }
 }
