@@ -138,6 +138,8 @@ pub mod class {
     pub const DEFAULT: Oid = 2604;
     /// The OID of the system catalog `pg_authid`.
     pub const ROLE: Oid = 1260;
+    /// The OID of the system catalog `pg_auth_members`.
+    pub const MEMBERSHIP: Oid = 1261;
     /// The OID of the system catalog `pg_parameter_acl`.
     pub const PARAMETER_ACL: Oid = 6243;
     /// The OID of the system catalog `pg_policy`.

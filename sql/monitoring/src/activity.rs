@@ -113,6 +113,7 @@ impl SessionActivity {
             client_port: port,
             encryption: self.encryption.clone(),
             backend_start_us: self.started_us,
+            xid: now.transaction_number.map(|number| number as u32),
             transaction_start_us: now.transaction_started_us,
             query_start_us: Some(now.query_started_us),
             state_change_us: Some(now.state_changed_us),

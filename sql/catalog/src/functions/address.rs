@@ -219,6 +219,11 @@ impl Address<'_> {
                     Some(Found::unnamed(kind, None, shown))
                 })
             }
+            class::MEMBERSHIP => catalog.roles().find_map(|member| {
+                let group = catalog.role(member.member_of.iter().find(|membership| membership.oid == oid)?.role)?;
+                let shown = format!("membership of role {} in role {}", member.name, group.name);
+                Some(Found::unnamed("role membership", None, shown))
+            }),
             class::PARAMETER_ACL => {
                 catalog.parameter_acl(oid).map(|acl| Found::unnamed("parameter ACL", None, acl.name.clone()))
             }
@@ -254,6 +259,7 @@ impl Address<'_> {
         Ok(self.find(path)?.map(|found| {
             let kind = match self.class {
                 class::FUNCTION => "function",
+                class::MEMBERSHIP => return found.shown,
                 class::PARAMETER_ACL => "parameter",
                 class::PUBLICATION_TABLE => "publication of table",
                 class::PUBLICATION_SCHEMA => "publication of schema",

@@ -200,7 +200,7 @@ fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
             row!(rows,
                 datid: session.database, datname: name, pid: session.pid, usesysid: session.role,
                 usename: context.role_name(session.role), application_name: session.application_name,
-                query: "<insufficient privilege>");
+                backend_xid: session.xid, query: "<insufficient privilege>");
             continue;
         }
         row!(rows,
@@ -210,7 +210,7 @@ fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
             backend_start: Datum::Timestamptz(session.backend_start_us),
             xact_start: timestamptz(session.transaction_start_us), query_start: timestamptz(session.query_start_us),
             state_change: timestamptz(session.state_change_us), wait_event_type: wait_type, wait_event: wait,
-            state: session.state, query: session.query,
+            state: session.state, query: session.query, backend_xid: session.xid,
             backend_type: session.worker.unwrap_or(if session.sender.is_some() { "walsender" } else { "client backend" }));
     }
     Ok(())

@@ -201,6 +201,11 @@ fn add_parts(catalog: &Catalog, table: &Arc<Table>, add: &mut dyn FnMut(Address,
     for parent in &table.inheritance.parents {
         add(relation(table.oid), relation(*parent), if table.is_partition() { "a" } else { "n" });
     }
+    if let Some(key) = &table.inheritance.key {
+        for (at, _) in table.live_columns().filter(|(at, _)| key.reads(*at)) {
+            add(column(table.oid, at), relation(table.oid), "i");
+        }
+    }
     for index in indexes_of(table) {
         match index.constraint_oid() {
             Some(constraint) => {

@@ -1,7 +1,8 @@
 //! System catalogs of relations: `pg_class`, `pg_attribute`, `pg_index`, `pg_constraint` and more.
 
 use alluvium_base::error::Result;
-use alluvium_types::functions::framework::oids::extension_of_oid;
+use alluvium_types::functions::Overloads;
+use alluvium_types::functions::framework::oids::{extension_of_oid, operator_oids};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{BaseType, DataType, Datum, row_type_oid};
 
@@ -13,8 +14,8 @@ use super::rows::{
 use crate::security::acl::Securable;
 use crate::security::built_in::{administrative_functions, initial_privileges};
 use crate::{
-    Column, Composite, CustomType, Deferral, Grant, INFORMATION_SCHEMA_OID, IndexMethod, Oid, PG_CATALOG_OID,
-    PUBLIC_SCHEMA_OID, Relation, Schema, Table, TableIndex, class,
+    Column, Composite, CustomType, Deferral, ForeignKey, Grant, INFORMATION_SCHEMA_OID, IndexMethod, Oid,
+    PG_CATALOG_OID, PUBLIC_SCHEMA_OID, Relation, Schema, Table, TableIndex, class,
 };
 
 system_views! {
@@ -421,11 +422,31 @@ fn exclusion_operators(index: &TableIndex) -> alluvium_types::Datum {
     };
     super::rows::oid_array(definition.columns.iter().zip(&definition.exclusion).map(|(column, symbol)| {
         let data_type = index.attribute(column).1;
-        let resolved = alluvium_types::functions::Overloads::builtin(symbol).operator(Some(data_type), data_type).ok();
-        resolved
-            .and_then(|found| alluvium_types::functions::framework::oids::operator_oids(symbol, found.function.args()))
-            .map_or(0, |found| found.oid)
+        let resolved = Overloads::builtin(symbol).operator(Some(data_type), data_type).ok();
+        resolved.and_then(|found| operator_oids(symbol, found.function.args())).map_or(0, |found| found.oid)
     }))
+}
+
+/// Returns the operators of a foreign key's columns. For each, they compare a referenced with a referencing value, two referenced
+/// values, and two referencing values.
+fn foreign_key_operators(table: &Table, parent: &Table, key: &ForeignKey) -> Vec<[Oid; 3]> {
+    let of_column = |at: usize| {
+        let symbol = if key.has_period && at + 1 == key.columns.len() { "&&" } else { "=" };
+        let operand = |column: &Column| {
+            let data_type = column.data_type.beneath();
+            Some(Overloads::builtin(symbol).operator(Some(data_type), data_type).ok()?.function.args()[0])
+        };
+        let operator = |left, right| Some(operator_oids(symbol, &[left?, right?])?.oid);
+        let referenced = operand(&parent.columns[key.parent_columns[at]]);
+        let referencing = operand(&table.columns[key.columns[at]]);
+        let of_parent = operator(referenced, referenced).unwrap_or(0);
+        match operator(referenced, referencing).zip(operator(referencing, referencing)) {
+            Some((across, of_child)) => [across, of_parent, of_child],
+            // The referencing values are converted to the referenced type.
+            None => [of_parent; 3],
+        }
+    };
+    (0..key.columns.len()).map(of_column).collect()
 }
 
 fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
@@ -486,9 +507,12 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 conislocal: true, connoinherit: true, conenforced: true);
         }
         for key in &table.foreign_keys {
+            let operators = context.catalog.table(key.parent).map(|parent| foreign_key_operators(table, parent, key));
+            let listed = |kind: usize| super::rows::oid_array(operators.iter().flatten().map(|column| column[kind]));
             row!(rows,
                 oid: key.oid, conname: &key.name, connamespace: table.schema, contype: "f",
                 conenforced: !key.not_enforced, conperiod: key.has_period,
+                conpfeqop: listed(0), conppeqop: listed(1), conffeqop: listed(2),
                 condeferrable: key.deferral.is_deferrable(), condeferred: key.deferral == Deferral::Deferred,
                 convalidated: !key.not_valid, conrelid: table.oid, conindid: key.parent_index, confrelid: key.parent,
                 confupdtype: key.on_update.letter(), confdeltype: key.on_delete.letter(),

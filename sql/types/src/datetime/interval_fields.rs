@@ -49,6 +49,11 @@ impl IntervalFields {
         Self { mask: if mask == 0 { ALL } else { mask }, digits: (digits != ANY_DIGITS).then_some(digits) }
     }
 
+    /// Returns the declared number of fractional digits of the seconds.
+    pub fn precision(self) -> Option<i32> {
+        self.digits
+    }
+
     /// The name of the last field: the unit of a number that is written without one.
     pub(crate) fn last_unit(self) -> &'static str {
         NAMES.iter().rfind(|(field, _)| self.mask & field != 0).map_or("second", |(_, name)| *name)

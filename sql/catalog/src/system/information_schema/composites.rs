@@ -29,6 +29,7 @@ fn attributes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 collation_name: collation.map(|found| &found.name),
                 numeric_precision: sizes.precision, numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale,
                 datetime_precision: sizes.digits, attribute_udt_catalog: database, attribute_udt_schema: home,
+                interval_type: sizes.fields,
                 attribute_udt_name: data_type.internal_name(context.eval), dtd_identifier: (at + 1).to_string(),
                 is_derived_reference_attribute: "NO");
         }

@@ -25,6 +25,7 @@ fn domains(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             data_type: kind, character_maximum_length: sizes.characters,
             character_octet_length: sizes.octets, numeric_precision: sizes.precision,
             numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale, datetime_precision: sizes.digits,
+            interval_type: sizes.fields,
             domain_default: default_of_domain(context, domain)?, collation_catalog: collation.map(|_| database),
             collation_schema: collation.map(|found| schema(context, found.schema)),
             collation_name: collation.map(|found| &found.name),

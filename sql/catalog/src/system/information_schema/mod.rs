@@ -123,6 +123,8 @@ pub(super) struct Sizes {
     pub radix: Option<i32>,
     pub scale: Option<i32>,
     pub digits: Option<i32>,
+    /// The fields of an interval type that names them, such as `DAY TO SECOND(3)`.
+    pub fields: Option<String>,
 }
 
 pub(super) fn sizes(data_type: DataType) -> Sizes {
@@ -153,7 +155,12 @@ pub(super) fn sizes(data_type: DataType) -> Sizes {
         }
         BaseType::Text => Sizes { octets: Some(1 << 30), ..Sizes::default() },
         BaseType::Date => Sizes { digits: Some(0), ..Sizes::default() },
-        BaseType::Time | BaseType::Timestamp | BaseType::Timestamptz | BaseType::Interval => {
+        BaseType::Interval => {
+            let declared = alluvium_types::IntervalFields::of_modifier(modifier);
+            let fields = declared.to_string().strip_prefix(' ').map(str::to_uppercase);
+            Sizes { digits: Some(declared.precision().unwrap_or(6)), fields, ..Sizes::default() }
+        }
+        BaseType::Time | BaseType::Timetz | BaseType::Timestamp | BaseType::Timestamptz => {
             Sizes { digits: Some(if (0..=6).contains(&modifier) { modifier } else { 6 }), ..Sizes::default() }
         }
         _ => Sizes::default(),
@@ -215,6 +222,7 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 character_maximum_length: sizes.characters, character_octet_length: sizes.octets,
                 numeric_precision: sizes.precision, numeric_precision_radix: sizes.radix,
                 numeric_scale: sizes.scale, datetime_precision: sizes.digits,
+                interval_type: sizes.fields,
                 collation_catalog: collation.is_some().then_some(database),
                 collation_schema: collation.map(|found| schema(context, found.schema)),
                 collation_name: collation.map(|found| &found.name),
@@ -267,6 +275,7 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             character_maximum_length: sizes.characters, character_octet_length: sizes.octets,
             numeric_precision: sizes.precision, numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale,
             datetime_precision: sizes.digits, udt_catalog: database, udt_schema: type_schema(context, data_type),
+            interval_type: sizes.fields,
             udt_name: data_type.internal_name(context.eval), dtd_identifier: (at + 1).to_string(), is_self_referencing: "NO",
             is_identity: "NO", identity_cycle: "NO", is_generated: "NEVER", is_updatable: yes_or_no(is_updatable));
     }

@@ -71,6 +71,7 @@ pub(super) struct Routine {
     variadic: bool,
     pub strict: bool,
     set: bool,
+    leakproof: bool,
     pub volatility: Volatility,
     /// The output columns, if the function returns rows of several columns.
     pub columns: &'static [(&'static str, DataType)],
@@ -82,8 +83,27 @@ impl Routine {
         let kind = "f";
         let volatility = Volatility::Immutable;
         let name = name.into();
-        Self { oid, name, kind, args, result, variadic: false, strict: true, set: false, volatility, columns: &[] }
+        Self {
+            oid,
+            name,
+            kind,
+            args,
+            result,
+            variadic: false,
+            strict: true,
+            set: false,
+            leakproof: false,
+            volatility,
+            columns: &[],
+        }
     }
+}
+
+/// Returns whether the planner treats every call of a function as leakproof. The comparison of a date with a timestamp converts the
+/// date, which can overflow.
+fn is_leakproof(function: &'static ScalarFunction) -> bool {
+    let dates = function.args.iter().filter(|arg| arg.base == BaseType::Date).count();
+    FunctionRef::builtin(function).is_leakproof() && (dates == 0 || dates == function.args.len())
 }
 
 fn type_oids(args: &[DataType]) -> Vec<u32> {
@@ -154,7 +174,7 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
         let variadic = function.variadic;
         let strict = function.strict;
         let volatility = function.volatility;
-        all.push(Routine { variadic, strict, volatility, ..routine });
+        all.push(Routine { variadic, strict, volatility, leakproof: is_leakproof(function), ..routine });
     }
     for function in all_aggregates() {
         let Some(oid) = FunctionRef::builtin(function).oid() else { continue };
@@ -179,7 +199,7 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
     for (function, found) in operators() {
         let routine =
             Routine::new(found.function, found.function_name, type_oids(function.args), function.result.oid());
-        all.push(Routine { volatility: function.volatility, ..routine });
+        all.push(Routine { volatility: function.volatility, leakproof: is_leakproof(function), ..routine });
     }
     all.extend(functions_of_type("array", oids::type_functions("_")));
     all.extend(oids::all_type_functions().flat_map(|(name, functions)| functions_of_type(name, functions)));
@@ -330,7 +350,7 @@ fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             provariadic: last, prokind: routine.kind, proisstrict: routine.strict, proretset: routine.set,
             provolatile: volatility, proparallel: "s", pronargs: routine.args.len() as i16,
             prorettype: routine.result, proargtypes: oid_vector(routine.args.iter().copied()), proallargtypes: types,
-            proargmodes: modes, proargnames: names, prosrc: &*routine.name,
+            proargmodes: modes, proargnames: names, prosrc: &*routine.name, proleakproof: routine.leakproof,
             proacl: context.built_in_acl(Securable::Function, routine.oid));
     }
     super::routines::user_routines::add_functions(context, rows)

@@ -46,6 +46,9 @@ impl Dependencies<'_> {
     fn add_shared_objects(&mut self, catalog: &Catalog) {
         catalog.databases().for_each(|it| self.add_object(class::DATABASE, it.oid, it.owner, &it.privileges));
         catalog.subscriptions().for_each(|it| self.add_object(class::SUBSCRIPTION, it.oid, it.owner, &[]));
+        for membership in catalog.roles().flat_map(|role| &role.member_of) {
+            self.add(class::MEMBERSHIP, membership.oid, None, membership.grantor, "a");
+        }
         for acl in catalog.parameter_acls() {
             self.add_grants(class::PARAMETER_ACL, acl.oid, BOOTSTRAP_ROLE_OID, &acl.privileges);
         }

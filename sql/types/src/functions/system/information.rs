@@ -238,6 +238,8 @@ pub struct Activity {
     pub client_port: Option<i32>,
     pub encryption: Option<super::access::Encryption>,
     pub backend_start_us: i64,
+    /// The ID of the running transaction, if it has been assigned one.
+    pub xid: Option<u32>,
     pub transaction_start_us: Option<i64>,
     pub query_start_us: Option<i64>,
     pub state_change_us: Option<i64>,
