@@ -182,7 +182,8 @@ impl<'a> Builder<'a> {
                 self.tree(input, Above { has_barrier: true, ..above });
                 self.schedule.fence();
             }
-            Rel::Limit { input, .. } | Rel::Lock { input, .. } => {
+            // A window above a locked table numbers the rows of a sample. The row keeps its number.
+            Rel::Limit { input, .. } | Rel::Lock { input, .. } | Rel::Window { input, .. } => {
                 self.tree(input, above);
                 self.schedule.fence();
             }

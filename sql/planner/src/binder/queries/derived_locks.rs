@@ -43,6 +43,7 @@ pub(super) fn check_lockable(rel: &Rel, targets: &[LockItem]) -> Result<()> {
             | Rel::Sort { input, .. }
             | Rel::Limit { input, .. }
             | Rel::Lock { input, .. } => open.push(input),
+            Rel::Window { input, .. } if super::sample_rows::ranks_sample(input) => open.push(input),
             _ => {}
         }
     }

@@ -8,12 +8,12 @@ use std::hash::BuildHasher;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::cast::CastContext;
 use alluvium_types::functions::framework::define::{bytea, float8, scalar};
-use alluvium_types::functions::{FunctionRef, Overloads, ScalarFunction};
+use alluvium_types::functions::{FunctionRef, MEMBER_TABLE, Overloads, ScalarFunction};
 use alluvium_types::{DataType as T, Datum};
 use foldhash::quality::FixedState;
 
 use crate::binder::Binder;
-use crate::logical::rel::{Rel, Scan};
+use crate::logical::rel::{Rel, Scan, WindowCall};
 use crate::logical::scalar::{Order, Scalar, Subquery, SubqueryKind};
 
 /// The function that computes the sort key of a row from its locator and the seed.
@@ -29,8 +29,14 @@ static SIZE: ScalarFunction = scalar("sample_size", &[T::INT8], T::INT8, |_, arg
 })
 .nullable();
 
+/// Returns whether an operator computes the random order of a sample.
+pub(super) fn ranks_sample(rel: &Rel) -> bool {
+    let Rel::Map { exprs, .. } = rel else { return false };
+    matches!(exprs.last(), Some((_, Scalar::Call { function, .. })) if function.is(&RANK))
+}
+
 impl Binder<'_> {
-    /// Chooses `size` rows of `rel`, which has the visible rows of `scan`.
+    /// Chooses `size` rows of `rel`, which has the visible rows of `scan`. Each partition or child table gives that many.
     pub(super) fn sampled_rows(&mut self, rel: Rel, scan: &Scan, size: Scalar) -> Result<Rel> {
         let call = |function: &'static ScalarFunction, args| Scalar::Call {
             function: FunctionRef::builtin(function),
@@ -41,17 +47,36 @@ impl Binder<'_> {
         let hash = call(&RANK, vec![self.columns.scalar(scan.key()), self.sample_seed()?]);
         let rank = self.columns.add(T::INT8, RANK.name);
         let keys = vec![Order { expr: self.columns.scalar(rank), descending: false, nulls_first: false }];
-        let sorted = Rel::Sort { input: Box::new(rel.mapped(vec![(rank, hash)])), keys };
+        let input = Box::new(rel.mapped(vec![(rank, hash)]));
+        if scan.inherit {
+            let partition_by = vec![call(&MEMBER_TABLE, vec![self.columns.scalar(scan.key())])];
+            let number = self.columns.add(T::INT8, "row_number");
+            let calls = vec![(number, WindowCall { partition_by, order_by: keys, ..WindowCall::row_number() })];
+            let function = Overloads::builtin("<=").operator(Some(T::INT8), T::INT8)?.function;
+            let args = vec![self.columns.scalar(number), self.evaluated_once(limit, SIZE.name)];
+            return Ok(Rel::Window { input, calls }.filtered(vec![Scalar::Call {
+                function,
+                args,
+                data_type: T::BOOL,
+            }]));
+        }
+        let sorted = Rel::Sort { input, keys };
         Ok(Rel::Limit { input: Box::new(sorted), limit: Some(limit), offset: None, ties: Vec::new() })
     }
 
     /// Builds the expression `(SELECT random())`.
     fn sample_seed(&mut self) -> Result<Scalar> {
         let function = Overloads::builtin("random").function(&[])?.function;
-        let seed = self.columns.add(T::FLOAT8, "seed");
-        let query = Rel::unit().mapped(vec![(seed, Scalar::Call { function, args: Vec::new(), data_type: T::FLOAT8 })]);
+        Ok(self.evaluated_once(Scalar::Call { function, args: Vec::new(), data_type: T::FLOAT8 }, "seed"))
+    }
+
+    /// Builds the expression `(SELECT value AS name)`.
+    fn evaluated_once(&mut self, value: Scalar, name: &'static str) -> Scalar {
+        let data_type = value.data_type();
+        let column = self.columns.add(data_type, name);
+        let query = Rel::unit().mapped(vec![(column, value)]);
         let subquery =
-            Subquery { kind: SubqueryKind::Scalar, query, output: vec![seed], data_type: T::FLOAT8, is_subplan: false };
-        Ok(Scalar::Subquery(Box::new(subquery)))
+            Subquery { kind: SubqueryKind::Scalar, query, output: vec![column], data_type, is_subplan: false };
+        Scalar::Subquery(Box::new(subquery))
     }
 }
