@@ -239,7 +239,7 @@ impl Worker {
             return;
         }
         let disables = self.subscription.disable_on_error && !failure.is_transient();
-        record_subscription_error(&self.server, self.subscription.oid, failure, task == Task::Copy);
+        record_subscription_error(&self.server, self.subscription.oid, &failure, task == Task::Copy);
         if disables {
             self.in_session(Task::Disable, |session, _| Ok(session.disable()?));
         }

@@ -93,13 +93,13 @@ pub fn subscription_statuses(server: &Server) -> Result<Vec<SubscriptionStatus>>
 }
 
 /// Records the error that has ended an attempt to copy or to apply.
-pub fn record_subscription_error(server: &Server, subscription: Oid, error: SubscriptionError, is_of_copy: bool) {
+pub fn record_subscription_error(server: &Server, subscription: Oid, error: &SubscriptionError, is_of_copy: bool) {
     let monitor = ReplicationService::of(server).monitors.of(subscription);
     let statistics = &mut monitor.lock().statistics;
     let count = if is_of_copy { &mut statistics.copy_errors } else { &mut statistics.apply_errors };
     // A transient error has a position only if it has ended the same transaction before.
     *count += u64::from(!error.is_transient() || error.lsn.is_some());
-    statistics.last_error = Some((error, (server.clock)()));
+    statistics.last_error = Some((error.abridged(), (server.clock)()));
 }
 
 fn subscription_status(server: &Server, subscription: &Subscription) -> Result<SubscriptionStatus> {

@@ -104,7 +104,33 @@ impl From<SqlError> for SubscriptionError {
     }
 }
 
+/// The maximum length of each text of a retained error. The publisher chooses these texts, and every reader of the status
+/// copies them.
+const MAX_ERROR_TEXT_BYTES: usize = 4 << 10;
+
+fn abridge(text: &str) -> String {
+    let end = text.floor_char_boundary(MAX_ERROR_TEXT_BYTES);
+    format!("{}{}", &text[..end], if end < text.len() { "..." } else { "" })
+}
+
 impl SubscriptionError {
+    /// Returns a copy of bounded size, with the fields that the status of a subscription shows.
+    #[must_use]
+    pub fn abridged(&self) -> Self {
+        let fields = self.error.fields();
+        let mut error = SqlError::new(fields.state, abridge(&fields.message));
+        if let Some(detail) = &fields.detail {
+            error = error.with_detail(abridge(detail));
+        }
+        if let Some(hint) = &fields.hint {
+            error = error.with_hint(abridge(hint));
+        }
+        if let Some(context) = &fields.context {
+            error = error.with_context(abridge(context));
+        }
+        Self { error, table: self.table.as_deref().map(abridge), key: self.key.as_deref().map(abridge), lsn: self.lsn }
+    }
+
     /// Whether a retry is likely to succeed by itself: after a lost connection, a restart or a deadlock.
     pub fn is_transient(&self) -> bool {
         let state = self.error.state();
@@ -160,5 +186,27 @@ impl ServiceRequest for IsDetached {
 
     fn without_service() -> Result<Self::Answer> {
         Ok(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_text_of_a_retained_error_is_bounded() {
+        let failure = |text: &str| SubscriptionError {
+            error: SqlError::new(SqlState::RAISE_EXCEPTION, text).with_detail(text).with_hint(text).with_context(text),
+            table: Some(text.to_owned()),
+            key: Some(text.to_owned()),
+            lsn: None,
+        };
+        let longest = "a".repeat(MAX_ERROR_TEXT_BYTES);
+        let start = &longest[1..];
+        for (given, kept) in [(longest.clone(), longest.clone()), (format!("{start}é"), format!("{start}..."))] {
+            let found = failure(&given).abridged();
+            let expected = failure(&kept);
+            assert_eq!((found.error, found.table, found.key), (expected.error, expected.table, expected.key));
+        }
     }
 }
