@@ -147,6 +147,33 @@ async fn defaults_of_a_session_take_effect() {
 }
 
 #[tokio::test]
+async fn the_most_specific_stored_default_applies() {
+    let (server, admin) = Server::start("ALTER ROLE app IN DATABASE template1 SET work_mem = 999").await;
+    let levels = [
+        ("ROLE app IN DATABASE postgres", "database user"),
+        ("ROLE app", "user"),
+        ("ROLE ALL IN DATABASE postgres", "database"),
+        ("ROLE ALL", "global"),
+        ("SYSTEM", "configuration file"),
+    ];
+    for ((level, _), size) in levels.into_iter().zip(1000..) {
+        run(&admin, &format!("ALTER {level} SET work_mem = {size}")).await;
+    }
+    for ((level, source), size) in levels.into_iter().zip(1000..) {
+        let app = connect(&server.config("app", "postgres")).await;
+        let shown = value(&app, "SELECT setting || ' ' || source FROM pg_settings WHERE name = 'work_mem'").await;
+        assert_eq!(shown, format!("{size} {source}"));
+        run(&admin, &format!("ALTER {level} RESET ALL")).await;
+    }
+
+    run(&admin, "CREATE DATABASE doomed").await;
+    let app = connect(&server.config("app", "postgres")).await;
+    run(&app, "BEGIN; ALTER ROLE app IN DATABASE doomed SET work_mem = 999").await;
+    run(&admin, "SET lock_timeout = 10; ALTER DATABASE doomed CONNECTION LIMIT 5").await;
+    assert_eq!(state(admin.batch_execute("DROP DATABASE doomed").await), "55P03");
+}
+
+#[tokio::test]
 async fn timeouts_take_effect() {
     let (server, one) = Server::start("CREATE TABLE t (a int)").await;
     let config = server.config("postgres", "postgres");

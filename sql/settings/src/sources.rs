@@ -15,10 +15,14 @@ pub enum Source {
     Server,
     /// The value comes from ALTER SYSTEM.
     System,
+    /// The value comes from ALTER ROLE ALL.
+    AllRoles,
     /// The value comes from ALTER DATABASE.
     Database,
     /// The value comes from ALTER ROLE.
     Role,
+    /// The value comes from ALTER ROLE … IN DATABASE.
+    RoleInDatabase,
     /// The value comes from the start-up packet.
     Client,
     /// The value comes from the state of the server, the database or the transaction.
@@ -34,8 +38,10 @@ impl Source {
             Self::Default => "default",
             Self::Server => "command line",
             Self::System => "configuration file",
+            Self::AllRoles => "global",
             Self::Database => "database",
             Self::Role => "user",
+            Self::RoleInDatabase => "database user",
             Self::Client => "client",
             Self::Override => "override",
             Self::Session => "session",

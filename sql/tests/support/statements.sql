@@ -580,6 +580,8 @@ DROP DATABASE other;
 = Roles and passwords
 CREATE ROLE writer LOGIN PASSWORD 'secret';
 ALTER ROLE writer NOLOGIN;
+ALTER ROLE writer IN DATABASE postgres SET work_mem = '8MB';
+ALTER ROLE ALL RESET work_mem;
 GRANT writer TO clerk;
 DROP ROLE writer;
 

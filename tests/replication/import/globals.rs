@@ -39,9 +39,13 @@ fn the_cutover_has_the_latest_roles() {
 fn the_rollback_carries_back_the_roles_of_the_application_only() {
     let import = Move::new("postgres", "app");
     run(import.source, "CREATE ROLE neighbour LOGIN");
+    let database = run(import.source, "SELECT current_database()");
+    run(import.source, &format!("ALTER ROLE shop IN DATABASE {database} SET work_mem = '9MB'"));
     import.ctl(&START);
     import.ctl(&["verify"]);
     import.ctl(&CUTOVER);
+    let settings = "SELECT setconfig FROM pg_db_role_setting WHERE setrole = 'shop'::regrole AND setdatabase <> 0";
+    assert_eq!(import.at_target(settings), "{work_mem=9MB}");
     import.at_target(
         "CREATE ROLE team; GRANT CREATE ON DATABASE app TO team; CREATE ROLE joiner LOGIN PASSWORD 'y' IN ROLE team, readers;
          ALTER ROLE joiner SET work_mem = '8MB'; REVOKE readers FROM shop; ALTER ROLE shop PASSWORD 'z';

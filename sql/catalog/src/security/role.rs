@@ -1,5 +1,7 @@
 //! Descriptors of roles, their memberships and their default privileges.
 
+use std::collections::BTreeMap;
+
 use alluvium_base::error::Result;
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +30,9 @@ pub struct Role {
     pub member_of: Vec<Membership>,
     /// ALTER ROLE … SET.
     pub settings: Vec<(String, String)>,
+    /// ALTER ROLE … IN DATABASE … SET, by the OID of the database. No list is empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub database_settings: BTreeMap<Oid, Vec<(String, String)>>,
     /// The default privileges of the objects that the role creates.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub default_privileges: Vec<DefaultPrivileges>,
@@ -88,6 +93,7 @@ impl Role {
             valid_until_us: None,
             member_of: Vec::new(),
             settings: Vec::new(),
+            database_settings: BTreeMap::new(),
             default_privileges: Vec::new(),
         }
     }

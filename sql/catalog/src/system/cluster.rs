@@ -151,6 +151,15 @@ fn pg_db_role_setting(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
     for role in context.catalog.roles().filter(|role| !role.settings.is_empty()) {
         row!(rows, setdatabase: 0u32, setrole: role.oid, setconfig: config(&role.settings));
     }
+    for role in context.catalog.roles() {
+        for (database, settings) in &role.database_settings {
+            row!(rows, setdatabase: *database, setrole: role.oid, setconfig: config(settings));
+        }
+    }
+    let of_all_roles = &context.catalog.system_settings().of_all_roles;
+    if !of_all_roles.is_empty() {
+        row!(rows, setdatabase: 0u32, setrole: 0u32, setconfig: config(of_all_roles));
+    }
     Ok(())
 }
 

@@ -240,7 +240,8 @@ fn duplicate(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_DATABASE, format!("database \"{name}\" already exists"))
 }
 
-fn lock(work: &mut DdlTransaction<'_>, name: &str) -> Result<Option<Database>> {
+/// Locks a database that the current role owns, and returns its newest version.
+pub(crate) fn lock(work: &mut DdlTransaction<'_>, name: &str) -> Result<Option<Database>> {
     let Some(oid) = work.catalog.database_by_name(name).map(|database| database.oid) else { return Ok(None) };
     work.lock(oid, TableLockMode::AccessExclusive)?;
     work.refresh()?;
@@ -251,7 +252,8 @@ fn lock(work: &mut DdlTransaction<'_>, name: &str) -> Result<Option<Database>> {
     Ok(found)
 }
 
-fn undefined(name: &str) -> SqlError {
+/// Returns the error for a database that does not exist (3D000).
+pub(crate) fn undefined(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
 }
 
@@ -315,6 +317,7 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropDatabase) -> R
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));
     }
     require_no_subscriptions(work, &database)?;
+    crate::security::role_settings::forget_database(work, database.oid)?;
     require_unused(work, &database, statement.force)?;
     // A session that has ended meanwhile may have created one.
     work.refresh()?;

@@ -26,8 +26,7 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, clause: &SettingClause) -> Re
     if let Some(message) = refusal {
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     }
-    work.lock_name(0, "system://settings")?;
-    let mut values = work.catalog.system_settings().values.clone();
+    let SystemSettings { mut values, of_all_roles, .. } = lock(work)?;
     match clause {
         SettingClause::ResetAll => values.clear(),
         SettingClause::Reset(name) | SettingClause::Set { name, value: SettingValue::Default } => {
@@ -50,5 +49,11 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, clause: &SettingClause) -> Re
         }
     }
     let changed_us = Some(work.context.eval.statement_timestamp_us);
-    work.put(Object::SystemSettings(SystemSettings { values, changed_us }))
+    work.put(Object::SystemSettings(SystemSettings { values, changed_us, of_all_roles }))
+}
+
+/// Locks the catalog row of the settings, and returns its newest version.
+pub(crate) fn lock(work: &mut DdlTransaction<'_>) -> Result<SystemSettings> {
+    work.lock_name(0, "system://settings")?;
+    Ok(work.catalog.system_settings().clone())
 }

@@ -11,5 +11,6 @@ pub(crate) mod privilege;
 pub(crate) mod role;
 mod role_references;
 mod role_rights;
+pub(crate) mod role_settings;
 mod row_type;
 mod store;

@@ -206,18 +206,19 @@ pub(crate) fn rename(work: &mut DdlTransaction<'_>, name: &str, to: &str) -> Res
 
 /// Runs the forms of ALTER ROLE, USER or GROUP other than RENAME TO.
 pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterRole) -> Result<()> {
-    let Some(role) = &statement.role else { return Err(SqlError::unsupported("ALTER ROLE ALL")) };
-    if matches!(&statement.action, RoleAction::Options(given) if given.is_empty()) {
+    match (&statement.action, &statement.role) {
+        (RoleAction::Setting { database, clause }, role) => {
+            super::role_settings::alter(work, role.as_ref(), database.as_ref(), clause)
+        }
+        (_, None) => Err(SqlError::new(SqlState::SYNTAX_ERROR, "ALTER ROLE ALL takes only SET and RESET")),
         // This form needs no privilege, so it must take no lock.
-        return work.require_may_alter(&*work.role(role)?, &[]);
-    }
-    let mut role = lock(work, role)?;
-    if is_predefined(role.oid) {
-        return Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{}\" is reserved", role.name))
-            .with_detail("Cannot alter reserved roles."));
-    }
-    match &statement.action {
-        RoleAction::Members { remove, members } => {
+        (RoleAction::Options(given), Some(role)) if given.is_empty() => work.require_may_alter(&*work.role(role)?, &[]),
+        (RoleAction::Options(given), Some(role)) => {
+            let role = lock_alterable(work, role)?;
+            alter_options(work, &role, given)
+        }
+        (RoleAction::Members { remove, members }, Some(role)) => {
+            let role = lock_alterable(work, role)?;
             work.require_may_alter_members(&role)?;
             let change = match remove {
                 true => MembershipChange::Revoke { options: None, cascade: false },
@@ -225,16 +226,17 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterRole) -> Res
             };
             work.change_members(role.oid, &work.role_oids(members)?, change, None)
         }
-        RoleAction::Setting { database: Some(_), .. } => Err(SqlError::unsupported("ALTER ROLE … IN DATABASE")),
-        RoleAction::Setting { database: None, clause } => {
-            if role.oid != work.context.role {
-                work.require_manager_of(&role, "alter")?;
-            }
-            crate::databases::stored_settings::change(work, &mut role.settings, clause)?;
-            work.put(Object::Role(role))
-        }
-        RoleAction::Options(given) => alter_options(work, &role, given),
     }
+}
+
+/// Locks a role and returns its newest version. Fails with 42939 for a predefined role.
+pub(super) fn lock_alterable(work: &mut DdlTransaction<'_>, role: &RoleSpec) -> Result<Role> {
+    let role = lock(work, role)?;
+    if is_predefined(role.oid) {
+        return Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{}\" is reserved", role.name))
+            .with_detail("Cannot alter reserved roles."));
+    }
+    Ok(role)
 }
 
 fn alter_options(work: &mut DdlTransaction<'_>, role: &Role, given: &[RoleOption]) -> Result<()> {

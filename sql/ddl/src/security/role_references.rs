@@ -49,8 +49,9 @@ impl DdlTransaction<'_> {
         self.dependents_of_role(role)
     }
 
-    fn lock_references_to(&self, role: Oid, mode: RowLockMode) -> Result<()> {
-        let name = [&[LOCK_PREFIX][..], &role.to_be_bytes()].concat();
+    /// Takes the lock for a role, or for a database that the settings of roles refer to.
+    pub(super) fn lock_references_to(&self, object: Oid, mode: RowLockMode) -> Result<()> {
+        let name = [&[LOCK_PREFIX][..], &object.to_be_bytes()].concat();
         let tree = self.context.manager.store().catalog_tree();
         self.statement().lock_name(tree, &name, mode, WaitPolicy::Block).map(drop)
     }

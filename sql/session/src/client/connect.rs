@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
-use alluvium_catalog::{Database, Oid, POSTGRES_DATABASE_OID, Privilege, denied};
+use alluvium_catalog::{Catalog, Database, Oid, POSTGRES_DATABASE_OID, Privilege, Role, denied};
 use alluvium_monitoring::activity::{ActivityState, Now, SessionActivity, TransactionCounts};
 use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment};
 use alluvium_types::functions::system::access::Encryption;
@@ -105,14 +105,14 @@ impl Server {
                 settings.set(name, value, Scope::Startup)
             }
         };
-        // Those of the server, ALTER SYSTEM, the database, then the role: one that is not valid must not keep anyone out. What the
+        // Those of the server, ALTER SYSTEM, then the stored defaults: one that is not valid must not keep anyone out. What the
         // client asks for comes last and wins.
         let set_all = || {
             let options = self.services.default_settings().iter().chain(&self.defaults);
             let mut invalid: Vec<_> =
                 options.filter_map(|(name, value)| settings.set_server_option(name, value).err()).collect();
             invalid.extend(settings.follow_system(&own.system_settings().values));
-            for (stored, source) in [(&database.settings, Source::Database), (&role.settings, Source::Role)] {
+            for (stored, source) in stored_defaults(&own, database, role) {
                 for (name, value) in stored {
                     match set(&mut settings, name, value) {
                         Ok(()) => settings.note_source(name, source),
@@ -216,4 +216,18 @@ impl Server {
             failed_files: Default::default(),
         })
     }
+}
+
+/// Returns the lists of ALTER ROLE and ALTER DATABASE that apply to a new session, from the lowest precedence to the highest.
+fn stored_defaults<'a>(
+    catalog: &'a Catalog,
+    database: &'a Database,
+    role: &'a Role,
+) -> impl Iterator<Item = (&'a Vec<(String, String)>, Source)> {
+    let general = [
+        (&catalog.system_settings().of_all_roles, Source::AllRoles),
+        (&database.settings, Source::Database),
+        (&role.settings, Source::Role),
+    ];
+    general.into_iter().chain(role.database_settings.get(&database.oid).map(|stored| (stored, Source::RoleInDatabase)))
 }
