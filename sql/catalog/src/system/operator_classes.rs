@@ -57,6 +57,8 @@ const CLASSES: &[Class] = &[
     (10_069, "enum_ops", 3522, "enum_ops", "anyenum"),
     (10_071, "tsvector_ops", 3626, "tsvector_ops", "tsvector"),
     (10_074, "tsquery_ops", 3683, "tsquery_ops", "tsquery"),
+    (10_076, "range_ops", 3901, "range_ops", "anyrange"),
+    (10_080, "multirange_ops", 4199, "multirange_ops", "anymultirange"),
     (10_088, "jsonb_ops", 4033, "jsonb_ops", "jsonb"),
 ];
 
@@ -111,6 +113,8 @@ pub(super) fn operator_class(data_type: DataType, named: Option<&str>) -> Oid {
         BaseType::Regproc | BaseType::Regclass | BaseType::Regtype | BaseType::Regnamespace | BaseType::Regrole => {
             BaseType::Oid
         }
+        base if base.is_multirange() => BaseType::AnyMultirange,
+        base if base == BaseType::Range || base.range_subtype().is_some() => BaseType::AnyRange,
         base => base,
     };
     classes().find(|(_, found)| *found == base).map_or(0, |(class, _)| class.0)

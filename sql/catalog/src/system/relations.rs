@@ -2,7 +2,7 @@
 
 use alluvium_base::error::Result;
 use alluvium_types::functions::Overloads;
-use alluvium_types::functions::framework::oids::{extension_of_oid, operator_oids};
+use alluvium_types::functions::framework::oids::{extension_of_oid, implemented_operator};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{BaseType, DataType, Datum, row_type_oid};
 
@@ -423,7 +423,7 @@ fn exclusion_operators(index: &TableIndex) -> alluvium_types::Datum {
     super::rows::oid_array(definition.columns.iter().zip(&definition.exclusion).map(|(column, symbol)| {
         let data_type = index.attribute(column).1;
         let resolved = Overloads::builtin(symbol).operator(Some(data_type), data_type).ok();
-        resolved.and_then(|found| operator_oids(symbol, found.function.args())).map_or(0, |found| found.oid)
+        resolved.and_then(|found| implemented_operator(symbol, found.function.args())).map_or(0, |found| found.oid)
     }))
 }
 
@@ -436,7 +436,7 @@ fn foreign_key_operators(table: &Table, parent: &Table, key: &ForeignKey) -> Vec
             let data_type = column.data_type.beneath();
             Some(Overloads::builtin(symbol).operator(Some(data_type), data_type).ok()?.function.args()[0])
         };
-        let operator = |left, right| Some(operator_oids(symbol, &[left?, right?])?.oid);
+        let operator = |left, right| Some(implemented_operator(symbol, &[left?, right?])?.oid);
         let referenced = operand(&parent.columns[key.parent_columns[at]]);
         let referencing = operand(&table.columns[key.columns[at]]);
         let of_parent = operator(referenced, referenced).unwrap_or(0);

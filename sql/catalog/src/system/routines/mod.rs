@@ -358,7 +358,7 @@ fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 /// Returns the operator that gives the same result when the operands are exchanged.
 fn commutator(symbol: &str) -> Option<&'static str> {
-    let symmetric = ["=", "<>", "+", "*", "&", "|", "#", "&&"].map(|symbol| (symbol, symbol));
+    let symmetric = ["=", "<>", "+", "*", "&", "|", "#", "&&", "-|-"].map(|symbol| (symbol, symbol));
     let mut pairs = symmetric.into_iter().chain([("<", ">"), ("<=", ">="), ("@>", "<@")]);
     pairs.find_map(|(one, other)| match symbol {
         _ if symbol == one => Some(other),

@@ -151,7 +151,7 @@ impl<F: Builtin> FunctionRef<F> {
     pub fn oid(&self) -> Option<u32> {
         match &self.0 {
             Target::Routine(routine) => Some(routine.oid),
-            _ if self.is_operator() => oids::operator_oids(self.name(), self.args()).map(|found| found.function),
+            _ if self.is_operator() => oids::implemented_operator(self.name(), self.args()).map(|found| found.function),
             _ => oids::function_oid(self.name(), self.args()),
         }
     }

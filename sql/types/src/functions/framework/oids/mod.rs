@@ -104,6 +104,18 @@ pub fn operator_oids(symbol: &str, operands: &[DataType]) -> Option<OperatorOids
     OPERATORS.get(&(symbol, arguments(operands).as_str())).copied()
 }
 
+/// Returns the OIDs of the operator that a signature implements. Each built-in range type has signatures of its own, which
+/// all stand for PostgreSQL's polymorphic operators.
+pub fn implemented_operator(symbol: &str, operands: &[DataType]) -> Option<OperatorOids> {
+    let polymorphic = |operand: &DataType| match operand.base {
+        base if base.is_multirange() => DataType::ANYMULTIRANGE,
+        base if base.range_subtype().is_some() => DataType::ANYRANGE,
+        _ => DataType::ANYELEMENT,
+    };
+    operator_oids(symbol, operands)
+        .or_else(|| operator_oids(symbol, &operands.iter().map(polymorphic).collect::<Vec<_>>()))
+}
+
 /// The functions that read and write a type's values, as `pg_type` names them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)]
