@@ -29,6 +29,7 @@ fn table_keys(table: &Table) -> Vec<u32> {
     keys.extend(table.statistics_objects.iter().map(|object| object.oid));
     let computed = table.live_columns().filter(|(_, column)| column.default.is_some() || column.generated.is_some());
     keys.extend(computed.map(|(at, _)| derived_oid(table.oid, at as u32)));
+    keys.extend(table.toast_row().into_iter().flat_map(|toast| [toast.oid, name_key(&toast.name)]));
     keys.extend(table.materialized.is_some().then(|| derived_oid(table.oid, 0)));
     keys
 }

@@ -21,6 +21,7 @@ mod rows;
 mod security;
 mod statistics;
 pub(crate) mod text_search;
+mod toast;
 mod triggers;
 mod types;
 mod wanted;

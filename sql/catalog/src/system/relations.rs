@@ -141,7 +141,14 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             relhastriggers: !table.triggers.is_empty() || !table.foreign_keys.is_empty() || !catalog.references_to(table.oid).is_empty(),
             relrowsecurity: table.row_security.enabled, relforcerowsecurity: table.row_security.forced,
             relispopulated: materialized.is_none_or(|view| view.populated), relreplident: table.marks.replica_identity.letter(), relacl: acl_items(acl),
-            reloptions: text_array_or_null(&table.options));
+            reloptions: text_array_or_null(&table.main_options()));
+        if let Some(toast) = table.toast_row() {
+            rows.amend("reltoastrelid", Datum::Oid(toast.oid));
+            row!(rows,
+                oid: toast.oid, relname: toast.name, relnamespace: super::toast::TOAST_SCHEMA, relowner: table.owner,
+                relam: HEAP, reltuples: -1.0f32, relpersistence: persistence(context, table.schema, Some(table)),
+                relkind: "t", relispopulated: true, relreplident: "n", reloptions: text_array_or_null(&toast.options));
+        }
         for index in indexes_of(table) {
             let options = index.options();
             row!(rows,

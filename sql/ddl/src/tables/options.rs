@@ -111,7 +111,7 @@ fn split(option: &str) -> (&str, &str) {
     option.split_once('=').unwrap_or((option, "true"))
 }
 
-/// Checks options, each `name=value`, and returns those that `pg_class.reloptions` shows.
+/// Checks options, each `name=value`, and returns those that are stored.
 pub(crate) fn checked(target: OptionTarget, mut given: Vec<String>) -> Result<Vec<String>> {
     for (at, option) in given.iter().enumerate() {
         let (name, value) = split(option);
@@ -124,7 +124,7 @@ pub(crate) fn checked(target: OptionTarget, mut given: Vec<String>) -> Result<Ve
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "tables declared WITH OIDS are not supported"));
         }
     }
-    given.retain(|option| !option.starts_with("toast.") && split(option).0 != "oids");
+    given.retain(|option| split(option).0 != "oids");
     Ok(given)
 }
 

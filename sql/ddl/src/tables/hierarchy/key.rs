@@ -150,7 +150,7 @@ impl DdlTransaction<'_> {
         if !table.inheritance.private_checks.is_empty() {
             return Err(invalid(format!("cannot add NO INHERIT constraint to partitioned table \"{}\"", table.name)));
         }
-        if !table.options.is_empty() {
+        if !table.main_options().is_empty() {
             return wrong_kind("cannot specify storage parameters for a partitioned table")
                 .map_err(|error| error.with_hint("Specify storage parameters for its leaf partitions instead."));
         }
