@@ -80,23 +80,19 @@ pub fn call(
             | F::PgGetFunctionArguments
             | F::PgGetFunctionIdentityArguments,
             [Datum::Oid(oid)],
-        ) if let Some(found) = catalog.function(*oid) => text(deparser.show_function(function, found)?),
+        ) => text(match catalog.function(*oid) {
+            Some(found) => deparser.show_function(function, found)?,
+            None => deparser.show_builtin_function(function, *oid)?,
+        }),
         (F::PgFunctionIsVisible, [Datum::Oid(oid)]) if let Some(found) = catalog.function(*oid) => {
             Ok(Datum::Bool(catalog.is_function_visible(found, search_path)))
         }
         (F::PgOperatorIsVisible, [Datum::Oid(oid)]) if let Some(found) = catalog.operator(*oid) => {
             Ok(Datum::Bool(catalog.is_operator_visible(found, search_path)))
         }
-        (F::PgGetFunctiondef, [Datum::Oid(oid)]) if crate::system::function_signature(*oid).is_some() => {
-            Err(SqlError::unsupported("the definition of a built-in function"))
-        }
         (F::PgGetRuledef, [Datum::Oid(oid), rest @ ..]) => {
             text(deparser.rule_definition(*oid, matches!(rest, [Datum::Bool(true)]))?)
         }
-        (F::PgGetFunctiondef | F::PgGetFunctionSqlbody, [_, ..]) => Ok(Datum::Null),
-        (F::PgGetFunctionResult, [Datum::Oid(oid)]) => text(crate::system::function_result(*oid)),
-        (F::PgGetFunctionArguments, [Datum::Oid(oid)]) => text(crate::system::function_arguments(*oid, true)),
-        (F::PgGetFunctionIdentityArguments, [Datum::Oid(oid)]) => text(crate::system::function_arguments(*oid, false)),
         (F::PgTableIsVisible, [Datum::Oid(oid)]) => {
             let known = catalog.relation_by_oid(*oid).is_some() || catalog.composite_of_relation(*oid).is_some();
             Ok(if known { Datum::Bool(catalog.is_visible(*oid, search_path)) } else { Datum::Null })

@@ -7,7 +7,7 @@ use alluvium_types::functions::{SessionFunction as F, Volatility};
 use alluvium_types::text::{quote_identifier, split_identifiers};
 
 use crate::stored::Deparser;
-use crate::{Function, Parameter, ParameterMode, RoutineKind, SqlBody};
+use crate::{Function, Language, Parameter, ParameterMode, RoutineKind, SqlBody};
 
 /// The settings whose values are lists of names. Each name is shown as a literal of its own.
 const LISTS_OF_NAMES: &[&str] = &["search_path", "temp_tablespaces", "local_preload_libraries"];
@@ -95,6 +95,7 @@ impl Deparser<'_> {
             _ = writeln!(out, " RETURNS {result}");
         }
         _ = writeln!(out, " LANGUAGE {}", function.language.name());
+        let default_cost = if function.language == Language::Internal { 1.0 } else { 100.0 };
         let cost = format!(" COST {}", function.cost);
         let rows = format!(" ROWS {}", function.rows);
         let options = [
@@ -105,7 +106,7 @@ impl Deparser<'_> {
             (function.strict, " STRICT"),
             (function.security_definer, " SECURITY DEFINER"),
             (function.leakproof, " LEAKPROOF"),
-            (function.cost != 100.0, cost.as_str()),
+            (function.cost != default_cost, cost.as_str()),
             (function.returns_set && function.rows != 1000.0, rows.as_str()),
         ];
         let options: String = options.into_iter().filter_map(|(is_set, text)| is_set.then_some(text)).collect();

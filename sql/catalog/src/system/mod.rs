@@ -40,8 +40,7 @@ pub use routines::{
     function_noun_and_name, function_signature,
 };
 pub(super) use routines::{
-    builtin_operator, extension_function, function_argument_types, function_arguments, function_result,
-    functions_with_extensions, signatures_of,
+    builtin_operator, extension_function, function_argument_types, functions_with_extensions, signatures_of,
 };
 pub(super) use rows::text_array_or_null;
 pub use statistics::plans::PlanPeriod;

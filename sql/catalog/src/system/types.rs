@@ -27,13 +27,17 @@ system_views! {
 const FIRST_CAST_OID: u32 = 10_034;
 
 /// Pseudo-types of functions that cannot be called from SQL, by OID, name and length: no value here has them.
-pub const PSEUDO_TYPES: &[(u32, &str, i16)] =
-    &[(TABLE_HANDLER, "table_am_handler", 4), (INDEX_HANDLER, "index_am_handler", 4)];
+pub const PSEUDO_TYPES: &[(u32, &str, i16)] = &[
+    (TABLE_HANDLER, "table_am_handler", 4),
+    (INDEX_HANDLER, "index_am_handler", 4),
+    (LANGUAGE_HANDLER, "language_handler", 4),
+];
 pub(super) const CSTRING: u32 = 2275;
 pub(super) const CSTRING_ARRAY: u32 = 1263;
 pub(super) const INTERNAL: u32 = 2281;
 pub(super) const TABLE_HANDLER: u32 = 269;
 pub(super) const INDEX_HANDLER: u32 = 325;
+pub(super) const LANGUAGE_HANDLER: u32 = 2280;
 pub(super) const ANY_ARRAY: u32 = BaseType::AnyArray as u32;
 const ARRAY_SUBSCRIPT_HANDLER: u32 = 6179;
 /// The OID of the function `raw_array_subscript_handler`.
@@ -347,15 +351,28 @@ fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
+/// The OIDs of the functions that `pg_language` names for PL/pgSQL. Like the handlers of access methods, they cannot be called.
+pub(super) const PLPGSQL_CALL_HANDLER: u32 = 13_992;
+pub(super) const PLPGSQL_INLINE_HANDLER: u32 = 13_993;
+pub(super) const PLPGSQL_VALIDATOR: u32 = 13_994;
+
 /// The languages: OID, name, whether it is trusted, and its validator.
-pub const LANGUAGES: [(u32, &str, bool, u32); 4] =
-    [(12, "internal", false, 2246), (13, "c", false, 2247), (14, "sql", true, 2248), (13_991, "plpgsql", true, 0)];
+pub const LANGUAGES: [(u32, &str, bool, u32); 4] = [
+    (12, "internal", false, 2246),
+    (13, "c", false, 2247),
+    (14, "sql", true, 2248),
+    (13_991, "plpgsql", true, PLPGSQL_VALIDATOR),
+];
 
 fn pg_language(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for (oid, name, trusted, validator) in LANGUAGES {
         row!(rows,
             oid: oid, lanname: name, lanowner: 10u32, lanispl: name == "plpgsql", lanpltrusted: trusted,
             lanvalidator: validator, lanacl: context.built_in_acl(Securable::Language, oid));
+        if name == "plpgsql" {
+            rows.amend("lanplcallfoid", Datum::Oid(PLPGSQL_CALL_HANDLER));
+            rows.amend("laninline", Datum::Oid(PLPGSQL_INLINE_HANDLER));
+        }
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 //! Their OIDs are PostgreSQL's own, see [`alluvium_types::functions::framework::oids`]. The functions behind operators and types are listed
 //! too, since the other catalogs refer to them.
 
+mod definition;
 pub(crate) mod user_routines;
 
 use std::borrow::Cow;
@@ -164,6 +165,15 @@ fn functions_of_type(name: &str, functions: oids::TypeFunctions) -> Vec<Routine>
     all.into_iter().filter(exists).map(|(oid, name, args, result)| Routine::new(oid, name, args, result)).collect()
 }
 
+fn plpgsql_handlers() -> [Routine; 3] {
+    let handlers = [
+        Routine::new(types::PLPGSQL_CALL_HANDLER, "plpgsql_call_handler", Vec::new(), types::LANGUAGE_HANDLER),
+        Routine::new(types::PLPGSQL_INLINE_HANDLER, "plpgsql_inline_handler", vec![INTERNAL], DataType::VOID.oid()),
+        Routine::new(types::PLPGSQL_VALIDATOR, "plpgsql_validator", vec![DataType::OID.oid()], DataType::VOID.oid()),
+    ];
+    handlers.map(|handler| Routine { volatility: Volatility::Volatile, strict: !handler.args.is_empty(), ..handler })
+}
+
 /// All built-in routines, with each OID listed once. Operators may share a function with each other, and with functions
 /// of another name.
 static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
@@ -227,6 +237,7 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
     all.extend(JOIN_ESTIMATORS.iter().map(|(oid, name)| {
         Routine::new(*oid, *name, vec![INTERNAL, 26, INTERNAL, 21, INTERNAL], DataType::FLOAT8.oid())
     }));
+    all.extend(plpgsql_handlers());
     all.push(Routine::new(6179, "array_subscript_handler", vec![INTERNAL], INTERNAL));
     all.push(Routine::new(6180, "raw_array_subscript_handler", vec![INTERNAL], INTERNAL));
     all.push(Routine::new(2597, "domain_in", vec![CSTRING, 26, 23], DataType::new(BaseType::Any).oid()));
@@ -425,27 +436,6 @@ fn pg_aggregate(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             aggmfinalmodify: "r");
     }
     Ok(())
-}
-
-/// Implements `pg_get_function_result`.
-pub(crate) fn function_result(oid: u32) -> Option<String> {
-    let routine = routine(oid)?;
-    let name = type_name(routine.result);
-    Some(if routine.set { format!("SETOF {name}") } else { name })
-}
-
-/// `pg_get_function_arguments`; without output columns `pg_get_function_identity_arguments`.
-pub(crate) fn function_arguments(oid: u32, with_output: bool) -> Option<String> {
-    let routine = routine(oid)?;
-    let last = routine.args.len().saturating_sub(1);
-    let inputs = routine.args.iter().enumerate().map(|(at, data_type)| {
-        let name = type_name(*data_type);
-        if routine.variadic && at == last { format!("VARIADIC {name}") } else { name }
-    });
-    let outputs = routine.columns.iter().filter(|_| with_output);
-    let outputs =
-        outputs.map(|(name, data_type)| format!("OUT {} {}", quote_identifier(name), data_type.builtin_name()));
-    Some(inputs.chain(outputs).collect::<Vec<_>>().join(", "))
 }
 
 /// A function's name as `regproc` shows it: qualified where the name alone would not tell which is meant.
