@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_types::functions::EvalContext;
-use alluvium_types::text::type_of_oid;
+use alluvium_types::functions::{EvalContext, FunctionRef};
+use alluvium_types::text::{quote_identifier, type_of_oid};
 use alluvium_types::text_search::dictionary::Template;
 use alluvium_types::text_search::objects::PARSER_OID;
 
 use crate::security::acl::Securable;
-use crate::system::{LANGUAGES, TABLESPACES, derived_oid};
-use crate::{Catalog, Oid, OperatorClass, Relation, class};
+use crate::system::{LANGUAGES, ListedClass, TABLESPACES, cast_types, derived_oid};
+use crate::{Catalog, Oid, Relation, class};
 
 /// The catalog table, OID and column number of an object.
 pub struct Address<'a> {
@@ -83,6 +83,7 @@ impl Address<'_> {
             tables().find_map(|table| Some(Found::part(kind, &name(table)?, Relation::Table(Arc::clone(table)))))
         };
         Ok(match self.class {
+            class::RELATION if let Some(found) = catalog.composite_of_relation(oid) => self.composite(found.oid, path),
             class::RELATION if self.column != 0 => catalog.relation_by_oid(oid).and_then(|relation| {
                 let name = catalog.attribute_name(oid, usize::try_from(self.column - 1).ok()?)?;
                 Some(Found::part("column", name, relation))
@@ -102,7 +103,8 @@ impl Address<'_> {
             class::FUNCTION => catalog.function_signature(oid, path).map(|shown| {
                 let own = catalog.function(oid);
                 let schema = own.map_or(crate::PG_CATALOG_OID, |function| function.schema);
-                let shown = if own.is_none() && path.is_empty() { format!("pg_catalog.{shown}") } else { shown };
+                let is_core = own.is_none() && crate::system::extension_function(oid).is_none();
+                let shown = if is_core && path.is_empty() { format!("pg_catalog.{shown}") } else { shown };
                 Found {
                     kind: own.map_or("function", |function| function.kind.noun()),
                     schema: Some(schema),
@@ -120,6 +122,8 @@ impl Address<'_> {
                     .map(|index| (index.constraint_oid, &index.name));
                 let checks = table.checks.iter().map(|check| (check.oid, &check.name));
                 let checks = checks.chain(table.not_nulls().map(|(_, own)| (own.oid, &own.name)));
+                let checks =
+                    checks.chain(table.triggers.iter().filter_map(|own| Some((own.constraint?.oid, &own.name))));
                 let mut all =
                     key.chain(indexes).chain(checks).chain(table.foreign_keys.iter().map(|key| (key.oid, &key.name)));
                 all.find(|(own, _)| *own == oid).map(|(_, name)| name.clone())
@@ -145,10 +149,9 @@ impl Address<'_> {
                 let shown = column.map(|column| column.description(path)).transpose()?.flatten();
                 shown.map(|column| Found::unnamed("default value", None, format!("for {column}")))
             }
-            class::CAST if let Some(cast) = catalog.cast(oid) => {
-                let shown = format!("from {} to {}", cast.source.name(self.eval), cast.target.name(self.eval));
-                Some(Found::unnamed("cast", None, shown))
-            }
+            class::CAST => cast_types(catalog, oid).map(|(source, target)| {
+                Found::unnamed("cast", None, format!("from {} to {}", source.name(self.eval), target.name(self.eval)))
+            }),
             class::TRIGGER => catalog.relations_owning(oid).find_map(|relation| {
                 let name = relation.triggers().iter().find(|trigger| trigger.oid == oid)?.name.clone();
                 Some(Found::part("trigger", &name, relation))
@@ -180,27 +183,13 @@ impl Address<'_> {
                     ))
                 })
             }
-            class::OPERATOR_CLASS | class::OPERATOR_FAMILY
-                if let Some(found) =
-                    OperatorClass::all().iter().find(|found| [found.oid, found.family].contains(&oid)) =>
-            {
-                let kind = if self.class == class::OPERATOR_CLASS { "operator class" } else { "operator family" };
-                let shown = format!("{} for access method {}", found.name, found.method.name());
-                catalog
-                    .schema_of_builtin(found.extension)
-                    .map(|schema| Found { shown, ..Found::named(kind, Some(schema), &found.name) })
-            }
+            class::OPERATOR_CLASS | class::OPERATOR_FAMILY => self.operator_class(path),
             class::ACCESS_METHOD => {
                 let method = crate::IndexMethod::ALL.into_iter().find(|method| method.oid() == oid);
                 let method = method.filter(|method| catalog.schema_of_builtin(method.extension()).is_some());
                 method.map(|method| Found::named("access method", None, method.name()))
             }
-            class::OPERATOR => catalog.operator_name(oid, true, path).map(|shown| {
-                let builtin = crate::system::builtin_operator(oid).map(alluvium_types::functions::FunctionRef::builtin);
-                let own = catalog.operator(oid).map(|operator| operator.schema);
-                let schema = own.or_else(|| catalog.schema_of_builtin(builtin?.extension()));
-                Found { kind: "operator", schema, name: None, shown, within: None }
-            }),
+            class::OPERATOR => self.operator(path),
             class::SCHEMA => catalog.schema_name(oid).map(|name| Found::named("schema", None, name)),
             class::EVENT_TRIGGER => {
                 catalog.event_trigger(oid).map(|found| Found::named("event trigger", None, &found.name))
@@ -243,6 +232,7 @@ impl Address<'_> {
                 Found::unnamed("default privileges", None, format!("on new {objects} belonging to role {role}{within}"))
             }),
             class::ROLE => catalog.role(oid).map(|role| Found::named("role", None, &role.name)),
+            class::MEMBERSHIP => self.membership(),
             class::DATABASE => catalog.database(oid).map(|database| Found::named("database", None, &database.name)),
             class::EXTENSION => {
                 catalog.extension(oid).map(|extension| Found::named("extension", None, &extension.name))
@@ -251,6 +241,53 @@ impl Address<'_> {
                 let table = catalog.relation_name(other, path).unwrap_or_else(|| other.to_string());
                 return Err(SqlError::unsupported(format!("describing an object of the catalog {table}")));
             }
+        })
+    }
+
+    /// Describes the relation of a composite type, or one of its columns.
+    fn composite(&self, of_type: Oid, path: &[String]) -> Option<Found> {
+        let name = self.catalog.custom_type_name(of_type, path)?;
+        let Some(at) = usize::try_from(self.column).ok()?.checked_sub(1) else {
+            return Some(Found::unnamed("composite type", None, name));
+        };
+        let column = self.catalog.attribute_name(of_type, at)?;
+        Some(Found::unnamed("column", None, format!("{column} of composite type {name}")))
+    }
+
+    /// Puts the schema before the name of an extension's object, if that schema is not in the search path.
+    fn qualified(&self, name: String, extension: Option<&str>, path: &[String]) -> String {
+        match extension.and_then(|extension| self.catalog.extension_qualifier(extension, path)) {
+            Some(schema) => format!("{}.{name}", quote_identifier(schema)),
+            None => name,
+        }
+    }
+
+    fn operator(&self, path: &[String]) -> Option<Found> {
+        let shown = self.catalog.operator_name(self.oid, true, path)?;
+        if let Some(own) = self.catalog.operator(self.oid) {
+            return Some(Found::unnamed("operator", Some(own.schema), shown));
+        }
+        let extension = FunctionRef::builtin(crate::system::builtin_operator(self.oid)?).extension();
+        Some(Found::unnamed(
+            "operator",
+            self.catalog.schema_of_builtin(extension),
+            self.qualified(shown, extension, path),
+        ))
+    }
+
+    /// Describes an operator class or an operator family.
+    fn operator_class(&self, path: &[String]) -> Option<Found> {
+        let (name, found) = ListedClass::find(self.class, self.oid)?;
+        let kind = if self.class == class::OPERATOR_CLASS { "operator class" } else { "operator family" };
+        let shown = self.qualified(format!("{name} for access method {}", found.method.name()), found.extension, path);
+        Some(Found { shown, ..Found::named(kind, Some(self.catalog.schema_of_builtin(found.extension)?), name) })
+    }
+
+    fn membership(&self) -> Option<Found> {
+        self.catalog.roles().find_map(|member| {
+            let granted = member.member_of.iter().find(|own| own.oid == self.oid)?.role;
+            let shown = format!("membership of role {} in role {}", member.name, self.catalog.role(granted)?.name);
+            Some(Found::unnamed("role membership", None, shown))
         })
     }
 
@@ -265,7 +302,7 @@ impl Address<'_> {
                 class::PUBLICATION_SCHEMA => "publication of schema",
                 _ => found.kind,
             };
-            let own = format!("{kind} {}", found.shown);
+            let own = if self.class == class::MEMBERSHIP { found.shown } else { format!("{kind} {}", found.shown) };
             let Some(relation) = found.within else { return own };
             let name = self.catalog.relation_name(relation.oid(), path).unwrap_or_default();
             format!("{own} {} {} {name}", if found.kind == "column" { "of" } else { "on" }, relation.kind_name())

@@ -6,9 +6,10 @@ use alluvium_types::{DataType, Datum, Parts};
 
 use super::address::{Address, DefaultAcl, Found};
 use crate::system::{
-    builtin_operator, derived_oid, extension_function, function_argument_types, function_noun_and_name,
+    ListedClass, builtin_operator, cast_types, derived_oid, extension_function, function_argument_types,
+    function_noun_and_name,
 };
-use crate::{Oid, OperatorClass, PG_CATALOG_OID, class};
+use crate::{Oid, PG_CATALOG_OID, class};
 
 /// The types that SQL spells with keywords, which need no schema.
 const KEYWORD_TYPES: [&str; 16] = [
@@ -131,9 +132,9 @@ impl Address<'_> {
                     ..ObjectIdentity::default()
                 }
             }),
-            class::CAST if oid >= crate::FIRST_USER_OID => catalog.cast(oid).map(|cast| {
-                let names = types(&[cast.source]);
-                let arguments = types(&[cast.target]);
+            class::CAST => cast_types(catalog, oid).map(|(source, target)| {
+                let names = types(&[source]);
+                let arguments = types(&[target]);
                 let text = format!("({} AS {})", names[0], arguments[0]);
                 ObjectIdentity { kind: "cast".to_owned(), schema: None, name: None, text, names, arguments }
             }),
@@ -241,9 +242,7 @@ impl Address<'_> {
             return ObjectIdentity { kind: kind.to_owned(), schema, text: shown, names, ..ObjectIdentity::default() };
         };
         let mut named = ObjectIdentity::named(kind, schema, &name);
-        if matches!(self.class, class::OPERATOR_CLASS | class::OPERATOR_FAMILY)
-            && let Some(found) = OperatorClass::all().iter().find(|found| [found.oid, found.family].contains(&self.oid))
-        {
+        if let Some((_, found)) = ListedClass::find(self.class, self.oid) {
             named.text = format!("{} USING {}", named.text, found.method.name());
             named.names.insert(0, found.method.name().to_owned());
         }

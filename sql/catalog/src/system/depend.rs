@@ -6,10 +6,11 @@ use alluvium_base::error::Result;
 use alluvium_types::{row_array_oid, row_type_oid};
 
 use super::SystemContext;
+use super::operator_classes::{is_extension_class, operator_class};
 use super::relations::{derived_oid, indexes_of};
 use super::rows::{Rows, row, system_views};
 use crate::stored::Dependency;
-use crate::{Catalog, CustomTypeKind, Dependent, Oid, Table, class};
+use crate::{Catalog, CustomTypeKind, Dependent, Oid, OperatorClass, Table, class};
 
 system_views! {
     pg_depend,
@@ -92,6 +93,8 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
         (&Dependency::TextSearch(oid), _) => {
             (crate::text_search_class(catalog.text_search_object(oid)?.kind()), oid, 0)
         }
+        // Clients would read this edge as DEPENDS ON EXTENSION. `add_parts` lists the operator classes instead.
+        (Dependency::Extension(_), Dependent::Index(..)) => return None,
         (Dependency::Extension(name), _) => {
             (class::EXTENSION, catalog.extensions().find(|extension| extension.name == *name)?.oid, 0)
         }
@@ -207,6 +210,14 @@ fn add_parts(catalog: &Catalog, table: &Arc<Table>, add: &mut dyn FnMut(Address,
         }
     }
     for index in indexes_of(table) {
+        for (at, key) in index.columns().iter().enumerate() {
+            let inverted = index.index.as_ref().and_then(|own| OperatorClass::of_column(own, table, at));
+            let oid =
+                inverted.map_or_else(|| operator_class(index.attribute(key).1, index.class(at)), |found| found.oid);
+            if is_extension_class(catalog, oid) {
+                add(relation(index.oid()), (class::OPERATOR_CLASS, oid, 0), "n");
+            }
+        }
         match index.constraint_oid() {
             Some(constraint) => {
                 add(relation(index.oid()), (class::CONSTRAINT, constraint, 0), "i");

@@ -34,6 +34,7 @@ use alluvium_types::{BaseType, DataType, Row};
 pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
 pub use keys::{KeyKind, ViewSize};
 pub use large_objects::RowStream;
+pub(super) use operator_classes::ListedClass;
 pub use relations::{SEQUENCE_COLUMNS, derived_oid, describe_index};
 pub use routines::{
     DirectCall, JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS, function_by_name, function_by_signature, function_name,
@@ -45,7 +46,7 @@ pub(super) use routines::{
 pub(super) use rows::text_array_or_null;
 pub use statistics::plans::PlanPeriod;
 pub use types::LANGUAGES;
-pub(super) use types::{PSEUDO_TYPES, cast_function};
+pub(super) use types::{PSEUDO_TYPES, cast_function, cast_types};
 pub use wanted::Wanted;
 
 use self::rows::{Producers, Rows};

@@ -1,5 +1,7 @@
 //! Access methods and operator classes: `pg_am`, `pg_opclass`, `pg_opfamily`, `pg_amop`.
 
+use std::sync::LazyLock;
+
 use alluvium_base::error::Result;
 use alluvium_types::functions::extensions::{ClassDefinition, ClassEntries, EXTENSIONS};
 use alluvium_types::functions::framework::oids::operator_oids;
@@ -8,7 +10,7 @@ use alluvium_types::{BaseType, DataType, TYPES};
 use super::SystemContext;
 use super::routines::operators;
 use super::rows::{Rows, row, system_views};
-use crate::{Catalog, IndexMethod, Oid, OperatorClass, PG_CATALOG_OID};
+use crate::{Catalog, IndexMethod, Oid, OperatorClass};
 
 system_views! {
     pg_am,
@@ -120,12 +122,71 @@ pub(super) fn operator_class(data_type: DataType, named: Option<&str>) -> Oid {
     classes().find(|(_, found)| *found == base).map_or(0, |(class, _)| class.0)
 }
 
-/// Returns the operator classes of inverted indexes that exist, each with the OIDs of its method and its schema.
-pub(super) fn inverted_classes(catalog: &Catalog) -> impl Iterator<Item = (&'static OperatorClass, Oid, Oid)> {
-    OperatorClass::all().iter().filter_map(|class| {
-        let schema = catalog.schema_of_builtin(class.extension)?;
-        Some((class, class.method.oid(), schema))
-    })
+/// An operator class of any access method, with its family, as the catalogs list it.
+pub(crate) struct ListedClass {
+    oid: Oid,
+    name: &'static str,
+    family: Oid,
+    family_name: &'static str,
+    pub method: IndexMethod,
+    input: Oid,
+    is_default: bool,
+    pub extension: Option<&'static str>,
+}
+
+static LISTED: LazyLock<Vec<ListedClass>> = LazyLock::new(|| {
+    let built_in = |(class, base): (&Class, BaseType), method, is_default| {
+        let (oid, name, family, family_name, _) = *class;
+        ListedClass { oid, name, family, family_name, method, input: base as Oid, is_default, extension: None }
+    };
+    let mut all: Vec<_> = classes().map(|class| built_in(class, IndexMethod::BTree, true)).collect();
+    all.extend(named_classes().map(|class| built_in(class, IndexMethod::BTree, false)));
+    all.extend(extension_classes().map(|(class, oid, extension)| ListedClass {
+        oid,
+        name: class.name,
+        family: oid + 1,
+        family_name: class.name,
+        method: IndexMethod::BTree,
+        input: class.input.oid(),
+        is_default: class.is_default,
+        extension: Some(extension),
+    }));
+    let of_enums = (HASH_ENUM_CLASS, "enum_ops", 3523, "enum_ops", "anyenum");
+    all.push(built_in((&of_enums, BaseType::AnyEnum), IndexMethod::Hash, true));
+    all.extend(OperatorClass::all().iter().map(|class| ListedClass {
+        oid: class.oid,
+        name: &class.name,
+        family: class.family,
+        family_name: &class.name,
+        method: class.method,
+        input: class.input_oid(),
+        is_default: class.is_default,
+        extension: class.extension,
+    }));
+    all
+});
+
+impl ListedClass {
+    /// Looks up a row of `pg_opclass` or `pg_opfamily`, as `table` says. Returns its name, and the class or a class of the family.
+    pub fn find(table: Oid, oid: Oid) -> Option<(&'static str, &'static Self)> {
+        LISTED.iter().find_map(|found| match table {
+            crate::class::OPERATOR_CLASS if found.oid == oid => Some((found.name, found)),
+            crate::class::OPERATOR_FAMILY if found.family == oid => Some((found.family_name, found)),
+            _ => None,
+        })
+    }
+}
+
+/// Returns whether the OID is that of an operator class of an installed extension.
+pub(super) fn is_extension_class(catalog: &Catalog, oid: Oid) -> bool {
+    let is_installed = |name| catalog.extension_named(name).is_some();
+    oid < crate::FIRST_USER_OID
+        && LISTED.iter().any(|class| class.oid == oid && class.extension.is_some_and(is_installed))
+}
+
+/// Returns the operator classes that exist in a database, each with its schema.
+fn existing_classes(catalog: &Catalog) -> impl Iterator<Item = (&'static ListedClass, Oid)> {
+    LISTED.iter().filter_map(|class| Some((class, catalog.schema_of_builtin(class.extension)?)))
 }
 
 impl IndexMethod {
@@ -165,44 +226,20 @@ fn pg_am(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_opclass(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let defaults = classes().map(|class| (class, true));
-    for (((oid, name, family, ..), base), default) in defaults.chain(named_classes().map(|class| (class, false))) {
+    for (class, schema) in existing_classes(context.catalog) {
         row!(rows,
-            oid: *oid, opcmethod: BTREE, opcname: *name, opcnamespace: PG_CATALOG_OID, opcowner: 10u32,
-            opcfamily: *family, opcintype: base as u32, opcdefault: default);
-    }
-    for (class, oid, extension) in extension_classes() {
-        let Some(schema) = context.catalog.extension_schema(extension) else { continue };
-        row!(rows,
-            oid: oid, opcmethod: BTREE, opcname: class.name, opcnamespace: schema, opcowner: 10u32,
-            opcfamily: oid + 1, opcintype: class.input.oid(), opcdefault: class.is_default);
-    }
-    row!(rows, oid: HASH_ENUM_CLASS, opcmethod: 405u32, opcname: "enum_ops", opcnamespace: PG_CATALOG_OID,
-        opcowner: 10u32, opcfamily: 3523u32, opcintype: BaseType::AnyEnum as u32, opcdefault: true);
-    for (class, method, schema) in inverted_classes(context.catalog) {
-        row!(rows,
-            oid: class.oid, opcmethod: method, opcname: &class.name, opcnamespace: schema, opcowner: 10u32,
-            opcfamily: class.family, opcintype: class.input_oid(), opcdefault: class.is_default);
+            oid: class.oid, opcmethod: class.method.oid(), opcname: class.name, opcnamespace: schema, opcowner: 10u32,
+            opcfamily: class.family, opcintype: class.input, opcdefault: class.is_default);
     }
     Ok(())
 }
 
 fn pg_opfamily(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let mut seen = Vec::new();
-    for ((_, _, family, name, _), _) in classes().chain(named_classes()) {
-        if !seen.contains(family) {
-            seen.push(*family);
-            row!(rows,
-                oid: *family, opfmethod: BTREE, opfname: *name, opfnamespace: PG_CATALOG_OID, opfowner: 10u32);
-        }
-    }
-    for (class, oid, extension) in extension_classes() {
-        let Some(schema) = context.catalog.extension_schema(extension) else { continue };
-        row!(rows, oid: oid + 1, opfmethod: BTREE, opfname: class.name, opfnamespace: schema, opfowner: 10u32);
-    }
-    row!(rows, oid: 3523u32, opfmethod: 405u32, opfname: "enum_ops", opfnamespace: PG_CATALOG_OID, opfowner: 10u32);
-    for (class, method, schema) in inverted_classes(context.catalog) {
-        row!(rows, oid: class.family, opfmethod: method, opfname: &class.name, opfnamespace: schema, opfowner: 10u32);
+    let mut seen = hashbrown::HashSet::new();
+    for (class, schema) in existing_classes(context.catalog).filter(|(class, _)| seen.insert(class.family)) {
+        row!(rows,
+            oid: class.family, opfmethod: class.method.oid(), opfname: class.family_name, opfnamespace: schema,
+            opfowner: 10u32);
     }
     Ok(())
 }

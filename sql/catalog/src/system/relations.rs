@@ -218,6 +218,7 @@ pub(super) fn type_layout(data_type: DataType) -> (&'static str, &'static str, O
         _ if element.is_some() => "i",
         (BaseType::Name | BaseType::Uuid | BaseType::Unknown, _) | (_, -2) => "c",
         (BaseType::Interval | BaseType::Timetz | BaseType::Record | BaseType::AnyArray, _) => "d",
+        (BaseType::Cube | BaseType::PgSnapshot | BaseType::TxidSnapshot, _) => "d",
         (BaseType::Macaddr8, _) => "i",
         (BaseType::Tid, _) => "s",
         (base, _) if base.is_geometric() => "d",
@@ -229,7 +230,8 @@ pub(super) fn type_layout(data_type: DataType) -> (&'static str, &'static str, O
     let storage = match data_type.base {
         _ if data_type.array => "x",
         BaseType::Numeric | BaseType::Inet | BaseType::Cidr => "m",
-        BaseType::Int2Vector | BaseType::OidVector => "p",
+        BaseType::Int2Vector | BaseType::OidVector | BaseType::Tsquery | BaseType::Cube | BaseType::QueryInt => "p",
+        BaseType::Vector | BaseType::Halfvec | BaseType::Sparsevec => "e",
         _ if length == -1 => "x",
         _ => "p",
     };

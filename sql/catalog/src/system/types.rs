@@ -1,5 +1,7 @@
 //! System catalogs of types: `pg_type`, `pg_cast`, `pg_collation`, `pg_language`.
 
+use std::sync::LazyLock;
+
 use alluvium_base::error::Result;
 use alluvium_types::cast::{CastContext, cast_context, is_object};
 use alluvium_types::extension::Cast;
@@ -12,7 +14,7 @@ use super::relations::{by_value, type_layout};
 use super::rows::{Rows, ToDatum, acl_items, row, system_views};
 use crate::collation::Provider;
 use crate::security::acl::Securable;
-use crate::{CustomTypeKind, Domain, Oid, PG_CATALOG_OID};
+use crate::{Catalog, CustomTypeKind, Domain, Function, Oid, PG_CATALOG_OID};
 
 system_views! {
     pg_type,
@@ -331,12 +333,40 @@ fn cast_method(from: DataType, to: DataType) -> (&'static str, u32) {
     function.map_or(("i", 0), |oid| ("f", oid))
 }
 
+/// Returns the casts from user-defined ranges to their multiranges: the OID of each, and the constructor that performs it.
+fn multirange_casts(catalog: &Catalog) -> impl Iterator<Item = (Oid, &Function)> {
+    catalog.functions().filter_map(|function| {
+        let range = catalog.custom_type(function.constructed_type()?)?.range_of_multirange()?;
+        let takes_range = matches!(&function.parameters[..], [only] if only.data_type.declared_oid() == range);
+        takes_range.then(|| (super::derived_oid(function.oid, 0), &**function))
+    })
+}
+
+/// Returns the built-in casts that exist in a database: the source and target types of each, and its OID.
+fn existing_casts(catalog: &Catalog) -> impl Iterator<Item = ((DataType, DataType), Oid)> {
+    static ALL: LazyLock<Vec<(DataType, DataType)>> = LazyLock::new(|| casts().collect());
+    let exists = |side: DataType| catalog.has_builtin_type(None, side, &[]);
+    ALL.iter().copied().zip(FIRST_CAST_OID..).filter(move |((from, to), _)| exists(*from) && exists(*to))
+}
+
+/// Returns the source and target types of any row of `pg_cast`.
+pub(crate) fn cast_types(catalog: &Catalog, oid: Oid) -> Option<(DataType, DataType)> {
+    if let Some(cast) = catalog.cast(oid) {
+        return Some((cast.source, cast.target));
+    }
+    let of_ranges =
+        multirange_casts(catalog).map(|(own, function)| ((function.parameters[0].data_type, function.result), own));
+    existing_casts(catalog).chain(of_ranges).find(|(_, own)| *own == oid).map(|(types, _)| types)
+}
+
 fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     super::routines::user_routines::add_casts(context, rows);
-    for ((from, to), oid) in casts().zip(FIRST_CAST_OID..) {
-        if [from, to].iter().any(|side| !context.catalog.has_builtin_type(None, *side, &[])) {
-            continue;
-        }
+    for (oid, function) in multirange_casts(context.catalog) {
+        row!(rows,
+            oid: oid, castsource: function.parameters[0].data_type.declared_oid(),
+            casttarget: function.result.declared_oid(), castfunc: function.oid, castcontext: "e", castmethod: "f");
+    }
+    for ((from, to), oid) in existing_casts(context.catalog) {
         let letter = match cast_context(from, to) {
             _ if from == to => "i",
             Some(CastContext::Implicit) => "i",

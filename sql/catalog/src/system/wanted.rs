@@ -50,12 +50,12 @@ impl Wanted {
             other => {
                 // The cast of a large OID to an integer is negative.
                 let Some(oid) = other.as_i64().map(|number| number as Oid) else { return false };
-                // The members of schemas and extensions are not indexed.
+                // The members of schemas and extensions are not indexed, nor are the users of operator classes.
                 let has_members = || catalog.schema_name(oid).is_some() || catalog.extension(oid).is_some();
                 if oid == 0 {
                     return !kind.may_be_zero();
                 }
-                if is_reference && has_members() {
+                if is_reference && (has_members() || super::operator_classes::is_extension_class(catalog, oid)) {
                     return false;
                 }
                 named.push(oid);
