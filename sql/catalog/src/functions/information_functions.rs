@@ -84,12 +84,6 @@ pub fn call(
             Some(found) => deparser.show_function(function, found)?,
             None => deparser.show_builtin_function(function, *oid)?,
         }),
-        (F::PgFunctionIsVisible, [Datum::Oid(oid)]) if let Some(found) = catalog.function(*oid) => {
-            Ok(Datum::Bool(catalog.is_function_visible(found, search_path)))
-        }
-        (F::PgOperatorIsVisible, [Datum::Oid(oid)]) if let Some(found) = catalog.operator(*oid) => {
-            Ok(Datum::Bool(catalog.is_operator_visible(found, search_path)))
-        }
         (F::PgGetRuledef, [Datum::Oid(oid), rest @ ..]) => {
             text(deparser.rule_definition(*oid, matches!(rest, [Datum::Bool(true)]))?)
         }
@@ -100,10 +94,6 @@ pub fn call(
         (F::PgTypeIsVisible, [Datum::Oid(oid)]) if !super::privilege_functions::is_type(*oid, context) => {
             Ok(Datum::Null)
         }
-        (F::PgFunctionIsVisible, [Datum::Oid(oid)]) if crate::system::function_signature(*oid).is_none() => {
-            Ok(Datum::Null)
-        }
-        (F::PgTypeIsVisible, [Datum::Oid(oid)]) => Ok(Datum::Bool(catalog.is_type_visible(*oid, search_path))),
         (F::PgCollationIsVisible, [Datum::Oid(oid)]) => {
             let found = catalog.collation(*oid);
             Ok(found.map_or(Datum::Null, |found| Datum::Bool(catalog.is_collation_visible(found, search_path))))
@@ -115,9 +105,13 @@ pub fn call(
             text(catalog.database(*oid).and_then(|found| found.locale.version()).map(str::to_owned))
         }
         (
-            F::PgFunctionIsVisible | F::PgOperatorIsVisible | F::PgOpclassIsVisible | F::PgOpfamilyIsVisible,
-            [Datum::Oid(_)],
-        ) => Ok(Datum::Bool(true)),
+            F::PgTypeIsVisible
+            | F::PgFunctionIsVisible
+            | F::PgOperatorIsVisible
+            | F::PgOpclassIsVisible
+            | F::PgOpfamilyIsVisible,
+            [Datum::Oid(oid)],
+        ) => Ok(super::visibility::is_visible(catalog, function, *oid, search_path).map_or(Datum::Null, Datum::Bool)),
         (
             F::PgTsConfigIsVisible | F::PgTsDictIsVisible | F::PgTsParserIsVisible | F::PgTsTemplateIsVisible,
             [Datum::Oid(oid)],

@@ -8,3 +8,4 @@ mod index_properties;
 pub mod information_functions;
 pub(crate) mod privilege_functions;
 pub(crate) mod usage;
+mod visibility;

@@ -390,7 +390,9 @@ fn negator(symbol: &str) -> Option<&'static str> {
 
 /// Returns the built-in operator with this OID.
 pub(crate) fn builtin_operator(oid: u32) -> Option<&'static ScalarFunction> {
-    operators().find(|(_, found)| found.oid == oid).map(|(function, _)| function)
+    static BY_OID: LazyLock<HashMap<u32, &ScalarFunction>> =
+        LazyLock::new(|| operators().map(|(function, found)| (found.oid, function)).collect());
+    BY_OID.get(&oid).copied()
 }
 
 fn pg_operator(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
