@@ -60,7 +60,7 @@ fn large_objects_are_imported_dumped_and_copied() {
     let replica = program.address_of("reads");
     wait_for("the replica", || run(replica, "postgres", "SELECT oid FROM pg_largeobject_metadata").trim() == "8");
     assert_eq!(run(replica, "copied", STATE), expected);
-    assert_eq!(run(replica, "postgres", "SELECT loread(lo_open(8, 393216), 2)").trim(), "\\x6c61");
+    assert_eq!(run(replica, "postgres", "SELECT loread(lo_open(8, 262144), 2)").trim(), "\\x6c61");
     assert_eq!(program.check(), "");
     program.stop();
 }

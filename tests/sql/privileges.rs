@@ -89,7 +89,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("LOCK TABLE s.t IN ROW EXCLUSIVE MODE", &["INSERT ON s.t"]),
     ("LOCK TABLE s.t", &["TRUNCATE ON s.t"]),
     ("LOCK TABLE s.u", &["USAGE ON SCHEMA s", "UPDATE ON s.u"]),
-    ("SELECT pg_sequence_last_value('s.q')", &["SELECT ON SEQUENCE s.q"]),
+    ("SELECT last_value FROM s.q", &["SELECT ON SEQUENCE s.q"]),
     ("CREATE TABLE m.x (LIKE s.t)", &["CREATE ON SCHEMA m", "SELECT ON s.t"]),
     ("CREATE EXTENSION hstore SCHEMA m", &["CREATE ON DATABASE postgres"]),
     ("CHECKPOINT", &["pg_checkpoint"]),

@@ -184,8 +184,8 @@ fn run(
     if context.transaction.options().read_only && (context.transaction.reads_history() || !runs_read_only) {
         return Err(read_only());
     }
-    // PostgreSQL 15 gives no positions in the definition of a domain.
-    let source = if matches!(statement, Ddl::CreateDomain(_) | Ddl::AlterDomain(_)) { "" } else { source };
+    // PostgreSQL gives no positions in ALTER DOMAIN.
+    let source = if matches!(statement, Ddl::AlterDomain(_)) { "" } else { source };
     let variables = variables.filter(|_| matches!(statement, Ddl::CreateTableAs(create) if !create.materialized));
     in_statement(context, |work| {
         let context = work.context;

@@ -6,10 +6,14 @@ use super::{CUTOVER, Move, run};
 fn schema_changes_follow_the_writes_there_and_back() {
     let moving = Move::new("postgres", "moved");
     let before = moving.source_definitions();
+    // This makes every version apply rows as the subscription's owner.
+    run(moving.source, "CREATE TABLE forced (id int PRIMARY KEY)");
+    run(moving.source, "ALTER TABLE forced ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY");
     moving.fails(
         &["--follow-ddl", "--unkeyed", "copy"],
         &["--follow-ddl publishes all tables", "run code as a superuser"],
     );
+    run(moving.source, "DROP TABLE forced");
     moving.ctl(&["--follow-ddl", "--unkeyed", "full"]);
     run(
         moving.source,

@@ -208,11 +208,6 @@ impl Address<'_> {
                     Some(Found::unnamed(kind, None, shown))
                 })
             }
-            class::MEMBERSHIP => catalog.roles().find_map(|member| {
-                let group = catalog.role(member.member_of.iter().find(|membership| membership.oid == oid)?.role)?;
-                let shown = format!("membership of role {} in role {}", member.name, group.name);
-                Some(Found::unnamed("role membership", None, shown))
-            }),
             class::PARAMETER_ACL => {
                 catalog.parameter_acl(oid).map(|acl| Found::unnamed("parameter ACL", None, acl.name.clone()))
             }
@@ -302,7 +297,7 @@ impl Address<'_> {
                 class::PUBLICATION_SCHEMA => "publication of schema",
                 _ => found.kind,
             };
-            let own = if self.class == class::MEMBERSHIP { found.shown } else { format!("{kind} {}", found.shown) };
+            let own = format!("{kind} {}", found.shown);
             let Some(relation) = found.within else { return own };
             let name = self.catalog.relation_name(relation.oid(), path).unwrap_or_default();
             format!("{own} {} {} {name}", if found.kind == "column" { "of" } else { "on" }, relation.kind_name())

@@ -146,7 +146,7 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             rows.amend("reltoastrelid", Datum::Oid(toast.oid));
             row!(rows,
                 oid: toast.oid, relname: toast.name, relnamespace: super::toast::TOAST_SCHEMA, relowner: table.owner,
-                relam: HEAP, reltuples: -1.0f32, relpersistence: persistence(context, table.schema, Some(table)),
+                relam: HEAP, reltuples: -1.0f32, relpersistence: persistence(context, table.schema, table.marks.is_unlogged),
                 relkind: "t", relispopulated: true, relreplident: "n", reloptions: text_array_or_null(&toast.options));
         }
         for index in indexes_of(table) {

@@ -205,7 +205,12 @@ pub(super) fn oid_vector(items: impl IntoIterator<Item = u32>) -> Datum {
 
 /// Converts privileges to an array value. Default privileges are shown as NULL.
 pub(super) fn acl_items(items: Option<Vec<String>>) -> Datum {
-    items.map_or(Datum::Null, |items| text_array(&items))
+    match items {
+        None => Datum::Null,
+        // As in PostgreSQL, an empty list has a dimension of length 0. psql tells it from the default privileges by that.
+        Some(items) if items.is_empty() => Array::unchecked(DataType::TEXT, vec![(0, 1)], Vec::new()),
+        Some(items) => text_array(&items),
+    }
 }
 
 /// Converts a list to a `text[]`, or to NULL if the list is empty.

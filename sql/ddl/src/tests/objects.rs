@@ -77,6 +77,6 @@ fn damaged_keys_are_refused() {
         assert!(ObjectKey::decode(bytes).is_err(), "{bytes:?} was taken as a key");
     }
     let key = ObjectKey::new(ObjectKind::Table, 5, 1);
-    assert_eq!(decode_row(key, b"\x07\x00\x00\x00\x02{}").unwrap_err().code(), "XX001");
-    assert_eq!(decode_row(key, b"\x06\x00\x00\x00\x02{}").unwrap_err().code(), "0A000");
+    assert_eq!(decode_row(key, b"\x08\x00\x00\x00\x02{}").unwrap_err().code(), "XX001");
+    assert_eq!(decode_row(key, b"\x07\x00\x00\x00\x02{}").unwrap_err().code(), "0A000");
 }

@@ -56,8 +56,8 @@ fn add_constraints(
     constraints: &[Constraint],
 ) -> Result<()> {
     let mut nullable = None;
-    let invalid = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     for constraint in constraints {
+        let invalid = |message: &str| Err(work.place(SqlError::new(SqlState::SYNTAX_ERROR, message), constraint.pos));
         if constraint.attributes.no_inherit {
             let kind = if matches!(constraint.kind, ConstraintKind::Check(_)) { "check" } else { "not-null" };
             let message = format!("{kind} constraints for domains cannot be marked NO INHERIT");
@@ -93,7 +93,11 @@ fn add_constraints(
                 domain.default = work.define_default(expr, name, domain.data_type)?;
             }
             ConstraintKind::Check(condition) => {
-                let expression = work.define_domain_check(condition, domain.data_type)?;
+                // PostgreSQL gives no positions in the condition.
+                let source = std::mem::take(&mut work.source);
+                let defined = work.define_domain_check(condition, domain.data_type);
+                work.source = source;
+                let expression = defined?;
                 require_condition(work, domain, &expression)?;
                 let name = given.unwrap_or_else(|| free_name(domain, name));
                 let not_valid = constraint.attributes.not_valid;

@@ -518,7 +518,7 @@ fn parameters_are_planned_for_their_values_while_that_pays() {
     assert_eq!(query(&mut session, "EXECUTE since (NULL)"), "0 SELECT 1");
     assert_eq!(query(&mut session, "EXECUTE one (7)"), "code7 SELECT 1");
     let runs = "SELECT name, generic_plans, custom_plans FROM pg_prepared_statements ORDER BY name";
-    assert_eq!(query(&mut session, runs), "begins|0|0 first|0|0 one|1|0 since|0|2 SELECT 4");
+    assert_eq!(query(&mut session, runs), "begins|0|8 first|0|8 one|1|0 since|0|10 SELECT 4");
     query(&mut session, "SET plan_cache_mode = force_generic_plan");
     let plan = query(&mut session, "EXPLAIN (COSTS off) EXECUTE since (29991)");
     assert!(plan.contains("$1"), "{plan}");

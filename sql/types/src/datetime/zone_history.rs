@@ -1,12 +1,16 @@
 //! The abbreviations that a time zone has used in its history.
 
-use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use parking_lot::Mutex;
 
 /// The most transitions that are read. A zone with daylight saving time repeats its last two without end.
 const MAX_TRANSITIONS: usize = 400;
+/// The number of zones whose lists are kept.
+const CACHED_ZONES: usize = 16;
 
 /// One meaning of an abbreviation in a zone.
 #[derive(Clone)]
@@ -18,14 +22,19 @@ pub(super) struct UsedAbbreviation {
 
 /// Calls `read` with the abbreviations of a zone. An abbreviation is listed once for each offset that it has had.
 pub(super) fn with_abbreviations<R>(zone: &TimeZone, read: impl FnOnce(&[UsedAbbreviation]) -> R) -> R {
-    thread_local! {
-        /// The list of the last zone. A load looks up an abbreviation for each of its values.
-        static LAST: RefCell<Option<(TimeZone, Vec<UsedAbbreviation>)>> = const { RefCell::new(None) };
-    }
-    LAST.with_borrow_mut(|last| {
-        last.take_if(|(known, _)| known != zone);
-        read(&last.get_or_insert_with(|| (zone.clone(), collect(zone))).1)
-    })
+    /// The lists of the last zones, the oldest first. A load looks up an abbreviation for each of its values.
+    static RECENT: Mutex<VecDeque<(TimeZone, Arc<[UsedAbbreviation]>)>> = Mutex::new(VecDeque::new());
+    let known = RECENT.lock().iter().find(|(known, _)| known == zone).map(|(_, list)| Arc::clone(list));
+    let list = known.unwrap_or_else(|| {
+        let list: Arc<[UsedAbbreviation]> = collect(zone).into();
+        let mut recent = RECENT.lock();
+        if recent.len() == CACHED_ZONES {
+            recent.pop_front();
+        }
+        recent.push_back((zone.clone(), Arc::clone(&list)));
+        list
+    });
+    read(&list)
 }
 
 fn collect(zone: &TimeZone) -> Vec<UsedAbbreviation> {
@@ -41,4 +50,19 @@ fn collect(zone: &TimeZone) -> Vec<UsedAbbreviation> {
         }
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each of these zones has transitions without end.
+    #[test]
+    fn more_zones_than_the_cache_holds_keep_their_own_abbreviations() {
+        for minutes in (0..=CACHED_ZONES as i32).cycle().take(3 * CACHED_ZONES) {
+            let zone = TimeZone::posix(&format!("AAA-1:{minutes:02}BBB,M3.2.0,M11.1.0")).unwrap();
+            let offsets = with_abbreviations(&zone, |all| Vec::from_iter(all.iter().map(|used| used.east_seconds)));
+            assert_eq!(offsets, [3600 + 60 * minutes, 7200 + 60 * minutes]);
+        }
+    }
 }

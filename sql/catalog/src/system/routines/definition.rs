@@ -54,6 +54,7 @@ impl Deparser<'_> {
             (routine.volatility == Volatility::Stable, " STABLE"),
             (true, " PARALLEL SAFE"),
             (routine.strict, " STRICT"),
+            (routine.leakproof, " LEAKPROOF"),
         ];
         let options: String = options.into_iter().filter_map(|(is_set, text)| is_set.then_some(text)).collect();
         Ok(Some(format!(
