@@ -24,18 +24,26 @@ impl Binder<'_> {
         }
     }
 
+    /// Gives a client's parameter the domain `to` as its type, but returns it as a value of the base type. The plan then checks
+    /// the domain's constraints itself. It cannot trust the value, which may also be a field of COPY or of a subscription.
+    fn unchecked_parameter(&mut self, scalar: Scalar, to: DataType) -> Scalar {
+        if let Scalar::Parameter { index, .. } = scalar
+            && to.has_domain()
+            && index < self.client_parameters
+            && let Some(known) = self.parameters.get_mut(index)
+            && (known.is_unknown() || (known.custom, known.scope) == (to.custom, to.scope))
+        {
+            *known = to;
+            return Scalar::Parameter { index, data_type: to.beneath().bare() };
+        }
+        scalar
+    }
+
     /// Coerces an expression to a type. Returns `None` if the coercion context allows no such cast.
     pub(crate) fn try_coerce(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Option<Scalar>> {
+        let scalar = self.unchecked_parameter(scalar, to);
         let from = scalar.data_type();
         if to.has_domain() && (from.custom, from.scope) != (to.custom, to.scope) {
-            // A client's parameter takes the domain as its type. The session checks the value when it receives it.
-            if let Scalar::Parameter { index, .. } = scalar
-                && index < self.client_parameters
-                && self.parameters.get(index).is_some_and(|known| known.is_unknown())
-            {
-                self.parameters[index] = to;
-                return Ok(Some(Scalar::Parameter { index, data_type: to }));
-            }
             // The rules of a domain are asked for once the value is of the type beneath, cut to its length.
             let context = context.max(Context::Assignment);
             // The elements of a constant are checked when it is read, and only the rules for the whole array at each evaluation.

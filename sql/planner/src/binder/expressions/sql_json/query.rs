@@ -122,7 +122,7 @@ impl Binder<'_> {
     fn has_domain_constraints(&self, data_type: DataType) -> bool {
         let domain = |of: DataType| self.context.catalog.custom_type(of.custom)?.domain();
         std::iter::successors(domain(data_type), |outer| domain(outer.data_type))
-            .any(|found| found.not_null.is_some() || !found.checks.is_empty())
+            .any(|found| found.constraints().next().is_some())
     }
 
     /// Binds the value that an ON EMPTY or ON ERROR clause returns.
