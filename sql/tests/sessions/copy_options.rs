@@ -93,3 +93,13 @@ fn the_default_marker_gives_defaults_also_in_partitions() {
         assert_eq!(copy(session, "p", options, "1,a,1,D\n"), [missing]);
     });
 }
+
+#[test]
+fn an_array_of_a_domain_over_an_array_is_checked() {
+    let tables = "create domain single as int[] check (cardinality(value) = 1); create table t (a single[])";
+    with_tables(tables, |session| {
+        assert_eq!(copy(session, "t", "format text", "{\"{1}\"}\n"), ["COPY 1"]);
+        let refused = copy(session, "t", "format text", "{\"{1,2}\"}\n");
+        assert!(refused[0].starts_with("23514"), "{refused:?}");
+    });
+}

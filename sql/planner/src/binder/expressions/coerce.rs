@@ -34,7 +34,12 @@ impl Binder<'_> {
             && (known.is_unknown() || (known.custom, known.scope) == (to.custom, to.scope))
         {
             *known = to;
-            return Scalar::Parameter { index, data_type: to.beneath().bare() };
+            let parameter = Scalar::Parameter { index, data_type: to.bare() };
+            // An array of a domain over an array has no base type, so no later conversion would add the check.
+            if to.scope == DomainScope::NestedArrays {
+                return domain_value(parameter, to, Elements::Unchecked);
+            }
+            return parameter;
         }
         scalar
     }
