@@ -9,6 +9,7 @@ use alluvium_base::error::{Result, SqlError};
 
 use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids, SettingDefinition, SettingValues};
 use crate::functions::framework::define::{float8, scalar, string};
+use crate::functions::strings::string::lower_character;
 use crate::functions::{EvalContext, Intrinsic, ScalarFunction, SessionFunction};
 use crate::{BaseType, DataType as T, Datum, Parts};
 
@@ -184,7 +185,7 @@ fn packed_trigrams(text: &str) -> Result<hashbrown::HashSet<u64>> {
 /// Visits the trigrams of a whole word, which may be of any length.
 fn for_each_trigram(word: &str, mut visit: impl FnMut(Trigram)) -> Result<()> {
     let mut last = [' '; 3];
-    for next in word.chars().flat_map(char::to_lowercase).chain([' ']) {
+    for next in word.chars().map(lower_character).chain([' ']) {
         alluvium_base::supervision::poll()?;
         last = [last[1], last[2], next];
         visit(last);
@@ -195,10 +196,7 @@ fn for_each_trigram(word: &str, mut visit: impl FnMut(Trigram)) -> Result<()> {
 /// Adds the trigrams of a word. `starts`, `ends`: whether the word is known to start and to end here.
 fn add(word: &str, starts: bool, ends: bool, found: &mut impl Extend<Trigram>) {
     let blanks = |known: bool, count| std::iter::repeat_n(' ', if known { count } else { 0 });
-    let padded: Vec<char> = blanks(starts, 2)
-        .chain(word.chars().map(crate::functions::strings::string::lower_character))
-        .chain(blanks(ends, 1))
-        .collect();
+    let padded: Vec<char> = blanks(starts, 2).chain(word.chars().map(lower_character)).chain(blanks(ends, 1)).collect();
     found.extend(padded.windows(3).map(|window| [window[0], window[1], window[2]]));
 }
 
