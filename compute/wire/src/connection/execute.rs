@@ -36,7 +36,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     break;
                 }
                 Fetched::Complete(tag) => {
-                    self.session.note_executed(portal);
+                    if self.session.note_executed(portal) {
+                        self.end_group().await?;
+                    }
                     self.await_commit().await?;
                     self.await_dependencies_of_portal().await?;
                     self.complete(&tag);

@@ -137,7 +137,10 @@ impl Session {
 
     /// Notes that an Execute message has run a portal to its end. That starts an implicit transaction block, unless the
     /// statement controls transactions or cannot run in a block.
-    pub fn note_executed(&mut self, portal: &str) {
+    ///
+    /// Returns whether the caller must commit at once. That holds for DDL that cannot run in a block, which a later error in
+    /// the pipeline must not undo.
+    pub fn note_executed(&mut self, portal: &str) -> bool {
         // COMMIT, ROLLBACK and DISCARD ALL may have closed their portals.
         let parsed = self.portals.get(portal).and_then(|portal| portal.prepared.parsed.as_ref());
         self.in_pipeline = parsed.is_some_and(|parsed| match &parsed.ast {
@@ -145,6 +148,7 @@ impl Session {
             Statement::Ddl(statement) => alluvium_ddl::forbidden_in_block(statement).is_none(),
             _ => true,
         });
+        !self.in_pipeline && parsed.is_some_and(|parsed| matches!(&parsed.ast, Statement::Ddl(_)))
     }
 
     /// Begins an implicit transaction if none is running. Its modes can still be changed.

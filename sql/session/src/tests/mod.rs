@@ -748,7 +748,9 @@ impl OutOfLineSink for Short {
 fn execute_unnamed(session: &mut Session) -> Result<()> {
     session.bind("", "", &[], &[], &[])?;
     session.fetch("", &mut u64::MAX.clone(), &mut Lines::default())?;
-    session.note_executed("");
+    if session.note_executed("") {
+        session.end_statement_group()?;
+    }
     Ok(())
 }
 
@@ -774,6 +776,17 @@ fn a_pipeline_is_a_transaction_block_after_its_first_statement() {
         );
         session.end_statement_group().unwrap();
     }
+}
+
+#[test]
+fn an_error_in_a_pipeline_does_not_undo_a_concurrent_index_build() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE TABLE t (a int)");
+    session.prepare("", "CREATE INDEX CONCURRENTLY ON t (a)", &[]).unwrap();
+    execute_unnamed(&mut session).unwrap();
+    session.statement_failed();
+    session.end_statement_group().unwrap();
+    assert_eq!(query(&mut session, "SELECT count(*) FROM pg_index WHERE indrelid = 't'::regclass"), "1 SELECT 1");
 }
 
 #[test]
