@@ -85,6 +85,11 @@ fn cases() -> Vec<(&'static str, String)> {
         ("payload", "select pg_notify(repeat('a', 640), 'a')".into()),
         ("primary key", "insert into keyed values (repeat('a', 10 << 20), '')".into()),
         ("primary key", "insert into keyed values ('a', repeat('a', 10485760))".into()),
+        ("setting that is a list of key words", format!("set createrole_self_grant = '{}set'", "set,".repeat(256))),
+        (
+            "password hash",
+            format!("create role r password 'SCRAM-SHA-256$4096:{0}${1}=:{1}='", "A".repeat(500), "A".repeat(43)),
+        ),
     ]
 }
 
