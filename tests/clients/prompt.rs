@@ -89,7 +89,7 @@ fn the_readme_ends_in_a_prompt_that_works() {
     let mut terminal = Terminal::open(&command, directory.path());
     terminal.expect("postgres=# ");
     terminal.type_in("\\conninfo\n");
-    terminal.expect("You are connected to database \"postgres\" as user \"postgres\"");
+    terminal.expect("Client User          | postgres");
     terminal.expect("postgres=# ");
     terminal.type_in("CREATE TABLE completion_of_names (number int PRIMARY KEY, word text);\n");
     terminal.expect("CREATE TABLE");

@@ -34,7 +34,10 @@ fn failures_are_shown_without_secrets_and_end_with_their_objects() {
         assert!(!text.contains("private") && !text.contains(&from), "{text}");
     }
 
-    run(target.address, "DROP SUBSCRIPTION s; DROP EXTENSION pg_cron; DROP DATABASE alluvium_import");
+    run(target.address, "DROP SUBSCRIPTION s; DROP DATABASE alluvium_import");
+    // The statement can deadlock with the recording of a run, which locks the table of runs before its sequence.
+    let drop_jobs = || crate::harness::tools::psql(target.address, &[], "DROP EXTENSION pg_cron");
+    wait_for("the removal of pg_cron", || drop_jobs().status.success());
     wait_for("the end of the series", || !target.admin_get("/metrics").contains("alluvium_replication_"));
     wait_for("the end of the problems", || !health().contains(".failed"));
 }

@@ -26,7 +26,8 @@ use crate::harness::tools::{repository, setting};
 const WORKERS: usize = 3;
 /// Settings that the replica's session takes from the script's. Those for superusers come before the role.
 const SETTINGS: &str = "'search_path', 'TimeZone', 'DateStyle', 'IntervalStyle', 'extra_float_digits', 'bytea_output', 'work_mem', 'temp_file_limit', \
-    'session_authorization', 'role', 'default_text_search_config', 'pg_trgm.similarity_threshold', 'standard_conforming_strings', 'xmloption'";
+    'session_authorization', 'role', 'default_text_search_config', 'pg_trgm.similarity_threshold', 'standard_conforming_strings', 'xmloption',
+    'restrict_nonsystem_relation_kind'";
 
 #[derive(Default)]
 struct Report {

@@ -245,7 +245,7 @@ pub(super) fn type_layout(data_type: DataType) -> (&'static str, &'static str, O
 
 /// Whether values are passed by value: `typbyval`.
 pub(super) fn by_value(data_type: DataType) -> bool {
-    !data_type.array && matches!(data_type.length(), 1 | 2 | 4 | 8)
+    !data_type.array && data_type.base != BaseType::Macaddr8 && matches!(data_type.length(), 1 | 2 | 4 | 8)
 }
 
 /// Returns the value of `attidentity`.
