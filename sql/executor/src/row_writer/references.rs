@@ -272,9 +272,10 @@ impl Context {
     ) -> Result<()> {
         for constraint in by {
             let Some(key) = constraint.key_of_parent(old)? else { continue };
+            // An equal key in another spelling satisfies NO ACTION. For every other action, it is a change.
             if let Some(new) = new
                 && constraint.key_of_parent(new)?.as_ref() == Some(&key)
-                && !(constraint.constraint().on_update == ForeignKeyAction::Cascade
+                && !(constraint.constraint().on_update != ForeignKeyAction::NoAction
                     && constraint.looks_different(old, new, self.eval()))
             {
                 continue;
