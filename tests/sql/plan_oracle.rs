@@ -101,7 +101,7 @@ enum Form {
 
 /// A parameter in text, whatever its type.
 #[derive(Debug)]
-struct Text(String);
+pub(super) struct Text(pub(super) String);
 
 impl ToSql for Text {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {

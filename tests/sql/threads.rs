@@ -147,7 +147,7 @@ async fn point_queries_that_wait_for_a_safe_snapshot_hold_no_worker() {
         _ => tokio::spawn(async move { reader.execute(query, &[]).await.map(drop) }),
     };
     let running: Vec<Running> = readers.into_iter().enumerate().map(read).collect();
-    until_sessions(&observer, "wait_event_type = 'Lock'", SESSIONS).await;
+    until_sessions(&observer, "wait_event = 'SafeSnapshot'", SESSIONS).await;
     run(&writer, "COMMIT").await;
     assert!(join_all(running.into_iter().map(outcome)).await.iter().all(Result::is_ok));
     program.stop();

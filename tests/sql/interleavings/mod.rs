@@ -22,6 +22,7 @@ use tokio::task::JoinHandle;
 use tokio_postgres::types::{Kind, Type};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
+use super::plan_oracle::Text;
 use crate::harness::{Program, config, connect, tools};
 
 /// A statement that takes longer is taken to hang.
@@ -252,7 +253,7 @@ async fn constraints_hold_on_every_way_in() {
     let oid = client.query_one("SELECT 'positive'::regtype::oid", &[]).await.expect("the domain").get(0);
     let domain = Type::new("positive".to_owned(), oid, Kind::Domain(Type::INT4), "public".to_owned());
     let insert = client.prepare_typed("INSERT INTO d VALUES ($1)", &[domain]).await.expect("a statement");
-    assert_eq!(crate::harness::state(client.execute(&insert, &[&-1i32]).await), "23514");
+    assert_eq!(crate::harness::state(client.execute(&insert, &[&Text("-1".to_owned())]).await), "23514");
     program.stop();
 }
 
