@@ -159,7 +159,7 @@ fn bad_files_are_named_with_row_and_column() {
     let mut bed = Bed::new(
         "CREATE DOMAIN small AS int NOT NULL CHECK (VALUE < 100); CREATE TABLE t (id int PRIMARY KEY, n small)",
     );
-    bed.put("1.csv", "id,n\n1,1\n2,2\n\\.\n\"ignored");
+    bed.put("1.csv", "id,n\n1,1\n2,2\n");
     let good = parquet_of(vec![("n", integers(&[1, 2])), ("id", integers(&[1, 2]))]);
     bed.put("1.parquet", &good);
     for (content, state, place) in [
