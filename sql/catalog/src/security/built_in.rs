@@ -233,7 +233,7 @@ impl Catalog {
 
     /// Returns the function of a built-in cast, if its stored ACL does not let PUBLIC execute it.
     pub fn restricted_for_cast(&self, from: DataType, to: DataType) -> Option<Oid> {
-        system::cast_function(from, to).filter(|oid| self.is_restricted(*oid))
+        system::function_called_by_cast(from, to).filter(|oid| self.is_restricted(*oid))
     }
 
     /// The built-in functions of a schema.

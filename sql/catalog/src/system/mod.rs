@@ -46,7 +46,7 @@ pub(super) use routines::{
 pub(super) use rows::text_array_or_null;
 pub use statistics::plans::PlanPeriod;
 pub use types::LANGUAGES;
-pub(super) use types::{PSEUDO_TYPES, cast_function, cast_types};
+pub(super) use types::{PSEUDO_TYPES, cast_types, function_called_by_cast};
 pub use wanted::Wanted;
 
 use self::rows::{Producers, Rows};

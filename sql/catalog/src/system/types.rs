@@ -333,6 +333,15 @@ fn cast_method(from: DataType, to: DataType) -> (&'static str, u32) {
     function.map_or(("i", 0), |oid| ("f", oid))
 }
 
+/// Returns the function that `pg_cast` names for a built-in cast. A cast between arrays calls the function of their elements, and
+/// a cast of a domain calls that of its base type.
+pub(crate) fn function_called_by_cast(from: DataType, to: DataType) -> Option<u32> {
+    let is_by_element = from.array && to.array;
+    let converted = |side: DataType| DataType { array: side.array && !is_by_element, ..side.bare() };
+    let (_, function) = cast_method(converted(from), converted(to));
+    (function != 0).then_some(function)
+}
+
 /// Returns the casts from user-defined ranges to their multiranges: the OID of each, and the constructor that performs it.
 fn multirange_casts(catalog: &Catalog) -> impl Iterator<Item = (Oid, &Function)> {
     catalog.functions().filter_map(|function| {
