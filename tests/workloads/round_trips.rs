@@ -168,6 +168,7 @@ async fn a_thousand_scattered_rows_take_few_round_trips() {
     let count = |name: &str| plan[0]["Plan"][name].as_u64().unwrap_or_else(|| panic!("{name} in {plan}"));
     assert!((3..=12).contains(&count("Page Server Blocks")), "{plan}");
     assert_eq!(count("Shared Read Blocks"), count("Page Server Blocks"));
+    assert_eq!(count("Shared Written Blocks"), 0);
     assert!(count("Shared Hit Blocks") > 0 && count("Round Trips") > 0, "{plan}");
 
     // ANALYZE reads 300 leaves for each unit of the statistics target.

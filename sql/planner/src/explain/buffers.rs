@@ -38,6 +38,10 @@ pub(crate) fn lines(reads: &PageReads, timing: bool) -> Vec<(&'static str, Strin
 pub(crate) fn add_fields(reads: &PageReads, timing: bool, node: &mut Map<String, Value>) {
     node.insert("Shared Hit Blocks".into(), json!(reads.of(Tier::Memory)));
     node.insert("Shared Read Blocks".into(), json!(reads.misses()));
+    // Tools expect these fields. An operator changes no shared page, because the commit does that,
+    // and a compute never writes a page back.
+    node.insert("Shared Dirtied Blocks".into(), json!(0));
+    node.insert("Shared Written Blocks".into(), json!(0));
     node.extend(TIERS.map(|(tier, _, name)| (name.to_owned(), json!(reads.of(tier)))));
     node.insert("Round Trips".into(), json!(reads.round_trips));
     if timing {
