@@ -19,6 +19,17 @@ pub(crate) fn tells_equal_values_apart(predicate: &Scalar, is_compared: &dyn Fn(
     found
 }
 
+/// Whether a predicate uses an equality that is stricter than that of DISTINCT and UNION.
+///
+/// These operators may keep any one of several equal rows, so every predicate could move below them. As in PostgreSQL, a stricter
+/// equality stays above them, because its purpose is to ask which row was kept.
+pub(crate) fn uses_stricter_equality(predicate: &Scalar) -> bool {
+    predicate.any(&|part| match part {
+        Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => function.compares_images(),
+        _ => false,
+    })
+}
+
 /// Whether a scalar that is not volatile gives one result for all rows that are equal in `keys`. `own` has the rows' columns.
 pub(crate) fn depends_only_on(scalar: &Scalar, keys: &[Scalar], own: &ColumnSet) -> bool {
     let is_key = |part: &Scalar| keys.iter().any(|key| key.same(part));

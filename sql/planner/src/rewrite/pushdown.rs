@@ -15,7 +15,7 @@ use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::{JoinKind, SetOperation};
-use crate::proofs::equal_values::{depends_only_on, tells_equal_values_apart};
+use crate::proofs::equal_values::{depends_only_on, tells_equal_values_apart, uses_stricter_equality};
 
 impl Planner<'_> {
     /// Pushes down the predicates of a statement and of its subqueries.
@@ -91,7 +91,7 @@ impl Planner<'_> {
                 Rel::ProjectSet { input: Box::new(input), sets }.filtered(stay)
             }
             Rel::Distinct { input, columns, on: None } => {
-                let (stay, go) = split(predicates, Scalar::is_volatile);
+                let (stay, go) = split(predicates, |p| p.is_volatile() || uses_stricter_equality(p));
                 let input = self.push(*input, go);
                 Rel::Distinct { input: Box::new(input), columns, on: None }.filtered(stay)
             }
@@ -135,6 +135,7 @@ impl Planner<'_> {
                         || is_except && p.any(&node_may_fail)
                         || p.has_subquery() && (p.has_correlated_subquery() || p.size() > Scalar::MAX_COPIED_SIZE)
                         || tells_equal_values_apart(p, &is_matched)
+                        || !all && uses_stricter_equality(p)
                 });
                 let own = columns.iter().copied().collect();
                 let renamed = |branch: &Rel, to: &[ColumnId]| -> Vec<Scalar> {

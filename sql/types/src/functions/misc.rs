@@ -134,6 +134,11 @@ impl FunctionRef {
         self.is(&DOMAIN_VALUE) || self.is(&DOMAIN_ARRAY)
     }
 
+    /// Returns whether this is an operator that compares the stored forms of two rows, and not their values.
+    pub fn compares_images(&self) -> bool {
+        self.is_builtin() && matches!(self.name(), "*=" | "*<>")
+    }
+
     /// Returns whether the function is a [`row_null_test`], whose name is written after its operand.
     pub fn is_row_null_test(&self) -> bool {
         self.is(&ALL_NULL) || self.is(&NONE_NULL)

@@ -15,7 +15,7 @@ use super::resolve;
 use super::routine_call::Meaning;
 use crate::binder::Binder;
 use crate::binder::names::{Clause, Scope};
-use crate::binder::queries::order;
+use crate::binder::queries::{group, order};
 use crate::logical::rel::{Rel, SetCall};
 use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar, Subquery, SubqueryKind};
 
@@ -302,7 +302,17 @@ impl Binder<'_> {
     pub(crate) fn add_aggregate(&mut self, aggregate: Aggregate, name: &str, scope: &Scope<'_>) -> Result<Scalar> {
         let mut columns = Vec::new();
         aggregate.for_each_scalar(&mut |scalar| scalar.for_each_column(&mut |id| columns.push(id)));
-        let owner = owner_of(&columns, scope);
+        // The arguments before WITHIN GROUP are visited first. They are not aggregated, so they do not choose the level.
+        let mut direct_columns = 0;
+        group::direct_args(&aggregate).iter().for_each(|arg| arg.for_each_column(&mut |_| direct_columns += 1));
+        let (direct, aggregated) = columns.split_at(direct_columns);
+        let owner = owner_of(aggregated, scope);
+        let scopes = std::iter::successors(Some(scope), |inner| inner.parent);
+        let mut below_owner = scopes.take_while(|inner| !std::ptr::eq(inner.level, owner.level));
+        if below_owner.any(|inner| direct.iter().any(|id| inner.namespace.owns(*id))) {
+            let message = "outer-level aggregate cannot contain a lower-level variable in its direct arguments";
+            return Err(SqlError::new(SqlState::GROUPING_ERROR, message));
+        }
         // One of the same level within its arguments or its FILTER, found from a subquery.
         let holds_aggregate = owner.level.aggregates.borrow().iter().any(|(id, _)| columns.contains(id))
             || owner.level.groupings.borrow().iter().any(|(id, _)| columns.contains(id));

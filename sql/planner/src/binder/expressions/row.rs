@@ -223,7 +223,7 @@ impl Binder<'_> {
             let function = alluvium_types::functions::FunctionRef::builtin(&alluvium_types::functions::NAME_CHARACTER);
             return Ok(Scalar::Call { function, args: vec![value, position], data_type: DataType::INTERNAL_CHAR });
         }
-        let Some(element) = data_type.subscripted() else {
+        let Some(element) = self.array_of_domain_under(data_type).unwrap_or(data_type).subscripted() else {
             let name = data_type.name(&self.context.eval);
             let message = format!("cannot subscript type {name} because it does not support subscripting");
             return Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), pos));

@@ -387,7 +387,7 @@ fn limit_sets(count: usize) -> Result<()> {
 }
 
 /// The arguments before WITHIN GROUP, which have one value for each group.
-fn direct_args(call: &Aggregate) -> &[Scalar] {
+pub(crate) fn direct_args(call: &Aggregate) -> &[Scalar] {
     match call.args.split_last() {
         Some((_, direct)) if call.function.intrinsic() == Some(Intrinsic::OrderedSet) => direct,
         _ => &[],
