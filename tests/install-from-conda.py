@@ -1,6 +1,6 @@
-"""Installs PostgreSQL from conda-forge into a folder. `tests/setup` runs this script, and provides py-rattler for it.
+"""Installs a package from conda-forge into a folder. `tests/setup` runs this script, and provides py-rattler for it.
 
-    python install-postgres.py VERSION FOLDER
+    python install-from-conda.py PACKAGE VERSION FOLDER
 """
 
 import asyncio
@@ -12,11 +12,11 @@ from pathlib import Path
 from rattler import Gateway, VirtualPackage, install, solve
 
 
-async def install_postgres(version, folder):
+async def install_package(name, version, folder):
     with tempfile.TemporaryDirectory() as cache:
         packages = await solve(
             ["conda-forge"],
-            [f"postgresql =={version}"],
+            [f"{name} =={version}"],
             gateway=Gateway(cache_dir=Path(cache, "index")),
             virtual_packages=VirtualPackage.detect(),
         )
@@ -24,8 +24,8 @@ async def install_postgres(version, folder):
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3:
+    if len(sys.argv) != 4:
         sys.exit(__doc__)
-    # When root runs the tests, the server runs as the user `postgres`, who must be able to read the files.
+    # When root runs the tests, PostgreSQL runs as the user `postgres`, who must be able to read the files.
     os.umask(0o022)
-    asyncio.run(install_postgres(sys.argv[1], sys.argv[2]))
+    asyncio.run(install_package(*sys.argv[1:]))
