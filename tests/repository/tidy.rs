@@ -490,6 +490,11 @@ fn one_version_number_everywhere() {
     if !read("deploy/helm/alluvium/Chart.yaml").contains(&format!("\nversion: {version}\nappVersion: {version}\n")) {
         offenders.push("deploy/helm/alluvium/Chart.yaml: has another version".to_owned());
     }
+    for (manifest, key) in [("python/pyproject.toml", "\nversion ="), ("node/package.json", "\"version\":")] {
+        if !read(&format!("packages/{manifest}")).contains(&format!("{key} \"{version}\"")) {
+            offenders.push(format!("packages/{manifest}: has another version"));
+        }
+    }
     // The OpenAPI document has its crate's version unless it names one.
     if read("control/api/src/admin/openapi.rs").contains("version =") {
         offenders.push("control/api/src/admin/openapi.rs: names a version".to_owned());
