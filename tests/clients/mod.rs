@@ -5,6 +5,7 @@ pub(crate) mod console;
 pub(crate) mod drivers;
 pub(crate) mod dump;
 pub(crate) mod dump_views;
+mod fixtures;
 pub(crate) mod large_objects;
 pub(crate) mod prompt;
 mod protocol_versions;
