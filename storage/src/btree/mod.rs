@@ -17,6 +17,7 @@
 //! | change a private copy of one leaf | [`write_within_leaf`], [`LeafEdit`] |
 //! | put leaves built elsewhere in place of present ones | [`LeafFinder`], [`measure_replacement`], [`replace_leaf`] |
 //! | build one from sorted rows | [`crate::bulk`] |
+//! | copy one | [`copy_tree`] |
 //! | give a dropped one's pages back | [`reclaim_step`] |
 //! | verify one | [`visit_tree`], [`SpaceCheck`] |
 //!
@@ -25,6 +26,7 @@
 mod access;
 mod append;
 mod check;
+mod copy;
 mod cursor;
 mod leaf_edit;
 mod leaf_finder;
@@ -51,6 +53,7 @@ mod write;
 
 pub use access::{PageReader, PageWriter, TreeError};
 pub use check::{TreeReport, TreeSummary, TreeVisitor, check_tree, visit_tree};
+pub use copy::{copy_tree, is_single_page};
 pub use cursor::Cursor;
 pub use leaf_edit::{LeafEdit, LeafRecords};
 pub use leaf_finder::{LeafAt, LeafFinder};

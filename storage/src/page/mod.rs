@@ -314,6 +314,14 @@ impl Page {
         TreeId(PageNo(self.u64_at(TREE)))
     }
 
+    /// Returns a copy of this page that belongs to another tree, and has no LSN yet.
+    pub fn copy_for(&self, tree: TreeId) -> Box<Self> {
+        let mut copy = Box::new(self.clone());
+        copy.set_lsn(Lsn::ZERO);
+        copy.put_u64(TREE, tree.0.0);
+        copy
+    }
+
     /// Returns the tree that a page belongs to, given the page's first bytes.
     pub(crate) fn tree_in_header(start: &[u8]) -> Option<TreeId> {
         Some(TreeId(PageNo(u64::from_le_bytes(*start.get(TREE..)?.first_chunk()?))))
