@@ -3,6 +3,7 @@
 //! Every piece of work is a row of the tree of pending frees, and every step is a batch that does some of it and says
 //! so there. So the thread may stop at any time.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 
@@ -35,8 +36,8 @@ impl Reclaimer {
             let left_over = |engine: &Arc<Engine>| left_over(engine, opened_at);
             if let ControlFlow::Continue(rows) = until_done(&for_thread, &weak, left_over) {
                 for_thread.push(rows);
-                while let Some(row) = for_thread.next() {
-                    if until_done(&for_thread, &weak, |engine| reclaim_unless_damaged(engine, row)).is_break() {
+                while let Some(rows) = for_thread.next() {
+                    if reclaim_group(&for_thread, &weak, &rows).is_break() {
                         return;
                     }
                 }
@@ -55,6 +56,35 @@ impl Drop for Reclaimer {
             tracing::error!("the page reclamation thread panicked");
         }
     }
+}
+
+/// Frees the pages of some pending entries; breaks when the compute stops.
+fn reclaim_group(queue: &ReclaimQueue, engine: &Weak<Engine>, rows: &[PendingFree]) -> ControlFlow<()> {
+    for row in until_done(queue, engine, |engine| reclaim_small(engine, rows))? {
+        if queue.is_stopped() {
+            return ControlFlow::Break(());
+        }
+        until_done(queue, engine, |engine| reclaim_unless_damaged(engine, row))?;
+    }
+    ControlFlow::Continue(())
+}
+
+/// Frees the trees of a single page together, because a dropped schema or database has hundreds. Returns the other entries.
+fn reclaim_small(engine: &Engine, rows: &[PendingFree]) -> Result<Vec<PendingFree>> {
+    let tree_of = |row: &PendingFree| match *row {
+        PendingFree::Dropped { tree } => Some(tree),
+        PendingFree::Run { .. } => None,
+    };
+    let trees: BTreeSet<_> = rows.iter().filter_map(tree_of).collect();
+    if trees.len() < 2 {
+        return Ok(rows.to_vec());
+    }
+    let freed = match engine.sequencer.reclaim_small(&trees) {
+        // Each entry is then tried alone, so that only those which need the damaged page are reported and postponed.
+        Err(error) if error.state() == SqlState::DATA_CORRUPTED => Vec::new(),
+        outcome => outcome?,
+    };
+    Ok(rows.iter().copied().filter(|row| tree_of(row).is_none_or(|tree| !freed.contains(&tree))).collect())
 }
 
 /// Repeats `work` until it succeeds; breaks when the compute stops.

@@ -12,6 +12,8 @@ use crate::threads;
 const RETRY: Duration = Duration::from_secs(1);
 /// The time that the reclaimer thread waits for work before it checks for a missed wake-up.
 const IDLE: Duration = Duration::from_secs(60);
+/// The maximum number of pending frees that the reclaimer takes at a time.
+const GROUP_ROWS: usize = 128;
 
 /// The work queue of the thread that frees pages.
 pub(crate) struct ReclaimQueue {
@@ -61,8 +63,8 @@ impl ReclaimQueue {
         state.rows.is_empty() && !state.busy && !state.in_use.iter().any(|(_, is_unused)| is_unused())
     }
 
-    /// Waits for the next pending free. Returns `None` if the reclaimer thread must stop.
-    pub(crate) fn next(&self) -> Option<PendingFree> {
+    /// Waits for the next pending frees. Returns `None` if the reclaimer thread must stop.
+    pub(crate) fn next(&self) -> Option<Vec<PendingFree>> {
         let mut state = self.state.lock();
         loop {
             state.busy = false;
@@ -71,9 +73,10 @@ impl ReclaimQueue {
             }
             let State { rows, in_use, .. } = &mut *state;
             rows.extend(in_use.extract_if(.., |(_, is_unused)| is_unused()).map(|(row, _)| row));
-            if let Some(row) = state.rows.pop_front() {
+            if !state.rows.is_empty() {
                 state.busy = true;
-                return Some(row);
+                let count = state.rows.len().min(GROUP_ROWS);
+                return Some(state.rows.drain(..count).collect());
             }
             let pause = if state.in_use.is_empty() { IDLE } else { RETRY };
             threads::wait_for(&self.wake, &mut state, pause);

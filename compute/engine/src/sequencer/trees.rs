@@ -3,11 +3,12 @@
 //! Pages that no tree leads to are named in the tree of pending frees by the very batch that takes their numbers. So a
 //! crash, like an abort, leaves rows that say what to free, and never a lost page.
 
+use std::collections::BTreeSet;
+
 use alluvium_base::error::Result;
 use alluvium_storage::btree::{self, PageWriter, Prepared, Reclaimed};
-use alluvium_storage::bulk::BulkTree;
 use alluvium_storage::page::pending_frees::PendingFree;
-use alluvium_storage::page::{meta, safe_snapshot};
+use alluvium_storage::page::{Page, meta, safe_snapshot};
 use alluvium_storage::record::{Record, RedoOp};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 
@@ -198,6 +199,25 @@ impl Sequencer {
         {
             inner.dropped.remove(&oldest);
         }
+    }
+
+    /// Frees, in one batch, those of some dropped trees that consist of a single page in memory. Returns the trees that are gone.
+    pub(crate) fn reclaim_small(&self, trees: &BTreeSet<TreeId>) -> Result<Vec<TreeId>> {
+        let (freed, _) = self.upkeep_batch(|writer| {
+            let is_small =
+                |tree: &TreeId| writer.resident(tree.0).is_some_and(|root| btree::is_single_page(root, *tree));
+            let small: Vec<TreeId> = trees.iter().copied().filter(is_small).collect();
+            if small.is_empty() {
+                return Ok(small);
+            }
+            let rows: Vec<_> = small.iter().map(|&tree| (PendingFree::Dropped { tree }.key().to_vec(), None)).collect();
+            let prepared = self.prepare_upkeep(writer, &rows)?;
+            writer.free(&small.iter().map(|tree| tree.0).collect::<Vec<_>>())?;
+            btree::apply_sorted(writer, &prepared, pairs(&rows))?;
+            Ok(small)
+        })?;
+        freed.iter().for_each(|tree| self.forget_dropped(*tree));
+        Ok(freed)
     }
 
     /// Performs one step of freeing a dropped tree. Returns true when the tree is gone.
