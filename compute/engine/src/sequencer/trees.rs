@@ -104,16 +104,30 @@ impl Sequencer {
     /// Creates an unattached tree: an empty root that is listed in the tree of pending frees. Its page number was never
     /// used before and will never be another root, so a tree id denotes the same tree at every LSN.
     pub(crate) fn create_tree(&self) -> Result<TreeId> {
-        let (tree, _) = self.upkeep_batch(|writer| {
-            let run = PageRun { first: writer.latest(meta::META_PAGE)?.next_page(), pages: 1 };
-            let rows = [put(run)];
-            let prepared = self.prepare_upkeep(writer, &rows)?;
-            let tree = TreeId(meta::allocate_run(writer, 1)?);
-            writer.apply(tree.0, &RedoOp::Format { level: 0, flags: 0, tree, prefix: &[] })?;
+        let (trees, _) = self.create_trees(&[None])?;
+        Ok(trees[0])
+    }
+
+    /// Creates several trees like [`Sequencer::create_tree`] in one batch, and returns them with the end of that batch. Each tree is
+    /// empty, or has the rows of the given page, which must lead to no other page.
+    pub(crate) fn create_trees(&self, contents: &[Option<Box<Page>>]) -> Result<(Vec<TreeId>, Lsn)> {
+        assert!(contents.iter().flatten().all(|root| btree::is_single_page(root, root.tree())), "trees share no pages");
+        self.upkeep_batch(|writer| {
+            let roots = PageRun { first: writer.latest(meta::META_PAGE)?.next_page(), pages: contents.len() as u64 };
+            let rows: Vec<_> = roots.numbers().map(|first| put(PageRun { first, pages: 1 })).collect();
+            let prepared = btree::prepare(writer, self.pending_frees_tree, pairs(&rows)).map_err(refused)?;
+            self.check_room_with(std::slice::from_ref(&prepared), true, contents.len())?;
+            meta::allocate_run(writer, roots.pages)?;
+            let trees: Vec<TreeId> = roots.numbers().map(TreeId).collect();
+            for (&tree, content) in trees.iter().zip(contents) {
+                match content {
+                    Some(root) => writer.apply(tree.0, &RedoOp::image_of(&root.copy_for(tree)))?,
+                    None => writer.apply(tree.0, &RedoOp::Format { level: 0, flags: 0, tree, prefix: &[] })?,
+                }
+            }
             btree::apply_sorted(writer, &prepared, pairs(&rows))?;
-            Ok(tree)
-        })?;
-        Ok(tree)
+            Ok(trees)
+        })
     }
 
     /// Makes a tree that is not attached yet empty again.
@@ -152,7 +166,7 @@ impl Sequencer {
     }
 
     /// Finishes a bulk load by writing the root page and freeing the unused page numbers of the last allocated range.
-    pub(crate) fn attach_loaded(&self, tree: TreeId, loaded: &BulkTree, last: Option<(PageRun, u64)>) -> Result<Lsn> {
+    pub(crate) fn attach_loaded(&self, tree: TreeId, root: &RedoOp<'_>, last: Option<(PageRun, u64)>) -> Result<Lsn> {
         let (_, lsn) = self.upkeep_batch(|writer| {
             let rows: Vec<_> = last
                 .filter(|(run, used)| *used < run.pages)
@@ -160,7 +174,7 @@ impl Sequencer {
                 .into_iter()
                 .collect();
             let prepared = self.prepare_upkeep(writer, &rows)?;
-            writer.apply(tree.0, &loaded.attach_op())?;
+            writer.apply(tree.0, root)?;
             if let Some((run, used)) = last {
                 let unused: Vec<PageNo> = run.numbers().skip(used as usize).collect();
                 writer.free(&unused)?;

@@ -21,7 +21,6 @@ pub(super) const FILL_PERCENT: u8 = 90;
 
 /// A bulk load. It writes pages bottom-up, logs them in bounded batches, and attaches them at the end.
 pub(super) struct Loader {
-    engine: Arc<Engine>,
     transaction: Arc<Shared>,
     tree: TreeId,
     builder: Option<BulkBuilder>,
@@ -30,8 +29,8 @@ pub(super) struct Loader {
 
 impl Loader {
     pub(super) fn new(engine: Arc<Engine>, transaction: Arc<Shared>, tree: TreeId) -> Self {
-        let sink = PageSink::of_tree(engine.clone(), transaction.clone(), tree);
-        Self { engine, transaction, tree, builder: Some(BulkBuilder::new(tree, FILL_PERCENT)), sink }
+        let sink = PageSink::of_tree(engine, transaction.clone(), tree);
+        Self { transaction, tree, builder: Some(BulkBuilder::new(tree, FILL_PERCENT)), sink }
     }
 }
 
@@ -51,12 +50,7 @@ impl BulkLoader for Loader {
             return Ok(());
         }
         let loaded = builder.finish(&mut self.sink)?;
-        self.sink.flush()?;
-        let last = self.sink.last_run();
-        let lsn = self.engine.sequencer.attach_loaded(self.tree, &loaded, last)?;
-        if let Some((run, used)) = last {
-            self.transaction.shorten_run(self.tree, run, used);
-        }
+        let lsn = self.sink.attach(&loaded.attach_op())?;
         self.transaction.set_loaded(self.tree, lsn, rows);
         Ok(())
     }

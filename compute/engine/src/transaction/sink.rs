@@ -37,8 +37,7 @@ pub(super) struct PageSink {
     next_run_pages: u64,
     /// Finished pages, not written yet: encoded records.
     records: Vec<Vec<u8>>,
-    /// The number of pages in one batch. It is at most a sixteenth of the cache, because the pages stay there until
-    /// they are durable.
+    /// The number of pages in one batch.
     batch_pages: usize,
 }
 
@@ -79,7 +78,7 @@ impl PageSink {
     /// Creates a sink whose runs of page numbers the caller must attach or free.
     pub(super) fn new(engine: Arc<Engine>, interrupt: Arc<Interrupt>) -> Self {
         Self {
-            batch_pages: BATCH_PAGES.min(engine.cache.capacity_pages() as usize / 16).max(1),
+            batch_pages: batch_pages(&engine),
             engine,
             interrupt,
             owner: None,
@@ -128,17 +127,38 @@ impl PageSink {
         self.engine.sequencer.cache.make_room_for(self.records.len())?;
         let lsn = self.engine.sequencer.write_loaded(&self.records)?;
         self.records.clear();
-        // What is not durable cannot be evicted: the load must not fill the memory with it.
-        let limit =
-            self.engine.contact.load_window.bytes().min(
-                u64::from(self.engine.cache.capacity_pages()) * alluvium_storage::page::PAGE_SIZE_BYTES as u64 / 8,
-            );
-        if lsn.since(self.engine.positions.durable().min(lsn)) > limit {
-            self.engine.block_durable(Lsn(lsn.0 - limit / 2))?;
-        }
-        self.engine.backpressure.pay()?;
-        Ok(())
+        keep_pace(&self.engine, lsn)
     }
+
+    /// Ends the load of a sink from [`PageSink::of_tree`] by writing the tree's root. Returns the LSN from which the tree can be read.
+    pub(super) fn attach(&mut self, root: &RedoOp<'_>) -> Result<Lsn> {
+        self.flush()?;
+        let (transaction, tree) = self.owner.as_ref().expect("only the sink of a tree is attached");
+        let last = self.last_run();
+        let lsn = self.engine.sequencer.attach_loaded(*tree, root, last)?;
+        if let Some((run, used)) = last {
+            transaction.shorten_run(*tree, run, used);
+        }
+        Ok(lsn)
+    }
+}
+
+/// Returns the number of new pages for one batch. It is at most a sixteenth of the cache, because the pages stay there until they
+/// are durable.
+pub(super) fn batch_pages(engine: &Engine) -> usize {
+    BATCH_PAGES.min(engine.cache.capacity_pages() as usize / 16).max(1)
+}
+
+/// Waits after a batch of new pages that ends at `lsn`, if the log or the page servers are too far behind.
+pub(super) fn keep_pace(engine: &Engine, lsn: Lsn) -> Result<()> {
+    // What is not durable cannot be evicted: the load must not fill the memory with it.
+    let cache_bytes = u64::from(engine.cache.capacity_pages()) * alluvium_storage::page::PAGE_SIZE_BYTES as u64;
+    let limit = engine.contact.load_window.bytes().min(cache_bytes / 8);
+    if lsn.since(engine.positions.durable().min(lsn)) > limit {
+        engine.block_durable(Lsn(lsn.0 - limit / 2))?;
+    }
+    engine.backpressure.pay()?;
+    Ok(())
 }
 
 impl BulkSink for PageSink {

@@ -230,6 +230,12 @@ impl Sequences {
 }
 
 impl Sequence {
+    /// Stores the position as part of a transaction, which must not use the sequence before its commit. Unlike
+    /// [`Sequences::prepare`], this leaves no row behind after a rollback or a crash.
+    pub fn put_position(&self, statement: &Statement, counters: TreeId, position: SequencePosition) -> Result<()> {
+        statement.put(counters, &key(self), encode(position))
+    }
+
     /// Returns the sequence's position on a read replica: the end of the primary's last reserved block. It is never
     /// cached, since replay moves it.
     pub fn logged_position(

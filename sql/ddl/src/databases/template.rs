@@ -4,13 +4,16 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::{BulkPush, Direction, KeyRange};
+use alluvium_base::error::Result;
+use alluvium_base::store::{Direction, KeyRange};
 use alluvium_catalog::persistence::object::{Object, ObjectKey, decode_row};
 use alluvium_catalog::{Database, DefaultPrivileges, FIRST_USER_OID, Oid, Role, Sequence, Table};
-use alluvium_storage::TreeId;
+use alluvium_storage::{PageNo, TreeId};
 
 use crate::transaction::DdlTransaction;
+
+/// The number of catalog rows that are decoded at a time. The trees of these objects are copied together.
+const GROUP_ROWS: usize = 64;
 
 /// Returns the catalog rows of a database at the DDL statement's current snapshot.
 pub(crate) fn catalog_rows(work: &DdlTransaction<'_>, database: Oid) -> Result<Vec<(ObjectKey, Vec<u8>)>> {
@@ -32,17 +35,19 @@ pub(crate) fn catalog_rows(work: &DdlTransaction<'_>, database: Oid) -> Result<V
 pub(crate) fn copy(work: &mut DdlTransaction<'_>, template: &Database, database: Oid) -> Result<bool> {
     work.next_step_at_newest()?;
     let rows = catalog_rows(work, template.oid)?;
-    for (key, value) in &rows {
-        let mut object = decode_row(*key, value)?;
-        match &mut object {
-            Object::Table(table) => copy_trees(work, table)?,
-            Object::LargeObjects(tree) => *tree = copy_tree(work, *tree, false)?,
-            Object::Sequence(sequence) => copy_position(work, sequence)?,
-            // Subscriptions are not copied.
-            Object::Comment { class: alluvium_catalog::class::SUBSCRIPTION, .. } => continue,
-            _ => {}
+    let is_committed = work.context.manager.committed(work.context.database)?.database(template.oid).is_some();
+    for group in rows.chunks(GROUP_ROWS) {
+        let mut objects = group.iter().map(|(key, value)| decode_row(*key, value)).collect::<Result<Vec<_>>>()?;
+        copy_trees(work, &mut objects)?;
+        for mut object in objects {
+            match &mut object {
+                Object::Sequence(sequence) => copy_position(work, sequence, is_committed)?,
+                // Subscriptions are not copied.
+                Object::Comment { class: alluvium_catalog::class::SUBSCRIPTION, .. } => continue,
+                _ => {}
+            }
+            work.put_in(database, object)?;
         }
-        work.put_in(database, object)?;
     }
     let is_of_template = |defaults: &&DefaultPrivileges| defaults.database == template.oid;
     let roles =
@@ -59,47 +64,40 @@ pub(crate) fn copy(work: &mut DdlTransaction<'_>, template: &Database, database:
     Ok(rows.iter().any(|(key, _)| key.oid >= FIRST_USER_OID))
 }
 
-fn copy_trees(work: &DdlTransaction<'_>, table: &mut Table) -> Result<()> {
-    table.tree = copy_tree(work, table.tree, table.primary_key.is_none())?;
-    table.out_of_line = table.out_of_line.map(|tree| copy_tree(work, tree, true)).transpose()?;
-    table.ledger = table.ledger.map(|tree| copy_tree(work, tree, false)).transpose()?;
-    for index in &mut table.indexes {
-        Arc::make_mut(index).tree = copy_tree(work, index.tree(), false)?.0.0;
+/// Replaces the trees of some objects by copies.
+fn copy_trees(work: &DdlTransaction<'_>, objects: &mut [Object]) -> Result<()> {
+    let roots: Vec<&mut u64> = objects.iter_mut().flat_map(roots_of).collect();
+    let originals: Vec<TreeId> = roots.iter().map(|root| TreeId(PageNo(**root))).collect();
+    for (root, copy) in roots.into_iter().zip(work.statement().copy_trees(&originals)?) {
+        *root = copy.0.0;
     }
     Ok(())
 }
 
-/// Copies a B+tree. `is_numbered` means that the keys are row ids, whose numbering continues after the last copied key.
-fn copy_tree(work: &DdlTransaction<'_>, from: TreeId, is_numbered: bool) -> Result<TreeId> {
-    let statement = work.statement();
-    let tree = work.context.transaction.create_tree()?;
-    let mut cursor = statement.scan(from, KeyRange::ALL, Direction::Forward)?;
-    if !cursor.advance()? {
-        return Ok(tree);
-    }
-    let mut loader = work.context.transaction.bulk_load(tree)?;
-    let last_id = loop {
-        statement.interrupt().check()?;
-        if loader.push(cursor.key(), cursor.value())? == BulkPush::OutOfOrder {
-            return Err(SqlError::internal("the keys of a B-tree of the template database are out of order"));
+/// Returns the fields in which an object names the root pages of its trees.
+fn roots_of(object: &mut Object) -> Vec<&mut u64> {
+    match object {
+        Object::Table(table) => {
+            let Table { tree, out_of_line, ledger, indexes, .. } = table;
+            let own = std::iter::once(tree).chain(out_of_line).chain(ledger).map(|tree| &mut tree.0.0);
+            own.chain(indexes.iter_mut().map(|index| &mut Arc::make_mut(index).tree)).collect()
         }
-        let id = cursor.key().try_into().map(u64::from_be_bytes).ok();
-        if !cursor.advance()? {
-            break id;
-        }
-    };
-    loader.finish()?;
-    if let Some(last_id) = last_id.filter(|_| is_numbered) {
-        work.context.row_ids.raise(&**work.context.manager.store(), tree, last_id + 1);
+        Object::LargeObjects(tree) => vec![&mut tree.0.0],
+        _ => Vec::new(),
     }
-    Ok(tree)
 }
 
-fn copy_position(work: &DdlTransaction<'_>, sequence: &mut Sequence) -> Result<()> {
+/// Gives a sequence a new state at its present position. `is_committed` is false if this transaction has created the template.
+fn copy_position(work: &DdlTransaction<'_>, sequence: &mut Sequence, is_committed: bool) -> Result<()> {
     let store = &**work.context.manager.store();
     let sequences = work.context.manager.sequences();
     let counters = work.catalog.counters();
-    let position = sequences.position(store, counters, sequence)?;
-    sequence.state = work.new_sequence_state(None)?;
-    sequences.prepare(store, counters, sequence, position)
+    let position = if is_committed {
+        sequences.position(store, counters, sequence)?
+    } else {
+        // The position is among the transaction's own writes, which the shared state of sequences cannot see.
+        sequence.logged_position(store, &work.statement(), counters)?
+    };
+    sequence.state = work.context.manager.allocate_sequence_state()?;
+    sequence.put_position(&work.statement(), counters, position)
 }

@@ -54,7 +54,7 @@ impl EngineTransaction {
         let mut own = OwnTree::new(sequencer.create_tree()?);
         let mut sink = PageSink::new(self.engine.clone(), self.shared.interrupt.clone());
         let loaded = queue.load_body(own.tree, &mut sink);
-        let outcome = loaded.and_then(|loaded| sequencer.attach_loaded(own.tree, &loaded, sink.last_run()));
+        let outcome = loaded.and_then(|loaded| sequencer.attach_loaded(own.tree, &loaded.attach_op(), sink.last_run()));
         for page in sink.numbers(0, sink.allocated()).into_iter().chain([own.tree.0]) {
             self.engine.cache.note_feed_page(own.tree, page);
         }

@@ -2,6 +2,7 @@
 
 mod capture;
 mod claims;
+mod copies;
 mod cursor_rows;
 mod omitted_indexes;
 mod row_locks;

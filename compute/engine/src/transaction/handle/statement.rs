@@ -510,6 +510,10 @@ impl StatementPages for EngineTransaction {
         at.map_or(Ok(None), |at| read::sample_leaves(&self.engine.cache, tree, at, share))
     }
 
+    fn copy_trees(&self, id: StatementId, trees: &[TreeId]) -> Result<Vec<TreeId>> {
+        self.copy_all(id, trees)
+    }
+
     fn check_pages(
         &self,
         id: StatementId,

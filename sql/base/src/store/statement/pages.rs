@@ -1,4 +1,4 @@
-//! The pages below the rows of a statement: read-ahead, samples and checks.
+//! The pages below the rows of a statement: read-ahead, samples, copies and checks.
 
 use alluvium_storage::{Lsn, PageNo, TreeId};
 
@@ -19,6 +19,7 @@ pub trait StatementPages {
         visit: &mut PeekVisitor<'_>,
     ) -> Result<()>;
     fn sample_leaves(&self, id: StatementId, tree: TreeId, share: f64) -> Result<Option<LeafSample>>;
+    fn copy_trees(&self, id: StatementId, trees: &[TreeId]) -> Result<Vec<TreeId>>;
     fn check_pages(
         &self,
         id: StatementId,
@@ -61,6 +62,12 @@ impl Statement {
     /// inner pages are read. Returns `None` if the transaction has written to the tree.
     pub fn sample_leaves(&self, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {
         self.transaction.sample_leaves(self.id, tree, share)
+    }
+
+    /// Creates a copy of each tree as this statement sees it, and returns the copies in the same order. They behave like trees
+    /// that the transaction has created and loaded. Many small trees cost less in one call than in a call each.
+    pub fn copy_trees(&self, trees: &[TreeId]) -> Result<Vec<TreeId>> {
+        self.transaction.copy_trees(self.id, trees)
     }
 
     /// Checks the pages of `trees` as of the snapshot. It verifies checksums and structure, that no page is free or
