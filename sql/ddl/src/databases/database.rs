@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::collation::{ProvidedLocale, Provider};
-use alluvium_catalog::persistence::object::{Object, ObjectKind};
+use alluvium_catalog::persistence::object::{Object, ObjectKind, decode_row};
 use alluvium_catalog::{Database, Locale, Schema, class};
 use alluvium_syntax::ast::{
     AlterDatabase, CreateDatabase, DatabaseAction, DatabaseOption, DropDatabase, Literal, ObjectAction,
@@ -322,23 +322,31 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropDatabase) -> R
     // A session that has ended meanwhile may have created one.
     work.refresh()?;
     require_no_subscriptions(work, &database)?;
-    let inside = work.context.manager.committed(database.oid)?;
-    let transaction = work.context.transaction;
-    for table in inside.tables() {
-        table.trees().chain(table.ledger).try_for_each(|tree| transaction.drop_tree(tree))?;
-    }
-    inside.large_objects().into_iter().try_for_each(|tree| transaction.drop_tree(tree))?;
-    for sequence in inside.sequences() {
-        work.statement().delete(inside.counters(), &alluvium_catalog::relations::sequence::key(sequence))?;
-    }
     work.forget_defaults_where(|defaults| defaults.database == database.oid)?;
     work.next_step_at_newest()?;
-    for (key, _) in super::template::catalog_rows(work, database.oid)? {
+    // The committed catalog would lack the objects of a database that this transaction has created.
+    for (key, value) in super::template::catalog_rows(work, database.oid)? {
+        if matches!(key.kind, ObjectKind::Table | ObjectKind::LargeObjects | ObjectKind::Sequence) {
+            drop_contents(work, &decode_row(key, &value)?)?;
+        }
         work.delete_key(key)?;
     }
     work.delete_comments(class::DATABASE, database.oid)?;
     work.delete(ObjectKind::Database, database.oid)?;
     Ok(())
+}
+
+/// Drops the data that an object keeps outside the catalog.
+fn drop_contents(work: &DdlTransaction<'_>, object: &Object) -> Result<()> {
+    let transaction = work.context.transaction;
+    match object {
+        Object::Table(table) => table.trees().chain(table.ledger).try_for_each(|tree| transaction.drop_tree(tree)),
+        Object::LargeObjects(tree) => transaction.drop_tree(*tree),
+        Object::Sequence(sequence) => {
+            work.statement().delete(work.catalog.counters(), &alluvium_catalog::relations::sequence::key(sequence))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn require_no_subscriptions(work: &DdlTransaction<'_>, database: &Database) -> Result<()> {
