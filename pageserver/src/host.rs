@@ -20,7 +20,7 @@ use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageSer
 use crate::cluster::directory::DirectoryError;
 use crate::config::PageServerConfig;
 use crate::damage::scrub::ScrubReport;
-use crate::damage::{Damage, ShardCheck, branch_objects};
+use crate::damage::{Damage, ShardCheck, branch_objects, branch_prefixes};
 use crate::demand::Demand;
 use crate::read::caches::Caches;
 use crate::server::{PageServer, ShardProblem, StartError};
@@ -315,6 +315,9 @@ impl PageHost {
     pub(crate) async fn remove_objects(&self, branch: BranchId) -> Result<(), DirectoryError> {
         for key in branch_objects(&self.store, branch).await? {
             self.store.delete(&key).await?;
+        }
+        for prefix in branch_prefixes(branch) {
+            self.store.remove_directories(&prefix).await?;
         }
         Ok(())
     }

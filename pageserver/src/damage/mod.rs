@@ -28,8 +28,13 @@ pub const STAGED_PREFIX: &str = "repair/";
 
 /// The keys of a branch's own objects, and of the copies of them that an interrupted repair has left.
 pub async fn branch_objects(store: &ObjectStore, branch: BranchId) -> Result<Vec<String>, ObjectError> {
-    let prefix = format!("branches/{branch}");
-    Ok([store.list(&format!("{STAGED_PREFIX}{prefix}")).await?, store.list(&prefix).await?].concat())
+    let [staged, own] = branch_prefixes(branch);
+    Ok([store.list(&staged).await?, store.list(&own).await?].concat())
+}
+
+/// Returns the prefix of a branch's staged objects, and that of its other objects.
+pub(crate) fn branch_prefixes(branch: BranchId) -> [String; 2] {
+    [format!("{STAGED_PREFIX}branches/{branch}"), format!("branches/{branch}")]
 }
 
 /// A place that may have copies of layers.

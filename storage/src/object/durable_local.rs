@@ -217,7 +217,11 @@ fn remove_staged(directory: &FsPath) -> std::io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
-            remove_staged(&entry.path())?;
+            match remove_staged(&entry.path()) {
+                // Another process has just removed the directories of a deleted branch.
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                outcome => outcome?,
+            }
             continue;
         }
         let name = entry.file_name();
@@ -230,6 +234,24 @@ fn remove_staged(directory: &FsPath) -> std::io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Removes a directory and those below it, as far as they hold no file.
+fn remove_empty(directory: &FsPath, known: &Mutex<HashSet<PathBuf>>) -> std::io::Result<()> {
+    let remove = || -> std::io::Result<()> {
+        for entry in std::fs::read_dir(directory)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                remove_empty(&entry.path(), known)?;
+            }
+        }
+        known.lock().remove(directory);
+        std::fs::remove_dir(directory)
+    };
+    match remove() {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::DirectoryNotEmpty) => Ok(()),
+        outcome => outcome,
+    }
 }
 
 impl DurableLocal {
@@ -246,6 +268,14 @@ impl DurableLocal {
         remove_staged(&root.path).map_err(failed)?;
         let files = Arc::new(LocalFileSystem::new_with_prefix(&root.path)?);
         Ok(DurableLocal { files, root: Arc::new(root), directories: Arc::default(), syncs, lock_queue: Arc::default() })
+    }
+
+    /// Removes the empty directories at and below a prefix. A concurrent write there may fail, and its retry creates them again.
+    pub(super) async fn remove_directories(&self, prefix: &Path) -> Result<()> {
+        let directory = self.files.path_to_filesystem(prefix)?;
+        let root = self.root.clone();
+        let known = self.directories.clone();
+        blocking(move || root.check().and_then(|()| remove_empty(&directory, &known).map_err(failed))).await
     }
 
     /// Checks that the store may still be used. The file system may block, so the check runs off the async runtime.

@@ -66,6 +66,8 @@ pub struct ObjectStore {
     sink: Option<FindingSink>,
     /// The encryption mode of the store's objects.
     protection: encrypted::Protection,
+    /// The store behind `inner`, if that is a local directory.
+    local: Option<Arc<DurableLocal>>,
 }
 
 impl ObjectStore {
@@ -81,7 +83,14 @@ impl ObjectStore {
             fallback: None,
             sink: None,
             protection: encrypted::Protection::None,
+            local: None,
         }
+    }
+
+    /// A store in a local directory.
+    fn local(local: DurableLocal, retry: RetryPolicy) -> ObjectStore {
+        let local = Arc::new(local);
+        ObjectStore { local: Some(local.clone()), ..ObjectStore::new(local, Path::default(), retry) }
     }
 
     /// Overrides the part size of multipart uploads. Smaller objects are uploaded whole. Intended for stores that
@@ -146,7 +155,7 @@ impl ObjectStore {
             "file" if rest.starts_with('/') => {
                 let local =
                     DurableLocal::open(std::path::Path::new(rest)).map_err(|e| ObjectError::from_put(url, e))?;
-                Ok(ObjectStore::new(Arc::new(local), Path::default(), retry))
+                Ok(ObjectStore::local(local, retry))
             }
             "file" => Err(refuse("file:// needs an absolute path: file:///directory")),
             "s3" => {
@@ -249,6 +258,12 @@ impl ObjectStore {
                 }
             })
             .await
+    }
+
+    /// Removes the empty directories of a prefix that is never used again. A bucket has no directories, and gets no request.
+    pub async fn remove_directories(&self, below: &str) -> Result<(), ObjectError> {
+        let Some(local) = &self.local else { return Ok(()) };
+        local.remove_directories(&self.path(below)?).await.map_err(|error| ObjectError::from_put(below, error))
     }
 
     /// Lists the keys below a prefix, for finding objects that a crash left behind. The listing may be stale, so the
