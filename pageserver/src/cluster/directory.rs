@@ -176,6 +176,9 @@ pub struct Directory {
     recent: Arc<parking_lot::Mutex<Option<Arc<Snapshot>>>>,
     /// The result of the last read, to which the next one applies the changes. Clones share it.
     mirror: Arc<parking_lot::Mutex<Mirror>>,
+    /// Held while a branch number is allocated. Only one of several concurrent swaps of the counter succeeds, so without this queue
+    /// a burst of creations would use up its [`TRIALS`]. Clones share it.
+    numbering: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// A function that computes a record's new value, or rejects the change. A result of `None` deletes the record.
@@ -184,7 +187,7 @@ type Change<'a, T> = &'a (dyn Fn(Option<T>) -> Result<Option<T>, DirectoryError>
 impl Directory {
     /// Creates a client of the directory that is stored in a metadata map.
     pub fn new(metadata: Arc<dyn MetadataClient>) -> Directory {
-        Directory { metadata, recent: Arc::default(), mirror: Arc::default() }
+        Directory { metadata, recent: Arc::default(), mirror: Arc::default(), numbering: Arc::default() }
     }
 
     /// Reads the directory for an agent's round, and caches the result for [`Directory::recent`].
@@ -347,6 +350,7 @@ impl Directory {
             *taken.lock() = number;
             Ok(Some(BranchId(number.0 + 1)))
         };
+        let _turn = self.numbering.lock().await;
         self.change(NEXT_BRANCH, &|bytes| decode_number(bytes), &|next| encode_number(*next), &change).await?;
         Ok(taken.into_inner())
     }
