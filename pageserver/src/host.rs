@@ -15,6 +15,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::RwLock;
+use tokio::sync::watch;
 
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use crate::cluster::directory::DirectoryError;
@@ -34,6 +35,8 @@ use crate::tasks::consumer_name;
 
 /// Smallest buffer of a shard.
 const LEAST_BUFFER_BYTES: usize = 1 << 20;
+/// The part (1/n) of [`PageServerConfig::burst_bytes`] that a new branch may replay without causing a flush of its parent.
+const REPLAYED_SHARE: u64 = 16;
 
 /// A shard being served.
 #[derive(Clone)]
@@ -52,6 +55,8 @@ pub struct PageHost {
     store: ObjectStore,
     log: Arc<dyn LogClient>,
     shards: RwLock<BTreeMap<(BranchId, ShardId), Served>>,
+    /// The signal that a shard has been added to `shards`.
+    attachments: watch::Sender<()>,
     secondaries: Secondaries,
     demand: Arc<Demand>,
     stand_ins: StandIns,
@@ -71,6 +76,7 @@ impl PageHost {
             store,
             log,
             shards: RwLock::default(),
+            attachments: watch::Sender::new(()),
             secondaries: Secondaries::default(),
             demand: Arc::default(),
             stand_ins: StandIns::default(),
@@ -119,8 +125,23 @@ impl PageHost {
             let before = self.shards.write().insert((branch_history.branch(), shard), served);
             // It has lost its shard to the new one.
             drop(before);
+            self.attachments.send_replace(());
+            self.flush_parent(branch_history, shard);
             Ok(())
         })
+    }
+
+    /// Starts a flush of the parent's shard if a branch has to replay much of the parent's log. Branches often come in series from
+    /// one template, and the later ones then find that log in layers.
+    fn flush_parent(&self, branch_history: &BranchHistory, shard: ShardId) {
+        let Some((parent, branch_lsn)) = branch_history.ancestors().last() else { return };
+        // A parent on another server is flushed only by its size or its age.
+        let Some(parent) = self.owner((*parent, shard)) else { return };
+        let view = parent.shard().view();
+        let replayed_bytes = branch_lsn.0.saturating_sub(view.open().start_lsn().0);
+        if replayed_bytes >= self.config.burst_bytes / REPLAYED_SHARE && view.oldest_frozen().is_none() {
+            parent.freeze();
+        }
     }
 
     /// Keeps the reason why a shard could not be attached, for probes.
@@ -475,6 +496,13 @@ impl PageClient for PageHost {
             status = Some(status.map_or(one, |all| all.beside(one)));
         }
         status.ok_or(PageError::NotServed { branch, shard: ShardId(0) })
+    }
+
+    async fn wait_for_shard(&self, branch: BranchId, shard: ShardId) {
+        let mut attachments = self.attachments.subscribe();
+        while self.layout(branch, shard).is_none() {
+            attachments.changed().await.expect("the host holds the sender");
+        }
     }
 
     async fn scrub(&self, branch: BranchId, shard: ShardId, pace: u64) -> Result<ScrubReport, PageError> {

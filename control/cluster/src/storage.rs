@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_logstore::time::{TwoClocks, WallTime};
-use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver::client::{PageClient, PageError};
 use alluvium_pageserver::cluster::agent::DEAD_AFTER;
 use alluvium_pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError, Snapshot};
@@ -304,8 +304,14 @@ impl Storage {
     /// Waits until all shards of a branch have read the log up to `lsn`; false after [`FOLLOWED_WITHIN`].
     pub(crate) async fn wait_until_served(&self, branch: BranchId, lsn: Lsn) -> bool {
         let served = async {
-            while !self.pages.status(branch).await.is_ok_and(|status| status.ingested_lsn >= lsn) {
-                sleep(POLL_INTERVAL).await;
+            loop {
+                match self.pages.status(branch).await {
+                    Ok(status) if status.ingested_lsn >= lsn => break,
+                    Err(PageError::NotServed { shard, .. }) => {
+                        _ = timeout(POLL_INTERVAL, self.pages.wait_for_shard(branch, shard)).await;
+                    }
+                    _ => sleep(POLL_INTERVAL).await,
+                }
             }
         };
         timeout(FOLLOWED_WITHIN, served).await.is_ok()

@@ -185,6 +185,11 @@ pub trait PageClient: Send + Sync {
     async fn get_pages(&self, branch: BranchId, requests: &[GetPage]) -> Vec<Result<PageImage, PageError>>;
     /// Returns the progress of a branch's page servers.
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError>;
+    /// Resolves when a shard is served. Only a page server in the same process can tell; with any other client the call never ends.
+    /// A caller therefore polls [`PageClient::status`], and uses this method to end its pause early.
+    async fn wait_for_shard(&self, _branch: BranchId, _shard: ShardId) {
+        std::future::pending::<()>().await;
+    }
     /// Looks up again which servers there are. Reads do so only after a failure, and would miss a new secondary.
     async fn refresh_routes(&self) {}
     /// Checks a whole shard for damage, reading at most the given number of bytes per second.
