@@ -1,9 +1,11 @@
 //! Rewriting layers, and dropping history.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use alluvium_storage::layer::{Hole, LayerDescriptor, LayerError, LayerId};
 use alluvium_storage::manifest::Manifest;
+use tokio::time::Instant;
 
 use super::garbage::{discard, drop_due_history};
 use super::local_copies::copy_new;
@@ -31,9 +33,19 @@ impl Compactor {
     pub const ALL: [Compactor; 3] = [Compactor::Merges, Compactor::Merges, Compactor::Images];
 }
 
+/// The time after its attachment for which a shard without layers of its own branch starts no job.
+const NEW_BRANCH_GRACE: Duration = Duration::from_secs(5);
+
+/// Returns whether all layers of a shard were written by ancestors of its branch.
+fn has_only_inherited_layers(shard: &Shard) -> bool {
+    shard.shown_manifest().layers.iter().all(|layer| layer.branch != shard.config.branch)
+}
+
 /// Rewrites layers whenever there is something to gain.
 pub(crate) async fn compact(shard: Arc<Shard>, compactor: Compactor) {
     let mut changes = shard.watch_changes();
+    // The job must begin before the shard can become dormant.
+    let grace_ends = Instant::now() + NEW_BRANCH_GRACE.min(shard.config.dormant_after / 6);
     while !shard.stopping() && !shard.is_lost() {
         // Before the manifest is looked at: what changes from here on wakes the wait below.
         let seen = *changes.borrow_and_update();
@@ -41,7 +53,18 @@ pub(crate) async fn compact(shard: Arc<Shard>, compactor: Compactor) {
         if compactor == Compactor::Images && drop_due_history(&shard).await {
             continue;
         }
+        let grace = grace_ends.saturating_duration_since(Instant::now());
         let outcome = match plan(&shard, compactor).await {
+            // The branch has inherited a job that its parent had not finished. The cost of the job grows with the database, and a
+            // branch for a test is deleted before it gains anything.
+            Ok(Some((_, in_use))) if !grace.is_zero() && has_only_inherited_layers(&shard) => {
+                drop(in_use);
+                tokio::select! {
+                    _ = changes.changed() => {}
+                    () = shard.pause(grace) => {}
+                }
+                Ok(())
+            }
             Ok(Some((job, in_use))) => {
                 let outcome = compact_once(&shard, &job, |_| true).await;
                 drop(in_use);
