@@ -214,5 +214,12 @@ pub(crate) async fn try_report(shard: &Shard, log: &dyn LogClient, durable_lsn: 
         }
         shard.registered.store(true, Ordering::Relaxed);
     }
+    if stream != config.branch {
+        // The layers end in an ancestor's log, so they hold all that the shard inherits from older ancestors. Each new branch holds
+        // those logs from their first byte. If the holds stayed, overlapping branches would prevent every trim.
+        for (older, _) in config.branch_history.ancestors().iter().take_while(|(ancestor, _)| *ancestor != stream) {
+            log.report_consumer(*older, &consumer_name(*older, config.branch, config.shard), Lsn::MAX).await?;
+        }
+    }
     log.report_consumer(stream, &consumer_name(stream, config.branch, config.shard), durable_lsn).await
 }
