@@ -161,7 +161,7 @@ impl LocalClient {
 
     /// First LSN of a branch in this node's own log.
     pub(crate) fn first_lsn(&self, branch: BranchId) -> Lsn {
-        self.committed_tail.branch(branch).first_lsn()
+        self.committed_tail.first_lsn(branch)
     }
 
     /// A subscription to this node's own log alone.
@@ -228,7 +228,7 @@ impl LogClient for LocalClient {
     ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError> {
         let archive = self.archive.get().map(|store| ArchiveReader::new(store.clone(), self.clone(), branch));
         if let Some(archive) = &archive
-            && from_lsn < self.committed_tail.branch(branch).first_lsn()
+            && from_lsn < self.committed_tail.first_lsn(branch)
         {
             archive.check(from_lsn).await?;
         }

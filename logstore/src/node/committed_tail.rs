@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use alluvium_storage::{BranchId, Lsn};
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -63,10 +62,23 @@ impl BranchTail {
     }
 }
 
+/// The chunks in memory, over all branches.
+#[derive(Default)]
+struct HeldChunks {
+    /// The branch of each chunk, oldest first.
+    order: VecDeque<BranchId>,
+    bytes: usize,
+}
+
+fn cost_bytes(chunk: &LogChunk) -> usize {
+    chunk.bytes.len() + CHUNK_OVERHEAD_BYTES
+}
+
 /// The durable ends and the most recent chunks of all branches, as published to readers.
 pub(crate) struct CommittedTail {
     branches: RwLock<HashMap<BranchId, Arc<BranchTail>>>,
-    recent_bytes: AtomicUsize,
+    /// Locked before `branches` and before the chunks of any branch.
+    held: Mutex<HeldChunks>,
     recent_limit_bytes: usize,
     stopped: watch::Sender<Option<LogError>>,
     leader: Mutex<(bool, Option<String>)>,
@@ -80,7 +92,7 @@ impl CommittedTail {
     pub(crate) fn new(recent_limit_bytes: usize) -> Arc<CommittedTail> {
         Arc::new(CommittedTail {
             branches: RwLock::default(),
-            recent_bytes: AtomicUsize::new(0),
+            held: Mutex::default(),
             recent_limit_bytes,
             stopped: watch::Sender::new(None),
             leader: Mutex::default(),
@@ -100,35 +112,45 @@ impl CommittedTail {
         branches.entry(branch).or_insert_with(empty).clone()
     }
 
-    /// Adds a committed chunk, and forgets older ones beyond the limit.
+    /// The first LSN of a branch that is still in the log. A question about a dropped branch does not bring its tail back.
+    pub(crate) fn first_lsn(&self, branch: BranchId) -> Lsn {
+        self.branches.read().get(&branch).map_or(Lsn::ZERO, |tail| tail.first_lsn())
+    }
+
+    /// Adds a committed chunk. Beyond the limit it forgets the oldest chunks of any branch, so that an idle branch does not keep the
+    /// memory from the others.
     pub(crate) fn push(&self, branch: BranchId, chunk: LogChunk) {
         let tail = self.branch(branch);
         let end_lsn = chunk.start_lsn.advance(chunk.bytes.len() as u64);
-        let cost = |chunk: &LogChunk| chunk.bytes.len() + CHUNK_OVERHEAD_BYTES;
+        let mut held = self.held.lock();
+        held.bytes += cost_bytes(&chunk);
+        held.order.push_back(branch);
         let mut chunks = tail.chunks.lock();
-        let mut total = self.recent_bytes.fetch_add(cost(&chunk), Ordering::Relaxed) + cost(&chunk);
         if let Some(last) = chunks.recent.back() {
             let last_end = last.start_lsn.advance(last.bytes.len() as u64);
             assert_eq!(chunk.start_lsn, last_end, "the committed chunks of branch {branch} must be contiguous");
         }
         chunks.recent.push_back(chunk);
-        while total > self.recent_limit_bytes
-            && let Some(dropped) = chunks.recent.pop_front()
-        {
-            total = self.recent_bytes.fetch_sub(cost(&dropped), Ordering::Relaxed) - cost(&dropped);
-        }
         drop(chunks);
+        while held.bytes > self.recent_limit_bytes {
+            let oldest = held.order.pop_front().expect("bytes are held only by chunks");
+            let dropped = self.branch(oldest).chunks.lock().recent.pop_front();
+            held.bytes -= cost_bytes(&dropped.expect("each entry of the order has its chunk"));
+        }
+        drop(held);
         tail.durable.send_replace(end_lsn);
     }
 
     /// Sets where a branch ends, without chunks: at a start, or after a snapshot.
     pub(crate) fn reset(&self, branch: BranchId, end_lsn: Lsn) {
         let tail = self.branch(branch);
-        let mut chunks = tail.chunks.lock();
-        for dropped in chunks.recent.drain(..) {
-            self.recent_bytes.fetch_sub(dropped.bytes.len() + CHUNK_OVERHEAD_BYTES, Ordering::Relaxed);
+        let mut held = self.held.lock();
+        let dropped = std::mem::take(&mut tail.chunks.lock().recent);
+        if !dropped.is_empty() {
+            held.bytes -= dropped.iter().map(cost_bytes).sum::<usize>();
+            held.order.retain(|other| *other != branch);
         }
-        drop(chunks);
+        drop(held);
         tail.durable.send_replace(end_lsn);
     }
 
@@ -199,5 +221,29 @@ impl CommittedTail {
     /// Resolves when the node stops.
     pub(crate) fn stopped(&self) -> watch::Receiver<Option<LogError>> {
         self.stopped.subscribe()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alluvium_storage::Epoch;
+
+    use super::*;
+
+    #[test]
+    fn idle_and_dropped_branches_give_their_memory_to_the_others() {
+        let tails = CommittedTail::new(4 * (1 + CHUNK_OVERHEAD_BYTES));
+        let push = |branch, lsn| {
+            tails.push(BranchId(branch), LogChunk { start_lsn: Lsn(lsn), epoch: Epoch(1), bytes: vec![0].into() });
+        };
+        let held = |branch| tails.branch(BranchId(branch)).chunks.lock().recent.len();
+        (0..9).for_each(|lsn| push(1, lsn));
+        for branch in 2..9 {
+            (0..3).for_each(|lsn| push(branch, lsn));
+            assert_eq!((held(1), held(branch)), (1, 3));
+            tails.remove(BranchId(branch));
+            assert_eq!(tails.first_lsn(BranchId(branch)), Lsn::ZERO);
+        }
+        assert_eq!((tails.branches.read().len(), tails.held.lock().order.len()), (1, 1));
     }
 }

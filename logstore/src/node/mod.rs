@@ -226,7 +226,7 @@ impl Node {
 
     /// First LSN of a branch that can still be read here.
     pub fn first_lsn(&self, branch: BranchId) -> Lsn {
-        self.committed_tail.branch(branch).first_lsn()
+        self.committed_tail.first_lsn(branch)
     }
 
     /// The files, for readers.

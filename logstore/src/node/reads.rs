@@ -222,7 +222,7 @@ impl Node {
     }
 
     fn status(&self, branch: BranchId) -> BranchStatus {
-        let first_lsn = self.committed_tail.branch(branch).first_lsn();
+        let first_lsn = self.committed_tail.first_lsn(branch);
         let silent_nodes = self.silent_nodes();
         let full_nodes = self.full_nodes();
         match self.machine.branch(branch) {
