@@ -33,7 +33,7 @@ pub(super) const CURRENT: u64 = u64::MAX;
 const ORPHAN: u32 = 1 << 31;
 /// The number of frames that are pre-faulted at a time (2 MiB).
 const CHUNK_FRAMES: u32 = 256;
-/// The number of free frames that are kept pre-faulted while untouched frames remain (16 MiB). A load that fills the
+/// The most free frames that are kept pre-faulted while untouched frames remain (16 MiB). A load that fills the
 /// cache uses a few of them during each pause of the eviction thread.
 const AHEAD_FRAMES: usize = 2048;
 
@@ -242,7 +242,8 @@ impl FramePool {
         loop {
             let (from, to) = {
                 let mut free = self.free.lock();
-                let ahead = AHEAD_FRAMES.min(self.limit() as usize / 8);
+                // The compute of a short-lived branch uses a few dozen frames, and must not pay for megabytes.
+                let ahead = AHEAD_FRAMES.min(self.limit() as usize / 8).min(free.in_use as usize);
                 let from = free.untouched;
                 let to = free.untouched.saturating_add(CHUNK_FRAMES);
                 if free.frames.len() >= ahead || to > self.limit() || !free.released.is_empty() {
