@@ -1,5 +1,6 @@
 //! Standard workloads and large loads.
 
+pub(crate) mod copies;
 pub(crate) mod large_load;
 pub(crate) mod long_reader;
 pub(crate) mod pgbench;

@@ -1,0 +1,5 @@
+//! Private databases for tests: the work that a copy takes, and what it leaves behind.
+
+mod branches;
+mod templates;
+mod trees;
