@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::proxy::proxy_header;
+use crate::proxy::{Channel, Origin, is_loopback, proxy_header};
 use crate::startup::{CANCEL_REQUEST, SSL_REQUEST, Startup};
 use crate::tls::Tls;
 
@@ -99,17 +99,23 @@ impl Relay {
     /// here. In a packet that is built anew, a setting named `user` would replace the role.
     pub(crate) async fn open(
         address: Arc<str>,
-        client: SocketAddr,
+        origin: &Origin,
         branch: &str,
         startup: &Startup,
         tls: Option<Arc<Tls>>,
     ) -> Result<Relay, SqlError> {
         let body = &startup.packet;
+        let header = origin.relay_header(branch);
         let connect = async {
             let Some(tls) = &tls else {
-                return Ok(Box::new(send(&address, client, branch, body).await?) as Box<dyn Upstream>);
+                let socket = send(&address, &header, body).await?;
+                // The password of a web client follows in clear text, before the instance could refuse it.
+                if matches!(origin.channel, Channel::Web { .. }) && !is_loopback(socket.peer_addr()?) {
+                    return Err(std::io::Error::other("it is on another machine, so the client must use HTTPS"));
+                }
+                return Ok(Box::new(socket) as Box<dyn Upstream>);
             };
-            let mut socket = send(&address, client, branch, &SSL_REQUEST.to_be_bytes()).await?;
+            let mut socket = send(&address, &header, &SSL_REQUEST.to_be_bytes()).await?;
             if socket.read_u8().await? != b'S' {
                 return Err(std::io::Error::other("it does not offer TLS"));
             }
@@ -144,17 +150,16 @@ pub(crate) async fn cancel(destinations: Vec<Destination>, client: SocketAddr, p
         match destination {
             Destination::Hosted(hosted) => hosted.server.activity.cancel(process, secret),
             // A cancel request has no answer.
-            Destination::Remote(address) => drop(send(&address, client, "", &body).await),
+            Destination::Remote(address) => drop(send(&address, &proxy_header(client, "", false), &body).await),
         }
     }
 }
 
 /// Opens a connection with a PROXY header and a first packet.
-async fn send(address: &str, client: SocketAddr, branch: &str, body: &[u8]) -> std::io::Result<TcpStream> {
-    let header = proxy_header(client, branch, false);
+async fn send(address: &str, header: &[u8], body: &[u8]) -> std::io::Result<TcpStream> {
     let mut upstream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
     upstream.set_nodelay(true)?;
-    upstream.write_all(&[header, packet(body)].concat()).await?;
+    upstream.write_all(&[header, &packet(body)].concat()).await?;
     Ok(upstream)
 }
 

@@ -28,9 +28,37 @@ pub(super) fn pause(usual: Duration, sessions: usize) -> Duration {
     (Duration::from_micros(200) * sessions as u32).clamp(usual, Duration::from_millis(700))
 }
 
+/// The connection between a session and its client.
+pub(super) enum Link {
+    /// A socket that the session itself reads and writes.
+    Own(Arc<Socket>),
+    /// A socket that belongs to the HTTP server. That server can also give up the session while the socket stays open, by dropping
+    /// its [`Interest`](crate::Interest).
+    Web { socket: Arc<Socket>, interest: Weak<()> },
+}
+
+impl Link {
+    /// The socket, if the session may wait for it and change its options.
+    pub(super) fn own_socket(&self) -> Option<&Arc<Socket>> {
+        match self {
+            Link::Own(socket) => Some(socket),
+            Link::Web { .. } => None,
+        }
+    }
+
+    fn socket(&self) -> &Socket {
+        let (Link::Own(socket) | Link::Web { socket, .. }) = self;
+        socket
+    }
+
+    fn is_given_up(&self) -> bool {
+        matches!(self, Link::Web { interest, .. } if interest.strong_count() == 0)
+    }
+}
+
 /// The state of a session that is monitored for client disconnects.
 pub(super) struct Watched {
-    pub(super) socket: Arc<Socket>,
+    pub(super) link: Link,
     pub(super) interrupt: Arc<Interrupt>,
     /// [`IDLE`], or the kind of thread on which the session is running work. A running session does not read its
     /// socket.
@@ -86,8 +114,8 @@ pub(super) struct Watchers {
 
 impl Watchers {
     /// Watches a session until the returned value is dropped.
-    pub(super) fn add(&self, socket: Arc<Socket>, interrupt: Arc<Interrupt>) -> Arc<Watched> {
-        let watched = Arc::new(Watched { socket, interrupt, state: AtomicU8::new(IDLE) });
+    pub(super) fn add(&self, link: Link, interrupt: Arc<Interrupt>) -> Arc<Watched> {
+        let watched = Arc::new(Watched { link, interrupt, state: AtomicU8::new(IDLE) });
         self.sessions.lock().push(Arc::downgrade(&watched));
         watched
     }
@@ -105,9 +133,11 @@ impl Watchers {
             self.sessions.lock().retain(|session| session.strong_count() > 0);
             let mut running = self.sessions();
             running.retain(|session| session.is_running());
-            let are_closed = Socket::are_closed(running.iter().map(|session| &*session.socket));
-            for (session, _) in running.iter().zip(are_closed).filter(|(_, is_closed)| *is_closed) {
-                session.interrupt.raise(InterruptReason::ClientGone);
+            let are_closed = Socket::are_closed(running.iter().map(|session| session.link.socket()));
+            for (session, is_closed) in running.iter().zip(are_closed) {
+                if is_closed || session.link.is_given_up() {
+                    session.interrupt.raise(InterruptReason::ClientGone);
+                }
             }
         }
     }

@@ -29,7 +29,8 @@ impl Hooks {
         watched: Option<Arc<Watched>>,
         release_answers: Box<dyn Fn() + Send + Sync>,
     ) -> Self {
-        let placement = Arc::new(Placement::new(watched.as_ref().map(|watched| watched.socket.clone())));
+        let placement =
+            Arc::new(Placement::new(watched.as_ref().and_then(|watched| watched.link.own_socket().cloned())));
         let is_working = Arc::new(AtomicBool::new(false));
         // The interrupt can outlive the connection, and must not keep its socket open.
         let weak_placement = Arc::downgrade(&placement);

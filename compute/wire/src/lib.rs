@@ -20,6 +20,7 @@
 //!   against `main` before any compute starts (`compute/wire/src/branches.rs`).
 //! - Every session and every relayed connection has passed the access rules, and a session is in the audit log before its client
 //!   hears of it (`compute/wire/src/access/mod.rs`).
+//! - A client that comes by HTTP or WebSocket always needs a password, also after a relay (`compute/wire/src/web.rs`).
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
@@ -36,6 +37,7 @@ mod keepalive;
 mod limits;
 mod logins;
 mod memory_listener;
+mod openings;
 mod placement;
 mod proxy;
 mod rows;
@@ -45,16 +47,17 @@ mod startup;
 mod tls;
 mod trusted_proxies;
 mod watchdog;
+mod web;
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use access::ClearPasswords;
 pub use access::{LoginLimit, RulesFile};
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_monitoring::audit::AuditEvent;
@@ -67,7 +70,7 @@ use client_gone::Watchers;
 use connection::{Connection, End};
 use logins::Attempt;
 pub use memory_listener::MemoryListener;
-use parking_lot::Mutex;
+pub use openings::{Opened, Openings};
 pub use proxy::proxy_header;
 use rand::Rng;
 use socket::ClientStream;
@@ -76,11 +79,13 @@ use tls::Stream;
 pub use tls::{ClientAuthority, Tls, UnusableCertificate, pinned_connector};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use trusted_proxies::TrustedProxies;
 pub use trusted_proxies::{InvalidProxy, TrustedProxy};
+use web::Arrival;
+pub use web::{Interest, WebClient, WebConnection, WebEntrance};
 
 /// The policy of a listener without access rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,10 +143,6 @@ impl Default for WireConfig {
     }
 }
 
-/// The maximum number of connections in start-up. A further connection displaces the oldest, so that a flood of silent
-/// connections cannot lock out real clients.
-const OPENING_CONNECTIONS: usize = 500;
-
 /// The interval at which open transactions are polled while the server drains.
 const DRAIN_PAUSE: Duration = Duration::from_millis(20);
 
@@ -154,6 +155,7 @@ struct Front {
     /// Relayed connections. They have not authenticated here, so they must not use up the slots of `sessions`.
     relays: AtomicUsize,
     opening: Openings,
+    clear_passwords: ClearPasswords,
     watchers: Arc<Watchers>,
     proxies: Arc<TrustedProxies>,
     stop: watch::Receiver<Option<Duration>>,
@@ -166,39 +168,6 @@ enum Admitted<'a> {
     Session(Vec<u8>, alluvium_session::Session, (Slot<'a>, Option<Arc<Hosted>>)),
     /// A connection for another compute.
     Relay(Relay, Slot<'a>),
-}
-
-/// Connections that are being opened, oldest first.
-#[derive(Default)]
-struct Openings {
-    queue: Mutex<VecDeque<Arc<Notify>>>,
-}
-
-/// A slot among the connections in start-up. Dropping it frees the slot.
-struct Opened<'a> {
-    openings: &'a Openings,
-    /// Notified when the slot has been given to a newer connection.
-    displaced: Arc<Notify>,
-}
-
-impl Openings {
-    fn take(&self) -> Opened<'_> {
-        let displaced = Arc::new(Notify::new());
-        let mut queue = self.queue.lock();
-        if queue.len() >= OPENING_CONNECTIONS
-            && let Some(oldest) = queue.pop_front()
-        {
-            oldest.notify_one();
-        }
-        queue.push_back(displaced.clone());
-        Opened { openings: self, displaced }
-    }
-}
-
-impl Drop for Opened<'_> {
-    fn drop(&mut self) {
-        self.openings.queue.lock().retain(|other| !Arc::ptr_eq(other, &self.displaced));
-    }
 }
 
 /// A counted slot, given back when dropped.
@@ -227,16 +196,23 @@ pub fn serve(
     config: WireConfig,
     stop: watch::Receiver<Option<Duration>>,
 ) -> futures::future::BoxFuture<'static, ()> {
-    Box::pin(accept(listener, server, config, stop))
+    serve_with_entrance(listener, server, config, stop).0
 }
 
-async fn accept(
+/// Like [`serve`], but also returns the entrance through which web clients reach the same server, under the same rules and limits.
+pub fn serve_with_entrance(
     listener: TcpListener,
     server: Arc<Server>,
     config: WireConfig,
-    mut stop: watch::Receiver<Option<Duration>>,
-) {
-    let front = Front::new(server, config, listener.local_addr().ok(), stop.clone());
+    stop: watch::Receiver<Option<Duration>>,
+) -> (futures::future::BoxFuture<'static, ()>, WebEntrance) {
+    let front = Front::new(server, config, listener.local_addr().ok(), stop);
+    let (entrance, arrivals) = WebEntrance::new(&front);
+    (Box::pin(accept(listener, arrivals, front)), entrance)
+}
+
+async fn accept(listener: TcpListener, mut arrivals: mpsc::Receiver<Arrival>, front: Arc<Front>) {
+    let mut stop = front.stop.clone();
     // UNSUPERVISED: the task resolves the names of proxies for the listener.
     let resolving = tokio::spawn(front.proxies.clone().resolve());
     if let Err(error) = watchdog::start(Arc::downgrade(&front.watchers)) {
@@ -268,10 +244,15 @@ async fn accept(
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             },
+            Some(arrival) = arrivals.recv() => {
+                // UNSUPERVISED: the hooks of a connection supervise each of its statements.
+                connections.spawn(arrival.serve(front.clone()));
+            }
             Some(_) = connections.join_next(), if !connections.is_empty() => {}
         }
     };
     drop(listener);
+    drop(arrivals);
     watching.abort();
     resolving.abort();
     front.end_connections(connections, patience).await;
@@ -297,6 +278,7 @@ impl Front {
             sessions: AtomicUsize::new(0),
             relays: AtomicUsize::new(0),
             opening: Openings::default(),
+            clear_passwords: ClearPasswords::default(),
             watchers: Arc::default(),
             stop,
         })
@@ -336,7 +318,7 @@ impl Front {
             opened = tokio::time::timeout(limits::AUTHENTICATION_TIMEOUT, self.open(&mut stream, &mut input, &mut attempt, reached)) => {
                 opened
             }
-            () = opening.displaced.notified() => {
+            () = opening.displaced() => {
                 return tracing::debug!(%peer, "closed an unauthenticated connection to free its slot");
             }
             // A promotion waits for the end of all connections, so a slow login must not hold it up.
@@ -366,7 +348,7 @@ impl Front {
         };
         logins::count_accepted();
         let interrupt = &session.context().interrupt;
-        let watched = stream.socket().map(|stream| self.watchers.add(stream.socket().clone(), interrupt.clone()));
+        let watched = stream.link().map(|link| self.watchers.add(link, interrupt.clone()));
         match Connection::new(stream, input, connection_output, session, watched).run().await {
             End::Closed => tracing::debug!(%peer, "connection closed"),
             End::Io(error) => tracing::debug!(%peer, %error, "connection lost"),
@@ -387,11 +369,14 @@ impl Front {
             is_trusted: self.proxies.contains(attempt.client.ip()),
             is_required: self.config.proxy_protocol,
         };
-        let Some(origin) = proxy::origin(stream, input, attempt.client, policy).await? else {
-            return Ok(None);
+        let (origin, offers_tls) = match stream {
+            // The PROXY header and TLS are outside of HTTP. Inside, the client itself could have written a header.
+            Stream::Web(web) => (Some(web.client.origin().clone()), false),
+            _ => (proxy::origin(stream, input, attempt.client, policy).await?, self.config.tls.is_some()),
         };
+        let Some(origin) = origin else { return Ok(None) };
         attempt.client = origin.client;
-        let mut opening = startup::open(stream, input, self.config.tls.is_some()).await?;
+        let mut opening = startup::open(stream, input, offers_tls).await?;
         if let (Opening::Encryption | Opening::DirectEncryption, Some(tls)) = (&opening, &self.config.tls) {
             let tls = tls.borrow().clone();
             stream.encrypt(&tls, input.split().to_vec()).await?;
@@ -436,7 +421,7 @@ impl Front {
             }
             let slot = Slot::take(&self.relays, ordinary_limit)?;
             let tls = self.config.tls.as_ref().filter(|_| stream.is_encrypted()).map(|tls| tls.borrow().clone());
-            let relay = Relay::open(address, origin.client, &branch, &startup, tls).await?;
+            let relay = Relay::open(address, &origin, &branch, &startup, tls).await?;
             return Ok(Some(Admitted::Relay(relay, slot)));
         }
         let minor_version = startup.minor_version.min(startup::NEWEST_MINOR_VERSION);

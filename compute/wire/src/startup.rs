@@ -13,7 +13,7 @@ pub const CANCEL_REQUEST: u32 = 80_877_102;
 /// The newest minor version of protocol 3. It differs from 3.0 only in the length of the key for cancel requests.
 pub const NEWEST_MINOR_VERSION: u16 = 2;
 /// The first byte of a TLS handshake. No start-up packet is long enough to begin with it.
-const TLS_HANDSHAKE: u8 = 0x16;
+pub const TLS_HANDSHAKE: u8 = 0x16;
 
 /// The first request of a connection.
 #[derive(Debug, PartialEq, Eq)]

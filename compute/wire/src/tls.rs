@@ -19,7 +19,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use super::client_gone::Link;
 use super::socket::ClientStream;
+use super::web::WebStream;
 
 /// The name of PostgreSQL's protocol in ALPN (RFC 7301).
 const ALPN_PROTOCOL: &[u8] = b"postgresql";
@@ -178,6 +180,8 @@ pub(super) enum Stream {
     Encrypted(Box<TlsStream<ClientStream>>, Option<Vec<u8>>),
     /// A connection of a [`crate::MemoryListener`].
     Memory(tokio::io::DuplexStream),
+    /// A connection of a [`crate::WebEntrance`]. It counts as encrypted if its client uses HTTPS.
+    Web(WebStream),
     /// The connection was lost during the TLS handshake.
     Lost,
 }
@@ -208,11 +212,18 @@ impl Stream {
     }
 
     pub(super) fn is_encrypted(&self) -> bool {
-        matches!(self, Stream::Encrypted(..))
+        match self {
+            Stream::Encrypted(..) => true,
+            Stream::Web(web) => web.client.encryption().is_some(),
+            Stream::Plain(_) | Stream::Memory(_) | Stream::Lost => false,
+        }
     }
 
     /// The TLS session, with the names that OpenSSL has for its version and cipher.
     pub(super) fn encryption(&self) -> Option<Encryption> {
+        if let Stream::Web(web) = self {
+            return web.client.encryption().cloned();
+        }
         let Stream::Encrypted(encrypted, _) = self else { return None };
         let session = encrypted.get_ref().1;
         let version = if session.protocol_version()? == ProtocolVersion::TLSv1_3 { "TLSv1.3" } else { "TLSv1.2" };
@@ -223,11 +234,12 @@ impl Stream {
         Some(Encryption { version, cipher: cipher.replace("TLS13_", "TLS_"), bits, certificate })
     }
 
-    /// Returns the underlying TCP stream.
-    pub(super) fn socket(&self) -> Option<&ClientStream> {
+    /// Returns the means to find out whether the client has left.
+    pub(super) fn link(&self) -> Option<Link> {
         match self {
-            Stream::Plain(plain) => Some(plain),
-            Stream::Encrypted(encrypted, _) => Some(encrypted.get_ref().0),
+            Stream::Plain(plain) => Some(Link::Own(plain.socket().clone())),
+            Stream::Encrypted(encrypted, _) => Some(Link::Own(encrypted.get_ref().0.socket().clone())),
+            Stream::Web(web) => Some(Link::Web { socket: web.client.socket().clone(), interest: web.interest.clone() }),
             Stream::Memory(_) | Stream::Lost => None,
         }
     }
@@ -238,7 +250,9 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_read(context, out),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_read(context, out),
-            Stream::Memory(memory) => Pin::new(memory).poll_read(context, out),
+            Stream::Memory(memory) | Stream::Web(WebStream { bytes: memory, .. }) => {
+                Pin::new(memory).poll_read(context, out)
+            }
             Stream::Lost => Poll::Ready(Ok(())),
         }
     }
@@ -249,7 +263,9 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_write(context, bytes),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_write(context, bytes),
-            Stream::Memory(memory) => Pin::new(memory).poll_write(context, bytes),
+            Stream::Memory(memory) | Stream::Web(WebStream { bytes: memory, .. }) => {
+                Pin::new(memory).poll_write(context, bytes)
+            }
             Stream::Lost => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
         }
     }
@@ -258,7 +274,9 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_flush(context),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_flush(context),
-            Stream::Memory(memory) => Pin::new(memory).poll_flush(context),
+            Stream::Memory(memory) | Stream::Web(WebStream { bytes: memory, .. }) => {
+                Pin::new(memory).poll_flush(context)
+            }
             Stream::Lost => Poll::Ready(Ok(())),
         }
     }
@@ -267,7 +285,9 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_shutdown(context),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_shutdown(context),
-            Stream::Memory(memory) => Pin::new(memory).poll_shutdown(context),
+            Stream::Memory(memory) | Stream::Web(WebStream { bytes: memory, .. }) => {
+                Pin::new(memory).poll_shutdown(context)
+            }
             Stream::Lost => Poll::Ready(Ok(())),
         }
     }

@@ -17,8 +17,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-use crate::OPENING_CONNECTIONS;
 use crate::limits::AUTHENTICATION_TIMEOUT;
+use crate::openings::OPENING_CONNECTIONS;
 
 /// The time in which an empty bucket fills.
 const WINDOW: Duration = Duration::from_secs(60);
@@ -78,6 +78,13 @@ impl Buckets {
     }
 }
 
+fn network_of(address: IpAddr) -> IpAddr {
+    match address {
+        IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits((address.to_bits() >> 64) << 64)),
+        address => address,
+    }
+}
+
 impl LoginLimit {
     /// Creates a limit that allows an address a burst of `failures_per_minute` wrong passwords for one role, and as
     /// many again in each minute, without a delay.
@@ -92,10 +99,7 @@ impl LoginLimit {
 
     /// Counts a login attempt, and waits until its result may be sent. An IPv6 client is counted by its /64 network.
     pub(super) async fn wait_for_turn(&self, address: IpAddr, user: &str, has_failed: bool) {
-        let network = match address {
-            IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits((address.to_bits() >> 64) << 64)),
-            address => address,
-        };
+        let network = network_of(address);
         if self.is_within(network, user, has_failed, Instant::now()) {
             return;
         }
@@ -112,6 +116,11 @@ impl LoginLimit {
             let pause = (PAUSE / Arc::strong_count(&queue) as u32).max(LEAST_PAUSE);
             self.buckets.lock().set(key, Instant::now() + pause);
         }
+    }
+
+    /// Whether the next attempt of this client has to wait for its turn.
+    pub(super) fn is_exceeded(&self, address: IpAddr, user: &str) -> bool {
+        !self.is_within(network_of(address), user, false, Instant::now())
     }
 
     fn queue(&self, network: IpAddr) -> Arc<Queue> {

@@ -5,6 +5,7 @@
 //! ```
 
 pub(crate) mod certificate;
+mod clear_passwords;
 mod file;
 mod limit;
 mod passwords;
@@ -16,20 +17,54 @@ mod tests;
 use std::net::IpAddr;
 
 use alluvium_base::error::{SqlError, SqlState};
+use alluvium_base::scram::is_md5_hash;
 use alluvium_types::functions::system::access::Encryption;
 use bytes::BytesMut;
+pub(crate) use clear_passwords::ClearPasswords;
 pub use file::RulesFile;
 pub use limit::LoginLimit;
 use rules::{Client, ClientCheck, Method};
 
-use crate::proxy::Origin;
+use crate::proxy::{Channel, Origin};
 use crate::startup::{OpeningError, Startup};
 use crate::tls::Stream;
 use crate::{Authentication, Front};
 
+/// The proof of identity that a client must give. It follows from the method of the client's rule and from its channel.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Proof {
+    Nothing,
+    Certificate,
+    Scram,
+    Md5,
+    /// The password in clear text. `accepts_md5` says whether it may be stored as an MD5 hash.
+    ClearPassword {
+        accepts_md5: bool,
+    },
+}
+
+impl Proof {
+    /// Returns `None` if the method admits no client.
+    fn of(method: Method, channel: Channel) -> Option<Proof> {
+        Some(match (method, channel) {
+            (Method::Reject, _) => return None,
+            // A browser presents its address and its certificate for any page, so neither of them replaces the password.
+            (_, Channel::Web { .. }) | (Method::Password, _) => {
+                Proof::ClearPassword { accepts_md5: matches!(method, Method::Md5 | Method::Password) }
+            }
+            (Method::Trust, Channel::Native { may_be_trusted: true, .. }) => Proof::Nothing,
+            // The address is that of a proxy, or one that means something only on the proxy's machine.
+            (Method::Trust, Channel::Native { may_be_trusted: false, .. }) => Proof::Scram,
+            (Method::Certificate, Channel::Native { .. }) => Proof::Certificate,
+            (Method::Scram, Channel::Native { .. }) => Proof::Scram,
+            (Method::Md5, Channel::Native { .. }) => Proof::Md5,
+        })
+    }
+}
+
 /// The authentication requirements for one client.
 pub(crate) struct Demand {
-    method: Method,
+    proof: Proof,
     /// Whether the rule requires a certificate for this role, and the client's certificate is for another role.
     has_foreign_certificate: bool,
     /// The rule requires a certificate, which a relay cannot pass on.
@@ -43,15 +78,22 @@ pub(crate) struct Demand {
 impl Demand {
     /// The method's name in a rule.
     pub(crate) fn method(&self) -> &'static str {
-        self.method.name()
+        let method = match self.proof {
+            Proof::Nothing => Method::Trust,
+            Proof::Certificate => Method::Certificate,
+            Proof::Scram => Method::Scram,
+            Proof::Md5 => Method::Md5,
+            Proof::ClearPassword { .. } => Method::Password,
+        };
+        method.name()
     }
 
     /// The value of `system_user` for a client that has met the requirements.
     pub(crate) fn system_user(&self, user: &str, encryption: Option<&Encryption>) -> Option<String> {
-        let identity = match self.method {
-            Method::Trust | Method::Reject => return None,
-            Method::Scram | Method::Md5 | Method::Password => user,
-            Method::Certificate => &encryption?.certificate.as_ref()?.distinguished_name,
+        let identity = match self.proof {
+            Proof::Nothing => return None,
+            Proof::Scram | Proof::Md5 | Proof::ClearPassword { .. } => user,
+            Proof::Certificate => &encryption?.certificate.as_ref()?.distinguished_name,
         };
         Some(format!("{}:{identity}", self.method()))
     }
@@ -67,11 +109,24 @@ impl Front {
         let user = &*startup.user;
         let database = &*startup.database;
         let address = origin.client.ip().to_canonical();
+        if let Channel::Web { needs_tls } = origin.channel {
+            if needs_tls && !stream.is_encrypted() {
+                return Err(refusal("a client that is not on loopback must use HTTPS"));
+            }
+            if startup.is_replication {
+                return Err(SqlError::unsupported("replication over HTTP or WebSocket"));
+            }
+        }
         let Some(file) = &self.config.rules else {
-            let is_unrestricted = self.config.authentication == Authentication::TrustLoopback && origin.is_local;
-            let method = if is_unrestricted { Method::Trust } else { Method::Scram };
+            let trusts_loopback = self.config.authentication == Authentication::TrustLoopback;
+            let proof = match origin.channel {
+                Channel::Native { is_local: true, .. } if trusts_loopback => Proof::Nothing,
+                Channel::Native { .. } => Proof::Scram,
+                Channel::Web { .. } => Proof::ClearPassword { accepts_md5: false },
+            };
+            let is_unrestricted = proof == Proof::Nothing;
             return Ok(Demand {
-                method,
+                proof,
                 has_foreign_certificate: false,
                 needs_certificate: false,
                 address,
@@ -85,12 +140,8 @@ impl Front {
         let encryption = if is_encrypted { "SSL encryption" } else { "no encryption" };
         let named = format!("host \"{address}\", user \"{user}\", database \"{database}\", {encryption}");
         let rule = found.ok_or_else(|| refusal(format!("no pg_hba.conf entry for {named}")))?;
-        let method = match rule.method {
-            Method::Reject => return Err(refusal(format!("pg_hba.conf rejects connection for {named}"))),
-            // The address is that of a proxy, or one that means something only on the proxy's machine.
-            Method::Trust if !origin.may_be_trusted => Method::Scram,
-            method => method,
-        };
+        let proof = Proof::of(rule.method, origin.channel);
+        let proof = proof.ok_or_else(|| refusal(format!("pg_hba.conf rejects connection for {named}")))?;
         let mut has_foreign_certificate = false;
         if let Some(check) = rule.client_check {
             if !self.config.tls.as_ref().is_some_and(|tls| tls.borrow().verifies_clients()) {
@@ -102,7 +153,7 @@ impl Front {
             has_foreign_certificate = check == ClientCheck::Full && certificate.common_name.as_deref() != Some(user);
         }
         let needs_certificate = rule.client_check.is_some();
-        Ok(Demand { method, has_foreign_certificate, needs_certificate, address, is_unrestricted: false })
+        Ok(Demand { proof, has_foreign_certificate, needs_certificate, address, is_unrestricted: false })
     }
 
     /// Authenticates the client. A role that is unknown, or has no usable password, fails like a wrong password.
@@ -113,16 +164,29 @@ impl Front {
         user: &str,
         demand: &Demand,
     ) -> Result<(), OpeningError> {
-        if matches!(demand.method, Method::Trust | Method::Certificate) {
-            let name = if demand.method == Method::Trust { "\"trust\"" } else { "certificate" };
+        if matches!(demand.proof, Proof::Nothing | Proof::Certificate) {
+            let name = if demand.proof == Proof::Nothing { "\"trust\"" } else { "certificate" };
             return match demand.has_foreign_certificate {
                 true => Err(refusal(format!("{name} authentication failed for user \"{user}\"")).into()),
                 false => Ok(()),
             };
         }
-        let stored = self.server.verifier(user)?;
+        let refuses_md5 = demand.proof == Proof::ClearPassword { accepts_md5: false };
+        let stored = self.server.verifier(user)?.filter(|stored| !(refuses_md5 && is_md5_hash(stored)));
         let challenge = passwords::Challenge { user, stored: stored.as_deref(), secret: &(self.config.secret)() };
-        let confirmation = challenge.run(demand.method, stream, input).await?;
+        let confirmation = match demand.proof {
+            Proof::Nothing | Proof::Certificate => unreachable!("these need no password"),
+            Proof::Scram => challenge.scram(stream, input).await?,
+            Proof::Md5 => challenge.md5(stream, input).await?,
+            Proof::ClearPassword { .. } => {
+                let password = passwords::ask_clear(stream, input).await?;
+                // Beyond the limit, a right guess must not overtake the wrong ones on its way to the queue.
+                let is_limited =
+                    self.config.login_limit.as_ref().is_some_and(|limit| limit.is_exceeded(demand.address, user));
+                let is_remembered = !is_limited && self.clear_passwords.remembers(&challenge, &password);
+                (is_remembered || self.clear_passwords.verify(&challenge, &password).await).then(Vec::new)
+            }
+        };
         let confirmation = confirmation.filter(|_| !demand.has_foreign_certificate);
         if let Some(limit) = &self.config.login_limit {
             limit.wait_for_turn(demand.address, user, confirmation.is_none()).await;

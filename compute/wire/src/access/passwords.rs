@@ -9,7 +9,6 @@ use md5::{Digest, Md5};
 use rand::Rng;
 use tokio::io::AsyncWriteExt;
 
-use super::rules::Method;
 use crate::frontend::{Fields, Malformed};
 use crate::scram::{self, Exchange, Verifier, same};
 use crate::startup::{OpeningError, fill, violation};
@@ -30,34 +29,23 @@ pub(super) struct Challenge<'a> {
 }
 
 impl Challenge<'_> {
-    /// Runs the exchange up to its verdict: the messages that confirm the password, or `None` if it is wrong.
-    pub(super) async fn run(
-        &self,
-        method: Method,
-        stream: &mut Stream,
-        input: &mut BytesMut,
-    ) -> Result<Option<Vec<u8>>, OpeningError> {
-        let user = self.user.as_bytes();
-        // The empty password is no password.
-        let hash = self.stored.filter(|stored| is_md5_hash(stored) && *stored != md5_hash(b"", user));
+    /// Runs the MD5 exchange if the role's password is stored as an MD5 hash, and else [`Challenge::scram`]. The result is the same.
+    pub(super) async fn md5(&self, stream: &mut Stream, input: &mut BytesMut) -> Result<Option<Vec<u8>>, OpeningError> {
+        let Some(hash) = self.stored_md5() else { return self.scram(stream, input).await };
+        let salt: [u8; 4] = random();
         let mut out = Vec::new();
-        let is_right = match (method, hash) {
-            (Method::Md5, Some(hash)) => {
-                let salt: [u8; 4] = random();
-                backend::authentication_md5(&mut out, salt);
-                let expected = md5_hash(&hash.as_bytes()["md5".len()..], &salt);
-                same(&ask(stream, input, &out).await?, expected.as_bytes())
-            }
-            (Method::Password, _) => {
-                backend::authentication_cleartext(&mut out);
-                let password = ask(stream, input, &out).await?;
-                // Also for an MD5 hash, so that the time taken is the same.
-                let fits_verifier = tokio::task::block_in_place(|| self.fits_verifier(&password));
-                fits_verifier || hash.is_some_and(|hash| same(md5_hash(&password, user).as_bytes(), hash.as_bytes()))
-            }
-            _ => return self.scram(stream, input).await,
-        };
-        Ok(is_right.then(Vec::new))
+        backend::authentication_md5(&mut out, salt);
+        let expected = md5_hash(&hash.as_bytes()["md5".len()..], &salt);
+        Ok(same(&ask(stream, input, &out).await?, expected.as_bytes()).then(Vec::new))
+    }
+
+    fn stored_md5(&self) -> Option<&str> {
+        // The empty password is no password.
+        self.stored.filter(|stored| is_md5_hash(stored) && *stored != md5_hash(b"", self.user.as_bytes()))
+    }
+
+    pub(super) fn fits_md5(&self, password: &[u8]) -> bool {
+        self.stored_md5().is_some_and(|hash| same(md5_hash(password, self.user.as_bytes()).as_bytes(), hash.as_bytes()))
     }
 
     pub(super) fn fits_verifier(&self, password: &[u8]) -> bool {
@@ -67,7 +55,12 @@ impl Challenge<'_> {
             && same(&keys(&salted_password(password, &verifier.salt, verifier.iterations)).0, &verifier.stored_key)
     }
 
-    async fn scram(&self, stream: &mut Stream, input: &mut BytesMut) -> Result<Option<Vec<u8>>, OpeningError> {
+    /// Runs the exchange up to its verdict: the messages that confirm the password, or `None` if it is wrong.
+    pub(super) async fn scram(
+        &self,
+        stream: &mut Stream,
+        input: &mut BytesMut,
+    ) -> Result<Option<Vec<u8>>, OpeningError> {
         let binding = stream.binding().map(<[u8]>::to_vec);
         let mut out = Vec::new();
         backend::authentication_sasl(&mut out, binding.is_some());
@@ -117,7 +110,7 @@ impl Challenge<'_> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "a nonce must not repeat, also not in tests")]
-fn random<const BYTES: usize>() -> [u8; BYTES] {
+pub(super) fn random<const BYTES: usize>() -> [u8; BYTES] {
     rand::rng().random()
 }
 
@@ -129,6 +122,13 @@ fn md5_hash(secret: &[u8], salt: &[u8]) -> String {
 pub(super) async fn send(stream: &mut Stream, messages: &[u8]) -> std::io::Result<()> {
     stream.write_all(messages).await?;
     stream.flush().await
+}
+
+/// Asks for the password in clear text, and returns it.
+pub(super) async fn ask_clear(stream: &mut Stream, input: &mut BytesMut) -> Result<Vec<u8>, OpeningError> {
+    let mut request = Vec::new();
+    backend::authentication_cleartext(&mut request);
+    ask(stream, input, &request).await
 }
 
 /// Sends a request, and returns the string of the PasswordMessage that answers it.

@@ -116,7 +116,7 @@ fn failures_limit_only_their_own_address() {
 
 #[tokio::test(start_paused = true)]
 async fn guessers_delay_a_right_password_and_gain_nothing_by_silence() {
-    for guessers in [1, 5, crate::OPENING_CONNECTIONS as u32] {
+    for guessers in [1, 5, crate::openings::OPENING_CONNECTIONS as u32] {
         let limit = &LoginLimit::new(NonZeroU32::MIN);
         let begun = Instant::now();
         let verdict = |address: &'static str, user: &'static str, has_failed| async move {

@@ -617,7 +617,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let changed = {
             let mut settings = context.settings();
             if let Some(watched) = &self.hooks.watched
-                && let Err(error) = self.keepalive.apply(&*watched.socket, settings.typed().tcp)
+                && let Some(socket) = watched.link.own_socket()
+                && let Err(error) = self.keepalive.apply(&**socket, settings.typed().tcp)
             {
                 tracing::warn!(%error, "cannot set the TCP options of a client's connection");
             }

@@ -1,0 +1,149 @@
+//! [`WebEntrance`]: the way into a listener for clients that come by HTTP or WebSocket.
+//!
+//! The HTTP server owns such a client's socket, and speaks PostgreSQL's protocol for it over a stream in memory. The facts that the
+//! access rules need are in a [`WebClient`]. Only this file can make one, and its channel is always [`Channel::Web`]. So no caller of the
+//! entrance can obtain a session without a password.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+
+use alluvium_base::error::SqlError;
+use alluvium_types::functions::system::access::Encryption;
+use bytes::BytesMut;
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::proxy::{self, Channel, Origin};
+use crate::socket::{ClientStream, Socket};
+use crate::startup::{OpeningError, TLS_HANDSHAKE, fill};
+use crate::tls::{Stream, Tls};
+use crate::trusted_proxies::TrustedProxies;
+use crate::{Front, limits, shutting_down};
+
+/// The number of new connections that can wait for the listener's task. Further callers wait for room.
+const QUEUED_ARRIVALS: usize = 64;
+
+/// The way into one listener for web clients. It may outlive the listener, and does not keep the SQL server alive.
+pub struct WebEntrance {
+    arrivals: mpsc::Sender<Arrival>,
+    proxies: Arc<TrustedProxies>,
+    requires_proxy: bool,
+    tls: Option<watch::Receiver<Arc<Tls>>>,
+}
+
+/// The client of one TCP connection to the HTTP port.
+pub struct WebClient {
+    origin: Origin,
+    /// The address to which the client has connected.
+    reached: SocketAddr,
+    encryption: Option<Encryption>,
+    socket: Arc<Socket>,
+}
+
+/// The client's end of a connection that speaks PostgreSQL's protocol, from the start-up packet on.
+pub struct WebConnection {
+    /// The bytes to and from the server. The server always asks for the password in clear text.
+    pub stream: DuplexStream,
+    /// The guard that must be kept as long as `stream`.
+    pub interest: Interest,
+    /// Resolves when the session has ended, and no longer counts against any limit on connections.
+    pub ended: oneshot::Receiver<()>,
+}
+
+/// The sign that the answers of a [`WebConnection`] are still wanted. Dropping it ends the running statement.
+pub struct Interest {
+    _counted: Arc<()>,
+}
+
+/// The server's end of a [`WebConnection`].
+pub(crate) struct WebStream {
+    pub(crate) bytes: DuplexStream,
+    pub(crate) interest: Weak<()>,
+    pub(crate) client: Arc<WebClient>,
+}
+
+/// A connection on its way to the listener's task.
+pub(crate) struct Arrival {
+    stream: WebStream,
+    ended: oneshot::Sender<()>,
+}
+
+impl WebEntrance {
+    pub(crate) fn new(front: &Front) -> (WebEntrance, mpsc::Receiver<Arrival>) {
+        let (arrivals, receiver) = mpsc::channel(QUEUED_ARRIVALS);
+        let entrance = WebEntrance {
+            arrivals,
+            proxies: front.proxies.clone(),
+            requires_proxy: front.config.proxy_protocol,
+            tls: front.config.tls.clone(),
+        };
+        (entrance, receiver)
+    }
+
+    /// Reads the PROXY header and runs the TLS handshake of a new connection, if it begins with them. Returns the stream that
+    /// carries HTTP, and its client. The caller must limit the time that this takes.
+    pub async fn accept(
+        &self,
+        socket: TcpStream,
+    ) -> io::Result<(impl AsyncRead + AsyncWrite + Unpin + Send + use<>, Arc<WebClient>)> {
+        let peer = socket.peer_addr()?;
+        let reached = socket.local_addr()?;
+        socket.set_nodelay(true)?;
+        let mut plain = ClientStream::new(socket)?;
+        let mut input = BytesMut::with_capacity(1024);
+        let policy = proxy::Policy { is_trusted: self.proxies.contains(peer.ip()), is_required: self.requires_proxy };
+        let mut origin = match proxy::origin(&mut plain, &mut input, peer, policy).await {
+            Ok(origin) => origin.ok_or(io::ErrorKind::UnexpectedEof)?,
+            Err(OpeningError::Io(error)) => return Err(error),
+            Err(OpeningError::Tell(error)) => return Err(io::Error::other(error)),
+        };
+        origin.channel = Channel::web(peer);
+        let begins_handshake = fill(&mut plain, &mut input, 1).await? && input[0] == TLS_HANDSHAKE;
+        plain.put_back(input.to_vec());
+        let socket = plain.socket().clone();
+        let acceptor = self.tls.as_ref().filter(|_| begins_handshake).map(|tls| tls.borrow().acceptor());
+        let stream = match acceptor {
+            Some(acceptor) => Stream::Encrypted(Box::new(acceptor.accept(plain).await?), None),
+            None => Stream::Plain(plain),
+        };
+        let client = WebClient { origin, reached, encryption: stream.encryption(), socket };
+        Ok((stream, Arc::new(client)))
+    }
+
+    /// Opens a connection for a client. Fails with 57P03 if the listener has stopped.
+    pub async fn connect(&self, client: &Arc<WebClient>) -> Result<WebConnection, SqlError> {
+        let (stream, bytes) = tokio::io::duplex(limits::OUTPUT_FLUSH_BYTES);
+        let (sender, ended) = oneshot::channel();
+        let counted = Arc::new(());
+        let served = WebStream { bytes, interest: Arc::downgrade(&counted), client: client.clone() };
+        self.arrivals.send(Arrival { stream: served, ended: sender }).await.map_err(|_| shutting_down())?;
+        Ok(WebConnection { stream, interest: Interest { _counted: counted }, ended })
+    }
+}
+
+impl WebClient {
+    pub(crate) fn origin(&self) -> &Origin {
+        &self.origin
+    }
+
+    pub(crate) fn encryption(&self) -> Option<&Encryption> {
+        self.encryption.as_ref()
+    }
+
+    pub(crate) fn socket(&self) -> &Arc<Socket> {
+        &self.socket
+    }
+}
+
+impl Arrival {
+    /// Serves the connection to its end.
+    pub(crate) async fn serve(self, front: Arc<Front>) {
+        let peer = self.stream.client.origin.client;
+        let reached = self.stream.client.reached.to_string();
+        front.connection(Stream::Web(self.stream), peer, reached).await;
+        // There is no receiver if the client has left.
+        let _ = self.ended.send(());
+    }
+}
