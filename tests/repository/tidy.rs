@@ -44,6 +44,7 @@ const CRATES: &[&str] = &[
     "compute/columnar",
     "compute/failover",
     "compute/wire",
+    "compute/http",
     "compute/node",
     "control/import",
     "control/api",
@@ -117,6 +118,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
         &["base", "syntax", "types", "catalog", "planner", "executor", "settings", "ddl", "plpgsql", "session", "rand"],
     ),
     ("compute/wire", &["compute", "storage", "logstore", "pageserver", "datafusion", "arrow"]),
+    ("compute/http", &["session", "catalog", "compute", "storage", "logstore", "pageserver", "reqwest"]),
     ("control/api", &["logstore", "transport", "tonic", "base", "session", "compute", "raft", "datafusion", "arrow"]),
     ("compute/node", &["columnar", "wire", "clap", "rand", "tonic", "axum"]),
     ("compute/frontend", &["clap"]),
@@ -154,6 +156,11 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
         "logstore/src/state_machine",
         &["std::fs", "std::thread", "tokio::", "Instant::now"],
         "the state machine does no I/O",
+    ),
+    (
+        "compute/http/src",
+        &["TcpStream::connect", "lookup_host"],
+        "the HTTP port contacts no address that a client names",
     ),
     ("compute/engine/src", &["std::fs::", "tokio::fs"], "compute keeps no durable local state"),
     (

@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use alluvium_compute::SpillBound;
-use alluvium_frontend::{ColumnarLimits, FrontSettings};
+use alluvium_frontend::{ColumnarLimits, FrontSettings, Port};
+use alluvium_http::AllowedOrigin;
 use alluvium_node::{SlotLimits, SqlSettings};
-use alluvium_process::{CommandError, command_error, size};
+use alluvium_process::{CommandError, command_error, shell, size};
 use alluvium_wire::{Authentication, TrustedProxy};
 use clap::Args;
+use parking_lot::Mutex;
 
 use crate::options::access::AccessArguments;
 use crate::options::autovacuum::AutovacuumArguments;
@@ -21,6 +23,15 @@ pub struct FrontArguments {
     /// Address for PostgreSQL clients. Without --hba-file they authenticate with SCRAM-SHA-256, except for loopback clients of `alluvium dev`.
     #[arg(long, env = "ALLUVIUM_LISTEN", default_value = "127.0.0.1:5432")]
     pub listen: SocketAddr,
+
+    /// Address for SQL over HTTP and WebSocket, the protocol of Neon's serverless driver. Its clients always need a password. A
+    /// non-loopback address requires --tls-certificate. Default: off.
+    #[arg(long, env = "ALLUVIUM_HTTP_LISTEN")]
+    pub http_listen: Option<SocketAddr>,
+
+    /// Web pages that may use --http-listen: a comma-separated list of origins such as `https://app.example.com`. Default: none.
+    #[arg(long, env = "ALLUVIUM_HTTP_ORIGINS", value_delimiter = ',')]
+    pub http_origins: Vec<AllowedOrigin>,
 
     /// Maximum number of concurrent connections.
     #[arg(long, env = "ALLUVIUM_MAX_CONNECTIONS", default_value_t = 500)]
@@ -130,6 +141,7 @@ impl FrontArguments {
             requires_tls: self.require_tls,
             proxy_protocol: self.proxy_protocol,
             trusted_proxies: self.trusted_proxies(),
+            http_origins: self.http_origins.clone(),
             initial_password_file: self.initial_password_file.clone(),
             branch_computes: self.branch_computes,
             branch_memory_bytes: self.branch_memory,
@@ -147,6 +159,18 @@ impl FrontArguments {
                 log_slow_statements: self.log_slow_statements,
             },
         })
+    }
+
+    /// Opens the port of `--http-listen`, if that option is given. The result has the address that was bound.
+    pub async fn bind_http(&self, settings: &FrontSettings) -> Result<Option<Port>, CommandError> {
+        let Some(wanted) = self.http_listen else { return Ok(None) };
+        if !wanted.ip().is_loopback() && settings.access.tls.is_none() {
+            return Err(command_error!(
+                "--http-listen needs a loopback address or --tls-certificate, because requests carry passwords"
+            ));
+        }
+        let (listener, address) = shell::bind(wanted, "--http-listen").await?;
+        Ok(Some(Port { address, is_shared: false, listener: Mutex::new(Some(listener)) }))
     }
 
     /// Threads that may block at a time: one for each connection, and the engine's own.

@@ -175,6 +175,8 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     // Also on loopback: a proxy on this machine would make every client a superuser.
     let settings = arguments.front.open(Authentication::ScramSha256)?;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
+    let http_port = arguments.front.bind_http(&settings).await?;
+    let http_url = http_port.as_ref().map(|port| settings.http_url(port.address));
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let directory = DataDirectory::open(&arguments.temp_dir)?;
     let roles = arguments.roles();
@@ -289,7 +291,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     };
     tokio::spawn(resizer.run());
     tokio::spawn(load::tell(record.clone()));
-    tokio::spawn(banner(record.subscribe(), address, admin_address));
+    tokio::spawn(banner(record.subscribe(), address, http_url, admin_address));
 
     let lineage = *timeline.lineage();
     let process = ComputeProcess {
@@ -302,6 +304,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     let host = PostgresHost {
         process: Arc::new(process),
         port: Port { address, is_shared: false, listener: Mutex::new(Some(listener)) },
+        http_port,
         peer_address,
         temporary,
         operator_memory_bytes,
@@ -339,7 +342,12 @@ fn open_without_waiting(s3: &S3Arguments, url: &str) -> Result<ObjectStore, Comm
 }
 
 /// Prints the compute's addresses once, when it is ready to serve its role or to be assigned one.
-async fn banner(mut node: watch::Receiver<Node>, address: SocketAddr, admin_address: SocketAddr) {
+async fn banner(
+    mut node: watch::Receiver<Node>,
+    address: SocketAddr,
+    http_url: Option<String>,
+    admin_address: SocketAddr,
+) {
     let is_ready = |node: &Node| node.state.serves() || node.state == NodeState::Idle;
     let Ok(state) = node.wait_for(is_ready).await.map(|node| node.state) else { return };
     let is_ready = match state {
@@ -349,5 +357,8 @@ async fn banner(mut node: watch::Receiver<Node>, address: SocketAddr, admin_addr
     };
     say!("\n  Alluvium {} {is_ready}\n", env!("CARGO_PKG_VERSION"));
     say!("    psql   postgresql://postgres@{address}/postgres");
+    if let Some(url) = http_url {
+        say!("    http   {url}");
+    }
     say!("    watch  http://{admin_address}/\n");
 }

@@ -118,6 +118,8 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
     let metrics = alluvium_control::metrics::install()?;
     let settings = arguments.front.open(arguments.authentication())?;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
+    let http_port = arguments.front.bind_http(&settings).await?;
+    let http_url = http_port.as_ref().map(|port| settings.http_url(port.address));
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let access = match &arguments.tokens {
         Some(path) => alluvium_admin::read_tokens(path)?,
@@ -230,6 +232,7 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
     let host = PostgresHost {
         process: process.clone(),
         port: Port { address, is_shared: false, listener: Mutex::new(None) },
+        http_port,
         peer_address: String::new(),
         temporary,
         // The quarter that neither the compute nor the page server nor the log has.
@@ -302,7 +305,7 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
     let started =
         Event::info("primary.started", "dev", format!("alluvium dev {} has started", env!("CARGO_PKG_VERSION")));
     events::record(&*log.metadata(), shell::clock_since_1970(), started).await;
-    banner(&arguments.data_dir, address, replicas.address, admin_address);
+    banner(&arguments.data_dir, address, replicas.address, http_url.as_deref(), admin_address);
 
     {
         let log_stopped = log.stopped();
@@ -335,11 +338,14 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn banner(data_dir: &Path, address: SocketAddr, reads: Option<SocketAddr>, admin: SocketAddr) {
+fn banner(data_dir: &Path, address: SocketAddr, reads: Option<SocketAddr>, http_url: Option<&str>, admin: SocketAddr) {
     say!("\n  Alluvium {} is ready.\n", env!("CARGO_PKG_VERSION"));
     say!("    psql   postgresql://postgres@{address}/postgres");
     if let Some(reads) = reads {
         say!("    reads  postgresql://postgres@{reads}/postgres");
+    }
+    if let Some(url) = http_url {
+        say!("    http   {url}");
     }
     say!("    data   {}", data_dir.display());
     say!("    watch  http://{admin}/\n");

@@ -95,6 +95,8 @@ async fn serve(arguments: StandbyArguments) -> Result<(), CommandError> {
     check_if_reachable(backups.objects()).await?;
     let settings = arguments.front.open(Authentication::ScramSha256)?;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
+    let http_port = arguments.front.bind_http(&settings).await?;
+    let http_url = http_port.as_ref().map(|port| settings.http_url(port.address));
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let directory = DataDirectory::open(&arguments.temp_dir)?;
     let secret = arguments.secret.read(&[])?;
@@ -139,7 +141,7 @@ async fn serve(arguments: StandbyArguments) -> Result<(), CommandError> {
     let access = alluvium_admin::tier_access(&secret, admin_address);
     let admin = AdminServer { port, metrics, access, directory: Some(arguments.temp_dir) };
     admin.serve(Arc::new(StandbyTiers { tiers, follower: follower.clone() }), routes);
-    tokio::spawn(banner(record.subscribe(), address, admin_address));
+    tokio::spawn(banner(record.subscribe(), address, http_url, admin_address));
 
     // A task of its own: the host blocks while it opens the catalog.
     let mut following = tokio::spawn({
@@ -163,6 +165,7 @@ async fn serve(arguments: StandbyArguments) -> Result<(), CommandError> {
         let host = PostgresHost {
             process: Arc::new(process),
             port: Port { address, is_shared: false, listener: Mutex::new(Some(listener)) },
+            http_port,
             peer_address: String::new(),
             temporary,
             operator_memory_bytes: arguments.memory / 4,
@@ -178,10 +181,18 @@ async fn serve(arguments: StandbyArguments) -> Result<(), CommandError> {
 }
 
 /// Prints the addresses once, when clients are served.
-async fn banner(mut node: watch::Receiver<Node>, address: SocketAddr, admin_address: SocketAddr) {
+async fn banner(
+    mut node: watch::Receiver<Node>,
+    address: SocketAddr,
+    http_url: Option<String>,
+    admin_address: SocketAddr,
+) {
     if node.wait_for(|node| node.state.serves()).await.is_ok() {
         say!("\n  Alluvium {} regional standby is ready.\n", env!("CARGO_PKG_VERSION"));
         say!("    psql   postgresql://postgres@{address}/postgres");
+        if let Some(url) = http_url {
+            say!("    http   {url}");
+        }
         say!("    watch  http://{admin_address}/\n");
     }
 }

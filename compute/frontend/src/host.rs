@@ -1,7 +1,7 @@
 //! The host of a compute node: a TCP port, and the Postgres front end behind it.
 
 use std::net::SocketAddr;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use alluvium_admin::Registration;
 use alluvium_catalog::is_initialized;
 use alluvium_compute::Compute;
 use alluvium_failover::{ComputeNode, FrontEnd, Host, HostError, NodeError, Sessions};
+use alluvium_http::{Draining, HttpConfig};
 use alluvium_node::Services;
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_process::shell;
@@ -28,7 +29,7 @@ use tokio::task::JoinHandle;
 use crate::branches::{BranchSettings, Branches};
 use crate::process::{ComputeProcess, ServerSettings};
 
-/// The port at which Postgres clients reach a node.
+/// A port at which clients reach a node.
 pub struct Port {
     /// The address to listen at.
     pub address: SocketAddr,
@@ -46,6 +47,26 @@ impl Port {
             .map_or_else(|| shell::listen_at(self.address, self.is_shared), Ok)
             .map_err(HostError::other)
     }
+
+    /// Returns a second listener for the socket of an open port. It keeps the port open after a front end has closed the first.
+    pub(crate) fn duplicate_listener(&self) -> std::io::Result<TcpListener> {
+        TcpListener::from_std(self.duplicate_descriptor()?.into())
+    }
+
+    fn duplicate_descriptor(&self) -> std::io::Result<OwnedFd> {
+        self.listener.lock().as_ref().expect("the port has been opened").as_fd().try_clone_to_owned()
+    }
+
+    async fn wait_for_client(&self) -> Result<(), HostError> {
+        let cannot =
+            |error: std::io::Error| HostError::Step { context: "cannot wait for a client", source: error.into() };
+        // A second descriptor of the socket can be polled without accepting, and closed without closing the port.
+        let duplicate = self.duplicate_descriptor().map_err(cannot)?;
+        // SAFETY: an owned descriptor stays the same, and is open, for as long as it lives.
+        let duplicate = unsafe { AsyncFd::register_with_interest(duplicate, Interest::READABLE) };
+        duplicate.map_err(|error| cannot(error.into()))?.readable().await.map_err(cannot)?.retain_ready();
+        Ok(())
+    }
 }
 
 /// Everything that the front ends of a node need, whatever its role is.
@@ -54,6 +75,8 @@ pub struct PostgresHost {
     pub process: Arc<ComputeProcess>,
     /// The port for clients.
     pub port: Port,
+    /// The port for SQL over HTTP and WebSocket. It is open whenever `port` is.
+    pub http_port: Option<Port>,
     /// The address at which the node runs parts of other computes' queries.
     pub peer_address: String,
     /// The directory that sorts spill to.
@@ -63,6 +86,12 @@ pub struct PostgresHost {
     /// The settings of the computes that the primary of `main` starts for other branches. `None` if this node never
     /// becomes that primary.
     pub branches: Option<BranchSettings>,
+}
+
+impl PostgresHost {
+    fn ports(&self) -> impl Iterator<Item = &Port> {
+        std::iter::once(&self.port).chain(&self.http_port)
+    }
 }
 
 #[async_trait]
@@ -78,6 +107,7 @@ impl Host for PostgresHost {
         let branches = self.branches.clone().filter(|_| branch_name == MAIN_NAME && !compute.is_replica());
         let branches = branches.map(|settings| Branches::start(self.process.clone(), settings));
         let listener = self.port.take_listener()?;
+        let http_listener = self.http_port.as_ref().map(Port::take_listener).transpose()?;
         let settings = &self.process.settings;
         let own = ServerSettings {
             branch,
@@ -118,31 +148,32 @@ impl Host for PostgresHost {
         };
         let services = Services::start(&self.process.node, &server)?;
         let _observed = self.process.observatory.register(&wire.branch, compute, &server, wire.other_branches.clone());
+        let (serving, entrance) = alluvium_wire::serve_with_entrance(listener, server.clone(), wire, stopped.clone());
         // UNSUPERVISED: the task is the listener.
-        let serving = tokio::spawn(alluvium_wire::serve(listener, server.clone(), wire, stopped));
-        Ok(Front { server, stop, serving, services, _observed, branches })
+        let serving = tokio::spawn(serving);
+        let serving_http = http_listener.map(|listener| {
+            let config = HttpConfig::new(settings.http_origins.clone(), settings.max_connections);
+            // UNSUPERVISED: the task is the listener.
+            tokio::spawn(alluvium_http::serve(listener, entrance, config, stopped))
+        });
+        Ok(Front { server, stop, serving, serving_http, services, _observed, branches })
     }
 
     fn listen(&self) -> Result<(), HostError> {
-        let listener = self.port.take_listener()?;
-        *self.port.listener.lock() = Some(listener);
+        for port in self.ports() {
+            let listener = port.take_listener()?;
+            *port.listener.lock() = Some(listener);
+        }
         Ok(())
     }
 
     async fn wait_for_client(&self) -> Result<(), HostError> {
-        let cannot =
-            |error: std::io::Error| HostError::Step { context: "cannot wait for a client", source: error.into() };
-        // A second descriptor of the socket can be polled without accepting, and closed without closing the port.
-        let duplicate = self.port.listener.lock().as_ref().map(|listener| listener.as_fd().try_clone_to_owned());
-        let duplicate = duplicate.expect("the port has been opened").map_err(cannot)?;
-        // SAFETY: an owned descriptor stays the same, and is open, for as long as it lives.
-        let duplicate = unsafe { AsyncFd::register_with_interest(duplicate, Interest::READABLE) };
-        duplicate.map_err(|error| cannot(error.into()))?.readable().await.map_err(cannot)?.retain_ready();
-        Ok(())
+        let waits: Vec<_> = self.ports().map(|port| Box::pin(port.wait_for_client())).collect();
+        futures::future::select_all(waits).await.0
     }
 
     fn close_port(&self) {
-        *self.port.listener.lock() = None;
+        self.ports().for_each(|port| *port.listener.lock() = None);
     }
 
     async fn is_closed(&self, address: &str, patience: Duration) -> bool {
@@ -172,6 +203,7 @@ pub struct Front {
     server: Arc<Server>,
     stop: watch::Sender<Option<Duration>>,
     serving: JoinHandle<()>,
+    serving_http: Option<JoinHandle<Draining>>,
     services: Services,
     /// Shows the compute in the console.
     _observed: Registration,
@@ -200,6 +232,10 @@ impl FrontEnd for Front {
         if let Some(branches) = &self.branches {
             branches.stop().await;
         }
-        self.serving.await.map_err(HostError::context("the listener for SQL connections ended abnormally"))
+        self.serving.await.map_err(HostError::context("the listener for SQL connections ended abnormally"))?;
+        if let Some(serving) = self.serving_http {
+            serving.await.map_err(HostError::context("the listener for HTTP ended abnormally"))?.finish().await;
+        }
+        Ok(())
     }
 }

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::{Front, PostgresHost};
+use crate::{Front, Port, PostgresHost};
 
 /// The parts of the primary that outlive a restore.
 pub struct Primary {
@@ -38,7 +38,13 @@ impl Primary {
             let (branch, compute) = start_local_primary(&self.host.process.node.clients, &self.config).await?;
             let listener = self.listener.try_clone().and_then(TcpListener::from_std);
             *self.host.port.listener.lock() = Some(listener.context("cannot use the SQL port")?);
+            // The HTTP port also stays open between two front ends.
+            let next_listener = self.host.http_port.as_ref().map(Port::duplicate_listener).transpose();
+            let next_listener = next_listener.context("cannot use the HTTP port")?;
             let front = self.host.open(&compute, branch.id, MAIN_NAME)?;
+            if let Some(port) = &self.host.http_port {
+                *port.listener.lock() = next_listener;
+            }
             self.served.send_replace(Served {
                 branch_name: MAIN_NAME.to_owned(),
                 instance: PRIMARY.to_owned(),

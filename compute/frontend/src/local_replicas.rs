@@ -121,6 +121,7 @@ impl ReplicaSettings {
         let host = PostgresHost {
             process: self.process.clone(),
             port: Port { address, is_shared: true, listener: Mutex::new(None) },
+            http_port: None,
             peer_address,
             temporary,
             operator_memory_bytes: self.memory_bytes,

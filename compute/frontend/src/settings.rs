@@ -1,10 +1,12 @@
 //! The settings of all front ends of a process.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use alluvium_admin::Certificate;
 use alluvium_cluster::Node;
+use alluvium_http::AllowedOrigin;
 use alluvium_node::SqlSettings;
 use alluvium_process::{CommandError, Context, command_error};
 use alluvium_wire::{Authentication, LoginLimit, RulesFile, TrustedProxy};
@@ -26,6 +28,8 @@ pub struct FrontSettings {
     pub proxy_protocol: bool,
     /// The proxies that may pass the address of a client.
     pub trusted_proxies: Vec<TrustedProxy>,
+    /// The origins of the web pages that may use the HTTP port.
+    pub http_origins: Vec<AllowedOrigin>,
     /// The file with the first password of the role `postgres`. Without it, `ALLUVIUM_INITIAL_PASSWORD` is read.
     pub initial_password_file: Option<PathBuf>,
     /// The maximum number of other branches that the primary of `main` serves at once.
@@ -40,6 +44,12 @@ pub struct FrontSettings {
 }
 
 impl FrontSettings {
+    /// Returns the URL to which clients of the HTTP port at `address` send their queries.
+    pub fn http_url(&self, address: SocketAddr) -> String {
+        let scheme = if self.access.tls.is_some() { "https" } else { "http" };
+        format!("{scheme}://{address}/sql")
+    }
+
     /// Returns the initial password of the role `postgres`.
     pub(crate) fn initial_password(&self) -> Result<Option<String>, CommandError> {
         let password = match &self.initial_password_file {

@@ -1,0 +1,20 @@
+//! The limits of the HTTP port. `docs/reference/limits.md` lists them for users.
+
+use std::time::Duration;
+
+/// The maximum size of the request line and the headers together.
+pub const HEAD_BYTES: usize = 64 << 10;
+/// The maximum size of the body of a request.
+pub const REQUEST_BYTES: usize = 64 << 20;
+/// The maximum size of an answer, as JSON.
+pub const ANSWER_BYTES: usize = 64 << 20;
+/// The size at which a field of an error is truncated. A message can quote a value of any size.
+pub const ERROR_FIELD_BYTES: usize = 64 << 10;
+/// The maximum number of queries in a batch.
+pub const QUERIES: usize = 1_000;
+/// The number of connections that are kept open between requests, for each session that the server allows.
+pub const KEPT_PER_SESSION: usize = 8;
+/// The usual value of [`crate::HttpConfig::timeout`].
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+/// The room for one read from a session or from a WebSocket.
+pub const READ_BYTES: usize = 16 << 10;
