@@ -54,6 +54,11 @@ fn wire() {
 }
 
 #[test]
+fn http() {
+    Target { name: "http", function: targets::http, has_header: true, corpus: corpus("http") }.run(10_000);
+}
+
+#[test]
 fn replication() {
     Target { name: "replication", function: targets::replication, has_header: true, corpus: corpus("replication") }
         .run(30_000);

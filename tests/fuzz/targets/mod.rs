@@ -6,6 +6,7 @@
 mod change;
 mod client;
 mod copy;
+mod http;
 #[cfg(feature = "columnar")]
 mod parquet;
 mod pgp;
@@ -27,6 +28,7 @@ use alluvium_session::Server;
 pub use change::{change, change_form};
 pub use client::client;
 pub use copy::copy;
+pub use http::http;
 pub use pgp::pgp;
 pub use replication::replication;
 pub use values::{binary_form, binary_input, text_input};
