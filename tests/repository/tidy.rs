@@ -269,7 +269,11 @@ fn dependencies(manifest: &str) -> BTreeMap<String, BTreeSet<String>> {
             section = name.trim_matches(['[', ']']).to_owned();
         } else if section.ends_with("dependencies") && !line.is_empty() && !line.starts_with('#') {
             let end = line.find(|character: char| !(character.is_alphanumeric() || "-_".contains(character)));
-            let name = line[..end.unwrap_or(line.len())].trim_start_matches("alluvium-");
+            let name = match &line[..end.unwrap_or(line.len())] {
+                // This public crate would be taken for `alluvium-http`.
+                "http" => "http (public)",
+                name => name.trim_start_matches("alluvium-"),
+            };
             found.entry(section.clone()).or_default().insert(name.to_owned());
         }
     }
