@@ -60,6 +60,7 @@ use std::time::Duration;
 use access::ClearPasswords;
 pub use access::{LoginLimit, RulesFile};
 use alluvium_base::error::{SqlError, SqlState};
+use alluvium_catalog::POSTGRES_DATABASE_OID;
 use alluvium_monitoring::audit::AuditEvent;
 use alluvium_session::{ConnectionRequest, Server, Severity};
 use alluvium_types::text::encoding::Encoding;
@@ -460,7 +461,11 @@ impl Front {
         let encryption = stream.encryption();
         let system_user = demand.system_user(&user, encryption.as_ref());
         let request = ConnectionRequest { user, database, settings, client, server, secret, encryption, system_user };
-        let session = tokio::task::block_in_place(|| target.connect(request))?;
+        let session = match has_catalogs_at_hand(target, &request.database) {
+            // A blocking section would wake another thread for each login, and an HTTP client logs in for each request.
+            true => target.connect(request)?,
+            false => tokio::task::block_in_place(|| target.connect(request))?,
+        };
         if is_replication {
             tokio::task::block_in_place(|| alluvium_replication::begin_replication(&session))?;
         }
@@ -511,6 +516,13 @@ impl Front {
             }
         }
     }
+}
+
+/// Whether a session in this database can begin without reading a catalog.
+fn has_catalogs_at_hand(server: &Server, database: &str) -> bool {
+    let is_at_hand = |oid| server.catalogs.version_at_hand(oid).is_some();
+    let shared = server.catalogs.last_read(POSTGRES_DATABASE_OID).filter(|_| is_at_hand(POSTGRES_DATABASE_OID));
+    shared.is_some_and(|shared| shared.database_by_name(database).is_some_and(|database| is_at_hand(database.oid)))
 }
 
 fn shutting_down() -> SqlError {
