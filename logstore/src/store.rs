@@ -32,6 +32,7 @@ use crate::core::{CoreConfig, FetchRequest};
 use crate::disk::Disk;
 use crate::disk::encrypted::with_keys;
 use crate::disk::local::LocalDisk;
+use crate::disk::unsynced::UnsyncedDisk;
 use crate::node::committed_tail::CommittedTail;
 use crate::node::shared::{Running, SharedNode};
 use crate::node::{ClusterView, Node, NodeConfig, Read, Reply, SyncRequest};
@@ -347,6 +348,12 @@ impl LogStore {
     /// Opens (or begins) the log of a cluster of one, or of a node whose peers are reached otherwise.
     pub fn open(config: LogStoreConfig) -> Result<LogStore, OpenError> {
         Self::open_with_transport(config, Box::new(NoPeers))
+    }
+
+    /// Begins a single-node log that is never synced, in an empty directory. See [`UnsyncedDisk`].
+    pub fn begin_unsynced(config: LogStoreConfig) -> Result<LogStore, OpenError> {
+        let disk = UnsyncedDisk::new(&config.data_dir).map_err(|source| directory_error(&config, source))?;
+        Self::open_on(config, Arc::new(disk), Box::new(NoPeers))
     }
 
     /// Opens a member of a cluster.

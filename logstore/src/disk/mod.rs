@@ -8,6 +8,7 @@ mod direct;
 pub mod encrypted;
 pub mod local;
 pub mod simulated;
+pub mod unsynced;
 
 use std::io;
 use std::sync::Arc;

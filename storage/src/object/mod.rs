@@ -5,7 +5,8 @@
 //! 1. An object other than a manifest is written once, under a key with a single writer, so a put may be repeated.
 //! 2. Objects that change, change by [`ObjectStore::swap`] only. Their bytes name their writer and differ with every
 //!    change, so that reading them back tells whether a doubtful write took effect.
-//! 3. A put counts when it returns: locally the file and its directory have been synced by then.
+//! 3. A put counts when it returns: locally the file and its directory have been synced by then, except in
+//!    [`ObjectStore::unsynced`].
 //! 4. Correctness never depends on [`ObjectStore::list`].
 //! 5. Offsets, lengths and comparisons are those of the content, also where the store is encrypted.
 
@@ -20,6 +21,7 @@ mod durable_local;
 mod encrypted;
 mod error;
 mod foreign;
+mod isolation;
 mod probe;
 mod retry;
 mod s3;
@@ -45,6 +47,7 @@ pub use encrypted::{KeyRing, RING_OBJECTS, RingStatus};
 pub use error::ObjectError;
 pub use finding::{Finding, FindingSink};
 pub use foreign::ForeignObject;
+pub use isolation::forbid_buckets;
 pub use probe::ProbeError;
 pub use retry::RetryPolicy;
 pub use s3::{CreateBucketError, S3Credentials, S3CredentialsError, S3Options, create_bucket};
@@ -127,6 +130,13 @@ impl ObjectStore {
     /// A store that lives as long as this value and its clones.
     pub fn memory(retry: RetryPolicy) -> ObjectStore {
         ObjectStore::new(Arc::new(object_store::memory::InMemory::new()), Path::default(), retry)
+    }
+
+    /// A store in a local directory that is never synced. It suits only data that does not outlive the process.
+    pub fn unsynced(directory: &std::path::Path, retry: RetryPolicy) -> Result<ObjectStore, ObjectError> {
+        let local = DurableLocal::open_with(directory, |_| Ok(()));
+        let local = local.map_err(|error| ObjectError::from_put(&directory.to_string_lossy(), error))?;
+        Ok(ObjectStore::new(Arc::new(local), Path::default(), retry))
     }
 
     /// A store whose reads and writes all fail at once, with a transient error that gives `reason`.

@@ -116,6 +116,7 @@ pub(super) fn open(
     bucket: &str,
     options: &S3Options,
 ) -> Result<AmazonS3, ObjectError> {
+    super::isolation::check().map_err(|error| ObjectError::Url { url: url.to_owned(), reason: error.to_string() })?;
     install_tls();
     let timeout = format!("{}ms", options.request_timeout.unwrap_or(REQUEST_TIMEOUT).as_millis());
     let mut builder = base

@@ -6,6 +6,9 @@ use crate::object::{ObjectError, S3CredentialsError};
 /// The reason why a bucket cannot be opened. It never quotes the credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum BucketError {
+    /// The process has called [`crate::object::forbid_buckets`].
+    #[error("a temporary server cannot use buckets")]
+    Forbidden,
     /// The URL does not belong to a supported provider.
     #[error("the URL must begin with s3://, gs:// or az://")]
     UnknownScheme,

@@ -88,6 +88,7 @@ impl Bucket {
     }
 
     fn client(&self) -> Result<(Client, Path), BucketError> {
+        super::isolation::check()?;
         // Addresses are shown, so they must have no place for a password or a signature.
         if self.endpoint.iter().chain([&self.url]).any(|address| address.contains(['@', '?', '#'])) {
             return Err(BucketError::UnsafeAddress);
