@@ -14,7 +14,7 @@ use alluvium_cluster::health::events;
 use alluvium_cluster::health::events::Event;
 use alluvium_cluster::{Computes, Node, NodeState, Storage};
 use alluvium_compute::ComputeConfig;
-use alluvium_control::admin::{Access, Admin};
+use alluvium_control::admin::{Access, Admin, Restart};
 use alluvium_failover::{Clients, register_local_primary};
 use alluvium_frontend::local_primary::Primary;
 use alluvium_frontend::local_replicas::{MAX_REPLICAS, ReplicaSettings};
@@ -35,7 +35,7 @@ use alluvium_transport::secret::Secret;
 use alluvium_wire::Authentication;
 use clap::Args;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
 
 use crate::options::backpressure::BackpressureArguments;
@@ -278,11 +278,13 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
     };
     let api = alluvium_admin::api("dev", log.client(), log.metadata(), pages.clone(), access.clone());
     let storage = Storage::new(log.client(), log.metadata(), pages.clone(), shell::clock_since_1970);
+    let (restarts, mut restart_queue) = mpsc::channel(1);
     let api = Admin {
         computes: Arc::new(computes().of_one_process(most_replicas)),
         storage: Arc::new(storage.of_one_process()),
         backups,
         write_address: Some(shell::reachable(address)),
+        restarts: Some(restarts),
         ..api
     };
     tokens::report_dev(log.client());
@@ -317,9 +319,13 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
                 reason = &mut archiving => return Err(reason),
                 reason = &mut log_stopped => return Err(command_error!("the log service has stopped: {reason}")),
                 ended = &mut placing => return Err(ended?.into()),
-                () = serving.branch.renamed() => {}
+                () = serving.branch.renamed() => serving = primary.reopen(serving).await?,
+                Some(Restart { branch, done }) = restart_queue.recv() => {
+                    serving = primary.restart(serving, &branch).await?;
+                    // The caller may have disconnected.
+                    let _ = done.send(());
+                }
             }
-            serving = primary.reopen(serving).await?;
         }
     }
     drop(archiving);

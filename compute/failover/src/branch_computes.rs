@@ -80,6 +80,12 @@ fn unavailable(reason: impl ToString) -> OpenError {
 type Opened<H> = Result<Arc<<H as BranchHost>::Server>, OpenError>;
 type Login<H> = (String, oneshot::Sender<Opened<H>>);
 
+/// A request to stop the compute of one branch.
+struct Restart {
+    name: String,
+    done: oneshot::Sender<()>,
+}
+
 struct Running<S> {
     name: String,
     compute: Arc<Compute>,
@@ -109,6 +115,7 @@ struct Shared<H: BranchHost> {
 pub struct BranchComputes<H: BranchHost> {
     shared: Arc<Shared<H>>,
     logins: mpsc::Sender<Login<H>>,
+    restarts: mpsc::Sender<Restart>,
 }
 
 impl<H: BranchHost> BranchComputes<H> {
@@ -124,7 +131,8 @@ impl<H: BranchHost> BranchComputes<H> {
         let shared =
             Arc::new(Shared { host, clients, computes, limits, running: Mutex::default(), stop: Notify::new() });
         let (logins, queue) = mpsc::channel(MAX_QUEUED_LOGINS);
-        (BranchComputes { shared: shared.clone(), logins }, shared.run(queue))
+        let (restarts, restart_queue) = mpsc::channel(1);
+        (BranchComputes { shared: shared.clone(), logins, restarts }, shared.run(queue, restart_queue))
     }
 
     /// The address of the primary of a branch's own instance; none if the branch has no instance or does not exist.
@@ -158,6 +166,14 @@ impl<H: BranchHost> BranchComputes<H> {
         running.values().filter(|running| running.is_in_use()).map(|running| running.server.clone()).collect()
     }
 
+    /// Ends the sessions of one branch, and stops its compute if it has one. The next login starts a new compute.
+    pub async fn restart(&self, name: &str) {
+        let (done, stopped) = oneshot::channel();
+        // Both steps fail only if the task has ended, and then it has stopped every compute.
+        let _ = self.restarts.send(Restart { name: name.to_owned(), done }).await;
+        let _ = stopped.await;
+    }
+
     /// Ends all sessions and stops all computes.
     pub async fn stop(&self) {
         self.shared.stop.notify_one();
@@ -166,7 +182,7 @@ impl<H: BranchHost> BranchComputes<H> {
 }
 
 impl<H: BranchHost> Shared<H> {
-    async fn run(self: Arc<Self>, mut logins: mpsc::Receiver<Login<H>>) {
+    async fn run(self: Arc<Self>, mut logins: mpsc::Receiver<Login<H>>, mut restarts: mpsc::Receiver<Restart>) {
         self.publish();
         let mut next_check = Instant::now() + CHECK_INTERVAL;
         loop {
@@ -176,6 +192,11 @@ impl<H: BranchHost> Shared<H> {
                 () = sleep_until(next_check) => {
                     self.check().await;
                     next_check = Instant::now() + CHECK_INTERVAL;
+                }
+                Some(Restart { name, done }) = restarts.recv() => {
+                    self.stop_where(|_, running| running.name == name).await;
+                    // The caller may have stopped waiting.
+                    let _ = done.send(());
                 }
                 login = logins.recv() => match login {
                     Some((name, reply)) if !reply.is_closed() => drop(reply.send(self.open(&name).await)),

@@ -154,6 +154,11 @@ impl Branches {
         self.computes.stop().await;
     }
 
+    /// Ends the sessions of one branch. Its next login gets a new compute.
+    pub async fn restart(&self, name: &str) {
+        self.computes.restart(name).await;
+    }
+
     fn refusal(&self, name: &str, error: OpenError) -> SqlError {
         match error {
             OpenError::NotFound => {

@@ -208,7 +208,7 @@ pub struct Front {
     /// Shows the compute in the console.
     _observed: Registration,
     /// The computes that this front end starts for other branches.
-    branches: Option<Arc<Branches>>,
+    pub(crate) branches: Option<Arc<Branches>>,
 }
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! The primary of `alluvium dev`. It serves the branch named `main`, and starts again after a restore in place.
+//! The primary of `alluvium dev`. It serves the branch named `main`, and starts again after a restore in place or on request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,12 +56,26 @@ impl Primary {
         })
     }
 
+    /// Replaces the compute of a branch. The computes of all other branches end with that of `main`, as they do in a cluster.
+    pub async fn restart(&self, serving: Serving, branch: &str) -> Result<Serving, CommandError> {
+        tracing::info!(branch, "restarting a compute on request; terminating its sessions");
+        if branch != MAIN_NAME {
+            serving.front.branches.as_ref().expect("the primary of main hosts the branches").restart(branch).await;
+            return Ok(serving);
+        }
+        self.replace(serving).await
+    }
+
     /// Stops serving a branch that an in-place restore has renamed, and opens the branch that replaced it.
     pub async fn reopen(&self, serving: Serving) -> Result<Serving, CommandError> {
         tracing::info!("branch {MAIN_NAME} was restored; terminating its sessions");
+        self.replace(serving).await
+    }
+
+    async fn replace(&self, serving: Serving) -> Result<Serving, CommandError> {
         self.served.send_modify(|served| (served.compute, served.server) = (None, None));
         serving.front.stop(Duration::ZERO).await?;
-        // The restore has fenced it. Commits that are not durable have not been acknowledged.
+        // A restore may have fenced it. Commits that are not durable have not been acknowledged.
         let _ = serving.compute.shutdown().await;
         self.open().await
     }

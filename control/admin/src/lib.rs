@@ -89,7 +89,15 @@ pub fn api(
     let computes = Computes::new(log.clone(), metadata.clone(), WallClock::default());
     let backups = Service::new(log.clone(), metadata.clone(), None, None, Arc::new(without_backups::NoInspector));
     let storage = Arc::new(Storage::new(log, metadata, pages, shell::clock_since_1970));
-    Admin { cluster: cluster.to_owned(), computes: Arc::new(computes), storage, backups, access, write_address: None }
+    Admin {
+        cluster: cluster.to_owned(),
+        computes: Arc::new(computes),
+        storage,
+        backups,
+        access,
+        write_address: None,
+        restarts: None,
+    }
 }
 
 /// The HTTP server of one process.

@@ -267,8 +267,13 @@ pub(super) async fn restore_branch(
     bytes: Bytes,
 ) -> Answer {
     admin.check(&headers, Scope::Operate, &cluster)?;
+    // The router cannot tell the verbs apart, because they are part of the last segment.
+    if let Some(name) = target.strip_suffix(":restart") {
+        Query::parse_immediate(query.as_deref(), &[])?;
+        return super::restart::restart_branch(&admin, name).await;
+    }
     let Some(name) = target.strip_suffix(":restore").map(str::to_owned) else {
-        let message = format!("POST needs a verb after the name: {target}:restore");
+        let message = format!("POST needs a verb after the name: {target}:restore or :restart");
         return Err(ErrorBody::new(StatusCode::NOT_FOUND, "NOT_FOUND", message));
     };
     Query::parse_immediate(query.as_deref(), &[])?;

@@ -16,6 +16,7 @@ mod query;
 #[cfg(test)]
 mod reference_tests;
 mod resource;
+mod restart;
 mod restore_points;
 mod retention;
 mod stores;
@@ -54,6 +55,7 @@ pub use resource::{
     AutoScalingConfig, Availability, Branch, Cluster, InstanceResource, Node, OperationMetadata, OperationResource,
     PageServer, ReadPoolConfig, Retention,
 };
+pub use restart::Restart;
 pub use restore_points::{RestorePoint, RestorePoints};
 pub use retention::{Lease, Leases, LostHistory, RetentionChange, RetentionEffect, RetentionPolicy};
 use serde::Serialize;
@@ -76,6 +78,8 @@ pub struct Admin {
     /// The `host:port` at which clients reach the primary of `main`. With `None`, the address that the compute
     /// advertises is used.
     pub write_address: Option<String>,
+    /// The queue of requests to restart a branch, if this process runs the computes of all branches.
+    pub restarts: Option<tokio::sync::mpsc::Sender<Restart>>,
 }
 
 type Shared = State<Arc<Admin>>;

@@ -90,6 +90,7 @@ impl Modify for Bearer {
         super::branches::create_branch,
         super::branches::update_branch,
         super::branches::restore_branch,
+        super::restart::restart_branch,
         super::branches::delete_branch,
         super::branches::protect_branch,
         super::branches::unprotect_branch,
