@@ -235,6 +235,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
         compute: compute.clone(),
         process_memory_bytes: arguments.memory,
         temporary: directory.emptied("branches")?,
+        are_replicas: false,
     };
     let peer_address = record.peer_address.clone();
     let record = watch::Sender::new(record);

@@ -228,6 +228,7 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
         compute: compute_config.clone(),
         process_memory_bytes: arguments.memory,
         temporary: directory.emptied("tmp-branches")?,
+        are_replicas: false,
     };
     let host = PostgresHost {
         process: process.clone(),
@@ -259,6 +260,8 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
         process: process.clone(),
         listen: arguments.read_listen,
         memory_bytes: arguments.memory / 16,
+        process_memory_bytes: arguments.memory,
+        nodes: MAX_REPLICAS,
         spill_bound: arguments.front.spill_bound(),
     };
     let record = watch::Sender::new(Node {

@@ -1,6 +1,8 @@
 //! Computes for branches without an instance. They run in the process of the primary of `main`, start at the first login
 //! that asks for their branch, and stop when unused. So one address reaches every branch, and a branch needs no node.
 //!
+//! A read replica of `alluvium dev` reaches the other branches in the same way, through computes that are replicas themselves.
+//!
 //! One task starts and stops all of them, so a client that disconnects cannot abandon a compute half way through its start.
 
 use std::collections::BTreeMap;
@@ -39,6 +41,11 @@ pub(crate) const MAX_QUEUED_LOGINS: usize = 64;
 pub trait BranchHost: Send + Sync + 'static {
     /// The front end of one compute. Each session holds a reference for as long as it lasts; the host holds none.
     type Server: Send + Sync + 'static;
+
+    /// Whether the computes are read replicas of their branches. Otherwise they are the primaries.
+    fn hosts_replicas(&self) -> bool {
+        false
+    }
 
     /// The settings of a compute that is about to start.
     fn configure(&self, branch: &Branch) -> Result<ComputeConfig, HostError>;
@@ -267,12 +274,17 @@ impl<H: BranchHost> Shared<H> {
         let checked = timeout(START_TIMEOUT, alluvium_compute::check_log(&*branch.log, &**pages, branch.id)).await;
         checked.map_err(|_| unavailable("no page server serves it"))?.map_err(unavailable)?;
         let config = self.host.configure(branch).map_err(unavailable)?;
-        // Without a silence limit the log is in this process, and there is no other writer.
-        if config.silence_limit.is_some() {
-            wait_for_other_writer(branch).await?;
-        }
         let clock = config.clock.clone();
-        let compute = Compute::start(config, branch.log.clone(), pages.clone()).await.map_err(unavailable)?;
+        let compute = if self.host.hosts_replicas() {
+            let following = timeout(START_TIMEOUT, Compute::follow(config, branch.log.clone(), pages.clone())).await;
+            following.map_err(|_| unavailable("its replica has not caught up"))?.map_err(unavailable)?
+        } else {
+            // Without a silence limit the log is in this process, and there is no other writer.
+            if config.silence_limit.is_some() {
+                wait_for_other_writer(branch).await?;
+            }
+            Compute::start(config, branch.log.clone(), pages.clone()).await.map_err(unavailable)?
+        };
         let server = match branch.is_closed().await {
             Ok(false) => self.host.open(&compute, branch).map_err(unavailable),
             Ok(true) => {
@@ -282,9 +294,12 @@ impl<H: BranchHost> Shared<H> {
         };
         match server {
             Ok(server) => {
-                let guard = Guard::new(self.clients.clone(), clock, branch.id, compute.positions().2);
                 let mut tasks = JoinSet::new();
-                tasks.spawn(guard.run(Arc::downgrade(&compute)));
+                // A replica dates no commits.
+                if !compute.is_replica() {
+                    let guard = Guard::new(self.clients.clone(), clock, branch.id, compute.positions().2);
+                    tasks.spawn(guard.run(Arc::downgrade(&compute)));
+                }
                 let name = branch.name.clone();
                 Ok(Running { name, compute, server: Arc::new(server), used: Instant::now(), _tasks: tasks })
             }
@@ -343,7 +358,10 @@ impl<H: BranchHost> Shared<H> {
     }
 
     fn publish(&self) {
-        gauge!("alluvium_branch_computes").set(self.running.lock().len() as f64);
+        // The gauge belongs to the primary, which runs in the same process as the replicas.
+        if !self.host.hosts_replicas() {
+            gauge!("alluvium_branch_computes").set(self.running.lock().len() as f64);
+        }
     }
 }
 

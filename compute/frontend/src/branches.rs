@@ -35,6 +35,8 @@ pub struct BranchSettings {
     pub process_memory_bytes: u64,
     /// The parent of each compute's temporary directory.
     pub temporary: PathBuf,
+    /// Whether the computes are read replicas. A node runs them only while its own compute is of the same kind.
+    pub are_replicas: bool,
 }
 
 impl BranchSettings {
@@ -69,6 +71,10 @@ impl SqlHost {
 
 impl BranchHost for SqlHost {
     type Server = Hosted;
+
+    fn hosts_replicas(&self) -> bool {
+        self.settings.are_replicas
+    }
 
     fn configure(&self, Branch { id, name, .. }: &Branch) -> Result<ComputeConfig, HostError> {
         let branch = *id;

@@ -83,8 +83,8 @@ pub struct PostgresHost {
     pub temporary: PathBuf,
     /// Memory of the hash tables of all statements together.
     pub operator_memory_bytes: u64,
-    /// The settings of the computes that the primary of `main` starts for other branches. `None` if this node never
-    /// becomes that primary.
+    /// The settings of the computes that this node starts for other branches while it serves `main`. `None` if it
+    /// never starts any.
     pub branches: Option<BranchSettings>,
 }
 
@@ -103,8 +103,11 @@ impl Host for PostgresHost {
     }
 
     fn open(&self, compute: &Arc<Compute>, branch: BranchId, branch_name: &str) -> Result<Front, HostError> {
-        // One place for each branch: two would fence each other.
-        let branches = self.branches.clone().filter(|_| branch_name == MAIN_NAME && !compute.is_replica());
+        // One place for the primary of each branch: two would fence each other.
+        let branches = self
+            .branches
+            .clone()
+            .filter(|others| branch_name == MAIN_NAME && others.are_replicas == compute.is_replica());
         let branches = branches.map(|settings| Branches::start(self.process.clone(), settings));
         let listener = self.port.take_listener()?;
         let http_listener = self.http_port.as_ref().map(Port::take_listener).transpose()?;
@@ -147,7 +150,9 @@ impl Host for PostgresHost {
             ..WireConfig::default()
         };
         let services = Services::start(&self.process.node, &server)?;
-        let _observed = self.process.observatory.register(&wire.branch, compute, &server, wire.other_branches.clone());
+        // The console writes to the branches that it opens.
+        let writable = wire.other_branches.clone().filter(|_| !compute.is_replica());
+        let _observed = self.process.observatory.register(&wire.branch, compute, &server, writable);
         let (serving, entrance) = alluvium_wire::serve_with_entrance(listener, server.clone(), wire, stopped.clone());
         // UNSUPERVISED: the task is the listener.
         let serving = tokio::spawn(serving);

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
 
-use crate::{ComputeProcess, Port, PostgresHost, fragments};
+use crate::{BranchSettings, ComputeProcess, Port, PostgresHost, fragments};
 
 /// The largest size of the pool.
 pub const MAX_REPLICAS: u32 = 8;
@@ -29,6 +29,10 @@ pub struct ReplicaSettings {
     pub listen: SocketAddr,
     /// The memory of each replica.
     pub memory_bytes: u64,
+    /// The value of `--memory`, which sizes the replicas of other branches.
+    pub process_memory_bytes: u64,
+    /// The number of nodes, up to [`MAX_REPLICAS`]. Each has a port and background tasks, even while it is idle.
+    pub nodes: u32,
     /// The bound on uncommitted writes on disk.
     pub spill_bound: SpillBound,
 }
@@ -48,13 +52,13 @@ pub struct Replicas {
 impl ReplicaSettings {
     /// The largest size of the pool for which the system allows enough threads.
     pub fn largest_size(&self) -> u32 {
-        for size in 1..=MAX_REPLICAS {
+        for size in 1..=self.nodes {
             if let Err(reason) = threads::check(1 + size, self.process.settings.max_connections) {
                 tracing::info!(%reason, "at most {} read replicas can run", size - 1);
                 return size - 1;
             }
         }
-        MAX_REPLICAS
+        self.nodes
     }
 
     /// Starts all nodes, and waits until `size` of them serve. `None`: as many as at the last start.
@@ -78,7 +82,7 @@ impl ReplicaSettings {
                 }
             };
             let mut nodes = Vec::new();
-            for number in 1..=MAX_REPLICAS {
+            for number in 1..=self.nodes {
                 nodes.push(self.node(format!("replica-{number}"), directory, address).await?);
             }
             let pool = LocalPool::start(computes, size, nodes).await;
@@ -118,6 +122,12 @@ impl ReplicaSettings {
             fragments::listen(None, loopback, &self.process.secret, served.subscribe()).await?.to_string();
         let record =
             Node { peer_address: peer_address.clone(), ..Node::new(shell::reachable(address), NodeState::Idle) };
+        let branches = BranchSettings {
+            compute: config.compute.clone(),
+            process_memory_bytes: self.process_memory_bytes,
+            temporary: directory.emptied(&format!("tmp-{}-branches", config.compute.name))?,
+            are_replicas: true,
+        };
         let host = PostgresHost {
             process: self.process.clone(),
             port: Port { address, is_shared: true, listener: Mutex::new(None) },
@@ -125,7 +135,7 @@ impl ReplicaSettings {
             peer_address,
             temporary,
             operator_memory_bytes: self.memory_bytes,
-            branches: None,
+            branches: Some(branches),
         };
         Ok(ComputeNode {
             host,
