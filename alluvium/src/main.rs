@@ -12,6 +12,8 @@ use alluvium_base::memory::Metered;
 use alluvium_process::{CommandError, Context, server_log};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use crate::roles::dev::temporary_options;
+
 /// The global allocator: jemalloc, in a wrapper that counts the memory of sessions. Bulk loads and large transactions
 /// allocate and free memory in bursts, on many threads. The C library's allocator retains much of that memory, far
 /// beyond `--memory`, whereas jemalloc returns it to the system.
@@ -49,6 +51,8 @@ struct Arguments {
 enum Command {
     /// Runs a whole database in one process, on a local directory.
     Dev(Box<roles::dev::DevArguments>),
+    /// Runs a command with a temporary database, which DATABASE_URL and the PG* variables name, and returns its status.
+    Run(roles::dev::wrapper::RunArguments),
     /// Runs one node of the log service.
     Logstore(roles::logstore::LogstoreArguments),
     /// Runs a page server, which replays the log into layers in the object store, or a compactor.
@@ -74,8 +78,10 @@ enum Command {
 
 /// The definition of the command line.
 fn command() -> clap::Command {
-    Arguments::command().mut_subcommands(|one| {
-        if one.get_name() == "ctl" { alluvium_ctl::arrange(one) } else { one.mut_args(options::headings::group) }
+    Arguments::command().mut_subcommands(|one| match one.get_name() {
+        "ctl" => alluvium_ctl::arrange(one),
+        "dev" => one.mut_args(options::headings::group).mut_args(temporary_options::restrict),
+        _ => one.mut_args(options::headings::group),
     })
 }
 
@@ -86,12 +92,21 @@ fn print_completions(shell: clap_complete::Shell) -> Result<(), CommandError> {
 }
 
 fn main() -> ExitCode {
+    let is_temporary = temporary_options::is_requested();
+    if is_temporary {
+        // SAFETY: the program has started no thread yet, and those of the allocator do not read the environment.
+        unsafe { temporary_options::forget_environment() };
+    }
     let matches = command().get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let is_server = !matches!(arguments.command, Command::Ctl(_) | Command::Completions { .. });
+    // A temporary server shares the terminal with the tests, so it logs as little as a client does.
+    let is_server =
+        !is_temporary && !matches!(arguments.command, Command::Run(_) | Command::Ctl(_) | Command::Completions { .. });
     let check = |()| matches.subcommand().map_or(Ok(()), |(_, matches)| options::exports::check_apart(matches));
+    let mut status = ExitCode::SUCCESS;
     let result = server_log::install(is_server).and_then(check).and_then(|()| match arguments.command {
         Command::Dev(arguments) => roles::dev::run(*arguments),
+        Command::Run(arguments) => roles::dev::wrapper::run(&arguments).map(|code| status = code),
         Command::Pageserver(arguments) => roles::pageserver::run(arguments),
         Command::Logstore(arguments) => roles::logstore::run(arguments),
         Command::Compute(arguments) => roles::compute::run(*arguments),
@@ -105,7 +120,7 @@ fn main() -> ExitCode {
         Command::Completions { shell } => print_completions(shell),
     });
     let code = match result {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => status,
         Err(error) => {
             server_log::fatal(&error);
             ExitCode::FAILURE

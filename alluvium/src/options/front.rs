@@ -149,6 +149,7 @@ impl FrontArguments {
             columnar: ColumnarLimits { memory_bytes: self.columnar_memory, disk_bytes: self.columnar_disk },
             #[cfg(not(feature = "columnar"))]
             columnar: ColumnarLimits { memory_bytes: Some(0), disk_bytes: None },
+            is_log_synced: true,
             sql: SqlSettings {
                 auto_analyze: self.autovacuum.settings()?,
                 slots: SlotLimits {

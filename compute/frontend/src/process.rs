@@ -72,6 +72,7 @@ impl ComputeProcess {
         let server = paths.fold(server, |server, (setting, path)| {
             server.with_default(setting, std::path::absolute(&path).unwrap_or(path).display().to_string())
         });
+        let server = if self.settings.is_log_synced { server } else { server.with_default("fsync", "off".to_owned()) };
         #[cfg(feature = "columnar")]
         let server = crate::columnar::add_engine(server, self, settings)?;
         Ok(Arc::new(server))

@@ -39,6 +39,8 @@ pub struct FrontSettings {
     pub branch_memory_bytes: Option<u64>,
     /// The limits of the columnar engine of a node's own compute.
     pub columnar: ColumnarLimits,
+    /// Whether the log syncs its writes, which the setting `fsync` shows.
+    pub is_log_synced: bool,
     /// The settings of the SQL servers.
     pub sql: SqlSettings,
 }

@@ -1,6 +1,10 @@
 //! `alluvium dev`: the log service, a page server and a compute in one process, for real: the same crates
 //! as in a cluster, joined in process, with a local directory for an object store.
 
+mod temporary;
+pub mod temporary_options;
+pub mod wrapper;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,6 +35,7 @@ use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_pageserver::config::WallClock;
 use alluvium_process::directory::DataDirectory;
 use alluvium_process::{CommandError, Context, command_error, local_pages, say, shell, tokens};
+use alluvium_storage::object::ObjectStore;
 use alluvium_transport::secret::Secret;
 use alluvium_wire::Authentication;
 use clap::Args;
@@ -38,6 +43,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
 
+use self::temporary::{Addresses, Credentials};
 use crate::options::backpressure::BackpressureArguments;
 use crate::options::front::FrontArguments;
 
@@ -47,6 +53,11 @@ pub struct DevArguments {
     /// Data directory for the log, the caches and, without --store, the object store.
     #[arg(long, env = "ALLUVIUM_DATA_DIR", default_value = "alluvium-data")]
     data_dir: PathBuf,
+
+    /// Run a server for tests, which prints its free ports and its random password as a line of JSON. It syncs nothing, uses no
+    /// bucket and ignores ALLUVIUM_* variables. It ends and removes its data when its standard input closes.
+    #[arg(long)]
+    temporary: bool,
 
     #[command(flatten)]
     front: FrontArguments,
@@ -108,23 +119,31 @@ pub fn run(arguments: DevArguments) -> Result<(), CommandError> {
     arguments.front.check()?;
     // Sessions, and statements that block, share the workers; statements that block hand theirs on.
     // Each replica admits as many connections as the primary. Without a spare thread, the workers would stop.
-    shell::run(arguments.front.blocking_threads() * (1 + MAX_REPLICAS as usize), serve(arguments))
+    let blocking_threads = arguments.front.blocking_threads() * (1 + MAX_REPLICAS as usize);
+    match arguments.temporary {
+        true => temporary::run(arguments, blocking_threads),
+        false => shell::run(blocking_threads, serve(arguments, None)),
+    }
 }
 
-async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
+/// Starts the tiers, and serves until a signal arrives. Only a temporary server has `credentials`.
+async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Result<(), CommandError> {
     #[expect(clippy::disallowed_methods, reason = "how long the start took, for the log")]
     let started = Instant::now();
     let step = |what: &str| tracing::info!("{what} ({:.0} ms)", started.elapsed().as_secs_f64() * 1e3);
     let metrics = alluvium_control::metrics::install()?;
-    let settings = arguments.front.open(arguments.authentication())?;
+    let mut settings = arguments.front.open(arguments.authentication())?;
+    settings.is_log_synced = !arguments.temporary;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
     let http_port = arguments.front.bind_http(&settings).await?;
-    let http_url = http_port.as_ref().map(|port| settings.http_url(port.address));
+    let http_address = http_port.as_ref().map(|port| port.address);
+    let http_url = http_address.map(|address| settings.http_url(address));
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
-    let access = match &arguments.tokens {
-        Some(path) => alluvium_admin::read_tokens(path)?,
-        None if admin_address.ip().is_loopback() => Access::Open,
-        None => {
+    let access = match (credentials, &arguments.tokens) {
+        (Some(credentials), _) => credentials.access(),
+        (None, Some(path)) => alluvium_admin::read_tokens(path)?,
+        (None, None) if admin_address.ip().is_loopback() => Access::Open,
+        (None, None) => {
             tracing::warn!("--admin-listen is not a loopback address: the console and the admin API need --tokens");
             Access::Tokens(Vec::new())
         }
@@ -136,7 +155,10 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
         Some(url) => url.clone(),
         None => format!("file://{}", directory.sub("objects")?.display()),
     };
-    let objects = stores.s3.open_checked(&url).await?;
+    let objects = match arguments.temporary {
+        true => ObjectStore::unsynced(&directory.sub("objects")?, shell::retry_policy())?,
+        false => stores.s3.open_checked(&url).await?,
+    };
     // An archive on the log's own disk protects nothing, but backups are made of it.
     let archive = arguments.archive.archive(arguments.backups.target.url().map(|_| url.as_str()))?;
     let log_directory = directory.sub("log")?;
@@ -161,8 +183,8 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
         log_config.peers = Vec::new();
         log_config.incarnation = alluvium_process::shell::renewal().archive;
     }
-    let log =
-        tokio::task::block_in_place(|| LogStore::open(log_config).map(Arc::new)).context("cannot open the WAL")?;
+    let open_log = if arguments.temporary { temporary::begin_log } else { LogStore::open };
+    let log = tokio::task::block_in_place(|| open_log(log_config).map(Arc::new)).context("cannot open the WAL")?;
     begin_alone(&log, archive.as_ref().map(Archive::store)).await?;
     let timeline = JoinedTimeline::join(&*log.metadata()).await;
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
@@ -183,6 +205,9 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
     if archive.is_none() {
         // There is no other process to say so, and without it the log would never be trimmed.
         give_up(&*log.client(), &*log.metadata()).await.context("cannot abandon the log archive")?;
+    }
+    if arguments.temporary {
+        Directory::new(log.metadata()).change_policy(|_| temporary::HISTORY).await?;
     }
     step("log service open");
 
@@ -261,7 +286,7 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
         listen: arguments.read_listen,
         memory_bytes: arguments.memory / 16,
         process_memory_bytes: arguments.memory,
-        nodes: MAX_REPLICAS,
+        nodes: if arguments.temporary { temporary::REPLICAS } else { MAX_REPLICAS },
         spill_bound: arguments.front.spill_bound(),
     };
     let record = watch::Sender::new(Node {
@@ -310,7 +335,14 @@ async fn serve(arguments: DevArguments) -> Result<(), CommandError> {
     let started =
         Event::info("primary.started", "dev", format!("alluvium dev {} has started", env!("CARGO_PKG_VERSION")));
     events::record(&*log.metadata(), shell::clock_since_1970(), started).await;
-    banner(&arguments.data_dir, address, replicas.address, http_url.as_deref(), admin_address);
+    match credentials {
+        Some(credentials) => {
+            let reads = replicas.reserved.context("cannot use the address of --read-listen")?;
+            let addresses = Addresses { writes: address, reads, http: http_address, admin: admin_address };
+            credentials.announce(&addresses, &arguments.data_dir);
+        }
+        None => banner(&arguments.data_dir, address, replicas.address, http_url.as_deref(), admin_address),
+    }
 
     {
         let log_stopped = log.stopped();
