@@ -12,3 +12,4 @@ pub(crate) mod prompt;
 mod protocol_versions;
 pub(crate) mod psql;
 pub(crate) mod python_drivers;
+mod temporary;

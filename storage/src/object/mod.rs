@@ -136,7 +136,7 @@ impl ObjectStore {
     pub fn unsynced(directory: &std::path::Path, retry: RetryPolicy) -> Result<ObjectStore, ObjectError> {
         let local = DurableLocal::open_with(directory, |_| Ok(()));
         let local = local.map_err(|error| ObjectError::from_put(&directory.to_string_lossy(), error))?;
-        Ok(ObjectStore::new(Arc::new(local), Path::default(), retry))
+        Ok(ObjectStore::local(local, retry))
     }
 
     /// A store whose reads and writes all fail at once, with a transient error that gives `reason`.
