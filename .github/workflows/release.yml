@@ -1,4 +1,4 @@
-# Builds the binary, the image and the Helm chart for a tag `vVERSION`, and attaches them with their checksums to a draft release.
+# Builds the packages, the image and the Helm chart for a tag `vVERSION`, and attaches them with their checksums to a draft release.
 #
 # The image is also pushed if the repository variable IMAGE_REPOSITORY is set, in the form HOST/NAMESPACE/alluvium. That needs the
 # secrets REGISTRY_USER and REGISTRY_PASSWORD. The packaged chart then names that image by default.
@@ -14,7 +14,7 @@ permissions:
 jobs:
   release:
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 300
     defaults:
       run:
         shell: bash
@@ -32,14 +32,17 @@ jobs:
         run: |
           docker build -f deploy/Dockerfile -t "alluvium:$VERSION" .
           docker run --rm "alluvium:$VERSION" --version | grep -F "$VERSION"
-      - name: Pack the binary and the image
+      # The C headers of the runner's own system are too new for a link against glibc 2.28.
+      - name: Build the packages
         run: |
-          name="alluvium-$VERSION-linux-x86_64"
-          mkdir "$name" dist
-          docker cp "$(docker create "alluvium:$VERSION"):/alluvium" "$name/"
-          cp LICENSE README.md CHANGELOG.md "$name/"
-          tar -czf "dist/$name.tar.gz" "$name"
-          docker save "alluvium:$VERSION" | gzip >"dist/$name-image.tar.gz"
+          mkdir dist
+          docker run --rm --volume "$PWD:/source" --workdir /source --env CARGO_TARGET_DIR=/target rust:1.95-bookworm bash -euc '
+            apt-get update -qq
+            apt-get install -y -qq --no-install-recommends npm python3-venv
+            deploy/packages/build-binary production
+            deploy/packages/build /target/production/alluvium'
+      - name: Pack the image
+        run: docker save "alluvium:$VERSION" | gzip >"dist/alluvium-$VERSION-linux-x86_64-image.tar.gz"
       - name: Pack the chart
         env:
           IMAGE_REPOSITORY: ${{ vars.IMAGE_REPOSITORY }}
@@ -47,11 +50,13 @@ jobs:
           cp --recursive --dereference deploy/helm/alluvium chart
           cp LICENSE chart/
           sed -i "s|^  repository: \"\"$|  repository: \"$IMAGE_REPOSITORY\"|" chart/values.yaml
-          helm package chart --destination dist
-          helm template db "dist/alluvium-$VERSION.tgz" --kube-version 1.31.0 --set image.repository=alluvium | grep -F "alluvium:$VERSION"
+          helm package chart
+          # The npm package has the same file name.
+          mv "alluvium-$VERSION.tgz" "dist/alluvium-chart-$VERSION.tgz"
+          helm template db "dist/alluvium-chart-$VERSION.tgz" --kube-version 1.31.0 --set image.repository=alluvium | grep -F "alluvium:$VERSION"
       - name: Write the checksums
         working-directory: dist
-        run: sha256sum -- *.tar.gz *.tgz >SHA256SUMS
+        run: rm -f SHA256SUMS && sha256sum -- *.deb *.tar.gz *.tgz *.whl >SHA256SUMS
       - name: Push the image
         if: vars.IMAGE_REPOSITORY != ''
         env:

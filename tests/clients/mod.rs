@@ -8,6 +8,7 @@ pub(crate) mod dump_views;
 mod fixtures;
 mod http;
 pub(crate) mod large_objects;
+mod packages;
 pub(crate) mod prompt;
 mod protocol_versions;
 pub(crate) mod psql;
