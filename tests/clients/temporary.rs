@@ -240,5 +240,5 @@ async fn a_branch_has_its_own_failover_and_replica() {
 
     server.change("DELETE", "branches/copy");
     assert_eq!(server.api().call("POST", &format!("{CLUSTER}/branches/copy:restart"), "").0, 404);
-    assert!(!server.api().get(&format!("{CLUSTER}/deleted/branches")).to_string().contains("copy"));
+    assert_eq!(server.api().get(&format!("{CLUSTER}/retention"))["keepDeleted"], "0s");
 }
