@@ -1,4 +1,4 @@
-"""Installs a package from conda-forge into a folder. `tests/setup` runs this script, and provides py-rattler for it.
+"""Installs a package from conda-forge into a folder. `tests/setup` and `deploy/packages/build-binary` run this script, and provide py-rattler.
 
     python install-from-conda.py PACKAGE VERSION FOLDER
 """
