@@ -455,7 +455,28 @@ impl DdlTransaction<'_> {
         if attributes.enforced.is_none() || attributes.deferrable.is_some() || attributes.initially_deferred.is_some() {
             table.foreign_keys[at].deferral = deferral(attributes);
         }
-        self.put_table(table)
+        self.put_table(table)?;
+        let before = &old.foreign_keys[at];
+        if before.not_enforced && attributes.enforced == Some(true) {
+            self.enable_foreign_key(before.oid, old.oid, before.parent)?;
+        }
+        Ok(())
+    }
+
+    /// Undoes DISABLE TRIGGER ALL for one foreign key, on both of its sides. PostgreSQL creates new triggers for a key that
+    /// becomes enforced. The caller has locked both tables and the descendants of `referenced`.
+    fn enable_foreign_key(&mut self, key: Oid, referencing: Oid, referenced: Oid) -> Result<()> {
+        let mut tables = vec![referencing, referenced];
+        tables.extend(self.catalog.descendants(referenced).into_iter().map(|descendant| descendant.oid));
+        for oid in tables {
+            let old = table_of(self, oid)?;
+            if old.disabled_keys.contains(&key) {
+                let mut table = Table::clone(&old);
+                table.disabled_keys.retain(|disabled| *disabled != key);
+                self.put_table(table)?;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn drop_constraint(

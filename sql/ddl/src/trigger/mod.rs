@@ -57,7 +57,7 @@ pub(super) fn set_firing(
     }
     if *which == TriggerSelection::All {
         let referencing = work.catalog.references_into(&old).into_iter().map(|(_, key)| key);
-        let keys: Vec<_> = old.foreign_keys.iter().chain(referencing).collect();
+        let keys: Vec<_> = old.foreign_keys.iter().chain(referencing).filter(|key| !key.not_enforced).collect();
         if let Some(key) = keys.first().filter(|_| !work.catalog.is_superuser(work.context.role)) {
             let message = format!("permission denied: \"{}\" is a system trigger", key.name);
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
