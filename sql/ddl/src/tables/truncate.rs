@@ -85,7 +85,8 @@ fn add_referencing(work: &mut DdlTransaction<'_>, tables: &mut Vec<Oid>, cascade
     while let Some(table) = tables.get(at).copied() {
         at += 1;
         let keys = work.catalog.table(table).into_iter().flat_map(|table| work.catalog.references_into(table));
-        let keys = keys.filter(|(_, key)| !key.not_enforced);
+        // A key that is not enforced does not prevent the statement. As in PostgreSQL, CASCADE still follows it.
+        let keys = keys.filter(|(_, key)| cascade || !key.not_enforced);
         let children: Vec<Oid> = keys
             .flat_map(|(child, key)| {
                 std::iter::once(child.oid)
