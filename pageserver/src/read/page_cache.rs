@@ -1,7 +1,11 @@
 //! The cache of reconstructed pages.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use moka::sync::Cache;
+use parking_lot::Mutex;
 
 use crate::client::PageImage;
 
@@ -18,17 +22,22 @@ pub struct CachedPage {
 #[derive(Clone, Debug)]
 pub struct PageCache {
     pages: Cache<(BranchId, PageNo), CachedPage>,
+    /// The deleted branches whose pages have not been removed yet.
+    deleted: Arc<Mutex<BTreeSet<BranchId>>>,
 }
 
 /// The bookkeeping overhead counted for each cached page, in bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 160;
+/// The number of cached pages that may be examined for each deleted branch.
+const EXAMINED_PAGES: u64 = 1024;
 
 impl PageCache {
     /// Creates an empty cache with a size limit.
     pub fn new(limit_bytes: u64) -> PageCache {
         let weigh =
             |page: &CachedPage| u32::try_from(page.image.bytes.len() + ENTRY_OVERHEAD_BYTES).unwrap_or(u32::MAX);
-        PageCache { pages: Cache::builder().max_capacity(limit_bytes).weigher(move |_, page| weigh(page)).build() }
+        let pages = Cache::builder().max_capacity(limit_bytes).weigher(move |_, page| weigh(page)).build();
+        PageCache { pages, deleted: Arc::default() }
     }
 
     /// Returns the cached version of a page, if it is not newer than `at`.
@@ -42,5 +51,44 @@ impl PageCache {
         if self.pages.get(&key).is_none_or(|cached| cached.known_until < made.known_until) {
             self.pages.insert(key, made);
         }
+    }
+
+    /// Frees the pages of a deleted branch. Finding them takes a pass over the whole cache, so a large cache waits until several
+    /// branches share the cost of that pass.
+    pub(crate) fn forget_branch(&self, branch: BranchId) {
+        let mut waiting = self.deleted.lock();
+        waiting.insert(branch);
+        if self.pages.entry_count() > waiting.len() as u64 * EXAMINED_PAGES {
+            return;
+        }
+        let deleted = std::mem::take(&mut *waiting);
+        drop(waiting);
+        for (key, _) in self.pages.iter().filter(|(key, _)| deleted.contains(&key.0)) {
+            self.pages.invalidate(&*key);
+        }
+        // The cache would otherwise keep the memory until it is used again.
+        self.pages.run_pending_tasks();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleted_branches_share_the_pass_that_frees_their_pages() {
+        let cache = PageCache::new(1 << 20);
+        let image = PageImage { bytes: vec![0].into(), page_lsn: Lsn(1), seal: None };
+        for (branch, pages) in [(1, EXAMINED_PAGES), (2, 10), (3, 10)] {
+            for page in 0..pages {
+                cache.keep(BranchId(branch), PageNo(page), CachedPage { image: image.clone(), known_until: Lsn(1) });
+            }
+        }
+        cache.pages.run_pending_tasks();
+        cache.forget_branch(BranchId(2));
+        assert_eq!(cache.pages.entry_count(), EXAMINED_PAGES + 20);
+        cache.forget_branch(BranchId(3));
+        assert_eq!(cache.pages.entry_count(), EXAMINED_PAGES);
+        assert!(cache.deleted.lock().is_empty());
     }
 }

@@ -598,6 +598,9 @@ impl Agent {
                 // New branches wait for this step. If a deletion is taken back, the log still has what was not flushed.
                 let stays = snapshot.branches.get(&key.0).is_some_and(BranchRecord::is_served);
                 self.host.detach(key.0, key.1, stays).await;
+                if !stays {
+                    self.host.caches().pages.forget_branch(key.0);
+                }
                 // Its objects were removed without waiting for this server, which may have slept and written some since. Numbers
                 // are not used again.
                 if snapshot.is_gone(key.0)
