@@ -14,6 +14,9 @@ use super::terms::TermRuns;
 
 /// Fixed cost charged for an entry in memory beside its bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
+/// The limit of the tail in a log with one member. Only followers read applied entries, and a node that joins later gets them
+/// from the segment files.
+const SOLE_MEMBER_TAIL_BYTES: usize = 256 << 10;
 
 /// Entries `low..high` are needed from the segment files, about `max_bytes` of them.
 #[derive(Debug)]
@@ -120,8 +123,11 @@ impl LogIndex {
     /// Records that the entries up to `index` have been applied, so that they may be dropped from memory.
     pub(super) fn set_applied(&mut self, index: u64) {
         self.applied_index = index;
-        while self.tail_bytes > self.tail_limit_bytes
-            && self.tail.front().is_some_and(|entry| entry.index <= self.applied_index)
+        let ConfState { voters, voters_outgoing, learners, .. } = &self.conf_state;
+        let has_followers = voters.len() + voters_outgoing.len() + learners.len() > 1;
+        let limit_bytes =
+            if has_followers { self.tail_limit_bytes } else { self.tail_limit_bytes.min(SOLE_MEMBER_TAIL_BYTES) };
+        while self.tail_bytes > limit_bytes && self.tail.front().is_some_and(|entry| entry.index <= self.applied_index)
         {
             let dropped = self.tail.pop_front().expect("just seen");
             self.tail_bytes -= cost_bytes(&dropped);
@@ -236,5 +242,25 @@ impl Storage for LogIndex {
             conf_state.mut_learners().push(to);
         }
         Ok(snapshot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn applied_entries_stay_in_memory_only_for_followers() {
+        for (voters, learners, kept) in [(vec![1], vec![], 2), (vec![1], vec![2], 5), (vec![1, 2, 3], vec![], 5)] {
+            let members = ConfState { voters, learners, ..ConfState::default() };
+            let terms = TermRuns::starting_at(0, 0);
+            let mut log =
+                LogIndex::new(HardState::default(), members, terms, 0, Vec::new(), Snapshot::default(), usize::MAX);
+            let entry =
+                |index| Entry { index, term: 1, data: vec![0; SOLE_MEMBER_TAIL_BYTES].into(), ..Entry::default() };
+            log.append((1..=5).map(entry).collect());
+            log.set_applied(3);
+            assert_eq!(log.tail.len(), kept);
+        }
     }
 }
