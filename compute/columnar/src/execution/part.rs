@@ -92,11 +92,15 @@ impl Workers {
                 let Some(tables) = tables.upgrade() else { return };
                 // Each round has an account of its own, so the copies that it leaves are not counted as a session's memory.
                 let round = pool.hand_off_blocking(Supervisor::background(), move || schedule.run(&tables));
-                let Ok(next) = round.await else {
-                    tracing::error!("the background task that maintains columnar copies of tables has stopped");
-                    return;
+                schedule = match round.await {
+                    Ok(next) => next,
+                    // The pool is stopping with its compute.
+                    Err(error) if error.is_cancelled() => return,
+                    Err(_) => {
+                        tracing::error!("the background task that maintains columnar copies of tables has stopped");
+                        return;
+                    }
                 };
-                schedule = next;
             }
         });
     }
