@@ -54,6 +54,15 @@ pub struct LoginLimit {
     queues: Mutex<HashMap<IpAddr, Weak<Queue>>>,
 }
 
+/// The events that a bucket counts. Both kinds have the same limits.
+#[derive(Clone, Copy, Hash)]
+enum Counted {
+    /// Passwords that have been found wrong.
+    Failures,
+    /// Passwords that were not among the remembered ones, unless they have since been found right.
+    Misses,
+}
+
 #[derive(Default)]
 struct Buckets {
     full_at: HashMap<u64, Instant>,
@@ -118,9 +127,19 @@ impl LoginLimit {
         }
     }
 
-    /// Whether the next attempt of this client has to wait for its turn.
-    pub(super) fn is_exceeded(&self, address: IpAddr, user: &str) -> bool {
-        !self.is_within(network_of(address), user, false, Instant::now())
+    /// Whether this client may learn at once that its password is among the remembered ones. If so, counts the attempt if it `has_missed`.
+    pub(super) fn allows_lookup(&self, address: IpAddr, user: &str, has_missed: bool) -> bool {
+        self.has_room(self.steps(Counted::Misses, network_of(address), user), has_missed, Instant::now())
+    }
+
+    /// Takes back a miss that [`LoginLimit::allows_lookup`] has counted, because the password was right.
+    pub(super) fn refund_miss(&self, address: IpAddr, user: &str) {
+        let mut buckets = self.buckets.lock();
+        for (key, step) in self.steps(Counted::Misses, network_of(address), user) {
+            if let Some(full_at) = buckets.full_at.get(&key).and_then(|full_at| full_at.checked_sub(step)) {
+                buckets.set(key, full_at);
+            }
+        }
     }
 
     fn queue(&self, network: IpAddr) -> Arc<Queue> {
@@ -133,15 +152,24 @@ impl LoginLimit {
 
     /// Whether both buckets have room for a failure. If so, counts the attempt if it `has_failed`.
     pub(super) fn is_within(&self, network: IpAddr, user: &str, has_failed: bool, now: Instant) -> bool {
+        self.has_room(self.steps(Counted::Failures, network, user), has_failed, now)
+    }
+
+    /// The keys of a client's two buckets, each with the time in which that bucket regains one token.
+    fn steps(&self, counted: Counted, network: IpAddr, user: &str) -> [(u64, Duration); 2] {
         let step = WINDOW / self.failures_per_minute.get();
+        [(Some(user), step), (None, step / ROLES_OF_ADDRESS)]
+            .map(|(user, step)| (self.hasher.hash_one((counted, network, user)), step))
+    }
+
+    /// Whether both buckets have a token. If so, and if `takes_token` is set, each of them loses one.
+    fn has_room(&self, steps: [(u64, Duration); 2], takes_token: bool, now: Instant) -> bool {
         let mut buckets = self.buckets.lock();
-        let after_failure = [(Some(user), step), (None, step / ROLES_OF_ADDRESS)].map(|(user, step)| {
-            let key = self.hasher.hash_one((network, user));
-            (key, buckets.full_at.get(&key).map_or(now, |full_at| now.max(*full_at)) + step)
-        });
-        let is_within = after_failure.iter().all(|(_, full_at)| *full_at <= now + WINDOW);
-        if has_failed && is_within {
-            after_failure.into_iter().for_each(|(key, full_at)| buckets.set(key, full_at));
+        let after_taking =
+            steps.map(|(key, step)| (key, buckets.full_at.get(&key).map_or(now, |full_at| now.max(*full_at)) + step));
+        let is_within = after_taking.iter().all(|(_, full_at)| *full_at <= now + WINDOW);
+        if takes_token && is_within {
+            after_taking.into_iter().for_each(|(key, full_at)| buckets.set(key, full_at));
         }
         buckets.prune(now);
         metrics::gauge!("alluvium_login_limit_buckets").set(buckets.full_at.len() as f64);

@@ -180,11 +180,8 @@ impl Front {
             Proof::Md5 => challenge.md5(stream, input).await?,
             Proof::ClearPassword { .. } => {
                 let password = passwords::ask_clear(stream, input).await?;
-                // Beyond the limit, a right guess must not overtake the wrong ones on its way to the queue.
-                let is_limited =
-                    self.config.login_limit.as_ref().is_some_and(|limit| limit.is_exceeded(demand.address, user));
-                let is_remembered = !is_limited && self.clear_passwords.remembers(&challenge, &password);
-                (is_remembered || self.clear_passwords.verify(&challenge, &password).await).then(Vec::new)
+                let limit = self.config.login_limit.as_deref();
+                self.clear_passwords.check(&challenge, &password, demand.address, limit).await.then(Vec::new)
             }
         };
         let confirmation = confirmation.filter(|_| !demand.has_foreign_certificate);

@@ -3,13 +3,22 @@
 //! Such a check repeats the thousands of rounds of SCRAM's key derivation, and an HTTP client logs in for each request. So a keyed hash
 //! of each right password is remembered. The hash covers the stored verifier too. It therefore matches no longer once the password has
 //! changed or expired, or the role has lost its right to log in, and nothing has to be invalidated.
+//!
+//! A remembered password is accepted at once, so silence tells a guesser that its password is wrong. The failure itself is counted only
+//! after the derivation, and never if the connection is displaced while it waits. The [`LoginLimit`] therefore counts the misses
+//! as they happen. Beyond that limit, a right password takes the same way as a wrong one.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashSet;
+use std::net::IpAddr;
 
 use alluvium_base::scram::hmac;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::LoginLimit;
 use super::passwords::{Challenge, random};
 
 /// The maximum number of remembered passwords. Beyond it, all are forgotten.
@@ -32,14 +41,36 @@ impl Default for ClearPasswords {
 }
 
 impl ClearPasswords {
+    /// Whether the password of a client at `address` is right. The caller must still count a failure.
+    pub(super) async fn check(
+        &self,
+        challenge: &Challenge<'_>,
+        password: &[u8],
+        address: IpAddr,
+        limit: Option<&LoginLimit>,
+    ) -> bool {
+        let is_remembered = self.remembers(challenge, password);
+        if limit.is_some_and(|limit| !limit.allows_lookup(address, challenge.user, !is_remembered)) {
+            return self.verify(challenge, password).await;
+        }
+        if is_remembered {
+            return true;
+        }
+        let is_right = self.verify(challenge, password).await;
+        if is_right && let Some(limit) = limit {
+            limit.refund_miss(address, challenge.user);
+        }
+        is_right
+    }
+
     /// Whether [`ClearPasswords::verify`] has accepted this password for the same role and the same stored verifier.
-    pub(super) fn remembers(&self, challenge: &Challenge<'_>, password: &[u8]) -> bool {
+    fn remembers(&self, challenge: &Challenge<'_>, password: &[u8]) -> bool {
         let hash = self.hash(challenge, password);
         self.remembered.lock().contains(&hash)
     }
 
     /// Checks a password against the role's stored SCRAM verifier or MD5 hash, and remembers it if it is right.
-    pub(super) async fn verify(&self, challenge: &Challenge<'_>, password: &[u8]) -> bool {
+    async fn verify(&self, challenge: &Challenge<'_>, password: &[u8]) -> bool {
         let _turn = self.derivations.acquire().await.expect("the semaphore is never closed");
         metrics::counter!("alluvium_password_derivations_total").increment(1);
         // The key is derived for an MD5 hash too, so that the time taken is the same.
