@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use crate::body::RequestBody;
 use crate::failure::{Failure, Reply, violation};
 use crate::transport::Transport;
-use crate::{Endpoint, limits, origins, sql, websocket};
+use crate::{Answering, Endpoint, limits, origins, sql, websocket};
 
 /// The state that the requests of one connection share.
 pub(crate) struct Connection<'a> {
@@ -32,6 +32,8 @@ pub(crate) struct Connection<'a> {
     opening: &'a Opened,
     /// Set by the first successful login: the permit to stay open between requests, if there was one left.
     kept: OnceLock<Option<OwnedSemaphorePermit>>,
+    /// Set by the first attempt to log in. It lasts between requests too, because a stop closes an idle connection at once.
+    answering: Mutex<Option<Answering>>,
     /// Set by the handshake of a WebSocket.
     upgrade: Mutex<Option<OnUpgrade>>,
 }
@@ -53,7 +55,14 @@ pub(crate) async fn serve(endpoint: Arc<Endpoint>, socket: TcpStream, opening: O
 async fn converse(endpoint: &Endpoint, socket: TcpStream, opening: &Opened) -> io::Result<()> {
     let config = &endpoint.config;
     let (stream, client) = timeout(config.timeout, endpoint.entrance.accept(socket)).await??;
-    let connection = &Connection { endpoint, client, opening, kept: OnceLock::new(), upgrade: Mutex::default() };
+    let connection = &Connection {
+        endpoint,
+        client,
+        opening,
+        kept: OnceLock::new(),
+        answering: Mutex::default(),
+        upgrade: Mutex::default(),
+    };
     let service = service_fn(|request| async move { Ok::<_, Infallible>(connection.respond(request).await) });
     let requests = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -76,12 +85,14 @@ async fn converse(endpoint: &Endpoint, socket: TcpStream, opening: &Opened) -> i
     // From here on, the limits of the PostgreSQL port apply to the connection, also before its login.
     opening.release();
     let _counted = Counted::new(metrics::gauge!("alluvium_http_websockets"));
-    websocket::tunnel::run(endpoint, stream, session).await
+    let answering = connection.answering.lock().take().expect("a session has been opened");
+    websocket::tunnel::run(endpoint, stream, session, answering).await
 }
 
 impl Connection<'_> {
     /// Opens a connection to the SQL server for this client.
     pub(crate) async fn connect(&self) -> Result<WebConnection, SqlError> {
+        self.answering.lock().get_or_insert_with(|| self.endpoint.answering());
         self.endpoint.entrance.connect(&self.client).await
     }
 

@@ -38,13 +38,10 @@ pub use sql::login::login_messages;
 pub use sql::queries::{Queries, Query};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
 pub use websocket::frames::{FrameDecoder, Received};
 
 /// The pause after a failed `accept`, which may mean that file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The time for which a stop waits for the last answers to be written. It is short, because a promotion waits for the stop.
-const LAST_ANSWERS: Duration = Duration::from_millis(250);
 
 /// The configuration of the HTTP port.
 pub struct HttpConfig {
@@ -55,12 +52,19 @@ pub struct HttpConfig {
     /// The time that a client has for the TLS handshake, for the headers of a request, and for its body. It is also the interval between
     /// the pings of a WebSocket.
     pub timeout: Duration,
+    /// The longest time for which a stop waits for the last answers to be written.
+    pub stop_timeout: Duration,
 }
 
 impl HttpConfig {
     /// The configuration for a server with at most `max_connections` sessions.
     pub fn new(origins: Vec<AllowedOrigin>, max_connections: usize) -> HttpConfig {
-        HttpConfig { origins, kept_connections: max_connections * limits::KEPT_PER_SESSION, timeout: limits::TIMEOUT }
+        HttpConfig {
+            origins,
+            kept_connections: max_connections * limits::KEPT_PER_SESSION,
+            timeout: limits::TIMEOUT,
+            stop_timeout: limits::STOP_TIMEOUT,
+        }
     }
 
     /// The time after which a client counts as gone, if it takes no output or answers no ping.
@@ -78,9 +82,21 @@ struct Endpoint {
     /// The permits of [`HttpConfig::kept_connections`].
     kept: Arc<Semaphore>,
     stop: watch::Receiver<Option<Duration>>,
+    /// The channel whose receivers are the guards of the type [`Answering`].
+    answering: watch::Sender<()>,
+}
+
+/// The guard of a connection that may have a session's output to write. A stop waits only for such connections, so that a silent
+/// client does not delay a promotion.
+struct Answering {
+    _counted: watch::Receiver<()>,
 }
 
 impl Endpoint {
+    fn answering(&self) -> Answering {
+        Answering { _counted: self.answering.subscribe() }
+    }
+
     async fn stopped(&self) {
         // A sender that has been dropped also means a stop.
         let _ = self.stop.clone().wait_for(Option::is_some).await;
@@ -96,19 +112,18 @@ pub fn serve(
     stop: watch::Receiver<Option<Duration>>,
 ) -> BoxFuture<'static, Draining> {
     let kept = Arc::new(Semaphore::new(config.kept_connections));
-    let endpoint = Arc::new(Endpoint { entrance, config, openings: Openings::default(), kept, stop });
+    let answering = watch::Sender::new(());
+    let endpoint = Arc::new(Endpoint { entrance, config, openings: Openings::default(), kept, stop, answering });
     Box::pin(async move {
-        let mut connections = JoinSet::new();
         loop {
             tokio::select! {
                 biased;
-                () = endpoint.stopped() => return Draining(connections),
-                Some(_) = connections.join_next() => {}
+                () = endpoint.stopped() => return Draining(endpoint.clone()),
                 accepted = listener.accept() => match accepted {
                     Ok((socket, _)) => {
                         let opening = endpoint.openings.take();
                         // UNSUPERVISED: the task runs no statement. Those of its sessions run in the tasks of `alluvium-wire`.
-                        connections.spawn(connection::serve(endpoint.clone(), socket, opening));
+                        tokio::spawn(connection::serve(endpoint.clone(), socket, opening));
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept an HTTP connection");
@@ -121,13 +136,12 @@ pub fn serve(
 }
 
 /// The connections of a port that has been closed. They take no further request.
-pub struct Draining(JoinSet<()>);
+pub struct Draining(Arc<Endpoint>);
 
 impl Draining {
     /// Waits briefly for the last answers to be written. Call this when all sessions have ended. Slower clients are served in the
     /// background, within the usual timeouts.
-    pub async fn finish(mut self) {
-        let _ = tokio::time::timeout(LAST_ANSWERS, async { while self.0.join_next().await.is_some() {} }).await;
-        self.0.detach_all();
+    pub async fn finish(self) {
+        let _ = tokio::time::timeout(self.0.config.stop_timeout, self.0.answering.closed()).await;
     }
 }

@@ -16,5 +16,7 @@ pub const QUERIES: usize = 1_000;
 pub const KEPT_PER_SESSION: usize = 8;
 /// The usual value of [`crate::HttpConfig::timeout`].
 pub const TIMEOUT: Duration = Duration::from_secs(30);
+/// The usual value of [`crate::HttpConfig::stop_timeout`]. It is short, because a promotion waits for the stop.
+pub const STOP_TIMEOUT: Duration = Duration::from_millis(250);
 /// The room for one read from a session or from a WebSocket.
 pub const READ_BYTES: usize = 16 << 10;

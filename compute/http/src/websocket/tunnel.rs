@@ -15,13 +15,14 @@ use tungstenite::protocol::frame::coding::{CloseCode, Control, Data, OpCode};
 
 use super::frames::{FrameDecoder, Received, encode};
 use crate::limits::READ_BYTES;
-use crate::{Endpoint, HttpConfig};
+use crate::{Answering, Endpoint, HttpConfig};
 
 /// Serves a WebSocket until either side ends it.
 pub(crate) async fn run(
     endpoint: &Endpoint,
     client: impl AsyncRead + AsyncWrite,
     session: WebConnection,
+    answering: Answering,
 ) -> io::Result<()> {
     let WebConnection { stream, interest, ended } = session;
     // After its session, the connection counts as unauthenticated again. So a client that delays its close stays within a limit.
@@ -30,7 +31,7 @@ pub(crate) async fn run(
         let _ = timeout(endpoint.config.timeout, endpoint.openings.take().displaced()).await;
     };
     tokio::select! {
-        copied = copy_and_close(&endpoint.config, client, stream, interest) => copied,
+        copied = copy_and_close(&endpoint.config, client, stream, interest, answering) => copied,
         () = overdue => Err(io::ErrorKind::TimedOut.into()),
     }
 }
@@ -40,6 +41,7 @@ async fn copy_and_close(
     client: impl AsyncRead + AsyncWrite,
     session: DuplexStream,
     interest: Interest,
+    answering: Answering,
 ) -> io::Result<()> {
     let (mut from_client, mut to_client) = tokio::io::split(client);
     let (from_session, to_session) = tokio::io::split(session);
@@ -55,6 +57,7 @@ async fn copy_and_close(
     encode(OpCode::Control(Control::Close), &u16::from(code).to_be_bytes(), &mut output);
     to_client.write_all_buf(&mut output).await?;
     to_client.shutdown().await?;
+    drop(answering);
     // A socket that is closed with unread input is reset, and the client could then lose the session's last error.
     tokio::io::copy(&mut from_client, &mut tokio::io::sink()).await.map(drop)
 }
