@@ -44,6 +44,8 @@ fn a_password_is_always_needed_and_remembered_only_while_it_is_valid() {
         assert_eq!(client.run(APP, "SELECT 1"), outcome, "{change}");
     }
     assert_eq!(client.run("postgres://app:p%40ss%2F%C3%A9@host/postgres", "SELECT 1"), "1");
+    server.admin("DROP TABLE t; DROP ROLE app; CREATE USER app");
+    assert_eq!(client.run("postgres://app:p%40ss%2F%C3%A9@host/postgres", "SELECT 1"), "400 28P01");
 }
 
 #[test]
@@ -52,7 +54,7 @@ fn the_rules_the_login_limit_and_the_audit_log_apply() {
     let rules = "host all all 203.0.113.0/24 reject
                  host all postgres all trust
                  hostssl all app all trust
-                 hostssl all ann all cert
+                 hostssl all ann,Alluvium all cert
                  hostssl all old all md5
                  host all old all scram-sha-256";
     let root = files.path().display();
@@ -72,6 +74,12 @@ fn the_rules_the_login_limit_and_the_audit_log_apply() {
         assert_eq!(server.client().run(&url, is_encrypted), without_tls, "{user}");
     }
     assert_eq!(log_in_and_run(&mut connect_tls().upgrade("/v2"), APP, is_encrypted), "t");
+
+    server.admin(r#"CREATE USER "Alluvium" PASSWORD 'right'"#);
+    for (login, outcome) in [("Alluvium:right", "t"), ("Alluvium", "400 28P01"), ("ann:right", "400 28P01")] {
+        let url = APP.replace("app:right", login);
+        assert_eq!(Client::connect_certified(server.http, files.path()).run(&url, is_encrypted), outcome, "{login}");
+    }
 
     for (address, branch, outcome) in [
         ([203, 0, 113, 7], "main", "400 28000"),

@@ -3,11 +3,15 @@
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_wire::{Tls, pinned_connector};
 use serde_json::{Value, json};
-use tokio_rustls::rustls::{ClientConnection, StreamOwned};
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use tungstenite::WebSocket;
 use tungstenite::protocol::Role;
 
@@ -68,6 +72,12 @@ fn socket(address: SocketAddr) -> TcpStream {
     socket
 }
 
+fn pinned_config(directory: &Path) -> ClientConfig {
+    let read = |name: &str| std::fs::read(directory.join("tls").join(name)).expect("the file exists");
+    let tls = Tls::new(&read("certificate.pem"), &read("key.pem"), None).expect("a valid certificate");
+    ClientConfig::clone(pinned_connector(tls.fingerprint()).config())
+}
+
 impl Client {
     pub fn connect(address: SocketAddr) -> Client {
         Client(BufReader::new(Box::new(socket(address))))
@@ -75,10 +85,21 @@ impl Client {
 
     /// Connects to a server that has the certificate which [`super::secured`] has written into `directory`.
     pub fn connect_tls(address: SocketAddr, directory: &Path) -> Client {
-        let read = |name: &str| std::fs::read(directory.join("tls").join(name)).expect("the file exists");
-        let tls = Tls::new(&read("certificate.pem"), &read("key.pem"), None).expect("a valid certificate");
-        let config = pinned_connector(tls.fingerprint()).config().clone();
-        let session = ClientConnection::new(config, address.ip().into()).expect("a valid configuration");
+        Client::encrypted(address, pinned_config(directory))
+    }
+
+    /// Like [`Client::connect_tls`], but presents the server's own certificate, whose common name is `Alluvium`.
+    pub fn connect_certified(address: SocketAddr, directory: &Path) -> Client {
+        let mut config = pinned_config(directory);
+        let certificate = CertificateDer::from_pem_file(directory.join("tls/certificate.pem")).expect("a certificate");
+        let key = PrivateKeyDer::from_pem_file(directory.join("tls/key.pem")).expect("a key");
+        let identity = CertifiedKey::from_der(vec![certificate], key, config.crypto_provider()).expect("they match");
+        config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
+        Client::encrypted(address, config)
+    }
+
+    fn encrypted(address: SocketAddr, config: ClientConfig) -> Client {
+        let session = ClientConnection::new(Arc::new(config), address.ip().into()).expect("a valid configuration");
         Client(BufReader::new(Box::new(StreamOwned::new(session, socket(address)))))
     }
 

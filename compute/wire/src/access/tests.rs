@@ -1,10 +1,13 @@
 //! The syntax and matching of rules, the file's reload, the limit on failed logins, and mock verifiers.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_session::AccessFile;
+use alluvium_compute::testing::empty_store;
+use alluvium_session::{AccessFile, Server};
+use bytes::BytesMut;
 use futures::future::{join, join_all};
 use proptest::prelude::*;
 use tokio::time::Instant;
@@ -13,6 +16,10 @@ use super::file::{MAX_FILE_BYTES, RulesFile};
 use super::limit::{LEAST_PAUSE, LoginLimit, MAX_BUCKETS, PAUSE};
 use super::passwords::{Challenge, MAX_ITERATIONS};
 use super::rules::{Client, first_match, parse};
+use crate::proxy::{self, Channel, Policy};
+use crate::startup::Startup;
+use crate::tls::Stream;
+use crate::{Front, WireConfig};
 
 #[test]
 fn the_first_matching_rule_decides() {
@@ -175,6 +182,29 @@ fn a_plain_password_is_hashed_only_a_bounded_number_of_times() {
     assert!(!fits(
         "SCRAM-SHA-256$1000001:c2FsdA==$WqnT34xgyBSIIeC6S+svE648ZOlQZqDJQjkOBS19ZiU=:IJaASv89s3ZgacqRtx3WzS37fApKs59WOYN7hwcPKa8="
     ));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_web_client_on_another_machine_needs_tls() {
+    let temporary = tempfile::tempdir().unwrap();
+    let server = Server::open(empty_store(), temporary.path().to_owned(), Arc::new(|| 0)).unwrap();
+    let front = Front::new(Arc::new(server), WireConfig::default(), None, tokio::sync::watch::channel(None).1);
+    let plain = Stream::Memory(tokio::io::duplex(1).0);
+    // The peer decides, even if it is a trusted proxy that names a client on loopback.
+    let header = proxy::proxy_header(SocketAddr::from((Ipv4Addr::LOCALHOST, 1)), "main", true);
+    let policy = Policy { is_trusted: true, is_required: false };
+    for (peer, expected) in [
+        ("127.0.0.1:1", Ok("password")),
+        ("[::ffff:127.0.0.1]:1", Ok("password")),
+        ("192.0.2.1:1", Err("28000")),
+        ("[2001:db8::1]:1", Err("28000")),
+    ] {
+        let peer = peer.parse().unwrap();
+        let mut origin = proxy::origin(&mut &header[..], &mut BytesMut::new(), peer, policy).await.unwrap().unwrap();
+        origin.channel = Channel::web(peer);
+        let demand = front.demand(&plain, &origin, &Startup::default());
+        assert_eq!(demand.as_ref().map(|demand| demand.method()).map_err(|error| error.code()), expected, "{peer}");
+    }
 }
 
 proptest! {
