@@ -23,7 +23,11 @@ fn create(program: &Program, name: &str) {
 }
 
 async fn run(program: &Program, branch: &str, sql: &str) {
-    connect(program.config().options(format!("-c alluvium.branch={branch}"))).await.batch_execute(sql).await.unwrap();
+    connect(program.config().options(format!("-c alluvium.branch={branch}")))
+        .await
+        .batch_execute(sql)
+        .await
+        .expect("the statements succeed");
 }
 
 /// Starts a server with the branch `template`. Its log is too short for any flush that no other branch causes.

@@ -12,30 +12,30 @@ use bytes::Bytes;
 use crate::harness::wait_for;
 
 fn begin(store: &dyn Store) -> Arc<dyn Transaction> {
-    store.begin(TransactionOptions::default(), Arc::default()).unwrap()
+    store.begin(TransactionOptions::default(), Arc::default()).expect("the store is open")
 }
 
 /// Commits a tree for each number of rows. The keys are long, so that 300 rows need three levels. From the eleventh row on, some
 /// values are out of line.
 fn create(store: &dyn Store, sizes: &[u32]) -> Vec<TreeId> {
     let transaction = begin(store);
-    let statement = transaction.begin_statement().unwrap();
-    let trees: Vec<TreeId> = sizes.iter().map(|_| transaction.create_tree().unwrap()).collect();
+    let statement = transaction.begin_statement().expect("the transaction is open");
+    let trees: Vec<TreeId> = sizes.iter().map(|_| transaction.create_tree().expect("there is room")).collect();
     for (tree, rows) in trees.iter().zip(sizes) {
         for row in 0..*rows {
             let key = format!("{:03}{}{row:03}", row / 9, "k".repeat(1500));
             let value = format!("{tree} {row}").repeat(if row % 100 == 10 { 5000 } else { 200 });
-            statement.put(*tree, key.as_bytes(), value.into()).unwrap();
+            statement.put(*tree, key.as_bytes(), value.into()).expect("the row fits");
         }
     }
     statement.finish();
-    transaction.commit().unwrap();
+    transaction.commit().expect("nothing conflicts");
     trees
 }
 
 fn copy(transaction: &Arc<dyn Transaction>, trees: &[TreeId]) -> Vec<TreeId> {
-    let statement = transaction.begin_statement().unwrap();
-    let copies = statement.copy_trees(trees).unwrap();
+    let statement = transaction.begin_statement().expect("the transaction is open");
+    let copies = statement.copy_trees(trees).expect("the trees are sound");
     statement.finish();
     copies
 }
@@ -43,14 +43,18 @@ fn copy(transaction: &Arc<dyn Transaction>, trees: &[TreeId]) -> Vec<TreeId> {
 /// Waits until nothing is left to free, and asserts that each page in use belongs to exactly one of `trees`.
 fn assert_only(store: &dyn Store, trees: &[TreeId]) {
     // This statement waits until all earlier batches are visible.
-    drop(begin(store).begin_statement_at_newest().unwrap());
+    drop(begin(store).begin_statement_at_newest().expect("the transaction is open"));
     wait_for("the pending frees", || committed_rows(store, PENDING_FREES_TREE).is_empty());
-    begin(store).begin_query().unwrap().check_pages(trees, true, &mut |problem| panic!("{problem:?}")).unwrap();
+    begin(store)
+        .begin_query()
+        .expect("the store can be read")
+        .check_pages(trees, true, &mut |problem| panic!("{problem:?}"))
+        .expect("the store can be read");
 }
 
 fn batch_ends(log: &MemoryLog) -> Vec<Lsn> {
     let mut decoder = BatchDecoder::new(Lsn::ZERO);
-    decoder.feed(Lsn::ZERO, Epoch(1), log.bytes().into()).unwrap();
+    decoder.feed(Lsn::ZERO, Epoch(1), log.bytes().into()).expect("the log is sound");
     std::iter::from_fn(|| decoder.next_batch()).map(|batch| batch.end_lsn).collect()
 }
 
