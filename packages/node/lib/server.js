@@ -6,6 +6,7 @@ const { Copies } = require("./copies.js");
 const { bypassProxy, pointAt } = require("./environment.js");
 const { migrateOnce } = require("./once.js");
 const { temporaryServer } = require("./process.js");
+const { storeSequencePositions } = require("./sequences.js");
 
 /** @import * as api from "../index" */
 
@@ -58,6 +59,7 @@ class Server {
       } finally {
         this.#endDefault(branch);
       }
+      await storeSequencePositions(this.http, this.#url(branch));
       // A connection pool that outlives the migration must not be able to change the template.
       return this.#admin.createBranch(branch);
     };

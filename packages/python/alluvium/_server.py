@@ -15,6 +15,7 @@ from ._environment import pointed_at
 from ._errors import AlluviumError
 from ._once import migrate_once
 from ._process import temporary_server
+from ._sequences import store_sequence_positions
 
 
 def start(options: Sequence[str] = ()) -> Server:
@@ -73,6 +74,7 @@ class Server:
             with pointed_at(url):
                 if isinstance(migrate(url), Awaitable):
                     raise TypeError("The migration must not be asynchronous. Call it with asyncio.run() in an ordinary function.")
+            store_sequence_positions(self.http, url)
             # A connection pool that outlives the migration must not be able to change the template.
             return self._admin.create_branch(branch)
 
