@@ -1,12 +1,11 @@
 """The pytest plug-in, which pytest loads by the package's entry point.
 
-Without pytest-xdist, the first test that needs the server starts it. With pytest-xdist, the controller starts the server, because the
-controller is the only process that outlives every worker.
+A run in which no test uses the fixtures starts no server, and keeps its environment.
 """
 
 import secrets
 from collections.abc import Iterator
-from contextlib import ExitStack, nullcontext
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -14,8 +13,9 @@ import pytest
 from ._errors import AlluviumError
 from ._process import temporary_server
 from ._server import Database, Server, Template
+from ._xdist import Controller, ask_controller
 
-_WORKER_INPUT = pytest.StashKey[dict[str, str]]()
+_CONTROLLER = pytest.StashKey[Controller]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -32,24 +32,24 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_configure_node(node: Any) -> None:
-    """Hands the controller's server to a worker of pytest-xdist."""
+    """Offers the controller's server to a worker of pytest-xdist."""
     config: pytest.Config = node.config
-    if _WORKER_INPUT not in config.stash:
-        resources = ExitStack()
-        config.add_cleanup(resources.close)
-        try:
-            description = resources.enter_context(temporary_server(config.getini("alluvium_options")))
-            config.stash[_WORKER_INPUT] = {"description": description, "run": secrets.token_hex(8)}
-        except AlluviumError as error:
-            # The controller does not know whether any test needs the server. Each test that does will report the failure.
-            config.stash[_WORKER_INPUT] = {"failure": str(error)}
-    node.workerinput["alluvium"] = config.stash[_WORKER_INPUT]
+    if _CONTROLLER not in config.stash:
+        config.stash[_CONTROLLER] = Controller(config.getini("alluvium_options"))
+        config.add_cleanup(config.stash[_CONTROLLER].close)
+    config.stash[_CONTROLLER].serve(node)
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Asks for the shared server before the tests begin. A test that runs in a forked process could not reach the controller."""
+    if any("alluvium_server" in getattr(test, "fixturenames", ()) for test in session.items):
+        ask_controller(session.config)
 
 
 @pytest.fixture(scope="session")
 def alluvium_server(pytestconfig: pytest.Config) -> Iterator[Server]:
     """The temporary server of this run, which all workers share."""
-    shared = getattr(pytestconfig, "workerinput", {}).get("alluvium")
+    shared = ask_controller(pytestconfig)
     if shared is None:
         server = Server(temporary_server(pytestconfig.getini("alluvium_options")), run=secrets.token_hex(8))
     elif "failure" in shared:
