@@ -4,6 +4,7 @@ The background work is bounded by one spare branch for each template and one unf
 by the next call that waits for that work, and at the latest by `close`.
 """
 
+import os
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
@@ -17,16 +18,21 @@ class Copies:
 
     def __init__(self, admin: Admin) -> None:
         self._admin = admin
+        self._closed = False
+        self._begin()
+
+    def _begin(self) -> None:
+        self._process = os.getpid()
         self._background = ThreadPoolExecutor(max_workers=2, thread_name_prefix="alluvium")
         self._lock = threading.Lock()
         self._copied: set[str] = set()
         self._spares: dict[str, Future[str]] = {}
         self._in_use: set[str] = set()
         self._last_drop: Future[None] | None = None
-        self._closed = False
 
     def take(self, parent: str) -> str:
         """Returns the name of an unused branch of `parent`."""
+        self._forget_inherited()
         with self._lock:
             if self._closed:
                 raise AlluviumError("The server has been closed.")
@@ -41,6 +47,7 @@ class Copies:
 
     def release(self, branch: str) -> None:
         """Waits for the previous drop, and begins to drop a branch. A second call for the same branch does nothing."""
+        self._forget_inherited()
         with self._lock:
             if branch not in self._in_use:
                 return
@@ -53,6 +60,7 @@ class Copies:
 
     def close(self) -> None:
         """Drops all remaining branches. Every step runs, even if another step fails."""
+        self._forget_inherited()
         with self._lock, ExitStack() as steps:
             self._closed = True
             self._background.shutdown()
@@ -62,6 +70,11 @@ class Copies:
                 steps.callback(self._drop_spare, spare)
             while self._in_use:
                 steps.callback(self._admin.drop_branch, self._in_use.pop())
+
+    def _forget_inherited(self) -> None:
+        # A forked child must neither use nor drop the branches of its parent, and it does not have the parent's threads.
+        if self._process != os.getpid():
+            self._begin()
 
     def _drop_spare(self, spare: Future[str]) -> None:
         self._admin.drop_branch(spare.result())

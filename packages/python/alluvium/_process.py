@@ -39,11 +39,14 @@ def temporary_server(options: Sequence[str]) -> Iterator[str]:
         process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True)
     except OSError as error:
         raise AlluviumError(f"The server could not be started: {error}") from error
+    owner = os.getpid()
     try:
         yield _read_description(process)
     finally:
-        _stop(process)
-    if process.returncode != 0:
+        # A forked child may tear down the fixtures that it has inherited, while its parent still needs the server.
+        if os.getpid() == owner:
+            _stop(process)
+    if process.returncode:
         raise AlluviumError(f"The server ended with status {process.returncode}.")
 
 
