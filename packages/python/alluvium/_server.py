@@ -72,8 +72,11 @@ class Server:
             branch = self._admin.create_branch("main")
             url = self._url(branch)
             with pointed_at(url):
-                if isinstance(migrate(url), Awaitable):
-                    raise TypeError("The migration must not be asynchronous. Call it with asyncio.run() in an ordinary function.")
+                result = migrate(url)
+            if isinstance(result, Awaitable):
+                raise TypeError("The migration must not be asynchronous. Call it with asyncio.run() in an ordinary function.")
+            if inspect.isgenerator(result) or inspect.isasyncgen(result):
+                raise TypeError("The migration must not use `yield`, because its body would never run.")
             store_sequence_positions(self.http, url)
             # A connection pool that outlives the migration must not be able to change the template.
             return self._admin.create_branch(branch)
