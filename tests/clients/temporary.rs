@@ -116,6 +116,8 @@ async fn it_is_private_and_reaches_no_bucket() {
     assert_eq!(state(stranger.password("guess").connect(NoTls).await.map(drop)), "28P01");
     let stranger = Api { token: "guess", ..server.api() };
     assert_eq!(stranger.call("POST", &format!("{CLUSTER}/branches/main:restart"), "").0, 401);
+    let reads: Config = server.text("read_url").parse().unwrap();
+    std::net::TcpListener::bind(("127.0.0.1", reads.get_ports()[0])).expect_err("the idle read port is reserved");
 
     client.batch_execute("COPY (SELECT 1) TO 's3://real/file.csv'").await.unwrap_err();
     let amazon = "[default]\naws_access_key_id = test\naws_secret_access_key = test";

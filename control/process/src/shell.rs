@@ -152,9 +152,22 @@ pub fn reachable(address: SocketAddr) -> String {
 /// this process may share the address, if all of them ask for that.
 pub fn reserve(address: SocketAddr) -> Result<(TcpSocket, SocketAddr), CommandError> {
     let cannot = |error| command_error!("cannot use {address}: {error}");
+    if address.port() == 0 {
+        return reserve_free_port(address).map_err(cannot);
+    }
     // Another process could share it, too, and would get some of the connections.
     let address = socket_at(address, false).and_then(|alone| alone.local_addr()).map_err(cannot)?;
     let socket = socket_at(address, true).map_err(cannot)?;
+    Ok((socket, address))
+}
+
+/// Reserves a port that the system chooses. The socket does without SO_REUSEADDR, which only a fixed port needs. That option would let
+/// another user listen at the address, and ask the clients for their passwords.
+fn reserve_free_port(address: SocketAddr) -> std::io::Result<(TcpSocket, SocketAddr)> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    socket.set_reuseport(true)?;
+    socket.bind(address)?;
+    let address = socket.local_addr()?;
     Ok((socket, address))
 }
 
