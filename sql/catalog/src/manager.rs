@@ -272,7 +272,10 @@ impl CatalogManager {
         let stripe = &self.reading[database as usize % READING_STRIPES];
         let _reading = stripe.try_lock().unwrap_or_else(|| {
             announce_long_work();
-            stripe.lock()
+            // The announcement frees a worker only within a statement. A login or a request of the admin API has none.
+            let mut guard = None;
+            self.store.wait_for_catalog_reader(&mut || guard = Some(stripe.lock()));
+            guard.expect("the store runs the wait")
         });
         let known = match self.last_read(database) {
             Some(catalog) if catalog.version() >= version => return Ok(catalog),

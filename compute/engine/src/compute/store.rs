@@ -122,6 +122,10 @@ impl CatalogVersions for Compute {
     fn catalog_changes(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta> {
         self.engine.sequencer.catalog_changes(after, until)
     }
+
+    fn wait_for_catalog_reader(&self, wait: &mut dyn FnMut()) {
+        crate::blocking::blocking(wait);
+    }
 }
 
 impl SessionLocks for Compute {

@@ -18,6 +18,9 @@ pub trait CatalogVersions {
     /// Returns the catalog rows that commits after `after` and up to `until` have written. `until` must be durable.
     /// Returns `None` if the changes are unknown, in which case the caller must read the whole catalog tree.
     fn catalog_changes(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta>;
+    /// Runs `wait`, which blocks until another thread has read the catalog. The calling thread may be one of those that fetch
+    /// pages for that reader, so the store first moves that work to another thread.
+    fn wait_for_catalog_reader(&self, wait: &mut dyn FnMut());
 }
 
 /// Catalog changes between two LSNs.
