@@ -59,6 +59,9 @@ async fn an_open_writer_holds_up_nothing_but_the_migration() {
         let is_build = step.starts_with("CREATE") || step.starts_with("REINDEX");
         let shown = "pg_stat_progress_create_index WHERE relid = 't'::regclass AND phase LIKE 'waiting%'";
         assert_eq!(count(&other, shown).await, i64::from(is_build), "{step}");
+        // A waiting build must not claim that it waits for no transaction.
+        let untrue = format!("{shown} AND 0 IN (lockers_total, current_locker_pid)");
+        assert_eq!(count(&other, &untrue).await, 0, "{step}");
         run(&other, "UPDATE t SET code = -code WHERE id = 2").await;
         run(&writer, "COMMIT").await;
         migration.await.expect("it ends").unwrap_or_else(|error| panic!("{step}: {error:?}"));

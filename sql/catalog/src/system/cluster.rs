@@ -254,10 +254,9 @@ fn pg_stat_progress_create_index(context: &SystemContext<'_>, rows: &mut Rows) -
         let pages_done = build.estimated_pages as f64 * build.rows_done as f64 / total.max(1) as f64;
         row!(rows,
             pid: build.process as i32, datid: build.database, datname: name, relid: build.table,
-            index_relid: build.index, command: build.command, phase: build.phase, lockers_total: 0i64,
-            lockers_done: 0i64, current_locker_pid: 0i64, blocks_total: build.estimated_pages as i64,
-            blocks_done: pages_done as i64, tuples_total: total as i64, tuples_done: build.rows_done as i64,
-            partitions_total: 0i64, partitions_done: 0i64);
+            index_relid: build.index, command: build.command, phase: build.phase,
+            blocks_total: build.estimated_pages as i64,
+            blocks_done: pages_done as i64, tuples_total: total as i64, tuples_done: build.rows_done as i64);
     }
     Ok(())
 }
