@@ -153,6 +153,13 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
             Datum::Int8(value) => u32::try_from(*value)
                 .map(Datum::Oid)
                 .map_err(|_| SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "OID out of range")),
+            // This cast takes only names, whereas the input function would read these texts as OIDs.
+            Datum::Text(name)
+                if matches!((from.base, to.base), (B::Text | B::Varchar, B::Regclass))
+                    && (&**name == "-" || !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_digit())) =>
+            {
+                text::parse(&text::quote_identifier(name), to.bare(), context)
+            }
             _ => through_text(value, from, to, context),
         },
         B::Date | B::Time | B::Timestamp | B::Timestamptz | B::Interval => to_time(value, from, to, context),
