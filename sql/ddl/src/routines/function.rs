@@ -151,6 +151,8 @@ fn apply_options(work: &DdlTransaction<'_>, function: &mut Function, options: &[
                 }
             }
             Parallel(mode) => function.parallel = parallel_mode(&mode.name)?,
+            // Unlike a role, a routine also loses the settings that its owner may not set.
+            Setting(ast::SettingClause::ResetAll) => function.settings.clear(),
             Setting(clause) => crate::databases::stored_settings::change(work, &mut function.settings, clause)?,
         }
     }
