@@ -29,11 +29,19 @@ impl TemporaryDirectory {
     /// Creates a directory in the system's place for temporary files.
     pub fn create() -> Result<TemporaryDirectory, CommandError> {
         let parent = std::path::absolute(std::env::temp_dir()).context("TMPDIR")?;
+        Self::create_in(&parent, Self::claim)
+    }
+
+    /// Creates directories in `parent` until `claim` gets one of them.
+    fn create_in(
+        parent: &Path,
+        mut claim: impl FnMut(&Path) -> io::Result<Option<Self>>,
+    ) -> Result<Self, CommandError> {
         let failed = || format!("cannot create a directory in {} (TMPDIR chooses another place)", parent.display());
         for _ in 0..MAX_ATTEMPTS {
             let path = parent.join(format!("{PREFIX}{}", random_digits()));
             DirBuilder::new().mode(0o700).create(&path).with_context(failed)?;
-            match Self::claim(&path) {
+            match claim(&path) {
                 Ok(Some(directory)) => return Ok(directory),
                 // Until it is claimed, the directory looks abandoned. Another server has been faster, and removes it.
                 Ok(None) => {}
@@ -108,5 +116,33 @@ pub fn remove_abandoned() {
             // An entry that cannot be claimed is in use, or is not ours.
             drop(TemporaryDirectory::claim(&entry.path()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Creates a directory while another server takes the first `losses` candidates.
+    fn create_after(losses: usize, parent: &Path) -> Result<TemporaryDirectory, CommandError> {
+        let mut attempts = 0_usize;
+        TemporaryDirectory::create_in(parent, |path| {
+            attempts += 1;
+            let rival = if attempts <= losses { TemporaryDirectory::claim(path)? } else { None };
+            // In turn, the other server has already removed the directory, or still holds it.
+            let _held = rival.filter(|_| attempts.is_multiple_of(2));
+            TemporaryDirectory::claim(path)
+        })
+    }
+
+    #[test]
+    fn a_start_gives_up_when_it_has_lost_too_many_directories() {
+        let parent = tempfile::tempdir().unwrap();
+        assert!(create_after(MAX_ATTEMPTS - 1, parent.path()).unwrap().path().is_dir());
+        for losses in [MAX_ATTEMPTS, usize::MAX] {
+            let message = create_after(losses, parent.path()).map(drop).unwrap_err().to_string();
+            assert!(message.ends_with(&format!("have taken {MAX_ATTEMPTS} directories")), "{message}");
+        }
+        assert_eq!(std::fs::read_dir(parent.path()).unwrap().count(), 0);
     }
 }
