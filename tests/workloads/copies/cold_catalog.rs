@@ -10,6 +10,8 @@ use alluvium_session::testing::{connect, query, server};
 use alluvium_storage::BranchId;
 use tokio::runtime::Builder;
 
+use crate::harness::wait_for;
+
 #[test]
 fn a_worker_that_waits_for_the_catalog_does_not_stop_the_fetch_of_its_pages() {
     let temporary = tempfile::tempdir().unwrap();
@@ -24,11 +26,14 @@ fn a_worker_that_waits_for_the_catalog_does_not_stop_the_fetch_of_its_pages() {
     let compute = runtime.block_on(Compute::start(ComputeConfig::new(BranchId(1), 64 << 20), log, pages)).unwrap();
     let catalogs = CatalogManager::open(compute).unwrap();
     let (done, outcome) = mpsc::channel();
+    let metrics = runtime.metrics();
     runtime.spawn(async move {
+        // This task occupies the only worker, so no other task can run or end meanwhile.
+        let tasks_before = metrics.num_alive_tasks();
         std::thread::scope(|scope| {
             let service = scope.spawn(|| catalogs.committed(POSTGRES_DATABASE_OID).unwrap());
-            // This task occupies the only worker, so the service cannot get its pages meanwhile.
-            std::thread::sleep(Duration::from_millis(300));
+            // The service holds the catalog's lock when it starts the task that prefetches its pages.
+            wait_for("the service's prefetch", || metrics.num_alive_tasks() > tasks_before);
             let was_waiting = !service.is_finished();
             catalogs.committed(POSTGRES_DATABASE_OID).unwrap();
             service.join().unwrap();
