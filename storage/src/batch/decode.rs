@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::filtered::FilteredLog;
 use super::part::{Part, PartReader};
-use super::{CatalogKeys, FLAG_CATALOG, FLAG_CONTINUES, FLAG_MORE, FLAG_STATISTICS_ONLY, MAX_BATCH_BYTES};
+use super::{CatalogKeys, FLAG_CATALOG, FLAG_CONTINUES, FLAG_MORE, FLAG_STATISTICS_ONLY, MAX_BATCH_BYTES, Receipt};
 use crate::ids::{Epoch, Lsn, PageNo};
 use crate::record::Record;
 use crate::varint::{DecodeError, Input};
@@ -54,6 +54,8 @@ pub struct Batch {
     pub changes_schema: bool,
     /// The keys of the catalog rows that the batch changes. `None` if there are too many, or if the log is filtered.
     pub catalog_keys: Option<CatalogKeys>,
+    /// The receipt of the commit. `None` if the commit has none, or if the log is filtered.
+    pub receipt: Option<Receipt>,
     /// Payloads of the parts.
     payloads: SmallVec<[Bytes; 1]>,
 }
@@ -230,7 +232,7 @@ impl BatchDecoder {
 
     /// Adds a part that begins at `start_lsn` to its batch.
     fn join(&mut self, start_lsn: Lsn, part: Part) -> Result<(), BatchError> {
-        let Part { length, flags, records, commit_time_us, catalog_keys, payload } = part;
+        let Part { length, flags, records, commit_time_us, catalog_keys, receipt, payload } = part;
         let end_lsn = start_lsn.advance(length);
         if (flags & FLAG_CONTINUES != 0) != self.unfinished.is_some() {
             return Err(BatchError::Damaged {
@@ -247,6 +249,7 @@ impl BatchDecoder {
             changes_catalog: flags & FLAG_CATALOG != 0,
             changes_schema: flags & (FLAG_CATALOG | FLAG_STATISTICS_ONLY) == FLAG_CATALOG,
             catalog_keys,
+            receipt,
             payloads: SmallVec::new(),
         });
         if batch.commit_time_us != commit_time_us {

@@ -19,7 +19,7 @@
 use bytes::{BufMut, Bytes};
 
 use super::part::Part;
-use super::{BatchError, HEADER_BYTES, KNOWN_FLAGS, MAX_BATCH_BYTES};
+use super::{BatchError, FIRST_PART_FLAGS, HEADER_BYTES, MAX_BATCH_BYTES};
 use crate::ids::{Epoch, Lsn};
 use crate::varint::{DecodeError, Input, put_varint};
 
@@ -113,7 +113,7 @@ impl FilteredLog {
             let flags = input.byte().map_err(short)?;
             let length = input.varint().map_err(short)?;
             time = time.wrapping_add(unzigzag(input.varint().map_err(short)?));
-            if flags & !(KNOWN_FLAGS | FLAG_NONE_HERE) != 0 {
+            if flags & FIRST_PART_FLAGS != 0 {
                 return Err(damaged("unknown flags"));
             }
             if !(HEADER_BYTES as u64..=MAX_BATCH_BYTES).contains(&length) {
@@ -136,7 +136,15 @@ impl FilteredLog {
                 payload = bytes.slice_ref(taken);
             }
             let flags = flags & !FLAG_NONE_HERE;
-            parts.push(Part { length, flags, commit_time_us: time, records, catalog_keys: None, payload });
+            parts.push(Part {
+                length,
+                flags,
+                commit_time_us: time,
+                records,
+                catalog_keys: None,
+                receipt: None,
+                payload,
+            });
             total = total.saturating_add(length);
         }
         if parts.is_empty() || at.0.checked_add(total) != Some(end_lsn.0) {

@@ -6,7 +6,7 @@
 //!   8  version  u8    1
 //!   9  flags    u8    bit 0: an earlier part exists · bit 1: a later part follows · bit 3: the catalog changes ·
 //!                     bit 4: only its statistics do · bit 5: the keys of its changed rows precede the records ·
-//!                     bit 6: the part has padding in the place of records
+//!                     bit 6: the part has padding in the place of records · bit 7: a receipt precedes the records
 //!  10  records  u32   in this part
 //!  14  time     u64   commit time, microseconds since 1970 UTC; the same in all parts
 //!  22  records, each as in module `record`
@@ -23,6 +23,7 @@ mod filter;
 mod filter_tests;
 mod filtered;
 mod part;
+mod receipt;
 #[cfg(test)]
 mod tests;
 
@@ -33,6 +34,7 @@ pub use catalog_keys::CatalogKeys;
 pub use decode::{Batch, BatchDecoder, BatchError, Records};
 pub use filter::{BatchFilter, FILTER_VERSION, FilterError, MAX_FILTER_BYTES, PageFilter};
 pub use filtered::{FILTERED_VERSION, FilteredLog};
+pub use receipt::{MAX_RECEIPT_BYTES, Receipt};
 
 /// The default size limit of a batch part.
 pub const DEFAULT_PART_BYTES: usize = 4 << 20;
@@ -59,8 +61,12 @@ const FLAG_STATISTICS_ONLY: u8 = 16;
 const FLAG_CATALOG_KEYS: u8 = 32;
 /// The flag of a batch part that is only padding. It has no records, and readers discard its bytes.
 const FLAG_PADDING: u8 = 64;
+/// The flag of a part that has a [`Receipt`] before its records, and after any catalog keys.
+const FLAG_RECEIPT: u8 = 128;
+/// The flags that only the first part of a batch can have.
+const FIRST_PART_FLAGS: u8 = FLAG_CATALOG_KEYS | FLAG_RECEIPT;
 const KNOWN_FLAGS: u8 =
-    FLAG_CONTINUES | FLAG_MORE | FLAG_CATALOG | FLAG_STATISTICS_ONLY | FLAG_CATALOG_KEYS | FLAG_PADDING;
+    FLAG_CONTINUES | FLAG_MORE | FLAG_CATALOG | FLAG_STATISTICS_ONLY | FLAG_PADDING | FIRST_PART_FLAGS;
 
 /// The extent of a commit's changes to the SQL catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,8 +102,8 @@ pub struct BatchEncoder {
     part_starts: Vec<usize>,
     /// The start offset and record count of each part of the batch being encoded. The last part is still open.
     open: Vec<(usize, u32)>,
-    /// The flags for the catalog changes of the batch being encoded.
-    catalog_flags: u8,
+    /// The flags for the catalog changes and the receipt of the batch being encoded.
+    content_flags: u8,
 }
 
 impl BatchEncoder {
@@ -110,7 +116,7 @@ impl BatchEncoder {
             part_limit_bytes,
             part_starts: Vec::new(),
             open: Vec::new(),
-            catalog_flags: 0,
+            content_flags: 0,
         }
     }
 
@@ -151,7 +157,7 @@ impl BatchEncoder {
 
     /// Marks the open batch as one that changes the SQL catalog.
     pub fn mark_catalog(&mut self, change: CatalogChange) {
-        self.catalog_flags = match change {
+        self.content_flags |= match change {
             CatalogChange::Statistics => FLAG_CATALOG | FLAG_STATISTICS_ONLY,
             CatalogChange::Schema => FLAG_CATALOG,
         };
@@ -161,7 +167,15 @@ impl BatchEncoder {
     pub fn list_catalog_keys(&mut self, keys: &CatalogKeys) {
         assert_eq!(self.open_bytes(), HEADER_BYTES, "the keys follow the header");
         keys.encode(&mut self.buffer);
-        self.catalog_flags |= FLAG_CATALOG_KEYS;
+        self.content_flags |= FLAG_CATALOG_KEYS;
+    }
+
+    /// Adds a receipt to the open batch. It follows [`BatchEncoder::list_catalog_keys`], before any record.
+    pub fn add_receipt(&mut self, receipt: &Receipt) {
+        assert!(self.is_empty_batch(), "a batch has one receipt, which precedes its records");
+        assert!(receipt.bytes.len() <= MAX_RECEIPT_BYTES, "a receipt of {} bytes", receipt.bytes.len());
+        receipt.encode(&mut self.buffer);
+        self.content_flags |= FLAG_RECEIPT;
     }
 
     /// Pads the open batch to at least `bytes`, in order to advance the LSN. No record may follow.
@@ -174,9 +188,9 @@ impl BatchEncoder {
         }
     }
 
-    /// True when the open batch has no record yet.
+    /// True when the open batch has neither a record nor a receipt yet.
     pub fn is_empty_batch(&self) -> bool {
-        self.open.iter().all(|&(_, records)| records == 0)
+        self.content_flags & FLAG_RECEIPT == 0 && self.open.iter().all(|&(_, records)| records == 0)
     }
 
     /// Bytes of the open batch so far.
@@ -187,7 +201,7 @@ impl BatchEncoder {
     /// Closes the open batch.
     pub fn finish(&mut self, commit_time_us: u64) -> BatchSpan {
         let parts = std::mem::take(&mut self.open);
-        let catalog = std::mem::take(&mut self.catalog_flags);
+        let content = std::mem::take(&mut self.content_flags);
         let first = parts.first().expect("a batch is open").0;
         for (number, &(start, records)) in parts.iter().enumerate() {
             let next = parts.get(number + 1).map(|&(start, _)| start);
@@ -200,7 +214,7 @@ impl BatchEncoder {
             let part = &mut self.buffer[start..end];
             part[..4].copy_from_slice(&length.to_le_bytes());
             part[8] = BATCH_VERSION;
-            part[9] = continues | more | padding | if number == 0 { catalog } else { catalog & !FLAG_CATALOG_KEYS };
+            part[9] = continues | more | padding | if number == 0 { content } else { content & !FIRST_PART_FLAGS };
             part[10..14].copy_from_slice(&records.to_le_bytes());
             part[14..22].copy_from_slice(&commit_time_us.to_le_bytes());
             let crc = checksum(lsn, part);
@@ -220,7 +234,7 @@ impl BatchEncoder {
             self.buffer.truncate(start);
         }
         self.open.clear();
-        self.catalog_flags = 0;
+        self.content_flags = 0;
     }
 
     /// LSN after the last finished batch (while none is open).

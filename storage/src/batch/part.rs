@@ -3,11 +3,11 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::{
-    BATCH_VERSION, BatchError, CRC, CatalogKeys, FLAG_CATALOG_KEYS, FLAG_PADDING, HEADER_BYTES, KNOWN_FLAGS,
-    MAX_BATCH_BYTES, checksum,
+    BATCH_VERSION, BatchError, CRC, CatalogKeys, FIRST_PART_FLAGS, FLAG_CATALOG_KEYS, FLAG_PADDING, FLAG_RECEIPT,
+    HEADER_BYTES, KNOWN_FLAGS, MAX_BATCH_BYTES, Receipt, checksum,
 };
 use crate::ids::{Epoch, Lsn};
-use crate::varint::Input;
+use crate::varint::{DecodeError, Input};
 
 /// A verified part of a batch. Some of its records may have been filtered out.
 pub(super) struct Part {
@@ -17,6 +17,7 @@ pub(super) struct Part {
     pub records: u32,
     pub commit_time_us: u64,
     pub catalog_keys: Option<CatalogKeys>,
+    pub receipt: Option<Receipt>,
     pub payload: Bytes,
 }
 
@@ -98,15 +99,18 @@ impl PartReader {
         let length = usize::try_from(part.length).expect("it is in memory");
         let mut payload = self.pending.split_to(length);
         payload.advance(HEADER_BYTES);
+        let damaged = |DecodeError(reason)| BatchError::Damaged { at: self.lsn, reason };
+        let mut input = Input::new(&payload);
         if part.flags & FLAG_CATALOG_KEYS != 0 {
-            let mut input = Input::new(&payload);
-            let keys = CatalogKeys::decode(&mut input);
-            part.catalog_keys = Some(keys.map_err(|error| BatchError::Damaged { at: self.lsn, reason: error.0 })?);
-            let listed_bytes = payload.len() - input.rest().len();
-            payload.advance(listed_bytes);
-            // Filtered log repeats the flags, but not the keys.
-            part.flags &= !FLAG_CATALOG_KEYS;
+            part.catalog_keys = Some(CatalogKeys::decode(&mut input).map_err(damaged)?);
         }
+        if part.flags & FLAG_RECEIPT != 0 {
+            part.receipt = Some(Receipt::decode(&mut input).map_err(damaged)?);
+        }
+        let decoded_bytes = payload.len() - input.rest().len();
+        payload.advance(decoded_bytes);
+        // Filtered log repeats the flags, but neither the keys nor the receipt.
+        part.flags &= !FIRST_PART_FLAGS;
         if part.flags & FLAG_PADDING != 0 {
             payload = Bytes::new();
             part.flags &= !FLAG_PADDING;
@@ -150,5 +154,13 @@ fn next_part(at: Lsn, pending: &[u8], held_bytes: u64) -> Result<Option<Part>, B
     if flags & !KNOWN_FLAGS != 0 {
         return Err(damaged("unknown flags"));
     }
-    Ok(Some(Part { length: length as u64, flags, records, commit_time_us, catalog_keys: None, payload: Bytes::new() }))
+    Ok(Some(Part {
+        length: length as u64,
+        flags,
+        records,
+        commit_time_us,
+        catalog_keys: None,
+        receipt: None,
+        payload: Bytes::new(),
+    }))
 }

@@ -229,3 +229,54 @@ fn padding_lengthens_a_batch_and_reaches_no_reader() {
         }
     }
 }
+
+#[test]
+fn a_receipt_is_in_the_first_part_and_not_in_filtered_log() {
+    let data = vec![5; OVERFLOW_CAPACITY_BYTES];
+    let keys = CatalogKeys::default().with(b"key").unwrap();
+    for (length, records) in [(0, 0), (3, 1), (MAX_RECEIPT_BYTES, 30)] {
+        let receipt = Receipt { attachment: u64::MAX - 1, bytes: vec![9; length] };
+        let mut encoder = BatchEncoder::new(BASE, MIN_PART_BYTES);
+        encoder.begin();
+        encoder.mark_catalog(CatalogChange::Schema);
+        encoder.list_catalog_keys(&keys);
+        encoder.add_receipt(&receipt);
+        (0..records).for_each(|page| encoder.push(PageNo(page), &data_op(&data)));
+        encoder.finish(1);
+        encoder.begin();
+        encoder.add_receipt(&receipt);
+        encoder.abandon();
+        encoder.begin();
+        encoder.push(PageNo(0), &data_op(&data));
+        encoder.finish(2);
+        let bytes = Bytes::from(encoder.take(Vec::new()).1);
+
+        let mut decoder = BatchDecoder::new(BASE);
+        decoder.feed(BASE, Epoch(1), bytes.clone()).unwrap();
+        let whole = decoder.next_batch().unwrap();
+        assert_eq!((whole.receipt.as_ref(), whole.catalog_keys.as_ref()), (Some(&receipt), Some(&keys)));
+        assert_eq!(whole.records().flatten().count() as u64, records);
+        assert_eq!(decoder.next_batch().unwrap().receipt, None);
+
+        let filter = PageFilter::new(ShardLayout::new(1, 64).unwrap(), [ShardId(0)]);
+        let log = BatchFilter::new(filter, BASE).feed(BASE, Epoch(1), bytes).unwrap().unwrap();
+        assert!(log.parts().unwrap().iter().all(|part| part.flags & FLAG_RECEIPT == 0));
+        let mut decoder = BatchDecoder::new(BASE);
+        decoder.feed_filtered(&log).unwrap();
+        let filtered = decoder.next_batch().unwrap();
+        assert_eq!((filtered.receipt, filtered.end_lsn, filtered.record_count), (None, whole.end_lsn, records));
+    }
+}
+
+#[test]
+fn a_receipt_has_a_fixed_encoding_and_a_bounded_length() {
+    let encoded = |length| {
+        let mut bytes = Vec::new();
+        Receipt { attachment: 0x0102, bytes: vec![9; length] }.encode(&mut bytes);
+        bytes
+    };
+    assert_eq!(encoded(2), [2, 1, 0, 0, 0, 0, 0, 0, 2, 9, 9]);
+    for malformed in [&encoded(2)[..10], &encoded(MAX_RECEIPT_BYTES + 1)] {
+        assert!(Receipt::decode(&mut crate::varint::Input::new(malformed)).is_err());
+    }
+}

@@ -2,6 +2,7 @@
 
 pub(crate) mod log_check;
 pub(crate) mod page_owners;
+mod resignation;
 mod store;
 mod tiers;
 
@@ -36,6 +37,7 @@ use crate::config::ComputeConfig;
 use crate::engine::{Engine, ReclaimQueue};
 use crate::lock::{KeyUpdates, LockTable};
 use crate::log::contact::{Asking, Contact, Doubt};
+use crate::log::receipts::{READ_LIMIT_BYTES, ReceiptReader};
 use crate::log::shipper::{Destination, Group, Shipper, drive};
 use crate::positions::Positions;
 use crate::private::moved_rows::MovedRows;
@@ -50,6 +52,8 @@ use crate::threads;
 pub struct Compute {
     engine: Arc<Engine>,
     log: Arc<dyn LogClient>,
+    /// The reader of receipts. `None` on a replica.
+    receipts: Option<Arc<ReceiptReader>>,
     /// Threads and tasks; gone after shutdown.
     running: Mutex<Option<Running>>,
 }
@@ -68,7 +72,7 @@ struct Writing {
     epoch: Epoch,
     _reclaimer: Reclaimer,
     _publisher: Publisher,
-    _asking: Asking,
+    asking: Asking,
     _governing: Watch,
 }
 
@@ -140,6 +144,7 @@ fn assemble_around(
         moved_rows: MovedRows::default(),
         key_updates: KeyUpdates::new(),
         write_counts: Default::default(),
+        write_gate: Default::default(),
         reclaim: Arc::new(ReclaimQueue::default()),
         next_owner: AtomicU64::new(1),
         page_read_queries: AtomicU64::new(0),
@@ -206,11 +211,12 @@ impl Compute {
             let lsn = engine.sequencer.initialize().map_err(StartError::Initialize)?;
             shipper.wait_durable(lsn).await.map_err(StartError::Initialize)?;
         }
+        let receipts = ReceiptReader::new(to.clone(), shipper.clone(), engine.positions.clone(), READ_LIMIT_BYTES);
         let writing = Writing {
             epoch: grant.epoch,
             _reclaimer: Reclaimer::start(&engine)?,
             _publisher: Publisher::start(&engine)?,
-            _asking: Asking::start(engine.contact.clone(), shipper, engine.positions.clone(), to),
+            asking: Asking::start(engine.contact.clone(), shipper, engine.positions.clone(), to),
             _governing: Watch::start(&engine, grant.epoch, log.clone(), pages),
         };
         let running = Running {
@@ -220,7 +226,7 @@ impl Compute {
             _metrics: Metrics::start(&engine),
             _eviction: eviction,
         };
-        Ok(Arc::new(Self { engine, log, running: Mutex::new(Some(running)) }))
+        Ok(Arc::new(Self { engine, log, receipts: Some(Arc::new(receipts)), running: Mutex::new(Some(running)) }))
     }
 
     /// Makes a read replica the primary: takes the next epoch, applies the log to its end, and goes on with a warm cache. All
@@ -311,7 +317,7 @@ impl Compute {
             _metrics: Metrics::start(&engine),
             _eviction: eviction,
         };
-        let replica = Arc::new(Self { engine, log, running: Mutex::new(Some(running)) });
+        let replica = Arc::new(Self { engine, log, receipts: None, running: Mutex::new(Some(running)) });
         // The log may end within a batch that its writer never finished.
         let caught_up = replica.engine.shipper.wait_durable(status.durable_lsn);
         let _ = timeout(CATCH_UP_WITHIN, caught_up).await;

@@ -9,8 +9,9 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::store::{
     AdvisoryKey, CacheStatus, CatalogDelta, CatalogVersions, ChangeFeed, ChangeTracking, ChangedKeys, Durability,
-    ImmediateRows, Interrupt, LockStatus, LogLimit, OmittedIndex, OnlineDdl, ReplayStatus, ReplicaStatus,
-    ReplicationStatus, RowLocker, SessionLocks, Store, Transaction, TransactionOptions, TreeStatus, WaitPolicy,
+    FoundReceipts, ImmediateRows, Interrupt, LockStatus, LogLimit, OmittedIndex, OnlineDdl, Receipts, ReplayStatus,
+    ReplicaStatus, ReplicationStatus, RowLocker, SessionLocks, Store, Transaction, TransactionOptions, TreeStatus,
+    WaitPolicy,
 };
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use crate::blocking::block_on;
 use crate::dependency::Handover;
 use crate::feed_access::Feed;
 use crate::lock::{Acquired, LockModes, LockName, OwnerId};
+use crate::log::receipts::cannot_read;
 use crate::sequencer::changed_keys::Watcher;
 use crate::sequencer::{Commit, CommitTree};
 use crate::transaction::EngineTransaction;
@@ -67,6 +69,31 @@ impl Durability for Compute {
 
     fn wait_visible(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
         Box::pin(self.engine.wait_visible(lsn))
+    }
+}
+
+impl Receipts for Compute {
+    fn branch(&self) -> String {
+        self.engine.config.branch.to_string()
+    }
+
+    fn writer_epoch(&self) -> Option<u64> {
+        self.receipts.as_ref().map(|reader| reader.epoch())
+    }
+
+    fn is_unavailable(&self) -> bool {
+        self.engine.write_gate.is_closed() || self.failure().is_some() || self.doubt().is_some()
+    }
+
+    fn receipts(&self, attachment: u64, since: u64) -> Pin<Box<dyn Future<Output = Result<FoundReceipts>> + Send>> {
+        let reader = self.receipts.clone().ok_or_else(|| cannot_read("this compute is a replica"));
+        Box::pin(async move { reader?.find(attachment, Lsn(since)).await })
+    }
+
+    fn reach(&self, position: u64) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
+        let is_reached = Lsn(position) <= self.engine.positions.visible();
+        let shipper = self.engine.shipper.clone();
+        Box::pin(async move { if is_reached { Ok(()) } else { shipper.passed(Lsn(position - 1)).await } })
     }
 }
 
@@ -138,12 +165,26 @@ impl SessionLocks for Compute {
     ) -> Result<bool> {
         let owner = OwnerId::of_session(session.process());
         let modes = LockModes::of_advisory(exclusive);
-        let acquired = self.engine.locks.lock(owner, LockName::advisory(key), modes, wait, session)?;
+        let lock = (session.process(), key, exclusive);
+        let is_new = self.engine.write_gate.enter_for(lock)?;
+        let return_pass = || {
+            if is_new {
+                self.engine.write_gate.leave_for(lock);
+            }
+        };
+        let acquired = self
+            .engine
+            .locks
+            .lock(owner, LockName::advisory(key), modes, wait, session)
+            .inspect_err(|_| return_pass())?;
         // The lock outlives every transaction that could depend on the last holder's commit, so the grant waits for that commit.
         // Only a granted request has a commit to wait for.
         let acquired = acquired
             .wait_until_visible(&*self.engine)
             .inspect_err(|_| self.unlock_for_session(session, key, exclusive))?;
+        if acquired == Acquired::Skipped {
+            return_pass();
+        }
         Ok(acquired != Acquired::Skipped)
     }
 
@@ -151,6 +192,7 @@ impl SessionLocks for Compute {
         let owner = OwnerId::of_session(session.process());
         let handover = Handover::of_session(session, &self.engine.positions);
         self.engine.locks.unlock_modes(owner, LockName::advisory(key), LockModes::of_advisory(exclusive), handover);
+        self.engine.write_gate.leave_for((session.process(), key, exclusive));
     }
 
     fn locks(&self, reader: Option<&Interrupt>) -> Vec<LockStatus> {

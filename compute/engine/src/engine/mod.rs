@@ -4,6 +4,7 @@ mod commit_pauses;
 mod omitted_indexes;
 mod reclaim_queue;
 mod write_counts;
+pub(crate) mod write_gate;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,6 +20,7 @@ use self::commit_pauses::CommitPauses;
 use self::omitted_indexes::OmittedIndexes;
 pub(crate) use self::reclaim_queue::ReclaimQueue;
 use self::write_counts::WriteCounts;
+use self::write_gate::WriteGate;
 use crate::backpressure::Backpressure;
 use crate::blocking::block_on;
 use crate::cache::PageCache;
@@ -59,6 +61,7 @@ pub(crate) struct Engine {
     pub(crate) moved_rows: MovedRows,
     pub(crate) key_updates: KeyUpdates,
     pub(crate) write_counts: WriteCounts,
+    pub(crate) write_gate: WriteGate,
     pub(crate) spilling: Arc<Spilling>,
     pub(crate) temporary: TemporaryStore,
     pub(crate) reclaim: Arc<ReclaimQueue>,

@@ -147,13 +147,18 @@ pub(crate) struct Asking(Option<JoinHandle<()>>);
 
 impl Drop for Asking {
     fn drop(&mut self) {
-        if let Some(task) = &self.0 {
-            task.abort();
-        }
+        self.stop();
     }
 }
 
 impl Asking {
+    /// Ends the heartbeats.
+    pub(crate) fn stop(&self) {
+        if let Some(task) = &self.0 {
+            task.abort();
+        }
+    }
+
     /// Starts to request confirmations of the epoch, until another compute has a higher epoch or the log has been
     /// rolled back. A request does not wait for earlier responses, because it is also the heartbeat that keeps a
     /// standby from taking over.

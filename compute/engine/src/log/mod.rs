@@ -5,4 +5,5 @@ pub(crate) mod group_commit;
 mod in_flight;
 pub(crate) mod load_window;
 pub(crate) mod lone_session;
+pub(crate) mod receipts;
 pub(crate) mod shipper;

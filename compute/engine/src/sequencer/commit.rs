@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::log_writes::LogWrites;
 use alluvium_base::supervision::check_interrupt;
-use alluvium_storage::batch::{CatalogChange, CatalogKeys};
+use alluvium_storage::batch::{CatalogChange, CatalogKeys, Receipt};
 use alluvium_storage::btree::{self, Depth, Location, Prepared};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{Lsn, TreeId};
@@ -101,6 +101,8 @@ pub(crate) struct Commit {
     pub(crate) catalog_keys: Option<CatalogKeys>,
     /// The commit's entry in the change feed.
     pub(crate) changes: Option<Box<Captured>>,
+    /// The receipt that the commit's batch carries. Such a batch is logged even if it changes no page.
+    pub(crate) receipt: Option<Receipt>,
 }
 
 /// Copies of leaves, sorted by page.
@@ -358,6 +360,9 @@ impl Sequencer {
         assert!(!inner.applying, "a batch begins although the previous one is half applied");
         assert!(inner.changes.is_empty(), "{} pages of the previous batch have no LSN", inner.changes.len());
         assert_eq!(inner.encoder.end_lsn(), self.positions.applied(), "a batch begins where the applied log ends");
+        if let Some(error) = &inner.refusal {
+            return Err(SequencerError::Refused(error.clone()));
+        }
         let captured = commit.and_then(|commit| commit.changes.as_deref());
         if captured.is_some() {
             self.open_segment(inner)?;
@@ -376,6 +381,9 @@ impl Sequencer {
             if let Some(keys) = commit.and_then(|commit| commit.catalog_keys.as_ref()) {
                 inner.encoder.list_catalog_keys(keys);
             }
+        }
+        if let Some(receipt) = commit.and_then(|commit| commit.receipt.as_ref()) {
+            inner.encoder.add_receipt(receipt);
         }
         let (outcome, records) = {
             let Inner { encoder, changes, freed, unapplied, applying, .. } = inner;

@@ -124,6 +124,8 @@ pub(crate) struct Inner {
     /// Whether a batch is being applied, from its first record until its pages get their LSN. If the next lock holder
     /// finds it set, a batch has failed halfway, and nothing more may be applied.
     applying: bool,
+    /// The error for all further batches, once the primary resigns.
+    refusal: Option<SqlError>,
     /// Dropped trees, which late writers must not revive: those that are not freed yet, and those in `freed_trees`.
     dropped: hashbrown::HashSet<TreeId>,
     /// The trees that were freed last, oldest first.
@@ -212,6 +214,7 @@ impl Sequencer {
             last_commit_time_us: 0,
             last_synchronous: end,
             applying: false,
+            refusal: None,
             dropped: hashbrown::HashSet::new(),
             freed_trees: Default::default(),
             catalog_history: CatalogHistory::new(end),
@@ -285,6 +288,12 @@ impl Sequencer {
             }
         }
         self.inner.lock()
+    }
+
+    /// Makes all further batches fail with `error`, and returns the end of the last batch. Applied batches are still shipped.
+    pub(crate) fn refuse_batches(&self, error: SqlError) -> Lsn {
+        self.lock_inner().refusal = Some(error);
+        self.positions.applied()
     }
 
     /// Ends this compute's writing for good.

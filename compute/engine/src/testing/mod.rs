@@ -52,6 +52,9 @@ struct LogState {
     epoch: Epoch,
     end_lsn: Lsn,
     chunks: Vec<LogChunk>,
+    /// The first LSN at which a subscription may begin.
+    first_lsn: Lsn,
+    subscriptions: usize,
     /// Answers for the next appends: none, the error *after* taking the append (its answer got lost), or
     /// instead of taking it.
     faults: Vec<Fault>,
@@ -111,6 +114,16 @@ impl MemoryLog {
     /// Plans the next appends' faults.
     pub fn fail_next(&self, faults: impl IntoIterator<Item = Fault>) {
         self.state.lock().faults.extend(faults);
+    }
+
+    /// Refuses subscriptions that begin before `first_lsn`.
+    pub fn trim(&self, first_lsn: Lsn) {
+        self.state.lock().first_lsn = first_lsn;
+    }
+
+    /// The number of subscriptions that have been accepted.
+    pub fn subscriptions(&self) -> usize {
+        self.state.lock().subscriptions
     }
 
     /// All bytes so far.
@@ -185,7 +198,11 @@ impl LogClient for MemoryLog {
         branch: BranchId,
         from_lsn: Lsn,
     ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError> {
-        let _ = branch;
+        let first_lsn = self.state.lock().first_lsn;
+        if from_lsn < first_lsn {
+            return Err(LogError::Trimmed { branch, asked: from_lsn, first_lsn });
+        }
+        self.state.lock().subscriptions += 1;
         let mut appended = self.appended.subscribe();
         let end = futures::stream::pending().take_until(async move { appended.changed().await.is_ok() });
         let chunks = self.state.lock().chunks.clone();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_base::store::{Interrupt, SavepointId};
+use alluvium_base::store::{Interrupt, Receipt, SavepointId};
 use alluvium_storage::{Lsn, TreeId};
 use parking_lot::Mutex;
 
@@ -50,6 +50,10 @@ pub(super) struct State {
     /// A read replica's hold on the catalog latch, which delays the replay of DDL. It lasts from a statement's first
     /// table until its snapshot is taken.
     pub(super) latch_hold: Option<LatchHold>,
+    /// The receipt for the commit's batch.
+    pub(super) receipt: Option<Receipt>,
+    /// Whether the transaction holds a pass of the [write gate](crate::engine::write_gate).
+    pub(super) has_pass: bool,
     pub(super) finished: bool,
 }
 
@@ -85,6 +89,16 @@ impl Shared {
 }
 
 impl State {
+    /// Whether the transaction has written rows or changed the set of trees.
+    pub(super) fn has_writes(&self) -> bool {
+        let Trees { created, dropped, adopted, retired } = &self.trees;
+        !(self.overlay.is_empty()
+            && created.is_empty()
+            && dropped.is_empty()
+            && adopted.is_empty()
+            && retired.is_empty())
+    }
+
     pub(super) fn mark(&self) -> TreesMark {
         TreesMark {
             created: self.trees.created.len(),

@@ -12,7 +12,7 @@
 //! |---|---|---|---|
 //! | rows | [`ImmediateRows`] | [`UniqueKeys`] | [`StatementReads`], [`StatementWrites`] |
 //! | locks | [`SessionLocks`] | [`ObjectLocks`], [`RowLocks`] | [`StatementLocks`] |
-//! | visibility | [`Durability`] | [`SnapshotControl`], [`Savepoints`] | |
+//! | visibility | [`Durability`], [`Receipts`] | [`SnapshotControl`], [`Savepoints`] | |
 //! | trees and pages | [`TreeStatus`], [`OnlineDdl`] | [`TreeLifecycle`], [`TreeSizes`] | [`StatementPages`] |
 //! | changes | [`ChangeTracking`], [`CatalogVersions`] | [`ChangeCapture`] | |
 //! | status | [`CacheStatus`], [`ReplicationStatus`] | | |
@@ -37,6 +37,7 @@ mod locks;
 mod lookups;
 mod online_ddl;
 mod range_batch;
+mod receipts;
 mod replication_status;
 mod reservation;
 mod row_locks;
@@ -68,6 +69,7 @@ pub use self::locks::{AdvisoryKey, LockStatus, LockTarget, ObjectLocks, SessionL
 pub use self::lookups::{Answer, Answers, Lookups};
 pub use self::online_ddl::{OmittedIndex, OnlineDdl};
 pub use self::range_batch::RangeBatch;
+pub use self::receipts::{FoundReceipts, MAX_RECEIPT_BYTES, Receipt, Receipts};
 pub use self::replication_status::{LogLimit, ReplayStatus, ReplicaStatus, ReplicationStatus};
 pub use self::reservation::Reservation;
 pub use self::row_locks::{ProbedLocks, RowLockMode, RowLocker, RowLocks};
@@ -95,6 +97,7 @@ pub trait Store:
     + CacheStatus
     + ChangeTracking
     + OnlineDdl
+    + Receipts
     + Send
     + Sync
 {

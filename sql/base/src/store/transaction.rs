@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 use alluvium_storage::Lsn;
 
 use super::{
-    ChangeCapture, Interrupt, ObjectLocks, RowLocks, Savepoints, SnapshotControl, Statements, TreeLifecycle, TreeSizes,
-    UniqueKeys,
+    ChangeCapture, Interrupt, ObjectLocks, Receipt, RowLocks, Savepoints, SnapshotControl, Statements, TreeLifecycle,
+    TreeSizes, UniqueKeys,
 };
 use crate::error::Result;
 
@@ -34,6 +34,12 @@ pub trait Transaction:
     fn commit_lsn(&self) -> Arc<OnceLock<Lsn>>;
     /// Lets the commit become visible before it is durable. If [`Durability::visible_lsn`](super::Durability::visible_lsn) then holds it, it may be acknowledged at once.
     fn allow_asynchronous_commit(&self);
+    /// Whether [`Transaction::commit`] may append a batch to the log. The call is cheap.
+    fn has_logged_writes(&self) -> bool;
+    /// Sets the receipt that the commit's batch carries. If it exceeds [`super::MAX_RECEIPT_BYTES`], the commit fails with 54000.
+    fn set_receipt(&self, receipt: Receipt);
+    /// Makes a switchover wait for this transaction as if it had written. Fails with 57P01 if writes have been handed over.
+    fn delay_handover(&self) -> Result<()>;
     /// Validates, applies and logs the transaction's writes, and returns the commit LSN. Returns `None` if nothing was
     /// written. The commit may be acknowledged once [`Durability::wait_durable`](super::Durability::wait_durable) has
     /// returned for the LSN. The transaction is over, whatever the result.

@@ -19,6 +19,7 @@ impl EngineTransaction {
         if state.finished {
             return Err(over());
         }
+        self.pass_write_gate(&mut state)?;
         state.changes.get_or_insert_default().push(change, &self.engine.spilling)
     }
 

@@ -17,9 +17,10 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
-    AdvisoryKey, BulkLoader, ChangeCapture, CursorMark, Interrupt, IsolationLevel, KeyClaim, Lookups, NewChange,
-    ObjectLocks, Origin, ProbedLocks, Reservation, RowLockMode, RowLocks, SavepointId, Savepoints, SnapshotControl,
-    TableLockMode, Transaction, TransactionOptions, TreeLifecycle, TreeSizes, UniqueKeys, WaitPolicy,
+    AdvisoryKey, BulkLoader, ChangeCapture, CursorMark, Interrupt, IsolationLevel, KeyClaim, Lookups,
+    MAX_RECEIPT_BYTES, NewChange, ObjectLocks, Origin, ProbedLocks, Receipt, Reservation, RowLockMode, RowLocks,
+    SavepointId, Savepoints, SnapshotControl, TableLockMode, Transaction, TransactionOptions, TreeLifecycle, TreeSizes,
+    UniqueKeys, WaitPolicy,
 };
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
@@ -92,6 +93,8 @@ impl EngineTransaction {
             retained: None,
             last_write: LastWrite::default(),
             latch_hold: None,
+            receipt: None,
+            has_pass: false,
             finished: false,
         };
         let options = TransactionOptions { read_only: options.read_only || engine.standby.is_some(), ..options };
@@ -132,6 +135,16 @@ impl EngineTransaction {
         if self.options().read_only {
             let text = "cannot write in a read-only transaction";
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, text));
+        }
+        Ok(())
+    }
+
+    /// Keeps this compute from resigning as the primary until the transaction ends. Fails with 57P01 if that is too late.
+    #[inline]
+    fn pass_write_gate(&self, state: &mut State) -> Result<()> {
+        if !state.has_pass && !state.finished {
+            self.engine.write_gate.enter()?;
+            state.has_pass = true;
         }
         Ok(())
     }
@@ -194,6 +207,9 @@ impl EngineTransaction {
         state.overlay.clear();
         let handover = self.dependencies.finish(committed, &self.engine.positions);
         state.locks.finish(&self.engine.locks, handover);
+        if std::mem::take(&mut state.has_pass) {
+            self.engine.write_gate.leave();
+        }
     }
 
     fn abort(&self, state: &mut State) {
@@ -294,6 +310,7 @@ impl EngineTransaction {
                 validation,
                 lsn,
                 changes,
+                receipt: state.receipt.take(),
             },
             reclaim,
         )
@@ -308,6 +325,10 @@ impl EngineTransaction {
             "the trees of a commit must be distinct and ascending"
         );
         assert!(!commit.trees.iter().any(|writes| writes.tree.is_temporary()), "temporary rows must not reach the log");
+        if commit.receipt.as_ref().is_some_and(|receipt| receipt.bytes.len() > MAX_RECEIPT_BYTES) {
+            let text = format!("the receipt of the commit exceeds {MAX_RECEIPT_BYTES} bytes");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+        }
         if let Some(participant) = &self.serializable {
             self.begin_serializable_commit(participant, commit)?;
         }
@@ -597,6 +618,7 @@ impl RowLocks for EngineTransaction {
 
 impl ObjectLocks for EngineTransaction {
     fn lock_advisory(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool> {
+        self.pass_write_gate(&mut self.shared.state.lock())?;
         self.acquire(LockName::advisory(key), LockModes::of_advisory(exclusive), wait)
     }
 
@@ -619,6 +641,7 @@ impl ObjectLocks for EngineTransaction {
 impl TreeLifecycle for EngineTransaction {
     fn create_tree(&self) -> Result<TreeId> {
         self.check_writable()?;
+        self.pass_write_gate(&mut self.shared.state.lock())?;
         let tree = self.engine.sequencer.create_tree()?;
         let mut state = self.shared.state.lock();
         let own = OwnTree::new(tree);
@@ -749,6 +772,19 @@ impl Transaction for EngineTransaction {
         self.is_asynchronous.store(true, Ordering::Relaxed);
     }
 
+    fn delay_handover(&self) -> Result<()> {
+        self.pass_write_gate(&mut self.shared.state.lock())
+    }
+
+    fn has_logged_writes(&self) -> bool {
+        let state = self.shared.state.lock();
+        state.has_writes() || state.changes.is_some()
+    }
+
+    fn set_receipt(&self, receipt: Receipt) {
+        self.shared.state.lock().receipt = Some(receipt);
+    }
+
     fn commit(&self) -> Result<Option<Lsn>> {
         let omitted = self.omitted_trees()?;
         let mut state = self.shared.state.lock();
@@ -762,20 +798,14 @@ impl Transaction for EngineTransaction {
             return self.commit_with_temporary(*changes, writes);
         }
         let changes = self.take_changes(&mut state)?;
-        let Trees { created, dropped, adopted, retired } = &state.trees;
-        if state.overlay.is_empty()
-            && created.is_empty()
-            && dropped.is_empty()
-            && adopted.is_empty()
-            && retired.is_empty()
-            && changes.is_none()
-        {
+        if !state.has_writes() && changes.is_none() {
             // The transaction has only read, locked or used temporary tables, so it writes nothing to the log.
             self.commit_reads(&mut state)?;
             self.finish(&mut state, None);
             // The commits that it has seen must last, too.
             return Ok(self.handover().lsn());
         }
+        let Trees { created, adopted, .. } = &state.trees;
         let mut runs: Vec<PendingFree> = created.iter().flat_map(OwnTree::pending_free).collect();
         runs.extend(adopted.iter().map(|tree| PendingFree::Dropped { tree: *tree }));
         let loaded = state.trees.loaded_rows();

@@ -10,6 +10,7 @@ use alluvium_storage::{Lsn, TreeId};
 
 use super::{EngineTransaction, State, over};
 use crate::blocking::{INTERRUPT_POLL, blocking, waiting};
+use crate::engine::write_gate::handed_over;
 use crate::sequencer::Commit;
 use crate::serializable::{MemberId, Participant, Role, Span, Target};
 use crate::threads;
@@ -53,6 +54,9 @@ impl EngineTransaction {
     pub(super) fn wait_for_safe_snapshot(&self, participant: &Participant, at_least: Lsn) -> Result<()> {
         if self.role_before_snapshot()? != Some(Role::Reader) {
             return Ok(());
+        }
+        if self.engine.write_gate.is_closed() {
+            return Err(handed_over());
         }
         let is_primary = self.engine.standby.is_none();
         let at_least = if is_primary { self.engine.positions.applied() } else { at_least };

@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
     Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafHint, LeafSample, LockedRow, Lookups, PageProblem,
-    PeekVisitor, RangeBatch, RowLockMode, SavepointId, StatementId, StatementLocks, StatementMode, StatementOutcome,
-    StatementPages, StatementReads, StatementWrites, Statements, WaitPolicy,
+    PeekVisitor, RangeBatch, RowLockMode, SavepointId, SnapshotControl, StatementId, StatementLocks, StatementMode,
+    StatementOutcome, StatementPages, StatementReads, StatementWrites, Statements, WaitPolicy,
 };
 use alluvium_storage::btree::Depth;
 use alluvium_storage::{Lsn, TreeId};
@@ -19,6 +19,7 @@ use super::row_locks::concurrent;
 use super::{EngineTransaction, State, over};
 use crate::cache::tree_error;
 use crate::dependency::Visibility;
+use crate::engine::write_gate::handed_over;
 use crate::private::temporary::Size;
 use crate::serializable::{RecordingCursor, Span, Target};
 use crate::transaction::check::check_pages;
@@ -152,6 +153,7 @@ impl EngineTransaction {
             self.temporary_changes(&mut state.temporary).note_written(tree, size());
         } else {
             self.check_writable()?;
+            self.pass_write_gate(state)?;
             self.engine.shipper.group_commit.writers().wrote(&mut state.last_write);
         }
         Ok(is_nested)
@@ -167,7 +169,12 @@ impl Statements for EngineTransaction {
             self.join_serializable(participant)?;
         }
         let at_newest = mode == StatementMode::WriteAtNewest;
-        if at_newest {
+        if self.engine.write_gate.is_closed() {
+            // A new snapshot would lack the commits of the next primary. An existing snapshot needs no read lease.
+            if at_newest || self.transaction_snapshot()?.is_none() {
+                return Err(handed_over());
+            }
+        } else if at_newest {
             self.engine.block_durable(self.engine.positions.applied())?;
         } else {
             self.engine.contact.check(&self.engine.shipper, &self.engine.runtime)?;

@@ -32,6 +32,9 @@ impl EngineTransaction {
             if state.finished {
                 return Err(over());
             }
+            if mode != TableLockMode::AccessShare {
+                self.pass_write_gate(&mut state)?;
+            }
             if state.locks.has_table(table, modes) {
                 return Ok(true);
             }
@@ -50,6 +53,9 @@ impl EngineTransaction {
     /// Locks a table, or returns false after waiting for `patience`. Implements
     /// [`ObjectLocks::lock_table_within`](alluvium_base::store::ObjectLocks::lock_table_within).
     pub(super) fn acquire_table_within(&self, table: u64, mode: TableLockMode, patience: Duration) -> Result<bool> {
+        if mode != TableLockMode::AccessShare {
+            self.pass_write_gate(&mut self.shared.state.lock())?;
+        }
         let name = LockName::table(table);
         let modes = LockModes::of(mode);
         let outcome = self.engine.locks.lock_within(self.owner, name, modes, patience, &self.shared.interrupt)?;
