@@ -39,6 +39,7 @@ use crate::lock::{KeyUpdates, LockTable};
 use crate::log::contact::{Asking, Contact, Doubt};
 use crate::log::receipts::{READ_LIMIT_BYTES, ReceiptReader};
 use crate::log::shipper::{Destination, Group, Shipper, drive};
+use crate::log::torn_tail;
 use crate::positions::Positions;
 use crate::private::moved_rows::MovedRows;
 use crate::private::spilling::Spilling;
@@ -74,6 +75,7 @@ struct Writing {
     _publisher: Publisher,
     asking: Asking,
     _governing: Watch,
+    _closing_torn_tail: tokio::task::JoinSet<()>,
 }
 
 /// How often a replica that starts asks page servers how far they are.
@@ -212,7 +214,12 @@ impl Compute {
             shipper.wait_durable(lsn).await.map_err(StartError::Initialize)?;
         }
         let receipts = ReceiptReader::new(to.clone(), shipper.clone(), engine.positions.clone(), READ_LIMIT_BYTES);
+        let mut closing = tokio::task::JoinSet::new();
+        let sequencer = Arc::downgrade(&engine.sequencer);
+        // UNSUPERVISED: the task belongs to the start of the primary.
+        closing.spawn(torn_tail::close(sequencer, engine.positions.clone(), pages.clone(), branch, grant.end_lsn));
         let writing = Writing {
+            _closing_torn_tail: closing,
             epoch: grant.epoch,
             _reclaimer: Reclaimer::start(&engine)?,
             _publisher: Publisher::start(&engine)?,

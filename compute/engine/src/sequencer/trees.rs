@@ -88,6 +88,15 @@ impl Sequencer {
         Ok(self.upkeep_batch(|writer| meta::initialize(writer))?.1)
     }
 
+    /// Logs a batch that needs no page and changes none.
+    pub(crate) fn append_empty_batch(&self) -> Result<()> {
+        let mark = |writer: &mut BatchWriter<'_>| {
+            writer.keep_if_empty();
+            Ok(())
+        };
+        self.upkeep_batch(mark).map(drop)
+    }
+
     /// Updates the row from which replicas read the newest safe snapshot for serializable reads. Returns an LSN at
     /// which the updated row is visible.
     pub(crate) fn publish_safe_snapshot(&self) -> Result<Lsn> {

@@ -72,6 +72,11 @@ impl<'a> BatchWriter<'a> {
         self.encoder.reserve(bytes);
     }
 
+    /// Makes the batch enter the log although it has no record, by giving it a receipt that belongs to no session.
+    pub(super) fn keep_if_empty(&mut self) {
+        self.encoder.add_receipt(&alluvium_storage::batch::Receipt { attachment: 0, bytes: Vec::new() });
+    }
+
     /// Pads the batch to at least `bytes`, in order to advance the LSN. No record may follow.
     pub(super) fn pad(&mut self, bytes: usize) {
         self.encoder.pad(bytes);

@@ -78,8 +78,15 @@ fn the_receipt_of_an_unfinished_batch_does_not_count() {
     let (_, mut bytes, parts) = encoder.take(Vec::new());
     bytes.truncate(parts[1]);
     world.runtime.block_on(world.log.append(BranchId(1), Epoch(1), since, bytes.into())).unwrap();
+    let torn_end = world.log.end_lsn();
     world.restart(256);
     assert_eq!(find(&world, 7, since).unwrap(), found(&[]));
+    // Page servers pass the unfinished batch only because the new primary appends a batch without being asked.
+    let appended =
+        async { tokio::time::timeout(std::time::Duration::from_secs(60), world.compute.reach(torn_end.0 + 1)).await };
+    world.runtime.block_on(appended).unwrap().unwrap();
+    writer(&world, world.tree(), 1, 7, "later").commit().unwrap();
+    assert_eq!(find(&world, 7, since).unwrap(), found(&["later"]));
 }
 
 #[test]
