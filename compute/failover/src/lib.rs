@@ -19,6 +19,7 @@
 //!
 //! - A front end has stopped before its compute is promoted or shut down. Only a promotion keeps the cache across
 //!   roles.
+//! - A primary that drains lets a standby take over only when it can no longer write, lock or take a snapshot.
 //! - A new primary opens its front end only when the read leases of all earlier ones are over.
 //! - A primary takes its epoch, then checks that no switchover has stopped writes. While one has, no node stands for election.
 //! - A node with a fixed role exits when the role fails. A node of a pool restarts its role.

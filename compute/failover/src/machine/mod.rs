@@ -12,6 +12,7 @@
 //! A front end is stopped before its compute is promoted or shut down. Every other change of role shuts the compute down and
 //! starts a new one: only a promotion keeps the cache. So does a restore in place, which gives the role's name to another branch.
 
+mod handover;
 mod suspension;
 
 use std::sync::{Arc, OnceLock};
@@ -23,9 +24,10 @@ use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_logstore::liveness::attachments::Primary;
 use alluvium_pageserver::cluster::directory::Directory;
 use futures::future::{BoxFuture, Shared};
+use handover::hand_over_during;
 use suspension::wait_until_unused;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::branch::Branch;
@@ -88,6 +90,8 @@ struct Serving<F> {
     front_end: F,
     /// The tasks that hold history leases, keep the caches warm and attach a primary to the log; they end when dropped.
     _tasks: JoinSet<()>,
+    /// The one of these tasks that attaches a primary to the log.
+    attachment: Option<AbortHandle>,
 }
 
 impl<'a, H: Host> RoleMachine<'a, H> {
@@ -193,7 +197,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
                 Event::Leave(Reason::Failure(message)) => {
                     let is_closed = timeout(RENAME_CHECK_TIMEOUT, branch.is_closed()).await;
                     let reason = if let Ok(Ok(true)) = is_closed { Reason::Closed } else { Reason::Failure(message) };
-                    return self.leave(serving, reason).await;
+                    return self.leave(serving, reason, &branch).await;
                 }
                 // A client has connected since the instance was found unused.
                 Event::Leave(Reason::Role(Some(next)))
@@ -201,7 +205,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
                 {
                     self.resume(&role).await;
                 }
-                Event::Leave(reason) => return self.leave(serving, reason).await,
+                Event::Leave(reason) => return self.leave(serving, reason, &branch).await,
             }
         }
     }
@@ -304,12 +308,12 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         }
         let guard = Guard::new(clients.clone(), config.compute.clock.clone(), branch.id, compute.positions().2);
         tasks.spawn(guard.run(Arc::downgrade(&compute)));
-        if let Some((epoch, lease)) = compute.epoch().zip(config.compute.read_lease) {
+        let attachment = compute.epoch().zip(config.compute.read_lease).map(|(epoch, lease)| {
             let primary = Primary { epoch, lease, address: self.node.record.borrow().peer_address.clone() };
             let log = branch.log.clone();
             let id = branch.id;
-            tasks.spawn(async move { log.attach(id, primary).await });
-        }
+            tasks.spawn(async move { log.attach(id, primary).await })
+        });
         served.send_modify(|served| {
             served.compute = Some(compute.clone());
             served.server = Some(front_end.server());
@@ -321,7 +325,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             RoleKind::Standby | RoleKind::Primary => NodeState::Standby,
         };
         self.report(state, Some(role));
-        Ok(Serving { compute, front_end, _tasks: tasks })
+        Ok(Serving { compute, front_end, _tasks: tasks, attachment })
     }
 
     async fn next_event(&self, serving: &Serving<H::FrontEnd>, role: &Role, branch: &Branch) -> Event {
@@ -381,7 +385,12 @@ impl<'a, H: Host> RoleMachine<'a, H> {
     }
 
     /// Drains the front end and shuts the compute down.
-    async fn leave(&mut self, serving: Serving<H::FrontEnd>, reason: Reason) -> Result<Next, NodeError> {
+    async fn leave(
+        &mut self,
+        serving: Serving<H::FrontEnd>,
+        reason: Reason,
+        branch: &Branch,
+    ) -> Result<Next, NodeError> {
         let ComputeNode { host, config, served, .. } = self.node;
         let is_primary = !serving.compute.is_replica();
         let order = match &reason {
@@ -405,7 +414,13 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             // Once load balancers know, most sessions end by themselves.
             sleep(DRAIN_NOTICE).await;
         }
-        serving.front_end.stop(drain_timeout).await.map_err(NodeError::Host)?;
+        let drain = serving.front_end.stop(drain_timeout);
+        let drained = if is_primary && !drain_timeout.is_zero() {
+            hand_over_during(drain, &serving.compute, branch, serving.attachment).await
+        } else {
+            drain.await
+        };
+        drained.map_err(NodeError::Host)?;
         served.send_modify(|served| (served.compute, served.server, served.is_draining) = (None, None, false));
         let flushed = serving.compute.shutdown().await;
         match reason {

@@ -56,6 +56,7 @@ pub struct TestHost {
     calls: Arc<Mutex<Vec<Call>>>,
     is_initialized: Arc<AtomicBool>,
     has_client: watch::Receiver<bool>,
+    has_reader: watch::Receiver<bool>,
 }
 
 #[async_trait]
@@ -101,8 +102,11 @@ impl FrontEnd for TestHost {
         Sessions { any_open: *self.has_client.borrow(), opened: 0 }
     }
 
-    async fn stop(self, drain_timeout: Duration) -> Result<(), HostError> {
+    async fn stop(mut self, drain_timeout: Duration) -> Result<(), HostError> {
         self.calls.lock().push(Call::Stop(drain_timeout));
+        if !drain_timeout.is_zero() {
+            self.has_reader.wait_for(|has_reader| !has_reader).await.map_err(HostError::other)?;
+        }
         Ok(())
     }
 }
@@ -112,6 +116,8 @@ pub struct Cluster {
     pub computes: Computes,
     /// A client is connected to every node.
     pub has_client: watch::Sender<bool>,
+    /// A reading statement keeps every drain from ending.
+    pub has_reader: watch::Sender<bool>,
     is_initialized: Arc<AtomicBool>,
     _tiers: (PageServer, LogStore, tempfile::TempDir),
 }
@@ -127,6 +133,7 @@ impl Cluster {
             clients: Clients { log: log.client(), metadata: log.metadata(), pages: pages.client() },
             computes: Computes::new(log.client(), log.metadata(), WallClock::default()),
             has_client: watch::Sender::new(true),
+            has_reader: watch::Sender::new(false),
             is_initialized: Arc::default(),
             _tiers: (pages, log, directory),
         }
@@ -149,7 +156,12 @@ impl Cluster {
             owns_process: true,
         };
         ComputeNode {
-            host: TestHost { calls: Arc::default(), is_initialized, has_client },
+            host: TestHost {
+                calls: Arc::default(),
+                is_initialized,
+                has_client,
+                has_reader: self.has_reader.subscribe(),
+            },
             clients: self.clients.clone(),
             config,
             record: watch::Sender::new(Node::new(format!("{name}:5432"), NodeState::Starting)),

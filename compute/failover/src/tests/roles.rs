@@ -8,7 +8,7 @@ use alluvium_compute::Compute;
 use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
 
 use super::fixture::{Call, Cluster, DRAIN_TIMEOUT, Running, commit, until};
-use crate::{LocalPool, NodeError, RoleSource};
+use crate::{Cause, LocalPool, NodeError, RoleSource};
 
 const PROMOTED: [Call; 3] = [Call::OpenReplica, Call::Stop(Duration::ZERO), Call::OpenPrimary];
 
@@ -70,6 +70,26 @@ async fn a_switchover_drains_the_primary_and_makes_it_the_standby() {
     assert_eq!(new.calls(), PROMOTED);
     assert_eq!(old.calls(), [Call::OpenPrimary, Call::Stop(DRAIN_TIMEOUT), Call::OpenReplica]);
     assert_eq!((old.state(), new.state()), (NodeState::Standby, NodeState::Primary));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_draining_primary_hands_over_to_a_standby_before_its_readers_end() {
+    let cluster = Cluster::new().await;
+    let old = cluster.start_fixed("a", RoleKind::Primary);
+    old.reaches(NodeState::Primary).await;
+    let compute = old.compute();
+    cluster.has_reader.send_replace(true);
+    let stopping = tokio::spawn(old.stop());
+    // Without a successor, it keeps writing beyond the grace period.
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    let acknowledged = commit(&compute).await;
+
+    let new = cluster.start_fixed("b", RoleKind::Standby);
+    new.reaches(NodeState::Primary).await;
+    assert_eq!(new.served.borrow().takeover, Some(Cause::Shutdown));
+    assert!(new.compute().positions().2 >= acknowledged && !stopping.is_finished());
+    cluster.has_reader.send_replace(false);
+    assert_eq!(stopping.await.unwrap(), [Call::OpenPrimary, Call::Stop(DRAIN_TIMEOUT)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
