@@ -22,6 +22,8 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::backend;
+use super::gateway::journal::OutputSource;
+use super::gateway::transcript::Transcript;
 use super::limits::OUTPUT_FLUSH_BYTES;
 
 /// The interval at which sending the buffered responses is retried while the socket is full, or while notices wait for
@@ -49,6 +51,14 @@ struct State<S> {
     /// The connection's unwritten output, while it is lent for sending notices. At other times the buffer is empty, and
     /// keeps its allocation.
     lent: Vec<u8>,
+    /// The recent output, if the peer is a gateway. It records bytes when this stream takes them.
+    transcript: Option<Transcript>,
+}
+
+fn record(transcript: &mut Option<Transcript>, bytes: &[u8]) {
+    if let Some(transcript) = transcript {
+        transcript.record(bytes);
+    }
 }
 
 impl<S: AsyncWrite + Unpin> State<S> {
@@ -101,11 +111,13 @@ impl<S: AsyncWrite + Unpin> State<S> {
     fn hold_notices(&mut self) -> bool {
         let Some(encoding) = self.running.filter(|_| self.held.len() < OUTPUT_FLUSH_BYTES) else { return true };
         let Some(notices) = self.session.take_notices_that_may_leave() else { return false };
+        let start = self.held.len();
         for notice in notices {
             self.held.append(&mut self.lent);
             backend::notice(&mut self.held, notice.severity, &notice.fields, encoding);
             self.is_holding = true;
         }
+        record(&mut self.transcript, &self.held[start..]);
         true
     }
 
@@ -131,6 +143,7 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
             waker: Waker::noop().clone(),
             running: None,
             lent: Vec::new(),
+            transcript: None,
         };
         Self(Arc::new(Mutex::new(state)))
     }
@@ -141,6 +154,7 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
         let mut state = self.0.lock();
         let is_taken = state.held.len() + answers.len() < OUTPUT_FLUSH_BYTES && state.session.may_answer();
         if is_taken {
+            record(&mut state.transcript, answers);
             state.held.append(answers);
             state.is_holding = true;
         }
@@ -169,6 +183,29 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
         }
         if state.lent.capacity() > super::limits::IDLE_BUFFER_BYTES {
             state.lent = Vec::new();
+        }
+    }
+
+    /// Begins to record the output for receipts. The result gives that output while the connection has lent its own part.
+    pub(crate) fn begin_transcript(&self) -> OutputSource {
+        self.0.lock().transcript = Some(Transcript::default());
+        let shared = Arc::downgrade(&self.0);
+        // A supervised allocation could release the answers, and so lock the stream a second time.
+        Box::new(move |secured| {
+            alluvium_base::supervision::unsupervised(|| {
+                let stream = shared.upgrade()?;
+                let state = &mut *stream.lock();
+                let transcript = state.transcript.as_mut().filter(|_| state.running.is_some())?;
+                transcript.secure(secured);
+                Some(transcript.unsecured(&state.lent))
+            })
+        })
+    }
+
+    /// Notes that the gateway has the output up to `offset`.
+    pub fn acknowledge(&self, offset: u64) {
+        if let Some(transcript) = &mut self.0.lock().transcript {
+            transcript.secure(offset);
         }
     }
 
@@ -219,6 +256,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for BufferedResponses<S> {
         if state.is_holding {
             // The flush that follows sends both in one write.
             if state.held.len() + bytes.len() < OUTPUT_FLUSH_BYTES {
+                record(&mut state.transcript, bytes);
                 state.held.extend_from_slice(bytes);
                 return Poll::Ready(Ok(bytes.len()));
             }
@@ -226,6 +264,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for BufferedResponses<S> {
             ready!(state.polled(flushed, task))?;
         }
         let written = Pin::new(&mut state.stream).poll_write(task, bytes);
+        if let Poll::Ready(Ok(taken)) = written {
+            record(&mut state.transcript, &bytes[..taken]);
+        }
         state.polled(written, task)
     }
 

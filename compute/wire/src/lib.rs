@@ -21,6 +21,8 @@
 //! - Every session and every relayed connection has passed the access rules, and a session is in the audit log before its client
 //!   hears of it (`compute/wire/src/access/mod.rs`).
 //! - A client that comes by HTTP or WebSocket always needs a password, also after a relay (`compute/wire/src/web.rs`).
+//! - Every commit of a gateway's session has a receipt in the log, and the client sees no answer before the gateway has the state
+//!   that the answer implies (`compute/wire/src/gateway/mod.rs`).
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
@@ -31,6 +33,7 @@ mod branches;
 mod client_gone;
 mod connection;
 mod frontend;
+pub mod gateway;
 mod held_answers;
 mod hooks;
 mod keepalive;
@@ -62,14 +65,16 @@ pub use access::{LoginLimit, RulesFile};
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_catalog::POSTGRES_DATABASE_OID;
 use alluvium_monitoring::audit::AuditEvent;
-use alluvium_session::{ConnectionRequest, Server, Severity};
-use alluvium_types::text::encoding::Encoding;
+use alluvium_session::{ConnectionRequest, Server};
 use branches::{BRANCH_SETTING, Relay};
 pub use branches::{Destination, Hosted, OtherBranches};
 use bytes::BytesMut;
 use client_gone::Watchers;
 use connection::{Connection, End};
-use logins::Attempt;
+use gateway::admission::{Attached, Visit};
+use gateway::attachments::{Attachments, Leave, Registration};
+use gateway::protocol::Report;
+use logins::{Attempt, Entrance};
 pub use memory_listener::MemoryListener;
 pub use openings::{Opened, Openings};
 pub use proxy::proxy_header;
@@ -123,6 +128,8 @@ pub struct WireConfig {
     pub branch: String,
     /// The other branches that a client can ask for. With `None`, such requests are refused.
     pub other_branches: Option<Arc<dyn OtherBranches>>,
+    /// The terms for gateways. With `None`, they are refused.
+    pub gateways: Option<gateway::GatewayConfig>,
 }
 
 impl Default for WireConfig {
@@ -140,12 +147,15 @@ impl Default for WireConfig {
             trusted_proxies: Vec::new(),
             branch: String::new(),
             other_branches: None,
+            gateways: None,
         }
     }
 }
 
 /// The interval at which open transactions are polled while the server drains.
 const DRAIN_PAUSE: Duration = Duration::from_millis(20);
+/// The longest time for which a login waits until a session of a gateway gives up its slot.
+const SLOT_PATIENCE: Duration = Duration::from_secs(5);
 
 struct Front {
     server: Arc<Server>,
@@ -156,6 +166,7 @@ struct Front {
     /// Relayed connections. They have not authenticated here, so they must not use up the slots of `sessions`.
     relays: AtomicUsize,
     opening: Openings,
+    attachments: Attachments,
     clear_passwords: ClearPasswords,
     watchers: Arc<Watchers>,
     proxies: Arc<TrustedProxies>,
@@ -166,9 +177,16 @@ struct Front {
 #[expect(clippy::large_enum_variant, reason = "it is returned once and taken apart")]
 enum Admitted<'a> {
     /// An authenticated session, with the first messages to send to its client.
-    Session(Vec<u8>, alluvium_session::Session, (Slot<'a>, Option<Arc<Hosted>>)),
+    Session(Vec<u8>, alluvium_session::Session, Option<Attached>, Place<'a>),
     /// A connection for another compute.
     Relay(Relay, Slot<'a>),
+}
+
+/// The things that a session holds until it has ended. A login that waits for the registration's end finds the slot free.
+struct Place<'a> {
+    _slot: Slot<'a>,
+    _hosted: Option<Arc<Hosted>>,
+    _registration: Option<Registration<'a>>,
 }
 
 /// A counted slot, given back when dropped.
@@ -279,6 +297,7 @@ impl Front {
             sessions: AtomicUsize::new(0),
             relays: AtomicUsize::new(0),
             opening: Openings::default(),
+            attachments: Attachments::default(),
             clear_passwords: ClearPasswords::default(),
             watchers: Arc::default(),
             stop,
@@ -288,9 +307,13 @@ impl Front {
     /// Ends all sessions after the port has been closed. Those in a transaction may finish it within `patience`.
     async fn end_connections(&self, mut connections: JoinSet<()>, patience: Duration) {
         let begun = Instant::now();
-        while self.server.activity.terminate_idle() > 0 && begun.elapsed() < patience {
+        // The sessions of gateways leave by themselves.
+        while self.server.activity.terminate_idle(&self.attachments.ask_all(Leave::AtIdlePoint)) > 0
+            && begun.elapsed() < patience
+        {
             tokio::time::sleep(DRAIN_PAUSE).await;
         }
+        self.attachments.ask_all(Leave::Now);
         self.server.activity.terminate_all();
         let ended = async { while connections.join_next().await.is_some() {} };
         if tokio::time::timeout(Duration::from_secs(10), ended).await.is_err() {
@@ -310,7 +333,7 @@ impl Front {
     /// Serves a connection from its first byte to its end. `reached` is the address to which the client has connected.
     async fn connection(&self, mut stream: Stream, peer: SocketAddr, reached: String) {
         let mut input = BytesMut::with_capacity(limits::IDLE_BUFFER_BYTES / 4);
-        let mut attempt = Attempt { client: peer, names: None, branch: None };
+        let mut attempt = Attempt { client: peer, names: None, branch: None, entrance: Entrance::Direct };
         let opening = self.opening.take();
         let mut stop = self.stop.clone();
         let opened = tokio::select! {
@@ -327,12 +350,12 @@ impl Front {
         };
         drop(opening);
         let peer = attempt.client;
-        let (connection_output, session, _place) = match opened {
+        let (connection_output, session, attached, _place) = match opened {
             // The listener may have ended all sessions just before this one began.
             Ok(Ok(Some(Admitted::Session(..)))) if stop.borrow().is_some() => {
                 return tell_fatal(&mut stream, &shutting_down()).await;
             }
-            Ok(Ok(Some(Admitted::Session(output, session, place)))) => (output, session, place),
+            Ok(Ok(Some(Admitted::Session(output, session, attached, place)))) => (output, session, attached, place),
             Ok(Ok(Some(Admitted::Relay(relay, _slot)))) => {
                 return tokio::select! {
                     () = relay.run(stream, &input) => {}
@@ -341,8 +364,10 @@ impl Front {
             }
             Ok(Ok(None)) => return,
             Ok(Err(OpeningError::Tell(error))) => {
-                attempt.refused(&self.server, &error);
-                return tell_fatal(&mut stream, &error).await;
+                if !self.is_retried(attempt.entrance, &error) {
+                    attempt.refused(&self.server, &error);
+                }
+                return send_last(&mut stream, &self.refusal_frames(attempt.entrance, &error)).await;
             }
             Ok(Err(OpeningError::Io(error))) => return tracing::debug!(%peer, %error, "connection lost"),
             Err(_) => return tracing::debug!(%peer, "connection did not authenticate in time"),
@@ -350,7 +375,11 @@ impl Front {
         logins::count_accepted();
         let interrupt = &session.context().interrupt;
         let watched = stream.link().map(|link| self.watchers.add(link, interrupt.clone()));
-        match Connection::new(stream, input, connection_output, session, watched).run().await {
+        let mut connection = Connection::new(stream, input, connection_output, session, watched);
+        if let Some(attached) = attached {
+            connection.attach(attached);
+        }
+        match connection.run().await {
             End::Closed => tracing::debug!(%peer, "connection closed"),
             End::Io(error) => tracing::debug!(%peer, %error, "connection lost"),
             End::Fatal(error) => tracing::info!(%peer, %error, "connection ended"),
@@ -359,13 +388,14 @@ impl Front {
 
     /// Runs the start-up of a connection, from its first byte to an authenticated session. The result includes the
     /// messages that must be written first.
-    async fn open(
-        &self,
+    async fn open<'a>(
+        &'a self,
         stream: &mut Stream,
         input: &mut BytesMut,
         attempt: &mut Attempt,
         server: String,
-    ) -> Result<Option<Admitted<'_>>, OpeningError> {
+    ) -> Result<Option<Admitted<'a>>, OpeningError> {
+        let peer = attempt.client;
         let policy = proxy::Policy {
             is_trusted: self.proxies.contains(attempt.client.ip()),
             is_required: self.config.proxy_protocol,
@@ -375,7 +405,7 @@ impl Front {
             Stream::Web(web) => (Some(web.client.origin().clone()), false),
             _ => (proxy::origin(stream, input, attempt.client, policy).await?, self.config.tls.is_some()),
         };
-        let Some(origin) = origin else { return Ok(None) };
+        let Some(mut origin) = origin else { return Ok(None) };
         attempt.client = origin.client;
         let mut opening = startup::open(stream, input, offers_tls).await?;
         if let (Opening::Encryption | Opening::DirectEncryption, Some(tls)) = (&opening, &self.config.tls) {
@@ -388,6 +418,17 @@ impl Front {
             }
             opening = startup::open(stream, input, false).await?;
         }
+        let mut visit = None;
+        if let Opening::Gateway(token) = &opening {
+            origin.check_branch(&self.config.branch)?;
+            let Some(greeted) = Box::pin(self.greet_gateway(token, stream, input, attempt)).await? else {
+                return Ok(None);
+            };
+            greeted.describe(&mut origin, peer);
+            opening = Opening::Startup(greeted.startup()?);
+            visit = Some(greeted);
+        }
+        let is_resume = visit.as_ref().is_some_and(Visit::is_resume);
         if let Opening::Startup(startup) = &opening {
             attempt.names = Some((startup.user.clone(), startup.database.clone()));
         }
@@ -404,7 +445,7 @@ impl Front {
                 }
                 return Ok(None);
             }
-            Opening::Closed | Opening::Encryption | Opening::DirectEncryption => return Ok(None),
+            Opening::Closed | Opening::Encryption | Opening::DirectEncryption | Opening::Gateway(_) => return Ok(None),
         };
         origin.check_branch(&self.config.branch)?;
         attempt.branch = branches::take_option(&mut startup);
@@ -415,6 +456,9 @@ impl Front {
         if let Some(others) = others
             && let Some(address) = others.instance(&branch).await?
         {
+            if visit.is_some() {
+                return Err(gateway::admission::has_instance(&branch).into());
+            }
             // The instance may see this compute's address instead of the client's, and so apply another rule.
             if demand.needs_certificate {
                 let error = SqlError::unsupported("relaying a connection that requires a client certificate");
@@ -426,13 +470,18 @@ impl Front {
             return Ok(Some(Admitted::Relay(relay, slot)));
         }
         let minor_version = startup.minor_version.min(startup::NEWEST_MINOR_VERSION);
-        if minor_version != startup.minor_version || !startup.unknown_options.is_empty() {
+        if !is_resume && (minor_version != startup.minor_version || !startup.unknown_options.is_empty()) {
             let mut out = Vec::new();
             backend::negotiate_protocol_version(&mut out, minor_version, &startup.unknown_options);
             stream.write_all(&out).await?;
             stream.flush().await?;
         }
-        self.authenticate(stream, input, &startup.user, &demand).await?;
+        // The credential is read first, so that a change during the exchange counts as a later one.
+        let credential = if visit.is_some() { self.credential(&startup.user, &demand)? } else { String::new() };
+        match &visit {
+            Some(visit) if is_resume => visit.check_credential(&credential)?,
+            _ => self.authenticate(stream, input, &startup.user, &demand).await?,
+        }
         #[expect(clippy::disallowed_methods, reason = "a secret must not repeat, also not in tests")]
         let secret = rand::rng().random_iter().take(startup.cancel_key_bytes()).collect();
         let Startup { user, database, settings, is_replication, .. } = startup;
@@ -445,7 +494,7 @@ impl Front {
         let is_superuser = self.server.is_superuser(&user)?;
         // The reserved connections are for superusers of the port's own branch.
         let limit = if is_superuser && others.is_none() { self.config.max_connections } else { ordinary_limit };
-        let slot = Slot::take(&self.sessions, limit)?;
+        let slot = self.take_slot(limit).await?;
         let hosted = match others {
             Some(others) => Some(others.host(&branch).await?),
             None => None,
@@ -460,11 +509,26 @@ impl Front {
         let client = origin.client.to_string();
         let encryption = stream.encryption();
         let system_user = demand.system_user(&user, encryption.as_ref());
-        let request = ConnectionRequest { user, database, settings, client, server, secret, encryption, system_user };
-        let session = match has_catalogs_at_hand(target, &request.database) {
+        let request = ConnectionRequest {
+            user,
+            database,
+            settings,
+            client,
+            server,
+            secret,
+            encryption,
+            system_user,
+            process: None,
+        };
+        let is_quick = !is_resume && has_catalogs_at_hand(target, &request.database);
+        let connect = || match &visit {
+            Some(visit) => visit.connect(target, request),
+            None => target.connect(request),
+        };
+        let session = match is_quick {
             // A blocking section would wake another thread for each login, and an HTTP client logs in for each request.
-            true => target.connect(request)?,
-            false => tokio::task::block_in_place(|| target.connect(request))?,
+            true => connect()?,
+            false => tokio::task::block_in_place(connect)?,
         };
         if is_replication {
             tokio::task::block_in_place(|| alluvium_replication::begin_replication(&session))?;
@@ -473,7 +537,7 @@ impl Front {
         if target.audit_log().is_some() {
             let tls = session.context().activity.encryption.as_ref();
             let certificate = tls.and_then(|tls| tls.certificate.as_ref()).map(|found| found.subject.as_str());
-            let method = demand.method();
+            let method = if is_resume { "resume" } else { demand.method() };
             let tls = tls.is_some();
             let replication = is_replication;
             let login = AuditEvent::Login { method, tls, replication, certificate };
@@ -494,14 +558,38 @@ impl Front {
         }
 
         let mut out = Vec::with_capacity(1024);
-        backend::authentication_ok(&mut out);
-        let encoding = session.context().settings().typed().client_encoding;
-        for (name, value) in session.context().settings().reports() {
-            backend::parameter_status(&mut out, name, value, encoding);
+        let needs_parameters = visit.as_ref().is_none_or(Visit::needs_parameters);
+        if visit.take_if(|_| is_replication).is_some() {
+            Report::Tunnel.encode(&mut out);
         }
-        let activity = &session.context().activity;
-        backend::backend_key_data(&mut out, activity.process, &activity.secret);
-        Ok(Some(Admitted::Session(out, session, (slot, hosted))))
+        let attach = |visit: Visit<'a>| visit.attach(self, &session, &credential, hosted.clone(), &mut out);
+        let (attached, registration) = visit.map(attach).unzip();
+        if !is_resume {
+            backend::authentication_ok(&mut out);
+        }
+        if needs_parameters {
+            let encoding = session.context().settings().typed().client_encoding;
+            for (name, value) in session.context().settings().reports() {
+                backend::parameter_status(&mut out, name, value, encoding);
+            }
+        }
+        if !is_resume {
+            let activity = &session.context().activity;
+            backend::backend_key_data(&mut out, activity.process, &activity.secret);
+        }
+        let place = Place { _slot: slot, _hosted: hosted, _registration: registration };
+        Ok(Some(Admitted::Session(out, session, attached, place)))
+    }
+
+    /// Takes a slot for a session. If none is free, sessions of gateways are parked to make room. Fails with 53300.
+    async fn take_slot(&self, limit: usize) -> Result<Slot<'_>, SqlError> {
+        let begun = Instant::now();
+        loop {
+            let taken = Slot::take(&self.sessions, limit);
+            if taken.is_ok() || begun.elapsed() >= SLOT_PATIENCE || !self.attachments.vacate().await {
+                return taken;
+            }
+        }
     }
 
     /// Returns the access to the branch that a connection asks for, or `None` if that is the port's own branch.
@@ -530,9 +618,11 @@ fn shutting_down() -> SqlError {
 }
 
 async fn tell_fatal<S: AsyncWrite + Unpin>(stream: &mut S, error: &SqlError) {
-    let mut out = Vec::new();
-    backend::error(&mut out, Severity::Fatal, error, Encoding::default());
+    send_last(stream, &gateway::fatal(error)).await;
+}
+
+async fn send_last<S: AsyncWrite + Unpin>(stream: &mut S, frames: &[u8]) {
     // Errors are ignored: the client may have disconnected.
-    let _ = stream.write_all(&out).await;
+    let _ = stream.write_all(frames).await;
     let _ = stream.shutdown().await;
 }

@@ -18,6 +18,18 @@ pub(crate) struct Attempt {
     pub(crate) names: Option<(String, String)>,
     /// The branch that the packet asks for.
     pub(crate) branch: Option<String>,
+    pub(crate) entrance: Entrance,
+}
+
+/// The way in which a connection asks for a session.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Entrance {
+    /// The peer is not known to be a gateway.
+    Direct,
+    /// A gateway connects, and has not shown a session that exists.
+    GatewayLogin,
+    /// A gateway connects for a session that exists.
+    GatewayResume,
 }
 
 impl Attempt {

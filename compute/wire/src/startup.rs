@@ -5,6 +5,7 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::frontend::{Fields, Malformed};
+use super::gateway::protocol::GATEWAY_REQUEST;
 use super::limits;
 
 pub const SSL_REQUEST: u32 = 80_877_103;
@@ -30,6 +31,8 @@ pub enum Opening {
     Encryption,
     /// The beginning of a TLS handshake that no request has preceded. Its bytes are still in the input buffer.
     DirectEncryption,
+    /// The first packet of a gateway, with its token.
+    Gateway(Vec<u8>),
     /// The connection was closed without a request.
     Closed,
 }
@@ -128,6 +131,7 @@ pub async fn open<S: AsyncRead + AsyncWrite + Unpin>(
                 return Ok(Opening::Cancel { process: packet.get_u32(), secret: packet.to_vec() });
             }
             CANCEL_REQUEST => return Err(violation("invalid length of cancel request packet").into()),
+            GATEWAY_REQUEST => return Ok(Opening::Gateway(packet.to_vec())),
             _ => return parse(code, &packet).map(Opening::Startup).map_err(OpeningError::Tell),
         }
     }
@@ -144,7 +148,8 @@ pub async fn fill<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMut, by
     Ok(true)
 }
 
-fn parse(version: u32, packet: &[u8]) -> Result<Startup, SqlError> {
+/// Decodes a start-up packet, whose length and version have been removed.
+pub fn parse(version: u32, packet: &[u8]) -> Result<Startup, SqlError> {
     let major = (version >> 16) as u16;
     let minor = version as u16;
     if major != 3 {

@@ -182,6 +182,8 @@ pub(super) enum Stream {
     Memory(tokio::io::DuplexStream),
     /// A connection of a [`crate::WebEntrance`]. It counts as encrypted if its client uses HTTPS.
     Web(WebStream),
+    /// A connection of a gateway. It reports the encryption between the gateway and its client, and not its own.
+    Gateway(Box<Stream>, Arc<crate::gateway::Client>),
     /// The connection was lost during the TLS handshake.
     Lost,
 }
@@ -203,10 +205,17 @@ impl Stream {
         matches!(self, Stream::Encrypted(encrypted, _) if encrypted.get_ref().1.alpn_protocol() == Some(ALPN_PROTOCOL))
     }
 
+    /// The host name that the client has sent in its TLS handshake, in lower case.
+    pub(super) fn server_name(&self) -> Option<&str> {
+        let Stream::Encrypted(encrypted, _) = self else { return None };
+        encrypted.get_ref().1.server_name()
+    }
+
     /// The channel binding data of the server's certificate.
     pub(super) fn binding(&self) -> Option<&[u8]> {
         match self {
             Stream::Encrypted(_, binding) => binding.as_deref(),
+            Stream::Gateway(_, client) => client.binding.as_deref(),
             _ => None,
         }
     }
@@ -214,6 +223,7 @@ impl Stream {
     pub(super) fn is_encrypted(&self) -> bool {
         match self {
             Stream::Encrypted(..) => true,
+            Stream::Gateway(_, client) => client.encryption.is_some(),
             Stream::Web(web) => web.client.encryption().is_some(),
             Stream::Plain(_) | Stream::Memory(_) | Stream::Lost => false,
         }
@@ -223,6 +233,9 @@ impl Stream {
     pub(super) fn encryption(&self) -> Option<Encryption> {
         if let Stream::Web(web) = self {
             return web.client.encryption().cloned();
+        }
+        if let Stream::Gateway(_, client) = self {
+            return client.encryption.clone();
         }
         let Stream::Encrypted(encrypted, _) = self else { return None };
         let session = encrypted.get_ref().1;
@@ -240,6 +253,7 @@ impl Stream {
             Stream::Plain(plain) => Some(Link::Own(plain.socket().clone())),
             Stream::Encrypted(encrypted, _) => Some(Link::Own(encrypted.get_ref().0.socket().clone())),
             Stream::Web(web) => Some(Link::Web { socket: web.client.socket().clone(), interest: web.interest.clone() }),
+            Stream::Gateway(inner, _) => inner.link(),
             Stream::Memory(_) | Stream::Lost => None,
         }
     }
@@ -249,6 +263,7 @@ impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_read(context, out),
+            Stream::Gateway(inner, _) => Pin::new(&mut **inner).poll_read(context, out),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_read(context, out),
             Stream::Memory(memory) | Stream::Web(WebStream { bytes: memory, .. }) => {
                 Pin::new(memory).poll_read(context, out)
@@ -262,6 +277,7 @@ impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_write(context, bytes),
+            Stream::Gateway(inner, _) => Pin::new(&mut **inner).poll_write(context, bytes),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_write(context, bytes),
             Stream::Memory(memory) | Stream::Web(WebStream { bytes: memory, .. }) => {
                 Pin::new(memory).poll_write(context, bytes)
@@ -273,6 +289,7 @@ impl AsyncWrite for Stream {
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_flush(context),
+            Stream::Gateway(inner, _) => Pin::new(&mut **inner).poll_flush(context),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_flush(context),
             Stream::Memory(memory) | Stream::Web(WebStream { bytes: memory, .. }) => {
                 Pin::new(memory).poll_flush(context)
@@ -284,6 +301,7 @@ impl AsyncWrite for Stream {
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_shutdown(context),
+            Stream::Gateway(inner, _) => Pin::new(&mut **inner).poll_shutdown(context),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_shutdown(context),
             Stream::Memory(memory) | Stream::Web(WebStream { bytes: memory, .. }) => {
                 Pin::new(memory).poll_shutdown(context)

@@ -55,6 +55,11 @@ pub(crate) struct Hypothetical {
 struct SessionIndexes(Mutex<Hypothetical>);
 
 impl SessionExtension for SessionIndexes {
+    fn pin(&self, _: &SessionContext) -> Option<&'static str> {
+        let Hypothetical { indexes, hidden, next: _ } = &*self.0.lock();
+        (!indexes.is_empty() || !hidden.is_empty()).then_some("hypothetical indexes")
+    }
+
     fn explain(
         &self,
         context: &Arc<SessionContext>,

@@ -81,6 +81,10 @@ impl Receipt {
 pub(crate) struct PendingReceipt(pub Mutex<Option<Receipt>>);
 
 impl SessionExtension for PendingReceipt {
+    fn pin(&self, _: &SessionContext) -> Option<&'static str> {
+        Some("job")
+    }
+
     fn before_commit(&self, context: &SessionContext) -> Result<()> {
         let transaction = context.transaction().expect("a transaction is about to commit");
         self.0.lock().as_ref().map_or(Ok(()), |receipt| receipt.write(&transaction))

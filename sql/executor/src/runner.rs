@@ -43,6 +43,9 @@ pub trait StatementRunner: Send + Sync {
     /// Runs `work`. If it fails, the statements that it has run are undone.
     fn in_subtransaction(self: Arc<Self>, work: &mut dyn FnMut() -> Result<()>) -> Result<()>;
 
+    /// Commits a separate transaction in which the running statement has done a part of its work that clients can see.
+    fn commit_part(&self, transaction: &dyn alluvium_base::store::Transaction) -> Result<()>;
+
     /// Whether deferred triggers of a table have yet to fire.
     fn has_pending_triggers(&self, table: Oid) -> Result<bool>;
 

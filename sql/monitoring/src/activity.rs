@@ -21,6 +21,9 @@ use crate::locks::wait_event;
 
 /// The greatest process number of a client. Drivers read the numbers as signed, and the workers of services have the next ones.
 pub const LAST_CLIENT_PROCESS: u32 = 0x7FFF_0000;
+/// The greatest process number that a compute assigns by counting. The sessions of gateways have greater ones, drawn at
+/// random, so that they can keep them on another compute.
+const LAST_COUNTED_PROCESS: u32 = 0x1000_0000;
 
 /// A session's `pg_stat_activity.state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,6 +131,8 @@ impl SessionActivity {
             },
             sender: now.sender,
             worker,
+            has_gateway: now.has_gateway,
+            pin: now.pin,
             query: now.query.show(Disclosure::WithoutPasswords).into_owned(),
         }
     }
@@ -148,6 +153,10 @@ pub struct Now {
     pub transactions: TransactionCounts,
     /// The progress of a replication connection. It is `None` for other sessions.
     pub sender: Option<SenderProgress>,
+    /// Whether the client is connected through a gateway.
+    pub has_gateway: bool,
+    /// The reason why the session of a gateway cannot move to another compute.
+    pub pin: Option<&'static str>,
 }
 
 /// The counts of transactions that have ended.
@@ -178,7 +187,39 @@ pub struct Activity {
 impl Activity {
     /// A process number that no connected session has.
     pub fn next_process(&self) -> u32 {
-        self.last_process.fetch_add(1, Ordering::Relaxed) % LAST_CLIENT_PROCESS + 1
+        self.free_process(|| self.last_process.fetch_add(1, Ordering::Relaxed) % LAST_COUNTED_PROCESS + 1)
+    }
+
+    /// Maps random bits to a process number that no connected session has, and that [`Activity::next_process`] never
+    /// returns on any compute.
+    pub fn random_process(&self, mut bits: u32) -> u32 {
+        self.last_process.fetch_add(1, Ordering::Relaxed);
+        self.free_process(|| {
+            bits = bits.wrapping_add(1);
+            LAST_COUNTED_PROCESS + 1 + bits % (LAST_CLIENT_PROCESS - LAST_COUNTED_PROCESS)
+        })
+    }
+
+    fn free_process(&self, mut next_candidate: impl FnMut() -> u32) -> u32 {
+        let sessions = self.sessions.lock();
+        loop {
+            let process = next_candidate();
+            if !sessions.contains_key(&process) {
+                return process;
+            }
+        }
+    }
+
+    /// Registers a resumed session, to which no connection limit applies. Fails with 57P03 if its process number is in use.
+    pub fn enter_again(&self, session: Arc<SessionActivity>) -> Result<()> {
+        let mut sessions = self.sessions.lock();
+        if sessions.contains_key(&session.process) {
+            let message = format!("process number {} is in use", session.process);
+            return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message));
+        }
+        self.last_process.fetch_add(1, Ordering::Relaxed);
+        sessions.insert(session.process, session);
+        Ok(())
     }
 
     /// Registers a session. Fails with 53300 beyond the connection limit of its role or database. Superusers are
@@ -202,10 +243,11 @@ impl Activity {
         Ok(())
     }
 
-    /// Unregisters a session.
-    pub fn leave(&self, process: u32) {
+    /// Unregisters a session. Its number may belong to a resumed session by now, which stays.
+    pub fn leave(&self, session: &Arc<SessionActivity>) {
         let mut sessions = self.sessions.lock();
-        if let Some(session) = sessions.remove(&process) {
+        if sessions.get(&session.process).is_some_and(|known| Arc::ptr_eq(known, session)) {
+            sessions.remove(&session.process);
             let counts = session.now.lock().transactions;
             self.ended.lock().entry(session.database_oid).or_default().add(counts);
         }
@@ -258,10 +300,14 @@ impl Activity {
         }
     }
 
-    /// Asks the sessions that are not in a transaction to end. Returns the number of other sessions.
-    pub fn terminate_idle(&self) -> usize {
+    /// Asks the sessions that are not in a transaction to end. Returns the number of other sessions. The sessions
+    /// in `spared`, an ascending list of process numbers, count among those.
+    pub fn terminate_idle(&self, spared: &[u32]) -> usize {
         let sessions = self.sessions.lock();
         let is_busy = |session: &&Arc<SessionActivity>| {
+            if spared.binary_search(&session.process).is_ok() {
+                return true;
+            }
             let now = session.now.lock();
             now.state != ActivityState::Idle && now.sender.is_none_or(|sender| sender.state == SenderState::Startup)
         };

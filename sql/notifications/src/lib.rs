@@ -185,6 +185,14 @@ pub struct Announcing<'a> {
 }
 
 impl Announcing<'_> {
+    /// Whether the session will listen to any channel after this commit.
+    pub fn leaves_listening(&self) -> bool {
+        let last: HashMap<&String, bool> =
+            self.listening.iter().map(|(channel, listens)| (channel, *listens)).collect();
+        last.values().any(|listens| *listens)
+            || self.listener.inbox.channels.lock().iter().any(|channel| !last.contains_key(channel))
+    }
+
     /// Applies LISTEN and UNLISTEN and queues the notifications, after the transaction has committed. The commit ends
     /// at `lsn`.
     pub fn committed(mut self, lsn: Lsn) {
@@ -366,6 +374,11 @@ impl Listener {
     /// Stops listening to all channels immediately.
     pub fn stop_listening_to_all(&self) {
         self.listening().iter().for_each(|channel| self.stop_listening(channel));
+    }
+
+    /// Whether this session listens to any channel.
+    pub fn is_listening(&self) -> bool {
+        !self.inbox.channels.lock().is_empty()
     }
 
     /// Channels that this session listens to.

@@ -60,6 +60,8 @@
 //!   rollback and replicas need no invalidation messages.
 //! - Deferred checks and triggers share one log, and run in its order. A check reads the tables as they are when it runs. ROLLBACK TO
 //!   SAVEPOINT cuts back the log, and the record of which events have run (`sql/session/src/runner/constraints/deferred.rs`).
+//! - Each part of a session's state either moves with it to another compute, pins it, or is declared transient. Each commit that a
+//!   gateway's client can see carries a receipt (`sql/session/src/context/mobility/mod.rs`).
 //! - Notifications are delivered in commit order, after their commit is durable (`sql/notifications/src/lib.rs`).
 //!   They stay in the memory and the temporary files of one primary. A listener that falls too far behind is
 //!   terminated; no commit fails because of it.
@@ -82,7 +84,9 @@ mod tests;
 
 pub use client::Session;
 pub use client::connect::ConnectionRequest;
+pub use client::lost_block::lost_request;
 pub use client::portal::{Fetched, RowSink, SchedulingClass};
+pub use client::resume::Resumption;
 pub use client::simple::Columns;
 pub use client::statement_log::Request;
 pub use context::SessionContext;
@@ -90,6 +94,7 @@ pub use context::connection::ConnectionState;
 pub use context::frames::{FrameGuard, FrameKind, FrameRole};
 pub use context::host::{AccessFile, History, NamedStores};
 pub use context::lifecycle::Savepoint;
+pub use context::mobility::{CommitKind, MAX_STATE_BYTES, ReceiptWriter, StateChanges};
 pub use context::server::Server;
 pub use context::service::{
     DdlCall, EarlyExecution, Registry, Service, ServiceCall, ServiceWorker, SessionExtension, TransactionExtension,

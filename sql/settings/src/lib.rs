@@ -15,6 +15,7 @@ use alluvium_base::plan_options::{EngineUse, OperatorMethods, ScanMethods};
 
 mod accepted;
 pub mod assignment;
+mod carried;
 pub mod definitions;
 mod entries;
 mod limited;
@@ -40,6 +41,7 @@ use alluvium_storage::Lsn;
 use alluvium_types::datetime::{DateFormat, IntervalStyle};
 use alluvium_types::functions::DateOrder;
 use alluvium_types::text::encoding::Encoding;
+pub use carried::{CarriedSetting, CarriedValue};
 pub use definitions::{AS_OF, CHECK_CONSTRAINTS, DDL_OWNER, DEFINITIONS};
 use hashbrown::HashMap;
 pub use logging::{LogSettings, LoginSteps, StatementClass};
@@ -70,6 +72,8 @@ pub struct Settings {
     changed_reports: Vec<(usize, Arc<str>)>,
     /// A counter that increases with every change to a setting.
     changes: u64,
+    /// A counter that increases with every change that a rollback would not undo.
+    lasting_revision: u64,
     /// Roles that `role` and `session_authorization` have named.
     roles: HashMap<Arc<str>, SettingRole>,
 }
@@ -222,6 +226,7 @@ impl Default for Settings {
             origins: Arc::default(),
             changed_reports: Vec::new(),
             changes: 0,
+            lasting_revision: 0,
             roles: HashMap::new(),
         }
     }
@@ -247,6 +252,7 @@ impl Settings {
     /// Sets `name` to `value`. Fails with 42704 for an unknown setting, 22023 for a bad value, 55P02 for one that
     /// cannot be changed, 0A000 for a value that is not implemented. The caller checks privileges.
     pub fn set(&mut self, name: &str, value: &str, scope: Scope) -> Result<()> {
+        self.lasting_revision += u64::from(scope == Scope::Startup);
         let Some(position) = definitions::position(name) else {
             return self.set_custom(name, value, scope);
         };
@@ -295,7 +301,8 @@ impl Settings {
         } else {
             self.custom_after_transaction.remove(&name);
         }
-        self.current.custom.insert(name, Arc::from(value));
+        let is_new = self.current.custom.insert(name, Arc::from(value)).is_none();
+        self.lasting_revision += u64::from(is_new);
         Ok(())
     }
 
@@ -460,6 +467,7 @@ impl Settings {
     /// undoes SET LOCAL. A rollback undoes both. Returns whether there was anything to keep or undo.
     pub fn end_transaction(&mut self, committed: bool) -> bool {
         let Some(mut before) = self.at_begin.take() else { return false };
+        self.lasting_revision += 1;
         if committed {
             for (position, text) in std::mem::take(&mut self.after_transaction) {
                 self.assign_checked(position, text);

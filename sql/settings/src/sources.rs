@@ -59,6 +59,10 @@ pub(super) struct Origins {
 }
 
 impl Origins {
+    pub(super) fn source(&self, position: usize) -> Option<Source> {
+        self.sources.get(&position).copied()
+    }
+
     pub(super) fn note(origins: &mut Arc<Self>, position: usize, source: Source) {
         Arc::make_mut(origins).sources.insert(position, source);
     }
@@ -121,6 +125,7 @@ impl Settings {
         };
         Origins::note(&mut self.origins, position, source);
         self.reset.insert(position, text.clone());
+        self.lasting_revision += 1;
         if !self.current.assigned.contains(&position) {
             // A value of DateStyle may name only one of its parts.
             if values::combined(&DEFINITIONS[position], &self.current.typed).is_some() {

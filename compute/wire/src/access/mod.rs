@@ -23,6 +23,7 @@ use bytes::BytesMut;
 pub(crate) use clear_passwords::ClearPasswords;
 pub use file::RulesFile;
 pub use limit::LoginLimit;
+pub(crate) use passwords::random;
 use rules::{Client, ClientCheck, Method};
 
 use crate::proxy::{Channel, Origin};
@@ -144,7 +145,9 @@ impl Front {
         let proof = proof.ok_or_else(|| refusal(format!("pg_hba.conf rejects connection for {named}")))?;
         let mut has_foreign_certificate = false;
         if let Some(check) = rule.client_check {
-            if !self.config.tls.as_ref().is_some_and(|tls| tls.borrow().verifies_clients()) {
+            // A gateway verifies certificates with its own authority.
+            let is_gateway = matches!(stream, Stream::Gateway(..));
+            if !is_gateway && !self.config.tls.as_ref().is_some_and(|tls| tls.borrow().verifies_clients()) {
                 let message = "client certificates can only be checked if a root certificate store is available";
                 return Err(SqlError::new(SqlState::CONFIG_FILE_ERROR, message));
             }
@@ -154,6 +157,15 @@ impl Front {
         }
         let needs_certificate = rule.client_check.is_some();
         Ok(Demand { proof, has_foreign_certificate, needs_certificate, address, is_unrestricted: false })
+    }
+
+    /// Describes what a client must prove now. A session may resume as long as this description stays the same.
+    pub(crate) fn credential(&self, user: &str, demand: &Demand) -> Result<String, SqlError> {
+        let verifier = match demand.proof {
+            Proof::Nothing | Proof::Certificate => None,
+            Proof::Scram | Proof::Md5 | Proof::ClearPassword { .. } => self.server.verifier(user)?,
+        };
+        Ok(format!("{} {} {}", demand.method(), demand.has_foreign_certificate, verifier.unwrap_or_default()))
     }
 
     /// Authenticates the client. A role that is unknown, or has no usable password, fails like a wrong password.

@@ -110,7 +110,7 @@ impl Challenge<'_> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "a nonce must not repeat, also not in tests")]
-pub(super) fn random<const BYTES: usize>() -> [u8; BYTES] {
+pub(crate) fn random<const BYTES: usize>() -> [u8; BYTES] {
     rand::rng().random()
 }
 

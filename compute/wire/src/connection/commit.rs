@@ -7,11 +7,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
 use crate::client_gone;
+use crate::gateway::journal::LastCommit;
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
-    /// Commits an implicit transaction and awaits it.
-    pub(super) async fn end_group(&mut self) -> Result<()> {
+    /// Commits an implicit transaction and awaits it. This must be the last work of its message. The caller then answers with
+    /// CommandComplete if there is a `tag`, and with ReadyForQuery if the commit `ends_request`.
+    pub(super) async fn end_group(&mut self, tag: Option<&str>, ends_request: bool) -> Result<()> {
         if self.session.has_implicit_transaction() {
+            self.expect_commit(|| LastCommit::Group(tag.map(str::to_owned)), ends_request);
             let class = SchedulingClass::of(self.session.commit_is_quick());
             self.run_with_notices(class, |session, _| session.end_statement_group()).await?;
         } else {

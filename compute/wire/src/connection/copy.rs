@@ -33,7 +33,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 self.mode = Mode::Ready;
                 if !simple {
                     if let Err(error) = self.await_dependencies().await {
-                        return self.copy_failed(error, simple).await;
+                        return self.fail_request(error, simple).await;
                     }
                     self.complete(&tag);
                     self.session.end_request();
@@ -45,11 +45,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 }
                 self.run_script().await
             }
-            Err(error) => self.copy_failed(error, simple).await,
+            Err(error) => self.fail_request(error, simple).await,
         }
     }
 
-    pub(super) async fn copy_failed(&mut self, error: SqlError, simple: bool) -> Result<(), End> {
+    /// Fails the rest of a request. A `simple` request ends at once, and any other at its Sync.
+    pub(super) async fn fail_request(&mut self, error: SqlError, simple: bool) -> Result<(), End> {
         self.script.clear();
         self.fail_statement(error).await?;
         if simple {
@@ -64,24 +65,34 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Processes all buffered CopyData messages in one unit of work, because clients may send one message per row.
     pub(super) async fn take_copy_data(&mut self, simple: bool) -> Result<(), End> {
         let mut input = std::mem::take(&mut self.input);
+        let mut count: u64 = 0;
         let taken = self
             .run_with_notices(SchedulingClass::Normal, |session, _| {
                 // Another message, one that is still arriving, or a bad one: the next round looks at it.
                 while let Ok(Arrived::Whole(b'd', body_bytes)) = arrived(&input) {
-                    session.context().interrupt.check()?;
-                    session.copy_data(&input[5..5 + body_bytes])?;
+                    let copied =
+                        session.context().interrupt.check().and_then(|()| session.copy_data(&input[5..5 + body_bytes]));
                     input.advance(5 + body_bytes);
+                    count += 1;
+                    copied?;
                 }
                 Ok(())
             })
             .await;
+        // The first message has been counted, so it must leave the input even if the work could not begin.
+        if count == 0
+            && let Ok(Arrived::Whole(_, body_bytes)) = arrived(&input)
+        {
+            input.advance(5 + body_bytes);
+        }
+        self.begin_messages(count.saturating_sub(1), 0);
         self.input = input;
         if self.input.is_empty() && self.input.capacity() > 4 * limits::COPY_READ_BYTES {
             self.input = BytesMut::new();
         }
         match taken {
             Ok(()) => Ok(()),
-            Err(error) => self.copy_failed(error, simple).await,
+            Err(error) => self.fail_request(error, simple).await,
         }
     }
 

@@ -10,6 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
 use crate::client_gone;
+use crate::gateway::protocol::{Report, is_own};
 
 /// The messages that end the answer of a statement: CommandComplete, PortalSuspended, EmptyQueryResponse, ErrorResponse and
 /// ReadyForQuery.
@@ -134,7 +135,9 @@ fn without_answers(messages: &[&[u8]], finished: usize) -> Vec<u8> {
     let first_answer = withdrawn.iter().take_while(|message| !is_end_of_answer(message));
     let introduction =
         first_answer.filter(|message| ACKNOWLEDGEMENTS.contains(&message[0]) || DESCRIPTIONS.contains(&message[0]));
-    earlier.iter().chain(introduction).copied().collect::<Vec<_>>().concat()
+    // The seal of a gateway's session covers all reports of its state, so none may be dropped.
+    let reports = withdrawn.iter().filter(|message| is_own(message[0]) && !Report::releases_output(message[0]));
+    earlier.iter().chain(introduction).chain(reports).copied().collect::<Vec<_>>().concat()
 }
 
 /// The whole messages at the beginning of `bytes`. A panic may have left an unfinished one after them.

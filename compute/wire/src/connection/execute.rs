@@ -6,6 +6,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Connection, Mode};
 use crate::backend;
+use crate::gateway::journal::LastCommit;
 use crate::rows::Rows;
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
@@ -19,6 +20,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         if self.is_output_full() {
             self.flush_rows().await?;
         }
+        self.expect_commit(|| LastCommit::Statement, false);
         loop {
             let class = self.session.scheduling_class(portal);
             let fetch =
@@ -37,7 +39,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 }
                 Fetched::Complete(tag) => {
                     if self.session.note_executed(portal) {
-                        self.end_group().await?;
+                        self.end_group(Some(&tag), false).await?;
                     }
                     self.await_commit().await?;
                     self.await_dependencies_of_portal().await?;

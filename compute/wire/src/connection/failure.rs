@@ -14,6 +14,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// The future is boxed, so that it does not enlarge those of statements that succeed.
     pub(super) fn fail_statement(&mut self, error: SqlError) -> impl Future<Output = Result<(), End>> + Send {
         Box::pin(async move {
+            if self.must_abandon(&error) {
+                return Err(End::Closed);
+            }
+            // The portals of a lost block are gone too, and the client must hear of the cause instead.
+            let error = self.session.untold_loss().filter(|_| !ends_session(&error)).unwrap_or(error);
             self.session.fail_request(&error);
             crate::logins::count_error(&error);
             // An error can tell of any commit that the session has seen, also in a transaction that holds locks.

@@ -31,6 +31,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 biased;
                 written = write => written.map_err(end_of_write)?,
                 () = ended => {
+                    self.note_termination();
                     // An unknown part has been written, so nothing can follow.
                     self.hooks.interrupt.raise(InterruptReason::ClientGone);
                     return Err(End::Io(std::io::ErrorKind::TimedOut.into()));
@@ -54,6 +55,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Writes result rows out. A client that has gone ends the statement; the next read ends the session.
     pub(super) async fn flush_rows(&mut self) -> Result<()> {
+        self.report_state();
         self.limit_exception_to_blocks();
         self.await_dependencies().await?;
         let interrupt = self.session.context().interrupt.clone();

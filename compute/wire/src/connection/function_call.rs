@@ -31,7 +31,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             })
             .await;
         let done = match called {
-            Ok(()) => self.end_group().await,
+            Ok(()) => self.end_group(None, true).await,
             failed => failed,
         };
         drop(timer);

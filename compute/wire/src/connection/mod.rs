@@ -8,6 +8,7 @@
 //! than a millisecond first [moves to a thread of its own](crate::placement), so that other connections go on: reading large values,
 //! parsing and planning (a short statement may fold long constants), and all other statements.
 
+mod attached;
 mod commit;
 mod copy;
 mod dependencies;
@@ -37,8 +38,11 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::Notify;
 
+use self::attached::Attachment;
 use super::client_gone::Watched;
 use super::frontend::{self, Bind, Frontend, Malformed, Target};
+use super::gateway::journal::LastCommit;
+use super::gateway::protocol::Report;
 use super::held_answers::BufferedResponses;
 use super::hooks::Hooks;
 use super::keepalive::Keepalive;
@@ -48,7 +52,7 @@ use super::{backend, limits};
 /// Why a connection ended.
 #[derive(Debug)]
 pub enum End {
-    /// The client sent Terminate or closed the socket.
+    /// The client sent Terminate or closed the socket, or the session has gone back to its gateway.
     Closed,
     /// The socket failed.
     Io(std::io::Error),
@@ -77,7 +81,7 @@ pub struct Connection<S> {
     stream: BufferedResponses<S>,
     input: BytesMut,
     output: Vec<u8>,
-    /// Whether `output` holds a ReadyForQuery.
+    /// Whether `output` ends with a ReadyForQuery, or with a checkpoint for a gateway.
     has_answer: bool,
     /// The number of responses at the end of `output` that still had to wait for a commit when they were finished.
     waiting_answers: usize,
@@ -98,6 +102,8 @@ pub struct Connection<S> {
     is_replication: bool,
     /// The stream that START_REPLICATION has opened, until it runs.
     sender: Option<Box<alluvium_replication::Sender>>,
+    /// The attachment, if the peer is a gateway.
+    attachment: Option<Box<Attachment>>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
@@ -123,6 +129,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             is_sync_next: false,
             is_replication: alluvium_replication::is_replication(&session),
             sender: None,
+            attachment: None,
             session,
             mode,
             script,
@@ -151,12 +158,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         loop {
             match outcome {
                 Ok(()) => outcome = self.serve_one().await,
+                Err(End::Fatal(error)) if self.must_abandon(&error) => outcome = Err(End::Closed),
                 Err(End::Fatal(error)) => {
                     self.limit_exception_to_blocks();
                     self.withdraw_all_answers();
                     // The client may have disconnected already.
                     backend::error(&mut self.output, Severity::Fatal, &error, self.encoding);
+                    if self.attachment.is_some() {
+                        Report::End.encode(&mut self.output);
+                    }
                     self.hooks.interrupt.raise(InterruptReason::Shutdown);
+                    self.note_termination();
                     let _ = self.flush().await;
                     return End::Fatal(error);
                 }
@@ -181,6 +193,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             tokio::task::yield_now().await;
         }
         let (message_type, body_bytes) = self.next_frame().await?;
+        match self.attachment {
+            Some(_) => self.serve_gateway_frame(message_type, body_bytes).await,
+            None => self.serve_frame(message_type, body_bytes).await,
+        }
+    }
+
+    /// Answers the message at the start of the input.
+    async fn serve_frame(&mut self, message_type: u8, body_bytes: usize) -> Result<(), End> {
         if message_type == b'd'
             && let Mode::CopyIn { simple, .. } = self.mode
         {
@@ -208,6 +228,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Waits until a whole frame is buffered: its type and the length of its body.
     async fn next_frame(&mut self) -> Result<(u8, usize), End> {
         loop {
+            if self.must_detach() {
+                return Err(Box::pin(self.detach()).await?);
+            }
             match arrived(&self.input)? {
                 Arrived::Whole(..) if self.has_answer => {
                     self.has_answer = false;
@@ -223,7 +246,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                         && self.input[0] == b'B'
                         && let Some(value_bytes) = frontend::oversize_value(&self.input[5..])
                     {
+                        self.begin_messages(1, missing_bytes);
                         self.refuse_value(value_bytes, missing_bytes).await?;
+                        self.end_message(b'B').await?;
                         continue;
                     }
                     let least = match self.mode {
@@ -238,6 +263,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     }
                 }
             }
+            self.report_before_wait();
             self.flush().await?;
             self.read_more().await?;
         }
@@ -281,7 +307,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     async fn refuse_message(&mut self, message_type: u8, error: SqlError) -> Result<(), End> {
         match self.mode {
             Mode::SkipToSync => Ok(()),
-            Mode::CopyIn { simple, .. } if message_type == b'f' => self.copy_failed(error, simple).await,
+            Mode::CopyIn { simple, .. } if message_type == b'f' => self.fail_request(error, simple).await,
             Mode::CopyIn { .. } => Err(End::Fatal(violation("unexpected message type during COPY from stdin"))),
             // Left over from a COPY that failed.
             Mode::Ready if message_type == b'f' => Ok(()),
@@ -323,6 +349,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                            Ok(())
                        }
                    },
+                   () = Attachment::tick(&mut self.attachment) => {
+                       self.on_tick();
+                       Ok(())
+                   }
                    () = idle, if !matches!(self.mode, Mode::CopyIn { .. }) => Err(End::Fatal(too_long())),
                }
     }
@@ -332,12 +362,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let context = self.session.context();
         let settings = context.settings();
         let typed = settings.typed();
+        // The ticks of a gateway's session interrupt its wait, and must not restart the timeout.
+        let left_ms = |limit_ms: u64| match &self.attachment {
+            Some(attachment) if limit_ms > 0 => {
+                limit_ms.saturating_sub(attachment.idle_time().as_millis() as u64).max(1)
+            }
+            _ => limit_ms,
+        };
         if self.session.transaction_status() == TransactionStatus::Idle {
-            return (typed.idle_session_timeout_ms, || {
+            return (left_ms(typed.idle_session_timeout_ms), || {
                 SqlError::new(SqlState::new("57P05"), "terminating connection due to idle-session timeout")
             });
         }
-        let idle_ms = typed.idle_in_transaction_session_timeout_ms;
+        let idle_ms = left_ms(typed.idle_in_transaction_session_timeout_ms);
         match self.earlier_transaction_timeout(typed.transaction_timeout_ms, idle_ms) {
             Some(left_ms) => (left_ms, Interrupt::transaction_timeout),
             None => (idle_ms, || {
@@ -366,7 +403,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Frontend::Query(text) => self.query(text).await,
             Frontend::Sync => {
                 self.mode = Mode::Ready;
-                if let Err(error) = self.end_group().await {
+                if let Err(error) = self.end_group(None, true).await {
                     self.fail_statement(error).await?;
                 }
                 self.ready();
@@ -403,6 +440,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     let prepare = || session.prepare(statement, query, &parameter_types);
                     self.hooks.run(SchedulingClass::Normal, prepare).await?;
                 }
+                if statement.is_empty() {
+                    self.note_unnamed_statement();
+                }
                 backend::parse_complete(&mut self.output);
             }
             Frontend::Bind(Bind { portal, statement, parameter_formats, parameters, result_formats }) => {
@@ -420,7 +460,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 backend::bind_complete(&mut self.output);
             }
             Frontend::Describe { target: Target::Statement, name } => {
-                let described = self.session.describe_statement(name)?;
+                let described = if self.session.must_plan(name) {
+                    self.hooks.run(SchedulingClass::Normal, || self.session.describe_statement(name)).await?
+                } else {
+                    self.session.describe_statement(name)?
+                };
                 backend::parameter_description(&mut self.output, &described.parameters);
                 match &described.columns {
                     Some(columns) => backend::row_description(&mut self.output, columns, &[], self.encoding)?,
@@ -536,6 +580,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         if self.is_output_full() {
             self.flush_rows().await?;
         }
+        if self.script.is_empty() {
+            self.expect_commit(|| LastCommit::Statement, true);
+        }
         loop {
             let unstarted = statement.take();
             let class =
@@ -576,12 +623,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     async fn complete_scripted(&mut self, tag: &str) -> Result<()> {
         self.session.close_simple();
         if self.script.is_empty() {
-            self.end_group().await?;
+            self.end_group(Some(tag), true).await?;
         } else {
             self.await_commit().await?;
             self.await_dependencies().await?;
         }
         self.complete(tag);
+        if !self.script.is_empty() {
+            self.report_state();
+        }
         Ok(())
     }
 

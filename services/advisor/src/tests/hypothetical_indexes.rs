@@ -176,3 +176,12 @@ fn the_size_of_an_index_counts_a_repeated_value_once() {
         FROM hypopg_create_index('CREATE INDEX ON t (b)')";
     check(&mut prepared(), &[("UPDATE t SET b = md5((id % 5)::text); ANALYZE t", "ANALYZE"), (sizes, "t ")]);
 }
+
+#[test]
+fn an_index_pins_its_session() {
+    let session = &mut prepared();
+    query(session, CREATE);
+    assert_eq!(session.export_changes().pin, Some("hypothetical indexes"));
+    query(session, "SELECT hypopg_reset()");
+    assert_eq!(session.export_changes().pin, None);
+}

@@ -267,3 +267,12 @@ fn a_view_that_takes_the_name_of_a_table_receives_no_change() {
     );
     assert_eq!(world.send(&[begin(20), insert(1, "(1)")]).unwrap_err().error.code(), "40001");
 }
+
+#[test]
+fn an_origin_pins_its_session() {
+    let client = &mut World::after("SELECT pg_replication_origin_create('own')").client;
+    query(client, "SELECT pg_replication_origin_session_setup('own')");
+    assert_eq!(client.export_changes().pin, Some("replication origin"));
+    query(client, "SELECT pg_replication_origin_session_reset()");
+    assert_eq!(client.export_changes().pin, None);
+}

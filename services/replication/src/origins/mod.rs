@@ -47,6 +47,10 @@ impl Drop for SessionOrigin {
 struct OriginSetup(Mutex<Option<SessionOrigin>>);
 
 impl SessionExtension for OriginSetup {
+    fn pin(&self, _: &SessionContext) -> Option<&'static str> {
+        self.0.lock().is_some().then_some("replication origin")
+    }
+
     fn before_commit(&self, context: &SessionContext) -> Result<()> {
         record_origin(context)
     }

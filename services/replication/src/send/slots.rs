@@ -55,6 +55,12 @@ impl SessionSlots {
 }
 
 impl SessionExtension for SessionSlots {
+    fn pin(&self, _: &SessionContext) -> Option<&'static str> {
+        // Only a replication connection exports a snapshot, and that is pinned in any case.
+        let Self { temporary, export: _ } = self;
+        (!temporary.lock().is_empty()).then_some("temporary replication slots")
+    }
+
     /// Gives up the temporary slots without waiting, as after any error in PostgreSQL.
     fn statement_failed(&self) {
         self.temporary.lock().clear();

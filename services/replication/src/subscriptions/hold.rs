@@ -32,6 +32,10 @@ pub(super) struct Hold {
 struct Holder;
 
 impl SessionExtension for Holder {
+    fn pin(&self, context: &SessionContext) -> Option<&'static str> {
+        ReplicationService::of(&context.server).monitors.has_holds(context.activity.process).then_some("alluvium_hold")
+    }
+
     fn close(&self, context: &SessionContext) {
         ReplicationService::of(&context.server).monitors.end_holds(context.activity.process);
     }
@@ -41,6 +45,11 @@ impl Monitor {
     /// Returns the source LSN at which `alluvium_hold` pauses the subscription, if any.
     pub fn held_at(&self) -> Option<Lsn> {
         self.hold.as_ref().map(|hold| hold.until)
+    }
+
+    /// Whether a session has paused the subscription with `alluvium_hold`.
+    pub(super) fn is_held_by(&self, process: u32) -> bool {
+        self.hold.as_ref().is_some_and(|hold| hold.process == process)
     }
 
     /// Releases a session's `alluvium_hold` on this subscription, and returns whether it had one.

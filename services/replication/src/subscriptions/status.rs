@@ -42,6 +42,11 @@ impl Monitors {
         self.0.lock().entry(subscription).or_default().clone()
     }
 
+    /// Whether a session has paused any subscription with `alluvium_hold`.
+    pub fn has_holds(&self, process: u32) -> bool {
+        self.0.lock().values().any(|monitor| monitor.lock().is_held_by(process))
+    }
+
     /// Releases all subscriptions that a session has paused with `alluvium_hold`.
     pub fn end_holds(&self, process: u32) {
         for monitor in self.0.lock().values() {

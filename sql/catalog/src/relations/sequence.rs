@@ -16,7 +16,7 @@ use alluvium_base::store::{ImmediateRows, Statement};
 use alluvium_storage::TreeId;
 use alluvium_types::functions::system::information::SequencePosition;
 use bytes::Bytes;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
 
 use crate::{Oid, Sequence};
@@ -100,6 +100,8 @@ pub struct SequenceSession {
     cached: HashMap<Oid, (u64, Vec<i64>)>,
     /// For each sequence without a CACHE, the range of reserved values from which the session last took a value.
     runs: HashMap<Oid, Arc<Run>>,
+    /// The sequences whose entry in `current` has changed. It is `None` until [`SequenceSession::track_changes`].
+    changed: Option<HashSet<Oid>>,
 }
 
 impl Sequences {
@@ -166,7 +168,7 @@ impl Sequences {
         *state = State { position: Some(position), reserved: 0, block: 0, run: None };
         session.cached.remove(&sequence.oid);
         if position.is_called {
-            session.current.insert(sequence.oid, value);
+            session.set_current(sequence.oid, value);
         }
         Ok(value)
     }
@@ -356,7 +358,7 @@ impl TemporarySequences {
         check_bounds(sequence, position.last_value)?;
         self.prepare(sequence, position);
         if position.is_called {
-            session.current.insert(sequence.oid, position.last_value);
+            session.set_current(sequence.oid, position.last_value);
         }
         Ok(position.last_value)
     }
@@ -408,8 +410,38 @@ fn step(sequence: &Sequence, position: SequencePosition) -> Result<i64> {
 impl SequenceSession {
     /// Records a result of `nextval`.
     fn note_value(&mut self, sequence: Oid, value: i64) {
+        self.set_current(sequence, value);
+        self.set_last_used(sequence);
+    }
+
+    /// Sets the value that `currval` returns for a sequence.
+    pub fn set_current(&mut self, sequence: Oid, value: i64) {
         self.current.insert(sequence, value);
+        if let Some(changed) = &mut self.changed {
+            changed.insert(sequence);
+        }
+    }
+
+    /// Sets the sequence that `lastval` reads.
+    pub fn set_last_used(&mut self, sequence: Oid) {
         self.last = Some(sequence);
+    }
+
+    /// Begins to record the changes of `currval`. All present values count as changed.
+    pub fn track_changes(&mut self) {
+        self.changed = Some(self.current.keys().copied().collect());
+    }
+
+    /// Returns the sequences whose `currval` has changed, each with its value unless that has been discarded.
+    pub fn changes(&self) -> impl Iterator<Item = (Oid, Option<i64>)> {
+        self.changed.iter().flatten().map(|oid| (*oid, self.current.get(oid).copied()))
+    }
+
+    /// Forgets the recorded changes.
+    pub fn clear_changes(&mut self) {
+        if let Some(changed) = &mut self.changed {
+            changed.clear();
+        }
     }
 
     /// Implements `currval`.
@@ -435,7 +467,11 @@ impl SequenceSession {
 
     /// Executes DISCARD SEQUENCES.
     pub fn discard(&mut self) {
-        *self = Self::default();
+        let mut changed = self.changed.take();
+        if let Some(changed) = &mut changed {
+            changed.extend(self.current.keys());
+        }
+        *self = Self { changed, ..Self::default() };
     }
 }
 

@@ -34,6 +34,7 @@ system_views! {
     pg_cursors,
     pg_timezone_names,
     alluvium_log_rate,
+    alluvium_sessions,
     alluvium_columnar_tables,
     alluvium_columnar_columns,
     alluvium_columnar_segments,
@@ -221,6 +222,18 @@ fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
             state_change: timestamptz(session.state_change_us), wait_event_type: wait_type, wait_event: wait,
             state: session.state, query: session.query, backend_xid: session.xid,
             backend_type: session.worker.unwrap_or(if session.sender.is_some() { "walsender" } else { "client backend" }));
+    }
+    Ok(())
+}
+
+/// Adds the rows of `alluvium_sessions`, which tells whether each session would outlive this compute.
+fn alluvium_sessions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for session in context.information().activity().into_iter().filter(|session| session.worker.is_none()) {
+        if sees_sessions_of(context, session.role) {
+            row!(rows, pid: session.pid, through_gateway: session.has_gateway, pinned_by: session.pin);
+        } else {
+            row!(rows, pid: session.pid, through_gateway: Datum::Null);
+        }
     }
     Ok(())
 }

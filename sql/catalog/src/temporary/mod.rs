@@ -127,6 +127,8 @@ pub struct TemporaryCatalog {
     transfers: Vec<Transfer>,
     /// Whether another session has committed an ownership change to one of this session's temporary objects.
     has_new_owners: Arc<AtomicBool>,
+    /// Whether an object existed when the last transaction ended.
+    had_objects: bool,
     merged: Option<Merged>,
     lease: Option<Lease>,
     /// The positions of the temporary sequences, which a rollback does not restore.
@@ -207,11 +209,16 @@ impl TemporaryCatalog {
         Ok(self.merged.insert(merged).catalog.clone())
     }
 
+    fn has_objects(&self) -> bool {
+        self.rows.keys().any(ObjectKey::is_definition)
+    }
+
     fn end_transaction(&mut self, is_committed: bool) {
         if !is_committed {
             self.rollback_to(0);
         }
         self.undo = Vec::new();
+        self.had_objects = self.has_objects();
         std::mem::take(&mut self.transfers).into_iter().for_each(Transfer::commit);
         let grown = self.lease.as_mut().filter(|lease| lease.has_grown());
         // A position must not outlive the lease of its key.
@@ -239,6 +246,12 @@ impl CatalogChanges {
     /// The session's temporary objects.
     pub fn temporary(&mut self) -> &mut TemporaryCatalog {
         self.temporary.get_or_insert_default()
+    }
+
+    /// Whether the session will have a temporary object after its transaction has committed or rolled back. An empty
+    /// temporary schema does not count.
+    pub fn leaves_temporary_objects(&self, is_committed: bool) -> bool {
+        self.temporary.as_ref().is_some_and(|own| if is_committed { own.has_objects() } else { own.had_objects })
     }
 
     /// Writes the catalog row of a temporary object, which `catalog` already contains. `schema` is the session's

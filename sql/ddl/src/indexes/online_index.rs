@@ -92,6 +92,15 @@ impl DdlTransaction<'_> {
 
     /// Runs DDL in a transaction of its own, which is committed. It shares the session's locks, and does not see this one's changes.
     pub fn autonomous<T>(&self, run: impl FnOnce(&mut DdlTransaction<'_>) -> Result<T>) -> Result<T> {
+        self.commit_separately(true, run)
+    }
+
+    /// Like [`DdlTransaction::autonomous`], for preparations that no client can see. The statement may be repeated after them.
+    pub fn autonomous_unseen<T>(&self, run: impl FnOnce(&mut DdlTransaction<'_>) -> Result<T>) -> Result<T> {
+        self.commit_separately(false, run)
+    }
+
+    fn commit_separately<T>(&self, is_seen: bool, run: impl FnOnce(&mut DdlTransaction<'_>) -> Result<T>) -> Result<T> {
         let outer = self.context;
         let store = self.context.manager.store();
         outer.manager.keep_oids(&self.catalog, &mut outer.changes.lock())?;
@@ -100,7 +109,11 @@ impl DdlTransaction<'_> {
         let spill_space = outer.spill_space.clone();
         let context = DdlContext { transaction: &transaction, changes: &changes, spill_space, ..*outer };
         let result = crate::in_statement(&context, run)?;
-        transaction.commit()?;
+        // The entries of an index are invisible without a change of the catalog.
+        match outer.runner.filter(|_| is_seen && !changes.lock().is_empty()) {
+            Some(runner) => runner.commit_part(&*transaction)?,
+            None => drop(transaction.commit()?),
+        }
         Ok(result)
     }
 

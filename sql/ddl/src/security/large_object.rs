@@ -22,7 +22,7 @@ const LISTED_OBJECTS: usize = 100;
 /// each other's transactions.
 pub fn provide_large_objects(context: &DdlContext<'_>) -> Result<()> {
     crate::in_statement(context, |work| {
-        work.autonomous(|work| {
+        work.autonomous_unseen(|work| {
             work.lock_name(class::LARGE_OBJECT, "")?;
             if work.catalog.large_objects().is_some() {
                 return Ok(());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_base::store::Transaction;
 use alluvium_catalog::{Function, Oid};
 use alluvium_executor::events::StatementEvents;
 use alluvium_executor::{ExtensionScript, StatementRunner, TriggerCall};
@@ -10,6 +11,7 @@ use alluvium_planner::{PlanContext, PlannedStatement};
 use alluvium_types::Row;
 
 use crate::context::SessionContext;
+use crate::context::mobility::CommitKind;
 use crate::routines::nested::procedural::{run_event_trigger_function, run_trigger_function};
 use crate::runner::Runner;
 use crate::runner::triggers::TriggerFunctions;
@@ -37,6 +39,10 @@ impl StatementRunner for SessionContext {
     }
     fn has_pending_triggers(&self, table: Oid) -> Result<bool> {
         self.deferred().has_triggers(table, &self.interrupt)
+    }
+
+    fn commit_part(&self, transaction: &dyn Transaction) -> Result<()> {
+        self.commit_with_receipt(transaction, CommitKind::Inner, None).map(drop)
     }
 
     fn in_subtransaction(self: Arc<Self>, work: &mut dyn FnMut() -> Result<()>) -> Result<()> {

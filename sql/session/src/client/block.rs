@@ -10,9 +10,11 @@ use alluvium_storage::Lsn;
 use alluvium_syntax::ast::{DiscardTarget, ParsedStatement, Statement, TransactionModes};
 
 use super::Session;
+use super::lost_block::{Loss, lost_request};
 use super::portal::State;
 use crate::context::SessionContext;
 use crate::context::lifecycle::Savepoint;
+use crate::context::mobility::CommitKind;
 use crate::format::{Severity, TransactionStatus, isolation_name};
 use crate::runner::Runner;
 
@@ -96,9 +98,15 @@ fn no_transaction(statement: &str) -> SqlError {
 }
 
 impl Session {
-    /// Fails with 25P02 in a failed transaction block.
+    /// Fails with 25P02 in a failed transaction block, and with 40001 if the client must learn that its work was lost.
     pub fn check_not_failed(&self) -> Result<()> {
+        if self.refuses_statements { Err(lost_request()) } else { self.check_block() }
+    }
+
+    /// Like [`Session::check_not_failed`], for BEGIN, to which [`Session::refuse_statements`] does not apply.
+    pub(super) fn check_block(&self) -> Result<()> {
         match self.block {
+            Block::Failed(_) if self.loss == Some(Loss::Untold) => Err(lost_request()),
             Block::Failed(_) => Err(SqlError::new(
                 SqlState::IN_FAILED_SQL_TRANSACTION,
                 "current transaction is aborted, commands ignored until end of transaction block",
@@ -230,7 +238,7 @@ impl Session {
 
     /// Executes SET TRANSACTION.
     pub(crate) fn set_transaction_modes(&mut self, modes: TransactionModes) -> Result<()> {
-        self.check_not_failed()?;
+        self.check_block()?;
         let options = match &self.block {
             Block::Explicit(open) | Block::Implicit(open) => open.runner.transaction.options(),
             Block::Idle | Block::Failed(_) => {
@@ -301,6 +309,15 @@ impl Session {
     /// Runs COMMIT, and returns the command tag. The tag is ROLLBACK if the transaction had failed.
     pub(crate) fn commit(&mut self, chain: bool) -> Result<&'static str> {
         let modes = self.chain_modes("COMMIT AND CHAIN", chain)?;
+        if let Some(error) = self.untold_loss() {
+            self.abort_transaction();
+            return Err(error);
+        }
+        self.loss = None;
+        self.has_open_work = false;
+        if chain {
+            self.note_block_modes();
+        }
         self.before_commit()?;
         let tag = match std::mem::take(&mut self.block) {
             Block::Idle => {
@@ -310,11 +327,11 @@ impl Session {
             }
             Block::Implicit(open) => {
                 self.warn_no_transaction();
-                self.commit_open(open)?;
+                self.commit_open(open, CommitKind::Statement { chain })?;
                 "COMMIT"
             }
             Block::Explicit(open) => {
-                self.commit_open(open)?;
+                self.commit_open(open, CommitKind::Statement { chain })?;
                 "COMMIT"
             }
             Block::Failed(open) => {
@@ -331,6 +348,8 @@ impl Session {
     /// Executes ROLLBACK.
     pub(crate) fn rollback(&mut self, chain: bool) -> Result<()> {
         let modes = self.chain_modes("ROLLBACK AND CHAIN", chain)?;
+        self.loss = None;
+        self.has_open_work = false;
         match std::mem::take(&mut self.block) {
             Block::Idle => {
                 self.warn_no_transaction();
@@ -399,10 +418,10 @@ impl Session {
         self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
     }
 
-    fn commit_open(&mut self, open: Open) -> Result<()> {
+    fn commit_open(&mut self, open: Open, kind: CommitKind) -> Result<()> {
         // Portals read at the transaction's snapshots.
         self.portals.clear();
-        open.runner.context.commit(&mut self.commit_lsn)
+        open.runner.context.commit(kind, &mut self.commit_lsn)
     }
 
     /// Rolls back the session's transaction. `open` is `None` for a failed block whose transaction has been aborted
@@ -431,6 +450,11 @@ impl Session {
 
     /// Commits the implicit transaction, if there is one. Call this at Sync and at the end of a Query message.
     pub fn end_statement_group(&mut self) -> Result<()> {
+        self.has_open_work = false;
+        self.commit_implicit(CommitKind::Group)
+    }
+
+    fn commit_implicit(&mut self, kind: CommitKind) -> Result<()> {
         self.in_pipeline = false;
         let writes_before = LogWrites::of_thread();
         if self.has_implicit_transaction() {
@@ -439,7 +463,7 @@ impl Session {
         }
         match std::mem::take(&mut self.block) {
             Block::Implicit(open) => {
-                self.commit_open(open)?;
+                self.commit_open(open, kind)?;
                 self.add_commit_writes(LogWrites::of_thread() - writes_before);
             }
             // SET alone needs no transaction, and no later one may undo it.
@@ -452,6 +476,8 @@ impl Session {
     /// Handles the failure of a statement, and discards its writes. An implicit transaction is rolled back, and a
     /// transaction block is marked as failed.
     pub fn statement_failed(&mut self) {
+        self.has_open_work = false;
+        self.loss = self.loss.filter(|_| matches!(self.block, Block::Failed(_))).and(Some(Loss::Told));
         self.in_pipeline = false;
         self.count_without_commit();
         self.copy_in = None;
@@ -502,7 +528,7 @@ impl Session {
             Block::Explicit(open) | Block::Failed(Some(open)) => open,
             Block::Failed(None) => {
                 self.block = Block::Failed(None);
-                return Err(missing_savepoint(name));
+                return Err(if self.loss.is_some() { lost_request() } else { missing_savepoint(name) });
             }
             other => {
                 self.block = other;
@@ -525,10 +551,13 @@ impl Session {
     pub(crate) fn restart_transaction(&mut self, commit: bool, chain: bool) -> Result<()> {
         let modes = if chain { self.current_modes() } else { TransactionModes::default() };
         self.context.connection.cursors.hold(|cursor| cursor.is_pinned())?;
+        // A procedure that has committed cannot be repeated, so a switchover must also wait between its transactions.
+        let bridge = self.context.server.store.begin(TransactionOptions::default(), Arc::default())?;
+        bridge.delay_handover()?;
         // The portal of the running statement is among those that have no state yet.
         let unstarted = self.portals.extract_if(|portal| matches!(portal.state, State::New));
         let ended = if commit {
-            self.end_statement_group()
+            self.commit_implicit(CommitKind::Inner)
         } else {
             self.abort_transaction();
             Ok(())
@@ -538,8 +567,10 @@ impl Session {
         let durable = self.commit_lsn.map_or(Ok(()), |lsn| self.context.server.store.block_until_durable(lsn));
         self.context.server.pass_on_notifications();
         // An exception handler may go on after a failed commit.
-        self.block = Block::Implicit(self.start_transaction(modes)?);
-        ended.and(durable)
+        let next = self.start_transaction(modes)?;
+        let delayed = next.runner.transaction.delay_handover();
+        self.block = Block::Implicit(next);
+        ended.and(durable).and(delayed)
     }
 
     /// Makes the running transaction read at the time in `alluvium.as_of`, if that setting has a value and no statement

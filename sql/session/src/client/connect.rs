@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
+use alluvium_base::supervision::supervise;
 use alluvium_catalog::{Catalog, Database, Oid, POSTGRES_DATABASE_OID, Privilege, Role, denied};
 use alluvium_monitoring::activity::{ActivityState, Now, SessionActivity, TransactionCounts};
 use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment};
@@ -34,6 +35,17 @@ pub struct ConnectionRequest {
     pub encryption: Option<Encryption>,
     /// The value of `system_user`, as `method:identity`. It is `None` if the client has not proved an identity.
     pub system_user: Option<String>,
+    /// Random bits from which the process number is derived, for a session that may move to another compute.
+    pub process: Option<u32>,
+}
+
+/// The facts that the server adds to a request when it begins a session.
+pub(super) struct Beginning {
+    /// The session's interrupt, which has its process number.
+    pub interrupt: Arc<Interrupt>,
+    /// The time of the login.
+    pub started_us: i64,
+    pub is_client: bool,
 }
 
 impl Server {
@@ -62,40 +74,13 @@ impl Server {
     /// Begins a session for an authenticated client.
     pub fn connect(self: &Arc<Self>, request: ConnectionRequest) -> Result<Session> {
         let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
-        let role = catalog.role_by_name(&request.user).ok_or_else(|| {
-            SqlError::new(
-                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-                format!("role \"{}\" does not exist", request.user),
-            )
-        })?;
-        if !role.login {
-            return Err(SqlError::new(
-                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-                format!("role \"{}\" is not permitted to log in", request.user),
-            ));
-        }
-        let database = catalog.database_by_name(&request.database).ok_or_else(|| {
-            SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{}\" does not exist", request.database))
-        })?;
-        if !database.allow_connections {
-            let message = format!("database \"{}\" is not currently accepting connections", database.name);
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-        }
-
+        let (role, database) = admitted(&catalog, &request)?;
         let own = self.catalogs.committed(database.oid)?;
-        if !own.has_database_privilege(role.oid, database, Privilege::Connect) {
-            return Err(denied("database", &database.name).with_detail("User does not have CONNECT privilege."));
-        }
-        let interrupt = Arc::new(Interrupt::of_process(self.activity.next_process()));
-        let mut settings = Settings::default();
-        for (name, value) in self.services.fixed_settings() {
-            settings.overwrite(name, value);
-        }
-        if self.store.is_standby() {
-            settings.overwrite("in_hot_standby", "on");
-            settings.overwrite("transaction_read_only", "on");
-        }
-        settings.overwrite("shared_buffers", &self.store.cache_pages().to_string());
+        require_connect(&own, role, database)?;
+        let process =
+            request.process.map_or_else(|| self.activity.next_process(), |bits| self.activity.random_process(bits));
+        let interrupt = Arc::new(Interrupt::of_process(process));
+        let (mut settings, mut invalid) = supervise(&interrupt, || self.server_settings(&own));
         let login_role = SettingRole { oid: role.oid, superuser: role.superuser };
         set_role(&mut settings, &own, login_role, "session_authorization", &request.user, Scope::Startup)?;
         let set = |settings: &mut Settings, name: &str, value: &str| {
@@ -105,13 +90,8 @@ impl Server {
                 settings.set(name, value, Scope::Startup)
             }
         };
-        // Those of the server, ALTER SYSTEM, then the stored defaults: one that is not valid must not keep anyone out. What the
-        // client asks for comes last and wins.
+        // A stored default that is not valid must not keep a client out. The client's own settings come last and win.
         let set_all = || {
-            let options = self.services.default_settings().iter().chain(&self.defaults);
-            let mut invalid: Vec<_> =
-                options.filter_map(|(name, value)| settings.set_server_option(name, value).err()).collect();
-            invalid.extend(settings.follow_system(&own.system_settings().values));
             for (stored, source) in stored_defaults(&own, database, role) {
                 for (name, value) in stored {
                     match set(&mut settings, name, value) {
@@ -120,21 +100,39 @@ impl Server {
                     }
                 }
             }
-            invalid
         };
-        let invalid = alluvium_base::supervision::supervise(&interrupt, set_all);
+        supervise(&interrupt, set_all);
         for (name, value) in &request.settings {
             assignment::require_privilege(name, &own, role.oid)?;
             set(&mut settings, name, value)?;
         }
         settings.take_changed_reports();
-        let mut session = self.new_session(request, settings, login_role, database, interrupt, true)?;
+        let beginning = Beginning { interrupt, started_us: (self.clock)(), is_client: true };
+        let mut session = self.new_session(request, settings, login_role, database, beginning)?;
         session.settings_version = own.version();
         session.has_login_triggers = own.has_login_triggers();
         self.activity.enter(session.context.activity.clone(), role, database)?;
         self.usage.enter(&session.context.connection.usage, &self.catalogs);
         invalid.into_iter().for_each(|error| session.notify(Severity::Warning, error));
         Ok(session)
+    }
+
+    /// Returns the settings that come from the server and from ALTER SYSTEM, with the errors of the values that are left out.
+    pub(super) fn server_settings(&self, own: &Catalog) -> (Settings, Vec<SqlError>) {
+        let mut settings = Settings::default();
+        for (name, value) in self.services.fixed_settings() {
+            settings.overwrite(name, value);
+        }
+        if self.store.is_standby() {
+            settings.overwrite("in_hot_standby", "on");
+            settings.overwrite("transaction_read_only", "on");
+        }
+        settings.overwrite("shared_buffers", &self.store.cache_pages().to_string());
+        let options = self.services.default_settings().iter().chain(&self.defaults);
+        let mut invalid: Vec<_> =
+            options.filter_map(|(name, value)| settings.set_server_option(name, value).err()).collect();
+        invalid.extend(settings.follow_system(&own.system_settings().values));
+        (settings, invalid)
     }
 
     /// Begins a session for the server's own work. The session is not in the activity table, and yields at any lock
@@ -155,19 +153,19 @@ impl Server {
         settings.set("lock_timeout", "1", Scope::Startup)?;
         let request =
             ConnectionRequest { user: role.name.clone(), database: database.name.clone(), ..Default::default() };
-        let session = self.new_session(request, settings, login_role, database, interrupt, false)?;
+        let beginning = Beginning { interrupt, started_us: (self.clock)(), is_client: false };
+        let session = self.new_session(request, settings, login_role, database, beginning)?;
         self.usage.enter(&session.context.connection.usage, &self.catalogs);
         Ok(Some(session))
     }
 
-    fn new_session(
+    pub(super) fn new_session(
         self: &Arc<Self>,
         request: ConnectionRequest,
         settings: Settings,
         login_role: SettingRole,
         database: &Database,
-        interrupt: Arc<Interrupt>,
-        is_client: bool,
+        Beginning { interrupt, started_us, is_client }: Beginning,
     ) -> Result<Session> {
         let application_name = settings.show("application_name")?;
         let now_us = (self.clock)();
@@ -182,7 +180,7 @@ impl Server {
             server: request.server,
             encryption: request.encryption,
             system_user: request.system_user,
-            started_us: now_us,
+            started_us,
             interrupt,
             now: Mutex::new(Now {
                 state: ActivityState::Idle,
@@ -194,6 +192,8 @@ impl Server {
                 application_name: Arc::from(application_name),
                 transactions: TransactionCounts::default(),
                 sender: None,
+                has_gateway: false,
+                pin: None,
             }),
         });
         let context = Arc::new_cyclic(|own| {
@@ -213,9 +213,45 @@ impl Server {
             uncommitted: None,
             settings_version: 0,
             has_login_triggers: false,
+            unplanned_unnamed: None,
+            has_open_work: false,
+            loss: None,
+            refuses_statements: false,
             failed_files: Default::default(),
         })
     }
+}
+
+/// Returns the role and the database of a request, if both exist and allow connections.
+pub(super) fn admitted<'c>(catalog: &'c Catalog, request: &ConnectionRequest) -> Result<(&'c Role, &'c Database)> {
+    let role = catalog.role_by_name(&request.user).ok_or_else(|| {
+        SqlError::new(
+            SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+            format!("role \"{}\" does not exist", request.user),
+        )
+    })?;
+    if !role.login {
+        return Err(SqlError::new(
+            SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+            format!("role \"{}\" is not permitted to log in", request.user),
+        ));
+    }
+    let database = catalog.database_by_name(&request.database).ok_or_else(|| {
+        SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{}\" does not exist", request.database))
+    })?;
+    if !database.allow_connections {
+        let message = format!("database \"{}\" is not currently accepting connections", database.name);
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    Ok((role, database))
+}
+
+/// Fails with 42501 unless the role has the CONNECT privilege. `own` is the catalog of the database.
+pub(super) fn require_connect(own: &Catalog, role: &Role, database: &Database) -> Result<()> {
+    if !own.has_database_privilege(role.oid, database, Privilege::Connect) {
+        return Err(denied("database", &database.name).with_detail("User does not have CONNECT privilege."));
+    }
+    Ok(())
 }
 
 /// Returns the lists of ALTER ROLE and ALTER DATABASE that apply to a new session, from the lowest precedence to the highest.

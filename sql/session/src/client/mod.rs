@@ -10,9 +10,12 @@ mod fragment;
 mod function_call;
 mod log_event;
 mod login_triggers;
+pub(crate) mod lost_block;
+mod movable;
 pub(crate) mod portal;
 mod portal_map;
 mod prepared;
+pub(crate) mod resume;
 pub(crate) mod simple;
 pub(crate) mod statement_log;
 mod system_settings;
@@ -31,6 +34,8 @@ use alluvium_storage::Lsn;
 use self::block::Block;
 use self::copy::from::CopyInProgress;
 use self::copy::new_files::FailedFiles;
+use self::lost_block::Loss;
+use self::movable::UnplannedStatement;
 use self::portal_map::PortalMap;
 use self::statement_log::LoggedRequest;
 use self::timing::Uncommitted;
@@ -45,6 +50,8 @@ pub struct Session {
     pub(crate) block: Block,
     /// The unnamed statement of the protocol. The named ones are in the context, where functions can list them.
     unnamed_statement: Option<NamedStatement>,
+    /// The unnamed statement that a resumed session has not used yet. It excludes `unnamed_statement`.
+    unplanned_unnamed: Option<Box<UnplannedStatement>>,
     portals: PortalMap,
     pub(crate) copy_in: Option<CopyInProgress>,
     commit_lsn: Option<Lsn>,
@@ -60,6 +67,12 @@ pub struct Session {
     settings_version: u64,
     /// Whether the database had an event trigger on `login` when the session began.
     has_login_triggers: bool,
+    /// Whether a portal has been made or run since the last Sync, COMMIT, ROLLBACK or error.
+    has_open_work: bool,
+    /// The client's knowledge of the failed block, if that was lost with another compute.
+    loss: Option<Loss>,
+    /// Whether statements fail because they belong to a request that cannot be repeated.
+    refuses_statements: bool,
 }
 
 impl Session {
@@ -81,7 +94,10 @@ impl Session {
 
     /// Status for ReadyForQuery.
     pub fn transaction_status(&self) -> TransactionStatus {
-        self.block.status()
+        match self.block.status() {
+            TransactionStatus::Failed if self.loss == Some(Loss::Untold) => TransactionStatus::InTransaction,
+            status => status,
+        }
     }
 
     /// Ends the session: rolls back, drops its temporary objects and leaves the activity table.

@@ -211,6 +211,12 @@ impl Session {
         parameters: &[Option<&[u8]>],
         result_formats: &[Format],
     ) -> Result<()> {
+        if self.must_plan(statement) {
+            self.context.interrupt.begin_work();
+            self.context.interrupt.announce_long_work();
+            self.plan_unnamed()?;
+        }
+        self.has_open_work = true;
         let NamedStatement { prepared, runs, mut instance, example_hints, .. } = self.named_statement(statement)?;
         self.check_acceptable(prepared.parsed.as_ref().map(|parsed| &parsed.ast))?;
         if !portal.is_empty()
@@ -387,6 +393,7 @@ impl Session {
     /// On an error the caller must call [`Session::statement_failed`].
     pub fn fetch(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
         self.count_without_commit();
+        self.has_open_work = true;
         // COMMIT takes its portal with it.
         let prepared = self
             .portals

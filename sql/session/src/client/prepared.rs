@@ -87,7 +87,7 @@ impl Session {
             return Err(duplicate_statement(name));
         }
         if name.is_empty() {
-            self.unnamed_statement = None;
+            self.close_statement(name);
         }
         if let Some(prepared) = self.known(text, hints, false)? {
             self.keep_statement(name, name_statement(&self.context, prepared, false));
@@ -118,8 +118,11 @@ impl Session {
 
     fn keep_statement(&mut self, name: &str, statement: NamedStatement) {
         match name {
-            "" => self.unnamed_statement = Some(statement),
-            name => _ = self.context.connection.named_statements.lock().insert(name.to_owned(), statement),
+            "" => {
+                self.unnamed_statement = Some(statement);
+                self.unplanned_unnamed = None;
+            }
+            name => self.context.connection.named_statements.lock().insert(name.to_owned(), statement),
         }
     }
 
@@ -142,15 +145,22 @@ impl Session {
         found.ok_or_else(|| missing_statement(name))
     }
 
+    /// Handles a Describe message for a statement. It may block if [`Session::must_plan`] holds.
     pub fn describe_statement(&mut self, name: &str) -> Result<Described> {
+        if self.must_plan(name) {
+            self.plan_unnamed()?;
+        }
         self.statement(name).map(|prepared| prepared.describe())
     }
 
     /// Handles a Close message for a statement. A missing statement is not an error.
     pub fn close_statement(&mut self, name: &str) {
         match name {
-            "" => self.unnamed_statement = None,
-            name => _ = self.context.connection.named_statements.lock().remove(name),
+            "" => {
+                self.unnamed_statement = None;
+                self.unplanned_unnamed = None;
+            }
+            name => self.context.connection.named_statements.lock().remove(name),
         }
     }
 
@@ -161,8 +171,10 @@ impl Session {
 
     /// Fails with 25P02 in a failed transaction block, unless the statement ends the block.
     pub(crate) fn check_acceptable(&self, statement: Option<&Statement>) -> Result<()> {
-        use TransactionControl::{Commit, Rollback, RollbackTo};
+        use TransactionControl::{Begin, Commit, Rollback, RollbackTo};
         match statement {
+            Some(Statement::Transaction(Begin { .. })) => self.check_block(),
+            Some(Statement::Transaction(RollbackTo(_))) if self.refuses_statements => self.check_not_failed(),
             None | Some(Statement::Transaction(Commit { .. } | Rollback { .. } | RollbackTo(_))) => Ok(()),
             Some(Statement::Unsupported(found))
                 if found.feature == alluvium_syntax::ast::Unsupported::PREPARE_TRANSACTION =>

@@ -81,6 +81,7 @@ impl Session {
         portal.plan = instance.plan.clone();
         portal.instance = Some(instance);
         let columns = portal.columns.clone();
+        self.has_open_work = true;
         self.portals.insert(SIMPLE.to_owned(), portal);
         Ok(Some(columns))
     }
@@ -106,6 +107,7 @@ impl Session {
             portal.plan = Some(plan);
         }
         let columns = portal.columns.clone();
+        self.has_open_work = true;
         self.portals.insert(SIMPLE.to_owned(), portal);
         Ok(Some(columns))
     }

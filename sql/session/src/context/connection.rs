@@ -16,16 +16,17 @@ use parking_lot::Mutex;
 
 use super::environment::KnownEnvironment;
 use super::history::PastState;
+use super::mobility::Mobility;
 use super::server::Server;
 use super::service::SessionExtensions;
 use crate::features::advisory_locks::AdvisoryLocks;
 use crate::features::cursors::Cursors;
 use crate::features::notices::Notices;
-use crate::plans::prepared::NamedStatement;
+use crate::plans::named::NamedStatements;
 use crate::plans::validated::ValidatedPlans;
 
-/// The state that a client can observe in a later transaction. Another server would need all of it to continue the session, together
-/// with the statements that the protocol has prepared, which the `Session` holds.
+/// The state that a client can observe in a later transaction. The module `mobility` decides for each part whether it
+/// moves with the session to another compute.
 pub struct ConnectionState {
     /// The settings, with the values that a rollback would restore.
     pub settings: Mutex<Settings>,
@@ -36,7 +37,7 @@ pub struct ConnectionState {
     /// The temporary schema and its ON COMMIT actions.
     pub(crate) temporary: TemporaryObjects,
     /// The named statements that PREPARE and Parse messages have made.
-    pub(crate) named_statements: Mutex<hashbrown::HashMap<String, NamedStatement>>,
+    pub(crate) named_statements: Mutex<NamedStatements>,
     /// The open cursors. Only those WITH HOLD outlast their transaction.
     pub(crate) cursors: Cursors,
     pub(crate) advisory_locks: AdvisoryLocks,
@@ -56,6 +57,8 @@ pub struct ConnectionState {
     pub(super) spill_space: Arc<SpillSpace>,
     /// The state of the services that the session has used.
     pub(crate) extensions: SessionExtensions,
+    /// The record of what a gateway has of this state. Other sessions have none.
+    pub(crate) mobility: OnceLock<Box<Mobility>>,
 }
 
 impl ConnectionState {
@@ -83,6 +86,7 @@ impl ConnectionState {
             is_replay: AtomicBool::new(false),
             spill_space,
             extensions: SessionExtensions::default(),
+            mobility: OnceLock::new(),
         }
     }
 }

@@ -30,11 +30,17 @@ pub(crate) struct PastState {
     /// Whether `alluvium.as_of` has ever had a value.
     is_used: AtomicBool,
     known: Mutex<Option<Arc<Past>>>,
+    /// The text and the LSN of the last such state. A resumed session has them before it has loaded the catalog of that time.
+    position: Mutex<Option<(Arc<str>, Lsn)>>,
 }
 
 impl PastState {
     pub fn new(settings: &Settings) -> Self {
-        Self { is_used: AtomicBool::new(settings.typed().as_of.is_some()), known: Mutex::default() }
+        Self {
+            is_used: AtomicBool::new(settings.typed().as_of.is_some()),
+            known: Mutex::default(),
+            position: Mutex::default(),
+        }
     }
 }
 
@@ -48,6 +54,19 @@ impl SessionContext {
     #[inline]
     pub(crate) fn uses_past(&self) -> bool {
         self.connection.past.is_used.load(Ordering::Relaxed)
+    }
+
+    /// Returns the last value of `alluvium.as_of` that was used, with its LSN. A value from the login may be relative, as `now` is.
+    pub(super) fn past_position(&self) -> Option<(Arc<str>, Lsn)> {
+        if self.uses_past() { self.connection.past.position.lock().clone() } else { None }
+    }
+
+    /// Restores the result of [`SessionContext::past_position`] in a resumed session.
+    pub(super) fn take_over_past(&self, position: Option<(Arc<str>, Lsn)>) {
+        if position.is_some() || !self.settings().reset_value(AS_OF).is_empty() {
+            self.connection.past.is_used.store(true, Ordering::Relaxed);
+        }
+        *self.connection.past.position.lock() = position;
     }
 
     /// Checks a new value of `alluvium.as_of`, and returns it as an absolute time that no other setting affects.
@@ -86,7 +105,10 @@ impl SessionContext {
             return Ok(known);
         }
         let store = &*self.server.store;
-        let lsn = self.server.history(AS_OF)?.lsn_at(self.parse_as_of(text)?)?;
+        let lsn = match self.past_position().filter(|(known, _)| known == text) {
+            Some((_, lsn)) => lsn,
+            None => self.server.history(AS_OF)?.lsn_at(self.parse_as_of(text)?)?,
+        };
         // A replica may not have come so far.
         store.block_until_durable(lsn)?;
         let reader = snapshot_reader(store, lsn)?;
@@ -97,6 +119,7 @@ impl SessionContext {
         }
         let past = Arc::new(Past { text: text.clone(), lsn, catalog: Arc::new(PastCatalog::new(then)) });
         *self.connection.past.known.lock() = Some(past.clone());
+        *self.connection.past.position.lock() = Some((text.clone(), lsn));
         Ok(past)
     }
 

@@ -16,6 +16,7 @@ use alluvium_storage::Lsn;
 
 use super::SessionContext;
 use super::connection::ConnectionState;
+use super::mobility::CommitKind;
 use super::transaction::TransactionState;
 
 /// A point to which a transaction and the state of its session can return.
@@ -59,7 +60,7 @@ impl SessionContext {
 
     /// Commits the running transaction, which has ended afterwards in any case. `awaited` is the LSN whose durability the client's next
     /// answer must wait for. A synchronous commit raises it.
-    pub(crate) fn commit(&self, awaited: &mut Option<Lsn>) -> Result<()> {
+    pub(crate) fn commit(&self, kind: CommitKind, awaited: &mut Option<Lsn>) -> Result<()> {
         let TransactionState {
             handle,
             number,
@@ -93,7 +94,7 @@ impl SessionContext {
         if is_asynchronous {
             handle.allow_asynchronous_commit();
         }
-        let committed = handle.commit();
+        let committed = self.commit_with_receipt(&*handle, kind, announcing.as_ref());
         drop(exports);
         let changes = self.end_transaction(number, committed.as_ref().ok().map(|lsn| lsn.unwrap_or(Lsn::ZERO)));
         let store = &self.server.store;
@@ -164,6 +165,7 @@ impl SessionContext {
             generator: _,
             is_replay: _,
             spill_space: _,
+            mobility: _,
             extensions: _,
         } = &self.connection;
         let committed = commit.is_some();
@@ -212,6 +214,7 @@ impl SessionContext {
             generator: _,
             is_replay: _,
             spill_space: _,
+            mobility: _,
             extensions: _,
         } = &self.connection;
         let settings = settings.lock().clone();
@@ -320,6 +323,7 @@ impl SessionContext {
             generator: _,
             is_replay: _,
             spill_space: _,
+            mobility: _,
         } = &self.connection;
         named_statements.lock().clear();
         settings.lock().reset("session_authorization", Scope::Session)?;
@@ -358,6 +362,7 @@ impl SessionContext {
             generator: _,
             is_replay: _,
             spill_space: _,
+            mobility: _,
         } = &self.connection;
         // Cursors and the instances of routines refer to this context, and would keep it alive.
         cursors.close_all();
@@ -373,6 +378,6 @@ impl SessionContext {
         listener.stop_listening_to_all();
         drop(self.activity.enter_state(alluvium_monitoring::activity::ActivityState::Idle, (self.server.clock)()));
         self.server.usage.leave(usage, &self.server.catalogs);
-        self.server.activity.leave(self.activity.process);
+        self.server.activity.leave(&self.activity);
     }
 }

@@ -18,6 +18,7 @@ mod history;
 pub(crate) mod host;
 pub(crate) mod identity;
 pub(crate) mod lifecycle;
+pub(crate) mod mobility;
 mod nonconforming;
 mod recovery;
 pub(crate) mod server;

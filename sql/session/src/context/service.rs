@@ -49,6 +49,10 @@ pub trait Service: Any + Send + Sync {
 
 /// The state of a service in one session. It lasts until the session ends, and no rollback changes it.
 pub trait SessionExtension: Any + Send + Sync {
+    /// Returns a short name for the present state if the client would notice its loss. The session of a gateway then ends with
+    /// its compute. Otherwise it may be resumed without this state. The call must not wait.
+    fn pin(&self, context: &SessionContext) -> Option<&'static str>;
+
     /// Runs before each commit, after the last statement and the last trigger of the user. An error rolls the transaction back.
     fn before_commit(&self, _context: &SessionContext) -> Result<()> {
         Ok(())

@@ -49,6 +49,11 @@ impl AdvisoryLocks {
         true
     }
 
+    /// Whether the session holds any lock.
+    pub fn holds_any(&self) -> bool {
+        !self.counts.lock().is_empty()
+    }
+
     /// Releases every lock, however often it has been taken.
     pub fn unlock_all(&self) {
         for (key, exclusive) in std::mem::take(&mut *self.counts.lock()).into_keys() {

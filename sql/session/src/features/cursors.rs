@@ -152,6 +152,11 @@ impl Cursors {
         }
     }
 
+    /// Whether a cursor WITH HOLD has kept its rows beyond the end of its transaction.
+    pub fn has_held(&self) -> bool {
+        self.is_used.load(Ordering::Relaxed) && self.open.lock().values().any(|cursor| cursor.hold && cursor.is_held())
+    }
+
     /// The rows of `pg_cursors`.
     pub fn entries(&self) -> Vec<CursorEntry> {
         let entry = |cursor: &Arc<Cursor>| CursorEntry {

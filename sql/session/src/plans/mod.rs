@@ -1,7 +1,9 @@
 //! Prepared statements, their plans, and the cache through which sessions share them. The runner makes the plans.
 
 pub(crate) mod cache;
+pub(crate) mod carried;
 pub(crate) mod kinds;
+pub(crate) mod named;
 pub(crate) mod nested_statement;
 pub(crate) mod prepared;
 pub(crate) mod templates;

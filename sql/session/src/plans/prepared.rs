@@ -18,6 +18,7 @@ use alluvium_types::functions::{EvalContext, Routine, RoutineBody};
 use alluvium_types::{DataType, Datum};
 use parking_lot::Mutex;
 
+use super::kinds::is_plannable;
 use super::nested_statement::NestedStatement;
 use super::templates::Instance;
 use super::variants::Variants;
@@ -40,6 +41,7 @@ pub struct Prepared {
     /// Whether the server generated the statement, so that privileges are not checked.
     pub(crate) unchecked: bool,
     /// The dependencies of the statement's parameter types and columns, or `None` for a statement without a plan.
+    /// It is also `None` for the statements that a resumed session has restored, which never enter the plan cache.
     pub(crate) dependencies: Option<Arc<PlanDependencies>>,
     /// The names of the parameters, in a nested statement.
     pub variables: Option<Arc<Variables>>,
@@ -294,7 +296,7 @@ impl Prepared {
 
     /// Returns whether the statement is a query or a data change.
     pub(crate) fn has_plan(&self) -> bool {
-        self.dependencies.is_some()
+        self.dependencies.is_some() || self.parsed.as_ref().is_some_and(|parsed| is_plannable(&parsed.ast))
     }
 
     /// Returns whether the statement has been planned for `role`, and reads or writes a table.

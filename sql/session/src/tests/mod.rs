@@ -6,6 +6,7 @@ mod estimates;
 mod join_batches;
 mod load_memory;
 mod lookup_batches;
+mod mobility;
 mod notifications;
 mod oids;
 mod plan_history;

@@ -40,6 +40,10 @@ impl Service for Recorder {
 }
 
 impl SessionExtension for InSession {
+    fn pin(&self, _: &SessionContext) -> Option<&'static str> {
+        None
+    }
+
     fn before_commit(&self, context: &SessionContext) -> Result<()> {
         record(context, "session");
         Ok(())

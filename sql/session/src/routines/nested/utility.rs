@@ -51,7 +51,7 @@ impl Nested<'_> {
             Statement::Call(_) => return self.call(statement, values.clone()).map(|(_, rows)| rows),
             Statement::Prepare(prepare) if self.session.is_none() => runner.prepare_by_sql(prepare, parsed)?,
             Statement::Deallocate(None) if self.session.is_none() => {
-                context.connection.named_statements.lock().retain(|_, named| !named.from_sql)
+                context.connection.named_statements.lock().retain(|named| !named.from_sql)
             }
             Statement::Deallocate(Some(name)) if self.session.is_none() => {
                 context.sql_statement(&name.name)?;

@@ -35,6 +35,11 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 pub struct Generator(std::sync::OnceLock<parking_lot::Mutex<[u64; 2]>>);
 
 impl Generator {
+    /// Whether the session has called `setseed`.
+    pub fn is_seeded(&self) -> bool {
+        self.0.get().is_some()
+    }
+
     fn seed(&self, mut seed: u64) {
         *self.0.get_or_init(Default::default).lock() = [(); 2].map(|()| {
             seed = seed.wrapping_add(0x9E37_79B9_7F4A_7C15);

@@ -250,6 +250,10 @@ pub struct Activity {
     pub sender: Option<super::replication::SenderProgress>,
     /// The `backend_type`, if this is one of the server's internal sessions.
     pub worker: Option<&'static str>,
+    /// Whether the client is connected through a gateway.
+    pub has_gateway: bool,
+    /// The reason why the session of a gateway cannot move to another compute.
+    pub pin: Option<&'static str>,
     pub query: String,
 }
 

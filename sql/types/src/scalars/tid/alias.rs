@@ -71,6 +71,11 @@ impl TidAliases {
         Self { database, own: Mutex::default(), shared }
     }
 
+    /// Whether the session has shown an alias, which its client may send back.
+    pub fn is_used(&self) -> bool {
+        self.own.lock().generations.iter().any(|generation| !generation.is_empty())
+    }
+
     fn remember(&self, alias: Alias, tid: &[u8]) {
         let tid = Arc::from(tid);
         self.own.lock().insert(self.database, alias, &tid, SESSION_BYTES);

@@ -1,0 +1,309 @@
+//! The duties of a connection whose peer is a [gateway](crate::gateway). Each method here does nothing for any other peer.
+//!
+//! This file reports the session's state and its checkpoints. The gateway shows answers to the client only together with the reports
+//! that follow them. So a report must follow each answer from which the client can learn of a change.
+
+mod leaving;
+mod recovery;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_session::TransactionStatus;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::{Instant, Sleep};
+
+use super::{Connection, End, Mode, violation};
+use crate::Hosted;
+use crate::gateway::admission::Attached;
+use crate::gateway::attachments::{Handle, Standing};
+use crate::gateway::journal::{Journal, LastCommit, Message};
+use crate::gateway::protocol::{self, Block, Checkpoint, Command, Phase, Report, Resume, Unnamed, WINDOW_BYTES};
+
+/// The longest interval at which an idle session is examined. Its position in the log is then renewed, or it is parked.
+const MAX_TICK: Duration = Duration::from_secs(1);
+const MIN_TICK: Duration = Duration::from_millis(50);
+
+/// The state of an attachment that only its connection uses.
+pub(super) struct Attachment {
+    handle: Arc<Handle>,
+    journal: Arc<Journal>,
+    hosted: Option<Arc<Hosted>>,
+    park_after: Duration,
+    /// The request that has resumed the session, until the session begins.
+    resume: Option<Resume>,
+    is_resumed: bool,
+    /// The number of the client's messages that have begun.
+    messages: u64,
+    /// The size of the messages after `checkpoint`.
+    window_bytes: usize,
+    /// The number of the Parse message that has made the unnamed statement.
+    unnamed_message: u64,
+    /// The number of the last message that must not run.
+    refused_messages: u64,
+    /// The phase of a request that an earlier compute has left unfinished, until the client is told.
+    unfinished: Option<Phase>,
+    /// The checkpoint, the block and the idle limit that have been reported last.
+    checkpoint: Checkpoint,
+    block: Block,
+    idle_limit_ms: Option<u64>,
+    /// Whether the session has promised not to detach before its next message.
+    is_staying: bool,
+    is_pinned_by_gateway: bool,
+    /// Whether a partial commit has happened since the last checkpoint without unfinished work.
+    has_committed_part: bool,
+    /// Whether the last checkpoint lies between a partial commit and the end of its request. No successor would read that receipt,
+    /// and its 40001 would make the client repeat the committed part. So the session is pinned.
+    is_pinned_by_request: bool,
+    /// Whether the session has been idle for `park_after`.
+    is_overdue: bool,
+    last_message: Instant,
+    tick: Pin<Box<Sleep>>,
+}
+
+impl Attachment {
+    /// Resolves when an idle session is to be examined.
+    pub(super) async fn tick(attachment: &mut Option<Box<Attachment>>) {
+        let Some(attachment) = attachment else { return std::future::pending().await };
+        attachment.tick.as_mut().await;
+        attachment.tick.as_mut().reset(Instant::now() + attachment.park_after.clamp(MIN_TICK, MAX_TICK));
+    }
+
+    pub(super) fn idle_time(&self) -> Duration {
+        self.last_message.elapsed()
+    }
+
+    fn is_pinned(&self) -> bool {
+        self.is_pinned_by_gateway || self.journal.notes.lock().pin.is_some()
+    }
+
+    fn is_at_checkpoint(&self) -> bool {
+        self.messages == self.checkpoint.messages
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
+    /// Makes this the connection of a gateway, before it runs.
+    pub(crate) fn attach(&mut self, Attached { handle, sealer, resume, park_after, hosted }: Attached) {
+        let journal = Arc::new(Journal::new(handle.id, sealer, self.stream.begin_transcript()));
+        self.session.make_movable(journal.clone());
+        self.attachment = Some(Box::new(Attachment {
+            handle,
+            journal,
+            hosted,
+            park_after,
+            is_resumed: resume.is_some(),
+            resume,
+            messages: 0,
+            window_bytes: 0,
+            unnamed_message: 0,
+            refused_messages: 0,
+            unfinished: None,
+            checkpoint: Checkpoint::default(),
+            block: Block::None,
+            idle_limit_ms: None,
+            is_staying: false,
+            is_pinned_by_gateway: false,
+            has_committed_part: false,
+            is_pinned_by_request: false,
+            is_overdue: false,
+            last_message: Instant::now(),
+            tick: Box::pin(tokio::time::sleep(park_after.clamp(MIN_TICK, MAX_TICK))),
+        }));
+    }
+
+    /// Processes the frame at the start of the input, which may be a command of the gateway.
+    pub(super) async fn serve_gateway_frame(&mut self, frame_type: u8, body_bytes: usize) -> Result<(), End> {
+        let size = protocol::HEADER_BYTES + body_bytes;
+        if protocol::is_own(frame_type) {
+            let command = Command::decode(frame_type, &self.input[protocol::HEADER_BYTES..size]);
+            bytes::Buf::advance(&mut self.input, size);
+            return self.obey(command.ok_or_else(|| End::Fatal(violation("invalid command of a gateway")))?).await;
+        }
+        // A Query can follow other messages without a Sync. A successor must fail the Query, and not skip it after one of those.
+        if matches!(frame_type, b'Q' | b'F') && !self.attachment().is_at_checkpoint() {
+            self.report_checkpoint();
+            self.has_answer = true;
+            return Ok(());
+        }
+        self.begin_messages(1, size);
+        if self.attachment().unfinished.is_some() && frame_type != b'X' {
+            bytes::Buf::advance(&mut self.input, size);
+            Box::pin(self.fail_lost_message(frame_type)).await?;
+        } else {
+            self.serve_frame(frame_type, body_bytes).await?;
+        }
+        self.end_message(frame_type).await
+    }
+
+    async fn obey(&mut self, command: Command) -> Result<(), End> {
+        match command {
+            Command::Acknowledge(offset) => self.stream.acknowledge(offset),
+            Command::Stay => {
+                self.attachment().is_staying = true;
+                Report::Staying.encode(&mut self.output);
+            }
+            Command::Pin => {
+                self.attachment().is_pinned_by_gateway = true;
+                *self.attachment().handle.standing.lock() = Standing::Pinned;
+            }
+            Command::Lost(message_type) => {
+                self.begin_messages(1, protocol::HEADER_BYTES + 1);
+                Box::pin(self.fail_lost_message(message_type)).await?;
+                self.end_message(message_type).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn attachment(&mut self) -> &mut Attachment {
+        self.attachment.as_mut().expect("the peer is a gateway")
+    }
+
+    /// Counts messages of the client that are taken from the input, with their size in bytes.
+    pub(super) fn begin_messages(&mut self, count: u64, size: usize) {
+        let Some(attachment) = &mut self.attachment else { return };
+        attachment.messages += count;
+        attachment.window_bytes += size;
+        attachment.is_staying = false;
+        attachment.is_overdue = attachment.park_after.is_zero();
+        attachment.journal.notes.lock().message = Message { number: attachment.messages, ..Message::default() };
+        if attachment.refused_messages > 0 {
+            self.session.refuse_statements(attachment.messages <= attachment.refused_messages);
+        }
+    }
+
+    /// Reports the outcome of a message. A checkpoint follows wherever PostgreSQL would flush its output, and after a commit.
+    pub(super) async fn end_message(&mut self, message_type: u8) -> Result<(), End> {
+        let Some(attachment) = &mut self.attachment else { return Ok(()) };
+        attachment.last_message = Instant::now();
+        let has_failed = matches!(self.mode, Mode::SkipToSync) && !attachment.checkpoint.phase.is_skipping;
+        let Message { is_answered_in_log, has_partial_commit, .. } =
+            std::mem::take(&mut attachment.journal.notes.lock().message);
+        attachment.has_committed_part |= has_partial_commit;
+        // A checkpoint can name only one asynchronous commit of a message.
+        if has_partial_commit {
+            Box::pin(self.await_own_commits()).await?;
+        }
+        // The rest of a failed COPY has no answer. In the window, it would be taken for the beginning of the next request.
+        let ends_copy = matches!(message_type, b'd' | b'c' | b'f')
+            && matches!(self.mode, Mode::Ready)
+            && !matches!(self.input.first(), Some(b'd' | b'S'));
+        if self.has_answer || has_failed || is_answered_in_log || ends_copy || message_type == b'H' {
+            self.report_checkpoint();
+            self.has_answer = true;
+        } else if message_type != b'D' {
+            self.report_state();
+        }
+        Ok(())
+    }
+
+    /// Notes that the present message has replaced the unnamed statement.
+    pub(super) fn note_unnamed_statement(&mut self) {
+        if let Some(attachment) = &mut self.attachment {
+            attachment.unnamed_message = attachment.messages;
+        }
+    }
+
+    /// Announces the commit after which the present message would have nothing left to do but to answer.
+    #[inline]
+    pub(super) fn expect_commit(&self, last_commit: impl FnOnce() -> LastCommit, ends_request: bool) {
+        let Some(attachment) = &self.attachment else { return };
+        let message = &mut attachment.journal.notes.lock().message;
+        message.last_commit = last_commit();
+        message.ends_request = ends_request;
+        message.unnamed = self.unnamed(attachment);
+    }
+
+    fn unnamed(&self, attachment: &Attachment) -> Option<Unnamed> {
+        self.session.unnamed_signature().map(|signature| Unnamed { message: attachment.unnamed_message, signature })
+    }
+
+    /// Reports the changes of the session's state.
+    pub(super) fn report_state(&mut self) {
+        let Some(attachment) = &mut self.attachment else { return };
+        let block = block_of(self.session.transaction_status());
+        if std::mem::replace(&mut attachment.block, block) != block {
+            Report::Block(block).encode(&mut self.output);
+        }
+        let changes = self.session.export_changes();
+        let pin = changes.pin.or(attachment.is_pinned_by_request.then_some("a partly committed request"));
+        let notes = &mut *attachment.journal.notes.lock();
+        notes.sealer.report(&changes.entries, &mut self.output);
+        if std::mem::replace(&mut notes.pin, pin) != pin {
+            Report::Pin(pin).encode(&mut self.output);
+        }
+    }
+
+    pub(super) fn report_checkpoint(&mut self) {
+        let Some(attachment) = &self.attachment else { return };
+        let block = block_of(self.session.transaction_status());
+        // The checkpoint shows the preceding answers to the client.
+        self.limit_exception_to_blocks();
+        let has_work = block == Block::None && self.session.has_unfinished_work();
+        let phase = attachment.unfinished.unwrap_or(match self.mode {
+            Mode::Ready => Phase { block, is_unfinished: has_work, ..Phase::default() },
+            Mode::SkipToSync => Phase { block, is_skipping: true, ..Phase::default() },
+            Mode::CopyIn { simple, .. } => {
+                Phase { block, is_unfinished: true, is_simple_copy: simple, ..Phase::default() }
+            }
+        });
+        let position = self.session.context().server.store.durable_lsn().0;
+        let notes = attachment.journal.notes.lock();
+        let unconfirmed = (notes.commit_lsn > position).then_some(notes.commit_message);
+        drop(notes);
+        let unnamed = self.unnamed(attachment);
+        let checkpoint = Checkpoint { messages: attachment.messages, phase, position, unnamed, unconfirmed };
+        let attachment = self.attachment();
+        attachment.has_committed_part &= phase.is_unfinished;
+        attachment.is_pinned_by_request = attachment.has_committed_part;
+        // The checkpoint itself reports the block.
+        attachment.block = block;
+        self.report_state();
+        let limit_ms = self.session.context().settings().typed().idle_session_timeout_ms;
+        if self.attachment().idle_limit_ms.replace(limit_ms) != Some(limit_ms) {
+            Report::IdleLimit(limit_ms).encode(&mut self.output);
+        }
+        Report::Checkpoint(checkpoint).encode(&mut self.output);
+        let attachment = self.attachment();
+        attachment.checkpoint = checkpoint;
+        attachment.window_bytes = 0;
+        *attachment.handle.standing.lock() = match attachment.is_pinned() {
+            true => Standing::Pinned,
+            false if phase.is_idle() => Standing::IdleSince(attachment.last_message),
+            false => Standing::Busy,
+        };
+    }
+
+    /// Reports a checkpoint before a wait for input, if the client or the gateway may be waiting for one.
+    #[inline]
+    pub(super) fn report_before_wait(&mut self) {
+        let Some(attachment) = self.attachment.as_ref().filter(|attachment| !attachment.is_at_checkpoint()) else {
+            return;
+        };
+        if matches!(self.mode, Mode::CopyIn { .. }) || attachment.window_bytes >= WINDOW_BYTES / 2 {
+            self.report_checkpoint();
+        }
+    }
+
+    /// Examines a session that waits for its client. A recent position keeps the search for receipts short.
+    pub(super) fn on_tick(&mut self) {
+        let position = self.session.context().server.store.durable_lsn().0;
+        let attachment = self.attachment();
+        // A session that has just resumed gets time to receive its request.
+        let least = if attachment.messages == 0 { MAX_TICK } else { Duration::ZERO };
+        attachment.is_overdue = attachment.idle_time() >= attachment.park_after.max(least);
+        if attachment.is_at_checkpoint() && position != attachment.checkpoint.position {
+            self.report_checkpoint();
+        }
+    }
+}
+
+fn block_of(status: TransactionStatus) -> Block {
+    match status {
+        TransactionStatus::Idle => Block::None,
+        TransactionStatus::InTransaction => Block::Open,
+        TransactionStatus::Failed => Block::Failed,
+    }
+}

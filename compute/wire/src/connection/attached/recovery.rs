@@ -1,0 +1,67 @@
+//! The beginning of a resumed session: the phase in which its previous compute has left it, and the failure of lost work.
+
+use alluvium_base::error::Result;
+use alluvium_session::{SchedulingClass, lost_request};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::connection::{Connection, End, Mode, violation};
+use crate::frontend::{self, Frontend};
+use crate::gateway::protocol::Block;
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
+    /// Enters the phase of the session's last checkpoint. Returns false if the session is a new one.
+    pub(in crate::connection) async fn resume_session(&mut self) -> Result<bool> {
+        let Some(resume) = self.attachment.as_mut().and_then(|attachment| attachment.resume.take()) else {
+            return Ok(false);
+        };
+        if let Some((parse, unnamed)) = resume.unnamed.zip(resume.checkpoint.unnamed) {
+            self.restore_unnamed(&parse, unnamed.signature)?;
+        }
+        let phase = resume.checkpoint.phase;
+        if phase.block != Block::None {
+            let enter = || self.session.enter_lost_block(phase.block == Block::Failed);
+            self.hooks.run(SchedulingClass::Normal, enter).await?;
+        }
+        if phase.is_skipping {
+            self.mode = Mode::SkipToSync;
+        } else if phase.is_unfinished {
+            self.attachment().unfinished = Some(phase);
+        }
+        self.attachment().refused_messages = resume.refused_messages;
+        // The client has heard the warnings of the login and of the unnamed statement before.
+        self.session.take_notices();
+        Ok(true)
+    }
+
+    fn restore_unnamed(&mut self, parse: &[u8], signature: u32) -> Result<()> {
+        let converted = frontend::in_utf8(b'P', parse, self.encoding)?;
+        let decoded = frontend::decode(b'P', converted.as_deref().unwrap_or(parse));
+        let Ok(Frontend::Parse { query, parameter_types, .. }) = decoded else {
+            return Err(violation("the unnamed statement of the session cannot be read"));
+        };
+        let query = self.session.conforming(query);
+        self.session.restore_unnamed(&query, &parameter_types, signature);
+        Ok(())
+    }
+
+    /// Answers a message with 40001, because it continues a lost request or has itself been lost.
+    pub(super) async fn fail_lost_message(&mut self, message_type: u8) -> Result<(), End> {
+        let unfinished = self.attachment().unfinished;
+        let is_simple_copy = unfinished.is_some_and(|phase| phase.is_simple_copy);
+        let ends_request = match (&self.mode, message_type) {
+            (Mode::SkipToSync, _) => return Ok(()),
+            (Mode::CopyIn { simple, .. }, _) => *simple,
+            // A COPY ignores these messages.
+            (Mode::Ready, b'H' | b'S') if is_simple_copy => return Ok(()),
+            // The data belongs to a COPY that has failed already.
+            (Mode::Ready, b'd') if unfinished.is_none() => return Ok(()),
+            (Mode::Ready, _) => is_simple_copy || matches!(message_type, b'Q' | b'F' | b'S'),
+        };
+        self.attachment().unfinished = None;
+        // A later Bind must not run the statement that this message was to replace.
+        if message_type == b'P' {
+            self.session.close_statement("");
+        }
+        self.fail_request(lost_request(), ends_request).await
+    }
+}

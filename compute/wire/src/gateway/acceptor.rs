@@ -1,0 +1,208 @@
+//! The start of a connection at a gateway: the PROXY header, TLS and the start-up packet. Authentication is left to the compute.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_settings::TcpSettings;
+use bytes::BytesMut;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::Client;
+use crate::keepalive::Keepalive;
+use crate::proxy::{self, Channel};
+use crate::socket::ClientStream;
+use crate::startup::{self, Opening, OpeningError};
+use crate::tls::{Stream, Tls};
+use crate::trusted_proxies::{TrustedProxies, TrustedProxy};
+use crate::{branches, limits, tell_fatal};
+
+/// The branch of a client that names none.
+pub const DEFAULT_BRANCH: &str = "main";
+/// The start-up option that selects a read pool.
+const INSTANCE_OPTION: &str = "alluvium.instance";
+/// The room for a usual start-up packet.
+const FIRST_READ_BYTES: usize = 512;
+/// The probes of a silent connection. They find a vanished peer within two minutes.
+const KEEPALIVE: TcpSettings =
+    TcpSettings { keepalive_idle_s: 60, keepalive_interval_s: 10, keepalive_count: 6, user_timeout_ms: 0 };
+/// The condition `sqlserver_rejected_establishment_of_sqlconnection`.
+const REJECTED: SqlState = SqlState::new("08004");
+
+/// The settings of a gateway's ports.
+#[derive(Default)]
+pub struct AcceptorConfig {
+    /// The current certificate. Without one, encryption is declined.
+    pub tls: Option<watch::Receiver<Arc<Tls>>>,
+    /// Whether clients without TLS are refused.
+    pub requires_tls: bool,
+    /// Whether every connection must begin with a PROXY header from one of `trusted_proxies`.
+    pub proxy_protocol: bool,
+    /// The peers whose PROXY header gives the client's address.
+    pub trusted_proxies: Vec<TrustedProxy>,
+    /// The domain below which a TLS server name selects a branch.
+    pub domain: Option<String>,
+}
+
+/// The first request of a connection.
+pub enum Request {
+    /// A request for a session.
+    Session {
+        /// The facts that the compute needs.
+        client: Box<Client>,
+        /// The read pool that the client has named.
+        instance: Option<String>,
+        /// The bytes that have followed the start-up packet.
+        input: BytesMut,
+    },
+    /// A request to cancel another session's statement.
+    Cancel {
+        /// The address of the sender.
+        sender: SocketAddr,
+        /// The process number of the session.
+        process: u32,
+        /// The session's cancel key.
+        secret: Vec<u8>,
+    },
+}
+
+/// The reader of first requests.
+pub struct Acceptor {
+    config: AcceptorConfig,
+    proxies: Arc<TrustedProxies>,
+}
+
+impl Acceptor {
+    /// Creates an acceptor. Proxies that are given by name are trusted only while [`Acceptor::resolve_proxies`] runs.
+    pub fn new(config: AcceptorConfig) -> Acceptor {
+        Acceptor { proxies: Arc::new(TrustedProxies::new(&config.trusted_proxies)), config }
+    }
+
+    /// Keeps the addresses of trusted proxies current. It never returns.
+    pub async fn resolve_proxies(&self) {
+        self.proxies.clone().resolve().await;
+        std::future::pending().await
+    }
+
+    /// Reads a connection up to its first request. The result is `None` if the client has left, or has been sent a refusal.
+    pub async fn accept(
+        &self,
+        socket: TcpStream,
+        is_read_port: bool,
+    ) -> io::Result<Option<(impl AsyncRead + AsyncWrite + Unpin + Send + use<>, Request)>> {
+        tune(&socket)?;
+        let peer = socket.peer_addr()?;
+        let reached = socket.local_addr()?;
+        let mut stream = Stream::Plain(ClientStream::new(socket)?);
+        match timeout(limits::AUTHENTICATION_TIMEOUT, self.open(&mut stream, peer, reached, is_read_port)).await? {
+            Ok(request) => Ok(request.map(|request| (stream, request))),
+            Err(OpeningError::Io(error)) => Err(error),
+            Err(OpeningError::Tell(error)) => {
+                tracing::debug!(%peer, %error, "refused a connection");
+                tell_fatal(&mut stream, &error).await;
+                Ok(None)
+            }
+        }
+    }
+
+    async fn open(
+        &self,
+        stream: &mut Stream,
+        peer: SocketAddr,
+        reached: SocketAddr,
+        is_read_port: bool,
+    ) -> Result<Option<Request>, OpeningError> {
+        let mut input = BytesMut::with_capacity(FIRST_READ_BYTES);
+        let policy =
+            proxy::Policy { is_trusted: self.proxies.contains(peer.ip()), is_required: self.config.proxy_protocol };
+        let Some(origin) = proxy::origin(stream, &mut input, peer, policy).await? else { return Ok(None) };
+        let mut startup = match self.negotiate(stream, &mut input).await? {
+            Opening::Startup(startup) => startup,
+            Opening::Cancel { process, secret } => {
+                return Ok(Some(Request::Cancel { sender: origin.client, process, secret }));
+            }
+            Opening::Closed => return Ok(None),
+            _ => return Err(startup::violation("unexpected request in place of a startup packet").into()),
+        };
+        if self.config.requires_tls && !stream.is_encrypted() {
+            let message = format!("role \"{}\" must connect with TLS: sslmode=require", startup.user);
+            return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message).into());
+        }
+        let option = branches::take_option(&mut startup);
+        let instance = startup.settings.into_iter().rfind(|(name, _)| name.eq_ignore_ascii_case(INSTANCE_OPTION));
+        let client = Client {
+            address: origin.client,
+            reached: reached.to_string(),
+            encryption: stream.encryption(),
+            binding: stream.binding().map(<[u8]>::to_vec),
+            may_be_trusted: matches!(origin.channel, Channel::Native { may_be_trusted: true, .. }),
+            branch: choose_branch(self.config.domain.as_deref(), stream.server_name(), option)?,
+            is_reader: is_read_port || instance.is_some(),
+            startup: startup.packet,
+        };
+        Ok(Some(Request::Session { client: Box::new(client), instance: instance.map(|(_, name)| name), input }))
+    }
+
+    /// Encrypts the connection if the client asks for that, and reads the request that follows.
+    async fn negotiate(&self, stream: &mut Stream, input: &mut BytesMut) -> Result<Opening, OpeningError> {
+        let opening = startup::open(stream, input, self.config.tls.is_some()).await?;
+        let (Opening::Encryption | Opening::DirectEncryption, Some(tls)) = (&opening, &self.config.tls) else {
+            return Ok(opening);
+        };
+        let tls = tls.borrow().clone();
+        stream.encrypt(&tls, input.split().to_vec()).await?;
+        // Without this check, an attacker could redirect the TLS connection of another protocol's client to this port.
+        if matches!(opening, Opening::DirectEncryption) && !stream.has_negotiated_protocol() {
+            let message = "received direct SSL connection request without ALPN protocol negotiation extension";
+            return Err(startup::violation(message).into());
+        }
+        startup::open(stream, input, false).await
+    }
+}
+
+/// Makes a socket of the gateway send without delay, and notice a peer that has vanished.
+pub fn tune(socket: &TcpStream) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    Keepalive::default().apply(socket, KEEPALIVE)
+}
+
+/// Returns the branch that the server name or the option selects. A name outside of `domain` selects none.
+fn choose_branch(domain: Option<&str>, server_name: Option<&str>, option: Option<String>) -> Result<String, SqlError> {
+    let named = domain.zip(server_name).and_then(|(domain, name)| {
+        let (label, rest) = name.split_once('.')?;
+        rest.trim_end_matches('.').eq_ignore_ascii_case(domain.trim_matches('.')).then_some(label)
+    });
+    match (named, option) {
+        (Some(named), Some(option)) if named != option => {
+            let message = format!("the server name selects branch {named:?}, but alluvium.branch selects {option:?}");
+            Err(SqlError::new(REJECTED, message))
+        }
+        (_, Some(option)) => Ok(option),
+        (named, None) => Ok(named.unwrap_or(DEFAULT_BRANCH).to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_name_below_the_domain_selects_a_branch() {
+        for (name, option, expected) in [
+            ("trial.db.example", None, Some("trial")),
+            ("trial.db.example", Some("trial"), Some("trial")),
+            ("trial.db.example", Some("main"), None),
+            ("db.example", None, Some("main")),
+            ("db.example", Some("trial"), Some("trial")),
+            ("localhost", None, Some("main")),
+        ] {
+            let chosen = choose_branch(Some("DB.example"), Some(name), option.map(str::to_owned));
+            assert_eq!(chosen.ok().as_deref(), expected, "{name} with {option:?}");
+        }
+        assert_eq!(choose_branch(None, Some("trial.db.example"), None).unwrap(), "main");
+    }
+}

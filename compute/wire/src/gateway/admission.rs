@@ -1,0 +1,293 @@
+//! The steps of a start-up that only a gateway's connection takes.
+//!
+//! A resumed session passes the same checks as a new one, in `Front::open`. Only the exchange of passwords is replaced, by the
+//! sealed [`Head`].
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_session::{ConnectionRequest, Resumption, Server, Session};
+use bytes::BytesMut;
+use tokio::io::AsyncWriteExt;
+
+use super::GatewayConfig;
+use super::attachments::{Handle, Registration};
+use super::protocol::{
+    self, Attachment, Client, HEADER_BYTES, Hello, MAX_STATE_FRAME_BYTES, Purpose, Report, Resolve, Resume,
+};
+use super::receipt::{in_doubt, missing_output};
+use super::seal::{HEAD_KEY, Head, Sealer, client_hash, credential_hash};
+use crate::access::random;
+use crate::logins::{Attempt, Entrance};
+use crate::proxy::{Channel, Origin, is_loopback};
+use crate::startup::{self, OpeningError, Startup, fill, violation};
+use crate::tls::Stream;
+use crate::{Front, Hosted, branches};
+
+/// The time for which a resumed session waits for a replica that is behind its last one. The gateway then tries again.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The start-up option by which a gateway chooses a read pool.
+const INSTANCE_OPTION: &str = "alluvium.instance";
+
+/// A client of a gateway, on its way to a session.
+pub(crate) struct Visit<'a> {
+    config: &'a GatewayConfig,
+    pub client: Arc<Client>,
+    resumed: Option<Resumed>,
+}
+
+/// A request to resume, whose seal has been verified.
+struct Resumed {
+    request: Resume,
+    head: Head,
+    /// The key that has made the seal.
+    key: Arc<str>,
+}
+
+/// The things that a connection needs to serve a gateway.
+pub(crate) struct Attached {
+    pub handle: Arc<Handle>,
+    pub sealer: Sealer,
+    pub resume: Option<Resume>,
+    pub park_after: Duration,
+    pub hosted: Option<Arc<Hosted>>,
+}
+
+fn refusal(message: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
+}
+
+/// The error after which a gateway looks for a compute again.
+pub(crate) fn try_elsewhere(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::CANNOT_CONNECT_NOW, message)
+}
+
+fn cannot_resume(reason: &str) -> SqlError {
+    let message = format!("terminating connection because the session cannot be resumed: {reason}");
+    SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
+}
+
+async fn read_hello(stream: &mut Stream, input: &mut BytesMut) -> Result<Hello, OpeningError> {
+    let closed = || std::io::Error::from(std::io::ErrorKind::UnexpectedEof);
+    let malformed = || violation("invalid first message of a gateway");
+    fill(stream, input, HEADER_BYTES).await?;
+    let (frame_type, size) = protocol::header(input).ok_or_else(closed)?;
+    if !(HEADER_BYTES..=MAX_STATE_FRAME_BYTES).contains(&size) {
+        return Err(malformed().into());
+    }
+    if !fill(stream, input, size).await? {
+        return Err(closed().into());
+    }
+    Ok(Hello::decode(frame_type, &input.split_to(size)[HEADER_BYTES..]).ok_or_else(malformed)?)
+}
+
+/// Verifies that a compute has made the state, and has made it for this client.
+pub(super) fn unseal(keys: Vec<Arc<str>>, client: &Client, request: &Resume) -> Option<(Head, Arc<str>)> {
+    let key = keys.into_iter().find(|key| Sealer::new(key.clone(), &request.entries).verifies(&request.seal))?;
+    let head = Head::decode(request.entries.get(HEAD_KEY)?)?;
+    (head.client == client_hash(&key, client) && head.branch == request.attachment.branch).then_some((head, key))
+}
+
+impl Front {
+    /// Checks a gateway's token, and reads its request. Returns `None` if that has been a request to resolve, which is answered.
+    pub(crate) async fn greet_gateway(
+        &self,
+        token: &[u8],
+        stream: &mut Stream,
+        input: &mut BytesMut,
+        attempt: &mut Attempt,
+    ) -> Result<Option<Visit<'_>>, OpeningError> {
+        if matches!(stream, Stream::Web(_)) {
+            return Err(violation("a gateway cannot connect over HTTP").into());
+        }
+        attempt.entrance = Entrance::GatewayLogin;
+        let config = self.config.gateways.as_ref().filter(|config| (config.accepts_token)(token));
+        let config = config.ok_or_else(|| refusal("this compute node does not accept the gateway's token"))?;
+        if self.config.requires_tls && !stream.is_encrypted() {
+            return Err(refusal("a gateway must connect to this compute node with TLS").into());
+        }
+        let Hello { client, purpose } = read_hello(stream, input).await?;
+        attempt.client = client.address;
+        if client.is_reader != self.server.store.is_standby() || self.server.store.is_unavailable() {
+            return Err(try_elsewhere("this compute node no longer has the role for which it was chosen").into());
+        }
+        let resumed = match purpose {
+            Purpose::Login => None,
+            Purpose::Resolve(resolve) => {
+                attempt.entrance = Entrance::GatewayResume;
+                let output = self.resolve(&client, &resolve).await?;
+                stream.write_all(&output).await?;
+                stream.shutdown().await?;
+                return Ok(None);
+            }
+            Purpose::Resume(request) => {
+                let unsealed = unseal((config.keys)(), &client, &request);
+                let (head, key) = unsealed.ok_or_else(|| refusal("the state of the session has no valid seal"))?;
+                attempt.entrance = Entrance::GatewayResume;
+                self.attachments.end(|earlier| earlier.session == head.session).await;
+                if self.attachments.was_terminated(head.session) {
+                    return Err(cannot_resume("it has been terminated").into());
+                }
+                let server = self.successor(&client, &request.attachment).await?;
+                let reached = tokio::time::timeout(CATCH_UP_TIMEOUT, server.store.reach(request.checkpoint.position));
+                if !matches!(reached.await, Ok(Ok(()))) {
+                    return Err(try_elsewhere("this compute node is behind the session's previous one").into());
+                }
+                Some(Resumed { request, head, key })
+            }
+        };
+        let client = Arc::new(client);
+        *stream = Stream::Gateway(Box::new(std::mem::replace(stream, Stream::Lost)), client.clone());
+        Ok(Some(Visit { config, client, resumed }))
+    }
+
+    /// Returns the server of the client's branch, provided that it continues the history which an attachment has seen.
+    async fn successor(&self, client: &Client, earlier: &Attachment) -> Result<Arc<Server>> {
+        let server = match self.other_branches(&client.branch)? {
+            None => self.server.clone(),
+            Some(others) if others.instance(&client.branch).await?.is_some() => {
+                return Err(has_instance(&client.branch));
+            }
+            Some(others) => others.host(&client.branch).await?.server.clone(),
+        };
+        if server.store.branch() != earlier.branch {
+            return Err(cannot_resume("its branch has been restored or replaced"));
+        }
+        if server.store.writer_epoch() < earlier.epoch || server.store.is_unavailable() {
+            return Err(try_elsewhere("this compute node is no longer the primary"));
+        }
+        Ok(server)
+    }
+
+    /// Returns the output that ends a lost attachment. The result is final: either the attachment's primary has been fenced, or it
+    /// is this one, on which the attachment is ended first.
+    async fn resolve(&self, client: &Client, resolve: &Resolve) -> Result<Vec<u8>> {
+        let server = self.successor(client, &resolve.attachment).await?;
+        self.attachments.end(|earlier| earlier.id == resolve.attachment.id).await;
+        let receipts = server.store.receipts(resolve.attachment.id, resolve.checkpoint.position).await;
+        let receipts = receipts.map_err(|error| try_elsewhere(error.message()))?;
+        let receipts = receipts.ok_or_else(|| in_doubt("The log no longer reaches back to the request."))?;
+        let mut output = missing_output(resolve, &receipts)?;
+        Report::Detach.encode(&mut output);
+        Ok(output)
+    }
+
+    /// Returns whether a gateway will try again after an error of the start-up, so that its client is not refused.
+    pub(crate) fn is_retried(&self, entrance: Entrance, error: &SqlError) -> bool {
+        match (entrance, error.state()) {
+            (Entrance::Direct, _) => false,
+            (_, SqlState::CANNOT_CONNECT_NOW) | (Entrance::GatewayResume, SqlState::TOO_MANY_CONNECTIONS) => true,
+            (Entrance::GatewayResume, _) => self.server.store.is_unavailable(),
+            (Entrance::GatewayLogin, _) => false,
+        }
+    }
+
+    /// Encodes the frames that report an error of the start-up.
+    pub(crate) fn refusal_frames(&self, entrance: Entrance, error: &SqlError) -> Vec<u8> {
+        if entrance == Entrance::Direct || self.is_retried(entrance, error) {
+            return super::fatal(error);
+        }
+        let ends_sessions =
+            matches!(error.state(), SqlState::ADMIN_SHUTDOWN | SqlState::TRANSACTION_RESOLUTION_UNKNOWN);
+        // A client expects no error of a login in the middle of its session.
+        let mut out = match entrance {
+            Entrance::GatewayResume if !ends_sessions => super::fatal(&cannot_resume(error.message())),
+            _ => super::fatal(error),
+        };
+        Report::End.encode(&mut out);
+        out
+    }
+}
+
+/// The error for a gateway whose routes do not yet show the instance of a branch.
+pub(crate) fn has_instance(branch: &str) -> SqlError {
+    try_elsewhere(format!("branch {branch:?} is served by its own instance"))
+}
+
+impl<'a> Visit<'a> {
+    pub fn is_resume(&self) -> bool {
+        self.resumed.is_some()
+    }
+
+    /// Replaces the facts about the gateway, whose address is `peer`, by those about its client.
+    pub fn describe(&self, origin: &mut Origin, peer: SocketAddr) {
+        let is_on_loopback = is_loopback(self.client.address);
+        // A loopback address means nothing if the gateway is on another machine.
+        let may_be_trusted = self.client.may_be_trusted && (!is_on_loopback || is_loopback(peer));
+        origin.client = self.client.address;
+        origin.channel = Channel::Native { is_local: may_be_trusted && is_on_loopback, may_be_trusted };
+    }
+
+    /// Returns the client's start-up packet, with the branch that the gateway has chosen.
+    pub fn startup(&self) -> Result<Startup> {
+        let parts = self.client.startup.split_first_chunk();
+        let (version, rest) = parts.ok_or_else(|| violation("invalid length of startup packet"))?;
+        let mut startup = startup::parse(u32::from_be_bytes(*version), rest)?;
+        startup.settings.retain(|(name, _)| !name.eq_ignore_ascii_case(INSTANCE_OPTION));
+        startup.settings.push((branches::BRANCH_SETTING.to_owned(), self.client.branch.clone()));
+        Ok(startup)
+    }
+
+    /// Fails unless the session has logged in with the credential that the access rules and the role demand now.
+    pub fn check_credential(&self, credential: &str) -> Result<()> {
+        match &self.resumed {
+            Some(Resumed { head, key, .. }) if head.credential == credential_hash(key, credential) => Ok(()),
+            _ => Err(cannot_resume("its role, password or method of authentication has changed")),
+        }
+    }
+
+    /// Begins or resumes the session. This may block.
+    pub fn connect(&self, server: &Arc<Server>, mut request: ConnectionRequest) -> Result<Session> {
+        request.server = self.client.reached.clone();
+        let Some(Resumed { request: resume, head, .. }) = &self.resumed else {
+            request.process = Some(u32::from_le_bytes(random()));
+            return server.connect(request);
+        };
+        // The compute of a hosted branch may have been replaced since it was examined.
+        if server.store.branch() != head.branch {
+            return Err(try_elsewhere("the branch has been replaced"));
+        }
+        request.secret = head.secret.clone();
+        let entries = resume.entries.iter().filter(|(key, _)| *key != HEAD_KEY);
+        let entries = entries.map(|(key, value)| (key.clone(), value.clone())).collect();
+        server.resume(request, Resumption { process: head.process, entries })
+    }
+
+    /// Returns whether the client must be told the values of the reported settings.
+    pub fn needs_parameters(&self) -> bool {
+        self.resumed.as_ref().is_none_or(|resumed| resumed.request.was_lost)
+    }
+
+    /// Registers the attachment, and appends its first reports. The state is sealed anew, so that an old key can be retired.
+    pub fn attach(
+        self,
+        front: &'a Front,
+        session: &Session,
+        credential: &str,
+        hosted: Option<Arc<Hosted>>,
+        out: &mut Vec<u8>,
+    ) -> (Attached, Registration<'a>) {
+        let context = session.context();
+        let store = &context.server.store;
+        let key = (self.config.keys)().into_iter().next().expect("there is a key for seals");
+        let id = u64::from_le_bytes(random());
+        let head = Head {
+            session: self.resumed.as_ref().map_or(id, |resumed| resumed.head.session),
+            process: context.activity.process,
+            secret: context.activity.secret.clone(),
+            branch: store.branch(),
+            client: client_hash(&key, &self.client),
+            credential: credential_hash(&key, credential),
+        };
+        let mut resume = self.resumed.map(|resumed| resumed.request);
+        let entries = resume.as_mut().map(|resume| std::mem::take(&mut resume.entries)).unwrap_or_default();
+        let mut sealer = Sealer::new(key, &entries);
+        Report::Attached(Attachment { id, epoch: store.writer_epoch(), branch: store.branch() }).encode(out);
+        sealer.report(&[(HEAD_KEY.to_vec(), Some(head.encode()))], out);
+        let registration = front.attachments.register(id, head.session, context.interrupt.clone());
+        let handle = registration.handle.clone();
+        (Attached { handle, sealer, resume, park_after: self.config.park_after, hosted }, registration)
+    }
+}

@@ -1,0 +1,118 @@
+//! [`Journal`]: the part of an attachment that its session needs during a commit, in order to write the receipt.
+
+use alluvium_base::store;
+use alluvium_session::{CommitKind, ReceiptWriter, StateChanges};
+use parking_lot::Mutex;
+
+use super::protocol::{Report, Unnamed};
+use super::receipt::{Answer, COMMIT_TAG, Outcome, Receipt};
+use super::seal::Sealer;
+
+/// The commit that would be the last work of the present message. Any other commit gets a partial receipt, so a path that does
+/// not announce its commit can cause 08007, but never a repeated effect.
+#[derive(Default)]
+pub(crate) enum LastCommit {
+    #[default]
+    Unknown,
+    /// The running statement, if it is COMMIT.
+    Statement,
+    /// The commit of the implicit transaction, with the command tag that is still to be sent.
+    Group(Option<String>),
+}
+
+/// The facts about the message that is being processed.
+#[derive(Default)]
+pub(crate) struct Message {
+    pub number: u64,
+    pub last_commit: LastCommit,
+    /// Whether ReadyForQuery follows `last_commit`.
+    pub ends_request: bool,
+    pub unnamed: Option<Unnamed>,
+    /// Whether a commit has happened whose receipt has the answer.
+    pub is_answered_in_log: bool,
+    /// Whether a commit has happened whose receipt is partial.
+    pub has_partial_commit: bool,
+}
+
+/// The mutable part of a [`Journal`].
+pub(crate) struct Notes {
+    pub sealer: Sealer,
+    /// The pin that has been reported last.
+    pub pin: Option<&'static str>,
+    pub message: Message,
+    /// The LSN of the attachment's last commit, or zero.
+    pub commit_lsn: u64,
+    /// The number of the message that has caused that commit.
+    pub commit_message: u64,
+    /// The offset after the output in the receipt of the running commit, if that receipt has an answer.
+    composed_end: Option<u64>,
+    /// The offset after the output in the last receipt that has been committed.
+    secured: u64,
+}
+
+/// A function that returns the output after an offset that is not acknowledged, with its own offset. It returns `None` while it
+/// cannot see all output.
+pub(crate) type OutputSource = Box<dyn Fn(u64) -> Option<(u64, Vec<u8>)> + Send + Sync>;
+
+/// The writer of an attachment's receipts.
+pub(crate) struct Journal {
+    attachment: u64,
+    output: OutputSource,
+    pub notes: Mutex<Notes>,
+}
+
+impl Journal {
+    pub fn new(attachment: u64, sealer: Sealer, output: OutputSource) -> Journal {
+        let message = Message::default();
+        let notes =
+            Notes { sealer, pin: None, message, commit_lsn: 0, commit_message: 0, composed_end: None, secured: 0 };
+        Journal { attachment, output, notes: Mutex::new(notes) }
+    }
+}
+
+impl ReceiptWriter for Journal {
+    fn compose(&self, kind: CommitKind, changes: StateChanges) -> store::Receipt {
+        let notes = &mut *self.notes.lock();
+        let message = &notes.message;
+        let ending = match (kind, &message.last_commit) {
+            (CommitKind::Statement { chain }, LastCommit::Statement) => Some((Some(COMMIT_TAG), chain)),
+            (CommitKind::Group, LastCommit::Group(tag)) => Some((tag.as_deref(), false)),
+            _ => None,
+        };
+        let output = ending.and_then(|_| (self.output)(notes.secured));
+        notes.composed_end = output.as_ref().map(|(offset, bytes)| offset + bytes.len() as u64);
+        let mut reports = Vec::new();
+        let outcome = match ending.zip(output.as_ref()) {
+            None => Outcome::Partial,
+            Some(((tag, is_chained), (offset, output))) => {
+                notes.sealer.predict(&changes.entries, &mut reports);
+                if changes.pin != notes.pin {
+                    Report::Pin(changes.pin).encode(&mut reports);
+                }
+                Outcome::Answered(Answer {
+                    offset: *offset,
+                    output,
+                    tag,
+                    reports: &reports,
+                    ends_request: message.ends_request,
+                    is_chained,
+                    unnamed: message.unnamed,
+                })
+            }
+        };
+        store::Receipt { attachment: self.attachment, bytes: Receipt { message: message.number, outcome }.encode() }
+    }
+
+    fn committed(&self, lsn: u64) {
+        let notes = &mut *self.notes.lock();
+        notes.commit_lsn = lsn;
+        notes.commit_message = notes.message.number;
+        match notes.composed_end.take() {
+            Some(end) => {
+                notes.secured = end;
+                notes.message.is_answered_in_log = true;
+            }
+            None => notes.message.has_partial_commit = true,
+        }
+    }
+}
