@@ -59,6 +59,8 @@ enum Command {
     Pageserver(roles::pageserver::PageServerArguments),
     /// Runs a compute, which serves PostgreSQL clients as a primary, a standby or a read replica.
     Compute(Box<roles::compute::ComputeArguments>),
+    /// Runs a gateway, which leads clients to the computes and keeps their sessions through a failover.
+    Gateway(Box<roles::gateway::GatewayArguments>),
     /// Runs a regional standby, which serves reads in a second region from the continuous backup alone.
     Standby(Box<roles::standby::StandbyArguments>),
     /// Runs a cache node, which holds a page cache that all computes share.
@@ -110,6 +112,7 @@ fn main() -> ExitCode {
         Command::Pageserver(arguments) => roles::pageserver::run(arguments),
         Command::Logstore(arguments) => roles::logstore::run(arguments),
         Command::Compute(arguments) => roles::compute::run(*arguments),
+        Command::Gateway(arguments) => roles::gateway::run(*arguments),
         Command::Standby(arguments) => roles::standby::run(*arguments),
         Command::Cache(arguments) => roles::cache::run(arguments),
         Command::Control(arguments) => roles::control::run(*arguments),

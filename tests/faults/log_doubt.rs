@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::harness::cluster::{Cluster, admin_get_with, metric, query, wait_for_answer};
+use crate::harness::cluster::{Cluster, admin_get, metric, query, wait_for_answer};
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::{config, connect, state};
 
@@ -22,14 +22,10 @@ async fn a_primary_in_doubt_keeps_its_sessions_and_answers_no_stale_read() {
     let client = connect(&config(cluster.address())).await;
     client.batch_execute("CREATE TABLE t (n int)").await.expect("DDL");
     client.batch_execute("BEGIN; INSERT INTO t VALUES (1)").await.expect("an open transaction");
-    let check = |servers_up: u32| {
-        let header = format!("X-Haproxy-Server-State: UP; name=writes/old; weight=1/{servers_up}\r\n");
-        admin_get_with(primary, "/primary", &header)[9..12].to_owned()
-    };
 
     wires.part("compute", "log-1");
     wait_for_answer(primary, "/primary", "waiting for the log").await;
-    assert_eq!(check(1), "200");
+    assert_eq!(&admin_get(primary, "/primary")[9..12], "200");
     let mut paused = Box::pin(client.batch_execute("SELECT * FROM t"));
     assert!(tokio::time::timeout(Duration::from_millis(200), &mut paused).await.is_err(), "it must wait");
     wires.mend();
@@ -41,7 +37,6 @@ async fn a_primary_in_doubt_keeps_its_sessions_and_answers_no_stale_read() {
     let successor = cluster.another_compute("127.0.0.1:0", "successor");
     query(successor.address("psql"), "UPDATE t SET n = 2");
     wait_for_answer(primary, "/primary", "waiting for the log").await;
-    assert_eq!(check(2), "503");
     assert_eq!(state(client.batch_execute("SELECT * FROM t").await), "57P03");
     wait_for_answer(primary, "/primary", "HTTP/1.1 503").await;
 }

@@ -141,6 +141,7 @@ impl FrontArguments {
             requires_tls: self.require_tls,
             proxy_protocol: self.proxy_protocol,
             trusted_proxies: self.trusted_proxies(),
+            gateways: None,
             http_origins: self.http_origins.clone(),
             initial_password_file: self.initial_password_file.clone(),
             branch_computes: self.branch_computes,

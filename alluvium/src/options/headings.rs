@@ -2,9 +2,12 @@
 
 /// Each heading with the beginnings of its options' names. The first match counts; other options stay under "Options".
 const HEADINGS: [(&str, &str); 13] = [
-    ("Connections", "listen read-listen admin-listen peer-listen advertise max-connections proxy- trusted-proxies"),
+    (
+        "Connections",
+        "listen read-listen admin-listen peer-listen advertise max-connections proxy- trusted-proxies domain hold- park-",
+    ),
     ("Access rules and auditing", "hba- tls-client- max-failed- audit- export-"),
-    ("Authentication and TLS", "tls- require- initial-password tokens cluster-token cluster-tls-"),
+    ("Authentication and TLS", "tls- require- initial-password tokens cluster-token cluster-tls- gateway-token"),
     (
         "Memory and local disk",
         "memory min-memory max-memory columnar- cache disk-cache spill- temp-dir no-warm-up replay-",

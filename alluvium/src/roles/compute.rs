@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_admin::gateways::Feed;
 use alluvium_admin::status::{Served, Tiers};
 use alluvium_admin::{AdminServer, Observatory, readiness};
 use alluvium_cluster::health::processes;
@@ -34,6 +35,7 @@ use tokio::time::timeout;
 
 use crate::options::backpressure::BackpressureArguments;
 use crate::options::front::FrontArguments;
+use crate::options::gateways::GatewayOptions;
 use crate::options::tiers::TierArguments;
 
 /// Settings of `alluvium compute`.
@@ -41,6 +43,9 @@ use crate::options::tiers::TierArguments;
 pub struct ComputeArguments {
     #[command(flatten)]
     front: FrontArguments,
+
+    #[command(flatten)]
+    gateways: GatewayOptions,
 
     #[command(flatten)]
     backpressure: BackpressureArguments,
@@ -78,7 +83,7 @@ pub struct ComputeArguments {
     takeover_after: Duration,
 
     /// Time that a stopping primary waits for open transactions. Idle sessions are closed immediately, and a standby takes over
-    /// when the last transaction has ended.
+    /// when the last writing transaction has ended.
     #[arg(long, env = "ALLUVIUM_DRAIN_TIMEOUT", default_value = "5s", value_parser = size::parse_duration)]
     drain_timeout: Duration,
 
@@ -173,7 +178,8 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     let masters = arguments.s3.encryption.masters()?;
     let metrics = alluvium_control::metrics::install()?;
     // Also on loopback: a proxy on this machine would make every client a superuser.
-    let settings = arguments.front.open(Authentication::ScramSha256)?;
+    let mut settings = arguments.front.open(Authentication::ScramSha256)?;
+    settings.gateways = arguments.gateways.open()?;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
     let http_port = arguments.front.bind_http(&settings).await?;
     let http_url = http_port.as_ref().map(|port| settings.http_url(port.address));
@@ -248,6 +254,13 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     let routes = readiness::of_compute(record.subscribe(), served.subscribe(), api.computes.clone());
     let routes =
         routes.merge(alluvium_admin::node_api::router(observatory.clone(), remote.secret.clone(), access.clone()));
+    let feed = Feed {
+        tokens: settings.gateway_tokens(),
+        address,
+        record: record.subscribe(),
+        served: served.subscribe(),
+        observatory: observatory.clone(),
+    };
     let name = compute.name.clone();
     let computes = api.computes.clone();
     tokio::spawn(alluvium_failover::takeovers::record(
@@ -260,7 +273,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     ));
     // Before the wait for the log service: a liveness probe must not kill a compute for another tier's outage.
     let admin = AdminServer { port: admin_port, metrics, access, directory: Some(arguments.temp_dir) };
-    admin.serve(Arc::new(tiers), routes.merge(alluvium_control::admin::router(api)));
+    admin.serve(Arc::new(tiers), routes.merge(feed.router()).merge(alluvium_control::admin::router(api)));
     let joining = async {
         remote.wait_for_log(&log).await;
         let timeline = JoinedTimeline::join(&*log).await;

@@ -57,13 +57,13 @@ pub struct ControlArguments {
     #[arg(long, env = "ALLUVIUM_CLUSTER_NAME", default_value = "main")]
     cluster_name: String,
 
-    /// Client address (host:port) of the primary of main, such as a load balancer's, for connection strings. Default: the
+    /// Client address (host:port) of the primary of main, such as a gateway's, for connection strings. Default: the
     /// address that the primary advertises.
     #[arg(long, env = "ALLUVIUM_WRITE_ADDRESS", value_parser = check_address)]
     write_address: Option<String>,
 
-    /// The write address as this process reaches it. The cluster is reported unhealthy while connections to it reach no
-    /// compute.
+    /// The write address as this process reaches it. The cluster is reported unhealthy while connections to it reach
+    /// neither a gateway nor a compute.
     #[arg(long, env = "ALLUVIUM_CHECK_WRITE_ADDRESS", value_parser = check_address)]
     check_write_address: Option<String>,
 }

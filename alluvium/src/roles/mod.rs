@@ -6,6 +6,7 @@ pub mod compactor;
 pub mod compute;
 pub mod control;
 pub mod dev;
+pub mod gateway;
 pub mod logstore;
 pub mod pageserver;
 pub mod standby;

@@ -147,6 +147,7 @@ impl Host for PostgresHost {
             authentication: settings.authentication,
             branch: branch_name.to_owned(),
             other_branches: branches.clone().map(|branches| branches as Arc<dyn OtherBranches>),
+            gateways: settings.gateways.as_ref().map(|gateways| gateways.config(&self.process.secret)),
             ..WireConfig::default()
         };
         let services = Services::start(&self.process.node, &server)?;

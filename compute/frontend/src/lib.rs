@@ -27,4 +27,4 @@ mod settings;
 pub use branches::BranchSettings;
 pub use host::{Front, Port, PostgresHost, run_node};
 pub use process::ComputeProcess;
-pub use settings::{ClientAccess, ColumnarLimits, FrontSettings};
+pub use settings::{ClientAccess, ColumnarLimits, FrontSettings, GatewaySettings};

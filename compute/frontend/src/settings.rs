@@ -3,12 +3,15 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use alluvium_admin::Certificate;
 use alluvium_cluster::Node;
 use alluvium_http::AllowedOrigin;
 use alluvium_node::SqlSettings;
 use alluvium_process::{CommandError, Context, command_error};
+use alluvium_transport::secret::Secret;
+use alluvium_wire::gateway::GatewayConfig;
 use alluvium_wire::{Authentication, LoginLimit, RulesFile, TrustedProxy};
 use tokio::sync::watch;
 
@@ -28,6 +31,8 @@ pub struct FrontSettings {
     pub proxy_protocol: bool,
     /// The proxies that may pass the address of a client.
     pub trusted_proxies: Vec<TrustedProxy>,
+    /// The settings for gateways. Without them, gateways are refused.
+    pub gateways: Option<GatewaySettings>,
     /// The origins of the web pages that may use the HTTP port.
     pub http_origins: Vec<AllowedOrigin>,
     /// The file with the first password of the role `postgres`. Without it, `ALLUVIUM_INITIAL_PASSWORD` is read.
@@ -52,6 +57,11 @@ impl FrontSettings {
         format!("{scheme}://{address}/sql")
     }
 
+    /// Returns the tokens that gateways may present.
+    pub fn gateway_tokens(&self) -> Option<Secret> {
+        self.gateways.as_ref().map(|gateways| gateways.tokens.clone())
+    }
+
     /// Returns the initial password of the role `postgres`.
     pub(crate) fn initial_password(&self) -> Result<Option<String>, CommandError> {
         let password = match &self.initial_password_file {
@@ -64,6 +74,29 @@ impl FrontSettings {
             },
         };
         if password.is_empty() { Err(command_error!("the initial password is empty")) } else { Ok(Some(password)) }
+    }
+}
+
+/// The settings for the sessions that come through gateways.
+pub struct GatewaySettings {
+    /// The tokens that gateways may present. There is at least one.
+    pub tokens: Secret,
+    /// The idle time after which a session is parked.
+    pub park_after: Duration,
+}
+
+impl GatewaySettings {
+    /// Returns the settings of a port. The state of sessions is sealed with the tokens of `cluster`, which no gateway has. A cluster
+    /// on loopback may have none. The gateway tokens are then the only secret that its computes share.
+    pub(crate) fn config(&self, cluster: &Secret) -> GatewayConfig {
+        assert!(!self.tokens.is_empty(), "an empty secret would accept any gateway");
+        let tokens = self.tokens.clone();
+        let keys = if cluster.is_empty() { tokens.clone() } else { cluster.clone() };
+        GatewayConfig {
+            accepts_token: Arc::new(move |shown| tokens.accepts(shown)),
+            keys: Arc::new(move || keys.tokens()),
+            park_after: self.park_after,
+        }
     }
 }
 

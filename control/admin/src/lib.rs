@@ -8,6 +8,7 @@ mod advisor;
 mod connections;
 pub mod console;
 mod flows;
+pub mod gateways;
 mod listener;
 mod listings;
 pub mod log_node;

@@ -13,7 +13,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn};
 use axum::response::IntoResponse;
-use axum::serve::Listener;
+use axum::serve::{Listener, ListenerExt};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
@@ -56,7 +56,8 @@ impl Port {
     /// Serves `router` until the process ends.
     pub(super) fn serve(self, router: Router) {
         match self {
-            Port::Plain(listener) => spawn(listener, router, BOUNDS),
+            // A route must not wait for the acknowledgement of the one before. The option fails only on a closed socket.
+            Port::Plain(listener) => spawn(listener.tap_io(|socket| drop(socket.set_nodelay(true))), router, BOUNDS),
             Port::Public(listener, certificate) => {
                 sort(listener, router, false, HANDSHAKE_WITHIN, move || certificate.borrow().acceptor())
             }
@@ -121,12 +122,12 @@ fn sort(
 
 /// The connection, and whether it is encrypted.
 async fn open(socket: TcpStream, acceptor: TlsAcceptor) -> std::io::Result<(Box<dyn Stream>, bool)> {
+    socket.set_nodelay(true)?;
     let mut first = [0];
     socket.peek(&mut first).await?;
     if first[0] != HANDSHAKE {
         return Ok((Box::new(socket), false));
     }
-    socket.set_nodelay(true)?;
     Ok((Box::new(acceptor.accept(socket).await?), true))
 }
 

@@ -8,6 +8,7 @@ use alluvium_session::Server;
 use alluvium_wire::OtherBranches;
 use parking_lot::Mutex;
 
+use crate::gateways::Censuses;
 use crate::observed::Observed;
 use crate::sampler;
 
@@ -25,6 +26,8 @@ pub struct Observatory {
     pub(crate) reading_flows: Mutex<()>,
     /// The key that encrypts workloads if the cluster has no token.
     pub(crate) workload_key: [u8; 32],
+    /// The sessions of the gateways that watch this process.
+    pub(crate) gateways: Censuses,
     /// The sampler starts with the first compute.
     sampler_started: Once,
 }
@@ -38,6 +41,7 @@ impl Observatory {
             history: Mutex::new(History::new(HISTORY_SECONDS, HISTORY_BYTES)),
             reading_flows: Mutex::default(),
             workload_key: rand::random(),
+            gateways: Censuses::default(),
             sampler_started: Once::new(),
         })
     }

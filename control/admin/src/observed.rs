@@ -112,7 +112,7 @@ fn answer_now(observatory: &Observatory, question: &Question) -> Result<Value, S
     };
     Ok(match question {
         Question::Sessions { branch } => {
-            let mut sessions = Sessions::default();
+            let mut sessions = Sessions { gateways: observatory.gateways.recent(), ..Sessions::default() };
             of(branch).iter().try_for_each(|observed| observed.add_sessions(&mut sessions))?;
             json!(sessions)
         }

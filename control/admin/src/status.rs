@@ -59,18 +59,8 @@ impl Tiers {
 #[async_trait]
 impl StatusSource for Tiers {
     fn role(&self) -> (Role, Assignment) {
-        let Served { branch_name, instance, compute, is_draining, is_suspended, .. } = self.served.borrow().clone();
-        let role = match compute {
-            Some(_) if is_draining => Role::Draining,
-            Some(compute) if compute.failure().is_some() => Role::None,
-            Some(compute) if compute.is_replica() => Role::Replica,
-            Some(compute) => {
-                compute.doubt().map_or(Role::Primary, |doubt| Role::InDoubt { is_overdue: doubt.is_overdue })
-            }
-            None if is_suspended => Role::Suspended,
-            None => Role::None,
-        };
-        (role, Assignment { branch: branch_name, instance })
+        let served = self.served.borrow().clone();
+        (role_of(&served), Assignment { branch: served.branch_name, instance: served.instance })
     }
 
     fn lag_bytes(&self) -> u64 {
@@ -118,6 +108,18 @@ impl StatusSource for Tiers {
             }),
             regional_standby: None,
         }
+    }
+}
+
+/// Returns the role in which clients find a compute.
+pub(crate) fn role_of(served: &Served) -> Role {
+    match &served.compute {
+        Some(_) if served.is_draining => Role::Draining,
+        Some(compute) if compute.failure().is_some() => Role::None,
+        Some(compute) if compute.is_replica() => Role::Replica,
+        Some(compute) => compute.doubt().map_or(Role::Primary, |doubt| Role::InDoubt { is_overdue: doubt.is_overdue }),
+        None if served.is_suspended => Role::Suspended,
+        None => Role::None,
     }
 }
 

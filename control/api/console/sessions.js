@@ -23,9 +23,17 @@ function state(session, all) {
   return [own, blocked.length > 0 && h("small", `blocks ${blocked.map(other => other.pid).join(", ")}`)];
 }
 
+const gatewayColumns = [
+  ["Gateway", one => h("code", one.gateway)],
+  [">Attached", one => count(one.attached)],
+  [">Parked", one => count(one.parked)],
+  [">Waiting", one => count(one.waiting)],
+  ["Pinned", one => Object.entries(one.pinned).map(([reason, sessions]) => badge("warn", `${reason}: ${count(sessions)}`))],
+];
+
 export function sessions() {
-  let found = { sessions: [], locks: [], unreachable: [] };
-  const [trouble, tiles, list, locks] = [h("div"), h("div.tiles"), h("div"), h("div")];
+  let found = { sessions: [], locks: [], gateways: [], unreachable: [] };
+  const [trouble, tiles, list, gateways, locks] = [h("div"), h("div.tiles"), h("div"), h("div"), h("div")];
   const show = () => {
     const all = found.sessions;
     const columns = [
@@ -53,6 +61,7 @@ export function sessions() {
     refill(tiles, [["Connected", () => true], ["Active", session => session.wait], ["Idle in transaction", holdsTransaction], ["Waiting for a lock", isWaiting]]
       .map(([label, counts]) => tile(label, count(all.filter(counts).length))));
     refill(list, table(columns, all.filter(isShown), "No sessions."));
+    refill(gateways, found.gateways.length > 0 && card("Sessions of all branches at the gateways", null, table(gatewayColumns, found.gateways)));
     refill(locks, table(lockColumns, found.locks.slice(0, 200), "No locks."));
   };
   const filter = select("Sessions", [["all", "All sessions"], ["busy", "Without idle sessions"]], "all", show);
@@ -60,5 +69,5 @@ export function sessions() {
     found = await call(ofBranch("sessions"));
     show();
   };
-  return { actions: filter, content: [trouble, tiles, card(null, null, list), card("Locks", null, locks)], seconds: 2, refresh };
+  return { actions: filter, content: [trouble, tiles, card(null, null, list), gateways, card("Locks", null, locks)], seconds: 2, refresh };
 }

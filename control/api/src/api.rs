@@ -9,7 +9,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
 use crate::admin::{Access, ErrorBody, Scope, decoded};
-use crate::balancer;
 use crate::metrics::Metrics;
 use crate::status::{Assignment, ClusterStatus, Role, StatusSource};
 
@@ -27,12 +26,9 @@ struct Shared {
 pub fn router(source: Arc<dyn StatusSource>, metrics_handle: Metrics, access: Access) -> Router {
     Router::new()
         .route("/healthz", get(healthz))
-        .route("/primary", get(|state, uri, headers| role(state, uri, headers, &[Role::Primary, Role::Suspended])))
-        .route("/replica", get(|state, uri, headers| role(state, uri, headers, &[Role::Replica])))
-        .route(
-            "/read-only",
-            get(|state, uri, headers| role(state, uri, headers, &[Role::Primary, Role::Replica, Role::Suspended])),
-        )
+        .route("/primary", get(|state, uri| role(state, uri, &[Role::Primary, Role::Suspended])))
+        .route("/replica", get(|state, uri| role(state, uri, &[Role::Replica])))
+        .route("/read-only", get(|state, uri| role(state, uri, &[Role::Primary, Role::Replica, Role::Suspended])))
         .route("/metrics", get(metrics))
         .route("/v1/status", get(status))
         .fallback(unknown)
@@ -102,12 +98,7 @@ impl Selector {
 
 /// Handles a load balancer's role check, on the same paths as Patroni. Returns 200 if the query selects the compute and
 /// the compute has an accepted role. Returns 404 if the compute is about to leave, and 503 otherwise.
-async fn role(
-    State(shared): State<Shared>,
-    uri: Uri,
-    headers: HeaderMap,
-    accepted: &'static [Role],
-) -> (StatusCode, String) {
+async fn role(State(shared): State<Shared>, uri: Uri, accepted: &'static [Role]) -> (StatusCode, String) {
     let selector = match Selector::parse(uri.query().unwrap_or_default()) {
         Ok(selector) => selector,
         Err(error) => return (StatusCode::BAD_REQUEST, format!("{error}\n")),
@@ -119,11 +110,10 @@ async fn role(
     }
     let serves = accepted.contains(&role) && lag_bytes <= selector.max_lag_bytes;
     let code = match role {
-        // HAProxy lets sessions go on then, and sends no new ones: `http-check disable-on-404`.
+        // A load balancer should let sessions go on then, and send no new ones.
         Role::Draining => StatusCode::NOT_FOUND,
-        Role::InDoubt { is_overdue } if accepted.contains(&Role::Primary) => {
-            balancer::in_doubt(&headers, !accepted.contains(&Role::Replica), is_overdue)
-        }
+        // A short pause of the log must not end sessions. A primary in doubt begins no statement.
+        Role::InDoubt { is_overdue: false } if accepted.contains(&Role::Primary) => StatusCode::OK,
         _ if serves => StatusCode::OK,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };

@@ -15,7 +15,6 @@
 
 pub mod admin;
 pub mod api;
-mod balancer;
 pub mod console;
 pub mod metrics;
 pub mod status;

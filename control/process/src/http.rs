@@ -1,6 +1,7 @@
 //! The HTTP client for admin ports.
 
 use std::error::Error;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -47,11 +48,19 @@ pub fn plain() -> &'static Client {
 pub fn encrypted(authority: Option<&Path>) -> Result<Client, CommandError> {
     let mut builder = builder();
     if let Some(path) = authority {
-        let certificates = Certificate::from_pem_bundle(&crate::reload::read(path)?);
-        let certificates = certificates.map_err(HttpError::Failed).context(path.display())?;
-        builder = builder.tls_certs_only(certificates);
+        builder = builder.tls_certs_only(certificates(path)?);
     }
     Ok(builder.build().map_err(HttpError::Failed)?)
+}
+
+/// A client that reaches `host` at one of its addresses. It trusts only the certificates in the PEM file `authority`.
+pub fn at_address(host: &str, address: SocketAddr, authority: Option<&Path>) -> Result<Client, CommandError> {
+    let trusted = authority.map(certificates).transpose()?.unwrap_or_default();
+    Ok(builder().resolve(host, address).tls_certs_only(trusted).build().map_err(HttpError::Failed)?)
+}
+
+fn certificates(path: &Path) -> Result<Vec<Certificate>, CommandError> {
+    Certificate::from_pem_bundle(&crate::reload::read(path)?).map_err(HttpError::Failed).context(path.display())
 }
 
 /// A request to the admin port of a tier at `address`, with TLS if the cluster has it.

@@ -96,6 +96,18 @@ pub fn follow(path: PathBuf, kind: &'static str, apply: impl Fn(&str) -> Result<
     });
 }
 
+/// Reads a `--gateway-token-file`, and again whenever it changes. It has the format of a `--cluster-token-file`, so the result is
+/// never empty. The call must be made within a tokio runtime.
+pub fn of_gateways(path: &Path) -> Result<Secret, CommandError> {
+    let secret = Secret::default();
+    let followed = secret.clone();
+    let file = path.to_owned();
+    let apply = move |text: &str| cluster_tokens(text, &file).map(|tokens| followed.replace(&tokens));
+    apply(&read(path)?)?;
+    follow(path.to_owned(), "gateway", apply);
+    Ok(secret)
+}
+
 /// Lists this process in `alluvium ctl processes` and compares its clock with the log's, for as long as it runs. Events that it causes
 /// have this name.
 pub fn report(log: Arc<RemoteLog>, tier: &'static str, name: String, secret: Secret) {

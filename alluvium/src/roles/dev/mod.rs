@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use alluvium_admin::console::{ClusterTiers, Reach};
+use alluvium_admin::gateways::Feed;
 use alluvium_admin::status::{Served, Tiers};
 use alluvium_admin::{AdminServer, Observatory};
 use alluvium_backup::Stores;
@@ -46,6 +47,7 @@ use uuid::Uuid;
 use self::temporary::{Addresses, Credentials};
 use crate::options::backpressure::BackpressureArguments;
 use crate::options::front::FrontArguments;
+use crate::options::gateways::GatewayOptions;
 
 /// Settings of `alluvium dev`.
 #[derive(Args)]
@@ -61,6 +63,9 @@ pub struct DevArguments {
 
     #[command(flatten)]
     front: FrontArguments,
+
+    #[command(flatten)]
+    gateways: GatewayOptions,
 
     /// Require a password from every client, including those on loopback.
     #[arg(long)]
@@ -133,6 +138,7 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
     let step = |what: &str| tracing::info!("{what} ({:.0} ms)", started.elapsed().as_secs_f64() * 1e3);
     let metrics = alluvium_control::metrics::install()?;
     let mut settings = arguments.front.open(arguments.authentication())?;
+    settings.gateways = arguments.gateways.open()?;
     settings.is_log_synced = !arguments.temporary;
     let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
     let http_port = arguments.front.bind_http(&settings).await?;
@@ -294,6 +300,13 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
         ..Node::new(shell::reachable(address), NodeState::Primary)
     });
     process.settings.access.publish_certificate(&record);
+    let feed = Feed {
+        tokens: process.settings.gateway_tokens(),
+        address,
+        record: record.subscribe(),
+        served: primary.served.subscribe(),
+        observatory: process.observatory.clone(),
+    };
     let registered = register_local_primary(log.client(), log.metadata(), WallClock::default(), record);
     let most_replicas = settings.largest_size();
     let replicas = settings.start(&directory, &computes(), arguments.replicas).await?;
@@ -331,7 +344,7 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
         access,
         directory: Some(arguments.data_dir.clone()),
     };
-    admin.serve(Arc::new(tiers), routes);
+    admin.serve(Arc::new(tiers), routes.merge(feed.router()));
     let started =
         Event::info("primary.started", "dev", format!("alluvium dev {} has started", env!("CARGO_PKG_VERSION")));
     events::record(&*log.metadata(), shell::clock_since_1970(), started).await;

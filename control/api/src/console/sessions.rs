@@ -1,5 +1,7 @@
 //! Sessions and locks over HTTP, with cancel and terminate.
 
+use std::collections::BTreeMap;
+
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
@@ -62,6 +64,22 @@ pub struct Lock {
     pub granted: bool,
 }
 
+/// The numbers of sessions at one gateway, for all branches together.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct GatewaySessions {
+    /// The gateway's host and port.
+    pub gateway: String,
+    /// The sessions that have a connection to a compute, and are not pinned.
+    pub attached: usize,
+    /// The idle sessions that have none.
+    pub parked: usize,
+    /// The sessions that wait for a compute.
+    pub waiting: usize,
+    /// The sessions that cannot move to another compute, by reason.
+    pub pinned: BTreeMap<String, usize>,
+}
+
 /// The sessions and locks of all computes of a branch.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", default)]
@@ -70,6 +88,8 @@ pub struct Sessions {
     pub sessions: Vec<Session>,
     /// Up to 1,000 locks of each compute, awaited ones first.
     pub locks: Vec<Lock>,
+    /// The gateways of the cluster. Their numbers are a few seconds old.
+    pub gateways: Vec<GatewaySessions>,
     /// Computes that did not answer.
     pub unreachable: Vec<String>,
 }
@@ -142,10 +162,13 @@ pub(super) async fn list_sessions(
             Some(found) => {
                 all.sessions.extend(found.sessions);
                 all.locks.extend(found.locks);
+                all.gateways.extend(found.gateways);
             }
             None => all.unreachable.push(process.name),
         }
     }
+    all.gateways.sort_by(|one, other| one.gateway.cmp(&other.gateway));
+    all.gateways.dedup_by(|one, other| one.gateway == other.gateway);
     Ok(json(&all))
 }
 

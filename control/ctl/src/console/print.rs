@@ -119,6 +119,14 @@ pub fn sessions(found: &Sessions) {
         ]
     });
     table(&headings, rows);
+    if !found.gateways.is_empty() {
+        let rows = found.gateways.iter().map(|one| {
+            let pinned: Vec<String> = one.pinned.iter().map(|(reason, count)| format!("{reason}: {count}")).collect();
+            row![one.gateway, one.attached, one.parked, one.waiting, pinned.join(", ")]
+        });
+        println!();
+        table(&["gateway", "attached", "parked", "waiting", "pinned"], rows);
+    }
     unreachable(&found.unreachable);
 }
 

@@ -26,6 +26,7 @@ use crate::api::{Api, ApiArguments, Empty};
 use crate::output::Output;
 
 const CLUSTER_TOKEN: &str = "cluster-token";
+const GATEWAY_TOKEN: &str = "gateway-token";
 /// The new cluster token, while a rotation is under way.
 const NEXT_TOKEN: &str = "cluster-token.next";
 /// The file of `--tokens`.
@@ -37,13 +38,14 @@ const STORE_CREDENTIALS: &str = "s3-credentials";
 /// The master key of encryption at rest.
 const ENCRYPTION_KEY: &str = "encryption-key";
 /// The directories of `--distribute` besides those of [`accounts::TIERS`], and their files: `NAME`, or `COPY=NAME`.
-const AUDIENCES: [(&str, &str); 9] = [
+const AUDIENCES: [(&str, &str); 10] = [
     (
         "cluster",
         "cluster-token authority.pem=cluster-authority.pem certificate.pem=cluster-certificate.pem key.pem=cluster-key.pem",
     ),
     ("clients", "authority.pem=clients-authority.pem certificate.pem=clients-certificate.pem key.pem=clients-key.pem"),
     ("store", "s3-credentials authority.pem=store-authority.pem"),
+    ("gateway", "gateway-token authority.pem=cluster-authority.pem"),
     ("postgres", "postgres-password"),
     ("api", API_TOKENS),
     ("encryption", ENCRYPTION_KEY),
@@ -336,6 +338,7 @@ pub async fn secrets(arguments: &SecretsArguments, output: Output) -> Result<(),
 fn generate(arguments: &SecretsArguments) -> Result<(), CommandError> {
     let files = &arguments.files;
     files.kept(CLUSTER_TOKEN, random_text)?;
+    files.kept(GATEWAY_TOKEN, random_text)?;
     files.kept("postgres-password", random_text)?;
     files.kept("grafana-password", random_text)?;
     let user = files.kept("s3-user", || "alluvium".to_owned())?;

@@ -1,0 +1,212 @@
+//! The state machine against a scripted compute.
+
+use std::sync::Arc;
+
+use alluvium_wire::gateway::protocol::{MAX_STATE_FRAME_BYTES, Report, WINDOW_BYTES, header};
+
+use super::answers::{MAX_HELD_BYTES, MAX_WHOLE_FRAME_BYTES};
+use super::requests::MAX_WAITING_BYTES;
+use super::*;
+use crate::{Limits, Sessions};
+
+fn message(message_type: u8, body: &[u8]) -> Vec<u8> {
+    [&[message_type][..], &(body.len() as u32 + 4).to_be_bytes(), body].concat()
+}
+
+fn report(report: Report<'_>) -> Vec<u8> {
+    let mut out = Vec::new();
+    report.encode(&mut out);
+    out
+}
+
+fn checkpoint(messages: u64) -> Vec<u8> {
+    report(Report::Checkpoint(Checkpoint { messages, ..Checkpoint::default() }))
+}
+
+impl Machine {
+    fn attached() -> Machine {
+        let mut machine = Machine::default();
+        machine.attach();
+        machine
+    }
+
+    fn attach(&mut self) -> Purpose {
+        let purpose = self.connected();
+        let attachment = Attachment { epoch: Some(1), ..Attachment::default() };
+        self.answer(&[report(Report::Attached(attachment)), checkpoint(0)].concat());
+        purpose
+    }
+
+    /// Loses the compute, finds no receipt, and resumes.
+    fn fail_over(&mut self) -> Resume {
+        self.disconnected();
+        assert!(matches!(self.connected(), Purpose::Resolve(_)));
+        assert_eq!(self.buffers.to_compute, b"", "nothing is sent while it is in doubt");
+        self.answer(&report(Report::Detach));
+        let Purpose::Resume(resume) = self.attach() else { panic!("the session does not resume") };
+        resume
+    }
+
+    fn ask(&mut self, bytes: &[u8]) {
+        self.buffers.from_client.extend_from_slice(bytes);
+        self.advance();
+    }
+
+    fn answer(&mut self, bytes: &[u8]) {
+        self.buffers.from_compute.extend_from_slice(bytes);
+        self.advance();
+    }
+
+    fn has_told(&self, code: &str) -> bool {
+        String::from_utf8_lossy(&self.buffers.to_client).contains(&format!("\0C{code}\0"))
+    }
+}
+
+#[test]
+fn an_answer_that_is_cut_anywhere_leaves_no_trace() {
+    let query = message(b'Q', b"x\0");
+    let entry = report(Report::Entry(b"key", Some(b"value")));
+    let output = [message(b'C', b"SET\0"), message(b'Z', b"I"), entry, checkpoint(1)].concat();
+    for cut in 0..output.len() {
+        let mut machine = Machine::attached();
+        machine.ask(&query);
+        machine.answer(&output[..cut]);
+        let resume = machine.fail_over();
+        assert!(resume.entries.is_empty() && resume.checkpoint.phase.is_idle(), "{cut}");
+        assert_eq!((&machine.buffers.to_client, &machine.buffers.to_compute), (&Vec::new(), &query), "{cut}");
+    }
+}
+
+#[test]
+fn a_request_is_repeated_only_once() {
+    let mut machine = Machine::attached();
+    machine.ask(&message(b'Q', b"x\0"));
+    assert_eq!(machine.fail_over().refused_messages, 0);
+    machine.ask(&message(b'Q', b"y\0"));
+    assert_eq!(machine.fail_over().refused_messages, 1);
+}
+
+#[test]
+fn a_long_answer_is_shown_early_and_is_then_not_repeated() {
+    let mut machine = Machine::attached();
+    machine.ask(&message(b'Q', b"x\0"));
+    machine.answer(&message(b'D', &[0; 1000]).repeat(3 * MAX_HELD_BYTES / 1000));
+    assert!(machine.buffers.from_compute.len() < MAX_HELD_BYTES + 1005 && !machine.wants_compute_input());
+    assert!(machine.fail_over().checkpoint.phase.is_unfinished);
+}
+
+#[test]
+fn a_loss_within_a_streamed_frame_closes_the_connection() {
+    let mut machine = Machine::attached();
+    machine.ask(&message(b'Q', b"x\0"));
+    let row = message(b'D', &vec![0; 2 * MAX_WHOLE_FRAME_BYTES]);
+    machine.answer(&row[..100]);
+    machine.disconnected();
+    assert_eq!((machine.stage(), &machine.buffers.to_client[..]), (Stage::Ended, &row[..100]));
+}
+
+#[test]
+fn a_full_window_stops_the_client() {
+    let mut machine = Machine::attached();
+    let mut taken = 0;
+    while machine.wants_client_input() {
+        machine.ask(&message(b'd', &[0; 995]));
+        machine.buffers.to_compute.clear();
+        taken += 1000;
+        assert!(taken < 3 * WINDOW_BYTES);
+    }
+    machine.answer(&checkpoint(100));
+    assert!(machine.wants_client_input());
+}
+
+#[test]
+fn a_large_message_waits_for_a_promise_and_is_not_sent_again() {
+    let mut machine = Machine::attached();
+    let large = message(b'B', &vec![7; 4 * WINDOW_BYTES]);
+    machine.ask(&large[..1000]);
+    assert_eq!(Command::decode(machine.buffers.to_compute[0], &[]), Some(Command::Stay));
+    assert_eq!(machine.buffers.to_compute.len(), 5);
+    machine.answer(&report(Report::Staying));
+    assert!(machine.buffers.to_compute.ends_with(&large[..1000]));
+    machine.fail_over();
+    machine.ask(&[&large[1000..], &message(b'S', &[])].concat());
+    let sent = &machine.buffers.to_compute;
+    let (frame_type, size) = header(sent).unwrap();
+    assert_eq!(Command::decode(frame_type, &sent[5..size]), Some(Command::Lost(b'B')));
+    assert!(sent.len() < 30 && sent.ends_with(&message(b'S', &[])));
+}
+
+#[test]
+fn malformed_input_ends_the_session() {
+    let mut command = Vec::new();
+    Command::Acknowledge(1).encode(&mut command);
+    for input in [command, checkpoint(1), b"Q\0\0\0\x03".to_vec(), b"Q\xff\0\0\0".to_vec()] {
+        let mut machine = Machine::attached();
+        machine.ask(&input);
+        assert!(machine.has_told("08P01") && machine.stage() == Stage::Ended, "{input:?}");
+    }
+    for output in [
+        checkpoint(1),
+        report(Report::Seal(&vec![0; 2 * MAX_STATE_FRAME_BYTES]))[..5].to_vec(),
+        [message(0xff, &[]), checkpoint(0)].concat(),
+    ] {
+        let mut machine = Machine::attached();
+        machine.answer(&output);
+        assert!(machine.has_told("08P01"), "{output:?}");
+    }
+}
+
+#[test]
+fn little_is_read_before_the_authentication() {
+    let mut machine = Machine::default();
+    machine.connected();
+    machine.ask(&message(b'p', &[0; 2 * MAX_WAITING_BYTES])[..MAX_WAITING_BYTES]);
+    assert!(!machine.wants_client_input() && machine.buffers.to_compute.is_empty());
+    machine.answer(&message(b'R', &[0, 0, 0, 3]));
+    assert!(machine.has_told("08P01"));
+}
+
+#[test]
+fn a_parked_session_needs_no_compute_for_an_empty_query_or_a_cancel() {
+    let mut machine = Machine::attached();
+    machine.answer(&report(Report::Detach));
+    machine.ask(&message(b'Q', b"\0"));
+    assert!(!machine.needs_compute() && machine.buffers.to_client.ends_with(&message(b'Z', b"I")));
+    machine.ask(&message(b'Q', b"x\0"));
+    assert!(machine.needs_compute());
+    machine.cancel();
+    assert!(!machine.needs_compute() && machine.has_told("57014"));
+}
+
+#[test]
+fn a_request_in_doubt_is_never_reported_as_failed() {
+    let mut machine = Machine::attached();
+    machine.ask(&message(b'Q', b"x\0"));
+    machine.disconnected();
+    machine.cancel();
+    machine.give_up(None);
+    assert!(machine.has_told("08007") && !machine.has_told("57014"));
+}
+
+#[test]
+fn sessions_beyond_the_memory_are_pinned() {
+    let limits = Limits { hold_timeout: Duration::ZERO, state_bytes: 250_000 };
+    let sessions = Sessions::new(Arc::new(|| Arc::from("")), limits);
+    let mut all: Vec<_> = (0..10).map(|_| (sessions.enter(), Machine::attached())).collect();
+    for (member, machine) in &mut all {
+        machine.answer(&[report(Report::Entry(b"key", Some(&[0; 100_000]))), checkpoint(0)].concat());
+        member.synchronize(machine);
+    }
+    let census = sessions.census();
+    assert_eq!((census.attached, census.pinned[MEMORY_PIN]), (2, 8));
+    assert!(census.state_bytes <= limits.state_bytes);
+    all[9].1.disconnected();
+    assert!(all[9].1.has_told("57P01"));
+    // The state grows in the same read in which the session is parked.
+    let (member, machine) = &mut all[0];
+    machine.answer(&[report(Report::Entry(b"more", Some(&[0; 100_000]))), report(Report::Detach)].concat());
+    member.synchronize(machine);
+    assert!(machine.has_told("57P01") && sessions.census().state_bytes <= limits.state_bytes);
+    drop(all);
+    assert_eq!(sessions.census(), Default::default());
+}

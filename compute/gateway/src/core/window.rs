@@ -1,0 +1,59 @@
+//! [`Window`]: the messages that have been sent to a compute after the last checkpoint.
+
+use alluvium_wire::gateway::protocol::{WINDOW_BYTES, header};
+use bytes::{Buf, BytesMut};
+
+/// The messages that the next compute gets again.
+#[derive(Default)]
+pub(super) struct Window {
+    /// Whole frames, oldest first.
+    frames: BytesMut,
+    count: u64,
+    /// The numbers of leading messages that have been on a lost compute at least once, and at least twice.
+    lost_once: u64,
+    lost_twice: u64,
+}
+
+impl Window {
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.frames.len() >= WINDOW_BYTES
+    }
+
+    pub fn frames(&self) -> &[u8] {
+        &self.frames
+    }
+
+    pub fn push(&mut self, frame: &[u8]) {
+        self.frames.extend_from_slice(frame);
+        self.count += 1;
+    }
+
+    /// Removes the oldest message after `inspect` has seen it. Returns `None` if there is none.
+    pub fn pop(&mut self, inspect: impl FnOnce(&[u8])) -> Option<()> {
+        let (_, size) = header(&self.frames)?;
+        inspect(&self.frames[..size]);
+        self.frames.advance(size);
+        self.count -= 1;
+        self.lost_once = self.lost_once.saturating_sub(1);
+        self.lost_twice = self.lost_twice.saturating_sub(1);
+        Some(())
+    }
+
+    /// Notes that the compute which had these messages has been lost.
+    pub fn note_loss(&mut self) {
+        self.lost_twice = self.lost_once;
+        self.lost_once = self.count;
+    }
+
+    pub fn lost_twice(&self) -> u64 {
+        self.lost_twice
+    }
+
+    pub fn shrink(&mut self) {
+        self.frames = BytesMut::from(&self.frames[..]);
+    }
+}
