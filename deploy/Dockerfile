@@ -11,7 +11,7 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
     cargo build --profile "$PROFILE" --locked --bin alluvium && cp "target/$PROFILE/alluvium" /alluvium
 RUN mkdir -p /image/bin /image/tmp /image/etc/ssl/certs /mounts/data /mounts/all-secrets /mounts/secrets/cluster /mounts/secrets/store \
-    /mounts/audit /mounts/access /mounts/secrets/clients /mounts/secrets/authorities /mounts/secrets/store-log \
+    /mounts/audit /mounts/access /mounts/secrets/clients /mounts/secrets/gateway /mounts/secrets/authorities /mounts/secrets/store-log \
     /mounts/secrets/store-pages /mounts/secrets/store-compute /mounts/secrets/store-control /mounts/secrets/encryption \
     /mounts/secrets/postgres /mounts/secrets/api /mounts/secrets/store-root /mounts/secrets/grafana && cp /alluvium /image/ \
     && cp /bin/sleep /image/bin/ && { ldd /alluvium && ldd /bin/sleep; } | grep -o '/[^ ]*' | xargs -I{} cp --parents -L {} /image/ \

@@ -59,7 +59,7 @@ jobs:
       - name: Lint the chart with its defaults, and with its optional parts
         run: |
           for values in cache.replicas=0 \
-              cache.replicas=1,readPool.autoscaling.enabled=true,monitoring.enabled=true,balancer.service.type=LoadBalancer \
+              cache.replicas=1,readPool.autoscaling.enabled=true,monitoring.enabled=true,gateway.service.type=LoadBalancer \
               bundledStore.enabled=false,store.credentials.log=a,store.authority=b,backup.to=s3://c,backup.credentials.control=d,readPool.replicas=1 \
               tls.clients.secretName=a,tls.cluster.secretName=b,tls.clientAuthority.secretName=c,tls.clientAuthority.crl=true,monitoring.enabled=true; do
             options=(deploy/helm/alluvium --kube-version 1.31.0 --set "image.repository=alluvium,$values")

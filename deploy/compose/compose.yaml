@@ -1,11 +1,12 @@
 # A whole cluster on one machine: an S3 store, three log nodes, two page servers, a compactor, four computes that take the roles
-# they find, the admin API, and one address for writes and one for reads. All of it is reached from this machine only.
+# they find, the admin API, and two gateways for clients. All of it is reached from this machine only.
 #
 #     docker compose -f deploy/compose/compose.yaml up --build -d
 #     docker compose -f deploy/compose/compose.yaml run --rm secrets        prints the passwords and the encryption key
 #
 # The volume `secrets` has all secrets, and only the two services of that name mount it. The others get copies of those that they need.
-# It includes certificates, with which all traffic but health checks is encrypted. `access/pg_hba.conf` has the access rules.
+# It includes certificates, with which all traffic but health checks and the gateways' metrics is encrypted.
+# `access/pg_hba.conf` has the access rules.
 #
 # With --profile metrics also Prometheus (port 9090) and Grafana (port 3000), and with --profile cache a cache node.
 # The zones a, b and c are only names here: they show how standbys and second copies of shards are placed.
@@ -34,6 +35,7 @@ x-alluvium: &alluvium
     ALLUVIUM_CLUSTER_TLS_KEY: /secrets/cluster/key.pem
     ALLUVIUM_TLS_CERTIFICATE: /secrets/clients/certificate.pem
     ALLUVIUM_TLS_KEY: /secrets/clients/key.pem
+    ALLUVIUM_GATEWAY_TOKEN_FILE: /secrets/gateway/gateway-token
     ALLUVIUM_HBA_FILE: /access/pg_hba.conf
     # Without a value: taken from the shell, if they are set there.
     ALLUVIUM_TLS_CLIENT_AUTHORITY:
@@ -55,8 +57,8 @@ x-alluvium: &alluvium
     # For the connection strings of branches.
     ALLUVIUM_WRITE_ADDRESS: 127.0.0.1:${ALLUVIUM_WRITE_PORT:-5432}
     ALLUVIUM_READ_ADDRESS: 127.0.0.1:${ALLUVIUM_READ_PORT:-5433}
-    # These pass clients on, and name their addresses: the balancer, the console's SQL editor, and computes for other branches.
-    ALLUVIUM_TRUSTED_PROXIES: balancer,control,compute1,compute2,compute3,compute4
+    # These pass clients on, and name their addresses: the gateways, the console's SQL editor, and computes for other branches.
+    ALLUVIUM_TRUSTED_PROXIES: gateway1,gateway2,control,compute1,compute2,compute3,compute4
     ALLUVIUM_LOG_SLOW_STATEMENTS: ${ALLUVIUM_LOG_SLOW_STATEMENTS:-1s}
     ALLUVIUM_LOG_FORMAT: ${ALLUVIUM_LOG_FORMAT:-text}
     ALLUVIUM_ADMIN_LISTEN: 0.0.0.0:8432
@@ -65,6 +67,7 @@ x-alluvium: &alluvium
 x-secrets:
   - &cluster secrets-cluster:/secrets/cluster:ro
   - &clients secrets-clients:/secrets/clients:ro
+  - &gateway secrets-gateway:/secrets/gateway:ro
   - &encryption secrets-encryption:/secrets/encryption:ro
   - &store-log secrets-store-log:/secrets/store:ro
   - &store-pages secrets-store-pages:/secrets/store:ro
@@ -84,7 +87,7 @@ services:
     environment:
       <<: *environment
       ALLUVIUM_DISTRIBUTE_SECRETS: /secrets
-      ALLUVIUM_CLIENT_HOSTS: balancer,control,${ALLUVIUM_CLIENT_HOSTS:-}
+      ALLUVIUM_CLIENT_HOSTS: gateway,gateway1,gateway2,control,${ALLUVIUM_CLIENT_HOSTS:-}
       ALLUVIUM_CLUSTER_HOSTS: log1,log2,log3,pages1,pages2,compactor,cache1,compute1,compute2,compute3,compute4
       ALLUVIUM_STORE_HOSTS: store
       ALLUVIUM_STORE_ACCESS_KEY:
@@ -93,6 +96,7 @@ services:
       - secrets:/all-secrets
       - secrets-cluster:/secrets/cluster
       - secrets-clients:/secrets/clients
+      - secrets-gateway:/secrets/gateway
       - secrets-encryption:/secrets/encryption
       - secrets-authorities:/secrets/authorities
       - secrets-store:/secrets/store
@@ -121,7 +125,7 @@ services:
     profiles: [tools]
     environment:
       ALLUVIUM_IMPORT_FROM:
-      ALLUVIUM_IMPORT_TO: postgres://postgres@balancer:5432/${ALLUVIUM_IMPORT_DATABASE:-app}
+      ALLUVIUM_IMPORT_TO: postgres://postgres@gateway:5432/${ALLUVIUM_IMPORT_DATABASE:-app}
       ALLUVIUM_IMPORT_TO_PASSWORD_FILE: /secrets/postgres/postgres-password
     volumes: [*postgres]
 
@@ -161,10 +165,10 @@ services:
   compactor: {<<: *alluvium, command: "pageserver --role compactor --memory 256MiB", volumes: [*cluster, *store-pages, *encryption]}
   cache1: {<<: *alluvium, profiles: [cache], command: "cache --id cache1 --listen 0.0.0.0:6600 --advertise cache1:6600 --admin-listen 0.0.0.0:8432 --memory 512MiB", volumes: [*cluster]}
 
-  compute1: {<<: *alluvium, command: "compute --pool --node-name compute1 --zone a --advertise-host compute1 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute1:/data", "audit1:/audit", *cluster, *clients, *store-compute, *encryption, *postgres, *access]}
-  compute2: {<<: *alluvium, command: "compute --pool --node-name compute2 --zone b --advertise-host compute2 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute2:/data", "audit2:/audit", *cluster, *clients, *store-compute, *encryption, *postgres, *access]}
-  compute3: {<<: *alluvium, command: "compute --pool --node-name compute3 --zone a --advertise-host compute3 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute3:/data", "audit3:/audit", *cluster, *clients, *store-compute, *encryption, *postgres, *access]}
-  compute4: {<<: *alluvium, command: "compute --pool --node-name compute4 --zone b --advertise-host compute4 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute4:/data", "audit4:/audit", *cluster, *clients, *store-compute, *encryption, *postgres, *access]}
+  compute1: {<<: *alluvium, command: "compute --pool --node-name compute1 --zone a --advertise-host compute1 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute1:/data", "audit1:/audit", *cluster, *clients, *gateway, *store-compute, *encryption, *postgres, *access]}
+  compute2: {<<: *alluvium, command: "compute --pool --node-name compute2 --zone b --advertise-host compute2 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute2:/data", "audit2:/audit", *cluster, *clients, *gateway, *store-compute, *encryption, *postgres, *access]}
+  compute3: {<<: *alluvium, command: "compute --pool --node-name compute3 --zone a --advertise-host compute3 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute3:/data", "audit3:/audit", *cluster, *clients, *gateway, *store-compute, *encryption, *postgres, *access]}
+  compute4: {<<: *alluvium, command: "compute --pool --node-name compute4 --zone b --advertise-host compute4 --listen 0.0.0.0:5432 --temp-dir /data --memory 512MiB", volumes: ["compute4:/data", "audit4:/audit", *cluster, *clients, *gateway, *store-compute, *encryption, *postgres, *access]}
 
   control:
     <<: *alluvium
@@ -173,18 +177,34 @@ services:
     volumes: [*cluster, *clients, "secrets-store-control:/secrets/store:ro", *encryption, "secrets-api:/secrets/api:ro"]
     environment:
       <<: *environment
-      ALLUVIUM_CHECK_WRITE_ADDRESS: balancer:5432
+      ALLUVIUM_CHECK_WRITE_ADDRESS: gateway:5432
       ALLUVIUM_BACKUP_CONTINUOUS: ${ALLUVIUM_BACKUP_CONTINUOUS:-false}
       ALLUVIUM_BACKUP_RETENTION: ${ALLUVIUM_BACKUP_RETENTION:-7d}
     ports: ["127.0.0.1:${ALLUVIUM_CONTROL_PORT:-8430}:8430"]
 
-  # Both ports belong to the branch main: 5432 leads to its primary, 5433 to its read pool `reads`, or else to the standby.
-  balancer:
-    image: docker.io/library/haproxy:3.2-alpine
-    logging: *logging
-    restart: unless-stopped
-    volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
+  # Port 5432 leads to the primary of a branch, and 5433 to its read pool `reads`, or else to its standby. Containers reach both
+  # gateways by the name `gateway`.
+  gateway1: &gateway-service
+    <<: *alluvium
+    command: gateway --computes compute1:8432,compute2:8432,compute3:8432,compute4:8432 --listen 0.0.0.0:5432 --read-listen 0.0.0.0:5433 --memory 256MiB
+    hostname: gateway1
+    networks: {default: {aliases: [gateway]}}
+    environment:
+      ALLUVIUM_GATEWAY_TOKEN_FILE: /secrets/gateway/gateway-token
+      ALLUVIUM_CLUSTER_TLS_AUTHORITY: /secrets/gateway/authority.pem
+      ALLUVIUM_TLS_CERTIFICATE: /secrets/clients/certificate.pem
+      ALLUVIUM_TLS_KEY: /secrets/clients/key.pem
+      ALLUVIUM_TLS_CLIENT_AUTHORITY:
+      ALLUVIUM_TLS_CLIENT_CRL:
+      ALLUVIUM_DOMAIN:
+      ALLUVIUM_LOG_FORMAT: ${ALLUVIUM_LOG_FORMAT:-text}
+      ALLUVIUM_ADMIN_LISTEN: 0.0.0.0:8432
+    volumes: [*gateway, *clients, *access]
     ports: ["127.0.0.1:${ALLUVIUM_WRITE_PORT:-5432}:5432", "127.0.0.1:${ALLUVIUM_READ_PORT:-5433}:5433"]
+  gateway2:
+    <<: *gateway-service
+    hostname: gateway2
+    ports: ["127.0.0.1:${ALLUVIUM_SECOND_WRITE_PORT:-5434}:5432", "127.0.0.1:${ALLUVIUM_SECOND_READ_PORT:-5435}:5433"]
 
   prometheus:
     image: docker.io/prom/prometheus:v3.5.0
@@ -205,5 +225,5 @@ services:
 
 volumes: {secrets: , secrets-cluster: , secrets-store: , secrets-postgres: , secrets-api: , secrets-store-root: , secrets-grafana: ,
   secrets-clients: , secrets-authorities: , secrets-store-log: , secrets-store-pages: , secrets-store-compute: , secrets-store-control: ,
-  secrets-encryption: , audit1: , audit2: , audit3: , audit4: ,
+  secrets-encryption: , secrets-gateway: , audit1: , audit2: , audit3: , audit4: ,
   store: , log1: , log2: , log3: , pages1: , pages2: , compute1: , compute2: , compute3: , compute4: , prometheus: }

@@ -19,3 +19,5 @@ scrape_configs:
     scheme: https
     tls_config: {ca_file: /authorities/clients.pem, server_name: control}
     static_configs: [{targets: ["control:8430"], labels: {tier: control, job: alluvium}}]
+  - job_name: gateways
+    static_configs: [{targets: ["gateway1:8432", "gateway2:8432"], labels: {tier: gateway, job: alluvium}}]

@@ -64,7 +64,8 @@ fn a_cluster_routes_by_branch_and_guards_its_status() {
         wait_for("readiness", || code(tier.address("watch"), "/readyz") == 200);
     }
 
-    assert_eq!(api.call("POST", "/v1/clusters/main/branches?branchId=copy", "{}").0, 200);
+    // Idle computes are ready before the page server has created `main`.
+    wait_for("the branch", || api.call("POST", "/v1/clusters/main/branches?branchId=copy", "{}").0 == 200);
     let writer = json!({ "instanceType": "PRIMARY", "branch": "copy", "availabilityType": "ZONAL" });
     api.operate("POST", "/v1/clusters/main/instances?instanceId=copy", &writer.to_string());
     let pool = json!({ "instanceType": "READ_POOL", "branch": "copy", "readPoolConfig": { "nodeCount": 1 } });

@@ -8,12 +8,13 @@ use serde_json::Value;
 use crate::harness::{binary, tools};
 
 /// The templates that run the program, and the subcommand of each.
-const WORKLOADS: [(&str, &str); 8] = [
+const WORKLOADS: [(&str, &str); 9] = [
     ("log", "logstore"),
     ("pages", "pageserver"),
     ("compactor", "pageserver"),
     ("cache", "cache"),
     ("compute", "compute"),
+    ("gateway", "gateway"),
     ("control", "control"),
     ("secrets", "ctl secrets"),
     ("bucket", "ctl prepare-store"),

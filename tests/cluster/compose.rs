@@ -3,6 +3,7 @@
 //! Static checks of the other files in `deploy/` follow. `tests/deployment` runs the real containers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -139,8 +140,8 @@ async fn the_compose_file_brings_up_a_cluster() {
     let services = own_services(&file);
     assert_eq!(
         services.len(),
-        15,
-        "two for secrets, bucket, three log nodes, three page servers, a cache node, four computes, control"
+        17,
+        "two for secrets, bucket, three log nodes, three page servers, a cache node, four computes, control, two gateways"
     );
 
     let network =
@@ -149,6 +150,7 @@ async fn the_compose_file_brings_up_a_cluster() {
     let mut hosts: Vec<(String, String)> =
         nodes.iter().map(|(name, node)| ((*name).to_owned(), network.host(*node))).collect();
     hosts.push(("store".to_owned(), network.gateway()));
+    hosts.push(("gateway".to_owned(), network.host(nodes["gateway1"])));
     network.set_hosts(&hosts);
     let mut store_port = Some(TcpListener::bind(format!("{}:9000", network.gateway())).await.expect("it is free"));
     let store = S3Server::start_at(SocketAddr::from(([127, 0, 0, 1], 0)), Honesty::Honest, |_, _| Fault::None).await;
@@ -210,17 +212,20 @@ async fn the_compose_file_brings_up_a_cluster() {
         }
     };
     wait("a primary and its standby", &|| api.call("GET", primary, "").1["state"] == "READY");
-    let psql = |name: &str, mode: &str, sql: &str| {
-        let address = format!("{}:5432", network.host(nodes[name])).parse().expect("an address");
+    let client = |name: &str, port: u16, mode: &str| {
+        let address = format!("{}:{port}", network.host(nodes[name])).parse().expect("an address");
         let mut psql = tools::client_program("psql", address);
         psql.env("PGHOST", "localhost").env("PGHOSTADDR", network.host(nodes[name])).env("PGSSLMODE", mode);
         psql.env("PGSSLROOTCERT", directory.path().join("secrets-clients/authority.pem")).env("PGPASSWORD", &password);
-        psql.args(["-X", "-At", "-v", "ON_ERROR_STOP=1", "-c", sql]).output().expect("psql starts")
+        psql.args(["-X", "-At", "-v", "ON_ERROR_STOP=1"]);
+        psql
     };
+    let psql =
+        |name: &str, mode: &str, sql: &str| client(name, 5432, mode).args(["-c", sql]).output().expect("psql starts");
     let ask = |name: &str, sql: &str| tools::succeeded(sql, psql(name, "verify-full", sql)).trim().to_owned();
     let first = writer().expect("there is one");
-    ask(&first, "CREATE TABLE t AS SELECT generate_series(1, 1000) AS a");
-    assert!(String::from_utf8_lossy(&psql(&first, "disable", "SELECT 1").stderr).contains("no pg_hba.conf entry"));
+    ask("gateway1", "CREATE TABLE t AS SELECT generate_series(1, 1000) AS a");
+    assert!(String::from_utf8_lossy(&psql("gateway1", "disable", "SELECT 1").stderr).contains("no pg_hba.conf entry"));
     let audit = directory.path().join(first.replace("compute", "audit")).join("audit.log");
     assert!(std::fs::read_to_string(audit).expect("an audit log").contains("CREATE TABLE t AS"));
     // `control` asks the primary's admin port.
@@ -232,10 +237,27 @@ async fn the_compose_file_brings_up_a_cluster() {
     for node in made["response"]["nodes"].as_array().expect("nodes") {
         assert_eq!(ask(node["id"].as_str().expect("a name"), "SELECT count(*) FROM t"), "1000");
     }
+    let read = client("gateway2", 5433, "verify-full")
+        .args(["-c", "SELECT pg_is_in_recovery(), host(inet_client_addr())"])
+        .output();
+    assert_eq!(
+        tools::succeeded("the read address", read.expect("psql starts")).trim(),
+        format!("t|{}", network.gateway())
+    );
+    let mut session = client("gateway2", 5432, "verify-full");
+    session.env("PGCHANNELBINDING", "require").stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut session = session.spawn().expect("psql starts");
+    wait("the session at its gateway in the console", &|| {
+        let found = api.get("/v1/clusters/main/branches/main/sessions");
+        found["gateways"].as_array().is_some_and(|gateways| !gateways.is_empty())
+            && found["sessions"].to_string().contains("psql")
+    });
     running.remove(&first).expect("it runs").kill();
+    writeln!(session.stdin.take().expect("it is piped"), "UPDATE t SET a = -a;").expect("psql reads");
+    assert_eq!(tools::succeeded("the session", session.wait_with_output().expect("psql ends")).trim(), "UPDATE 1000");
     wait("another primary", &|| writer().is_some_and(|now| now != first));
     assert_eq!(ask(&writer().expect("there is one"), "SELECT count(*) FROM t"), "1000");
-    for name in running.keys().filter(|name| *name != "control") {
+    for name in running.keys().filter(|name| *name != "control" && !name.starts_with("gateway")) {
         let health = |scheme: &str, path: &str| {
             let mut ctl = Command::new("ip");
             ctl.args(["netns", "exec", &network.name(nodes["control"]), &binary(), "ctl", "health", path]);
@@ -264,7 +286,9 @@ async fn the_compose_file_brings_up_a_cluster() {
     assert!(!import("authority", &made.authority) && !import("certificate", &made.certificate), "the key is missing");
     assert!(import("key", &made.key));
     assert_eq!(secret("clients-authority.pem"), made.authority);
-    wait("the new certificate", &|| psql(&second, "verify-full", "SELECT 1").status.success());
+    for name in [&second, "gateway1"] {
+        wait("the new certificate", &|| psql(name, "verify-full", "SELECT 1").status.success());
+    }
 }
 
 #[test]
@@ -329,22 +353,13 @@ fn the_encryption_key_outlives_the_loss_of_the_other_secrets() {
 }
 
 #[test]
-fn a_balancer_ends_write_sessions_only_after_a_standby_would_have_taken_over() {
-    const TAKEOVER_AFTER_MS: u32 = 700;
-    for path in ["haproxy.cfg", "compose/haproxy.cfg"] {
-        let file = read(path);
-        // The defaults, and the section of writes, whose values count.
-        let writes = &file[..file.find("listen reads").or(file.find("frontend reads")).expect("a section of reads")];
-        let number = |setting: &str| -> u32 {
-            let value = writes.rsplit_once(&format!(" {setting} ")).expect(setting).1.split_whitespace().next();
-            value.expect(setting).trim_end_matches("ms").parse().expect(setting)
-        };
-        let lost_check_ms = number("timeout connect").min(number("inter")).min(number("timeout check"));
-        let pause_ms = number("fastinter");
-        let further_checks = number("fall") - 1;
-        assert!(further_checks * (lost_check_ms + pause_ms) > TAKEOVER_AFTER_MS, "{path}: a stall ends sessions");
-        assert!(number("inter") + further_checks * pause_ms < 300, "{path}: a compute that refuses stays too long");
-    }
+fn every_gateway_watches_every_compute() {
+    let file = yaml(&read("compose/compose.yaml"));
+    let services = own_services(&file);
+    let named = |prefix: &'static str| services.iter().filter(move |(name, _)| name.starts_with(prefix));
+    let computes: Vec<String> = named("compute").map(|(name, _)| format!("{name}:8432")).collect();
+    let option = format!(" --computes {} ", computes.join(","));
+    assert_eq!(named("gateway").filter(|(_, found)| text(&found["command"]).contains(&option)).count(), 2);
 }
 
 #[test]
@@ -383,7 +398,9 @@ fn every_container_gets_only_its_own_secrets() {
                 "secrets-postgres" => name.starts_with("compute") || name == "import",
                 "secrets-store-root" => name == "store",
                 "secrets-grafana" => name == "grafana",
-                "secrets-clients" => name.starts_with("compute") || name == "control",
+                "secrets-cluster" | "secrets-encryption" if name.starts_with("gateway") => false,
+                "secrets-gateway" => name.starts_with("compute") || name.starts_with("gateway"),
+                "secrets-clients" => name.starts_with("compute") || name.starts_with("gateway") || name == "control",
                 "secrets-encryption" => text(&found["image"]) == "alluvium" && !name.starts_with("cache"),
                 "secrets-store" => name == "bucket",
                 "secrets-store-pages" if name == "compactor" => true,
@@ -395,23 +412,5 @@ fn every_container_gets_only_its_own_secrets() {
             };
             assert!(is_own && mount.ends_with(":ro"), "{name} mounts {mount}");
         }
-    }
-}
-
-#[test]
-fn every_balancer_names_its_branch() {
-    for path in ["haproxy.cfg", "compose/haproxy.cfg", "helm/alluvium/files/haproxy.cfg"] {
-        let file = read(path);
-        let checks: Vec<&str> = file.lines().filter(|line| line.contains("option httpchk")).collect();
-        assert!(checks.len() >= 2 && checks.iter().all(|check| check.contains("?branch=main")), "{path}: {checks:?}");
-        // The chart's backend `replicas` has only computes with a fixed role, which belong to no instance.
-        let of_any_instance = checks.iter().filter(|check| check.contains("/replica") && !check.contains("&instance="));
-        assert_eq!(of_any_instance.count(), file.matches("${REPLICAS}").count(), "{path}");
-        assert!(
-            file.contains("unique-id-format alluvium-branch=main") && file.contains("proxy-v2-options unique-id"),
-            "{path}"
-        );
-        assert!(file.contains("http-check send-state"), "{path}: a pause of the log would end sessions");
-        assert!(!file.contains("nameserver"), "{path}: the name server's address depends on the engine");
     }
 }

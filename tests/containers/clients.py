@@ -45,8 +45,18 @@ class Clients:
         return [program("psql"), "-XAtq", "--set=ON_ERROR_STOP=1", f"--host={self.hosts[port]}", f"--port={self.ports[port]}"]
 
     def sql(self, statement, port="write", timeout=120):
-        """The result of a statement on a new connection through the balancer."""
+        """The result of a statement on a new connection through the gateway."""
         return run(*self.psql(port), "--command", statement, timeout=timeout)
+
+    def reader(self):
+        """The name of the compute to which the read address leads a new connection. `inet_server_addr()` would name the gateway."""
+        name = f"reader-{time.monotonic_ns()}"
+
+        def find():
+            return [found["node"] for found in self.api("clusters/main/branches/main/sessions")["sessions"] if found["application"] == name]
+
+        with subprocess.Popen([*self.psql("read"), f"application_name={name}"], stdin=subprocess.PIPE):
+            return wait_for("a session at the read address", find)[0]
 
 
 class Writer:

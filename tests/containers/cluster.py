@@ -23,7 +23,7 @@ class Cluster(Clients):
         self.override = engine.directory / "override.json"
         self.override.write_text('{"services": {}}')
         with contextlib.ExitStack() as held:
-            listeners = {name: held.enter_context(socket.create_server(("127.0.0.1", 0))) for name in ("write", "read", "control")}
+            listeners = {name: held.enter_context(socket.create_server(("127.0.0.1", 0))) for name in ("write", "read", "second_write", "second_read", "control")}
             self.ports = {name: listener.getsockname()[1] for name, listener in listeners.items()}
         self.hosts = dict.fromkeys(self.ports, "127.0.0.1")
         os.environ.update({f"ALLUVIUM_{name.upper()}_PORT": str(port) for name, port in self.ports.items()})
@@ -51,9 +51,8 @@ class Cluster(Clients):
         wait_for("a primary and its standby", lambda: self.api("clusters/main/instances/primary")["state"] == "READY")
         for service in LOG_NODES:
             wait_for(f"{service} to be ready", lambda: self.health(service, "/readyz"))
-        # A new balancer takes every compute for the primary until it has checked it, and gives them connections in turn.
-        computes = [name for name in self.services if name.startswith("compute")]
-        wait_for("the write address", lambda: all(self.sql("SELECT pg_is_in_recovery()") == "f" for _ in computes))
+        for port in ("write", "second_write"):
+            wait_for(f"the {port} address", lambda: self.sql("SELECT 1", port))
 
     def read_token(self):
         """Takes the API's present token and CA certificate, and returns all secrets as they are printed."""
@@ -69,7 +68,7 @@ class Cluster(Clients):
     def write_override(self, log_disk_mib):
         # A relative parent keeps podman's containers within the resource limits of this process.
         services = {name: {"cgroup_parent": "."} if self.engine.name == "podman" else {} for name in [*self.services, "secrets", "import"]}
-        for name in ("store", "balancer", "import"):
+        for name in ("store", "import"):
             services[name]["image"] = self.images[name]
         # With the default, two caches would take more room than the bucket.
         for name in ("pages1", "pages2"):
@@ -108,21 +107,6 @@ class Cluster(Clients):
         volumes, project = self.engine.call("volume", "ls", "--quiet").split(), self.engine.project
         self.engine.call("volume", "rm", *(name for name in volumes if name.startswith(f"{project}_") and name != f"{project}_store"))
         self.ctl_alone("secrets", "/all-secrets", "--import", "/own", "--quiet", options=[f"--volume={own}:/own:ro"], service="secrets")
-
-    @contextlib.contextmanager
-    def balancer_with(self, old, new):
-        """Runs the balancer with a text of its configuration replaced."""
-        [mount] = self.services["balancer"]["volumes"]
-        configuration, override = self.engine.directory / "balancer.cfg", self.engine.directory / "balancer.json"
-        with open(mount["source"]) as shipped:
-            configuration.write_text(shipped.read().replace(old, new))
-        configuration.chmod(0o644)
-        override.write_text(json.dumps({"services": {"balancer": {"volumes": [{**mount, "source": str(configuration)}]}}}))
-        recreate = ["up", "--detach", "--no-build", "--no-deps", "--timeout", "0", "balancer"]
-        self.compose("--file", override, *recreate)
-        wait_for("the balancer", lambda: self.sql("SELECT 1"))
-        yield
-        self.compose(*recreate)
 
     def ctl(self, *arguments):
         if "control" in self.old_services:

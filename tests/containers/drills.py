@@ -54,7 +54,7 @@ def admin_ports(cluster, _):
 
 
 def branch(cluster, options):
-    """Writes and reads stay on main beside a restored branch, even before the balancer's first check."""
+    """Writes and reads stay on main beside a restored branch, which the same addresses serve on request."""
     cluster.start()
     cluster.sql("DROP TABLE IF EXISTS orders; CREATE TABLE orders (id int); CREATE TABLE dropped AS SELECT 1 AS id")
     moment = cluster.sql("SELECT to_json(now()) #>> '{}'")
@@ -74,29 +74,18 @@ def branch(cluster, options):
     reads = sum(cluster.sql(count, "read") == str(total) for _ in range(total))
     expect(reads == total, f"{reads} of {total} reads were answered from main")
 
-    def attempt(port):
-        try:
-            return cluster.sql(count, port)
-        except Failure as error:
-            return "refused" if 'does not serve branch "main"' in str(error) else str(error)
-
-    with cluster.balancer_with("branch=main", "branch=restored"):
-        restored = wait_for("the branch", lambda: cluster.sql(f"SELECT ({count}), count(*) FROM dropped"))
-        expect(restored == "0|1", f"the branch has {restored} orders and restored rows")
-    # The state in which a balancer starts: every compute counts as healthy.
-    with cluster.balancer_with("default-server check", "default-server no-check"):
-        for port in ("write", "read"):
-            answers = {attempt(port) for _ in range(3 * len(COMPUTES))}
-            expect(answers == {str(total), "refused"}, f"without health checks the {port} address answers {answers}")
+    for port in ("write", "read"):
+        restored = run(*cluster.psql(port), "--command", f"SELECT ({count}), count(*) FROM dropped", "options=-calluvium.branch=restored")
+        expect(restored == "0|1", f"the {port} address of the branch has {restored} orders and restored rows")
 
     cluster.operate("instances/reads", "DELETE")
     cluster.operate("instances?instanceId=reads", "POST", pool)
-    replica = cluster.address(cluster.node("reads", "REPLICA"))
-    wait_for("reads to go to the pool alone", lambda: all(cluster.sql("SELECT host(inet_server_addr())", "read") == replica for _ in range(6)))
+    replica = cluster.node("reads", "REPLICA")
+    wait_for("reads to go to the pool alone", lambda: all(cluster.reader() == replica for _ in range(6)))
     for instance in ("reads", "restored"):
         cluster.operate(f"instances/{instance}", "DELETE")
     cluster.api("clusters/main/branches/restored", "DELETE")
-    return f"{found} of {total} inserts and {reads} of {total} reads on main; the branch refuses misrouted connections"
+    return f"{found} of {total} inserts and {reads} of {total} reads on main; both addresses also serve the branch"
 
 
 def kill(cluster, find_victim):
@@ -109,6 +98,7 @@ def kill(cluster, find_victim):
         writer.wait_for_progress()
     successor = find_victim()
     expect(successor != victim, f"{victim} still has its role")
+    expect(not writer.errors, f"the client has seen errors: {writer.errors[:3]}")
     summary = writer.verify()
     cluster.engine.call("start", cluster.container(victim))
     wait_for(f"{victim} to be ready again", lambda: cluster.health(victim, "/readyz"))
@@ -116,7 +106,7 @@ def kill(cluster, find_victim):
 
 
 def kill_primary(cluster, _):
-    """SIGKILL of the primary loses no acknowledged insert."""
+    """SIGKILL of the primary loses no acknowledged insert and no connection."""
     return kill(cluster, lambda: cluster.node("primary", "PRIMARY"))
 
 
@@ -126,7 +116,7 @@ def kill_leader(cluster, _):
 
 
 def load(cluster, options):
-    """Every `pgbench -i` through the balancer completes on a busy machine."""
+    """Every `pgbench -i` through the gateway completes on a busy machine."""
     cluster.start()
     failures = []
     with contextlib.ExitStack() as loops:

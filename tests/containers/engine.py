@@ -21,7 +21,6 @@ CLONE_NEWNS, CLONE_NEWNET = 0x2_0000, 0x4000_0000
 # For each third-party service: the program of its stand-in, and the settings of the real image that matter here.
 STAND_INS = {
     "store": ("minio", ['ENTRYPOINT ["minio"]', "ENV HOME=/tmp", "ENV MINIO_UPDATE=off"]),
-    "balancer": ("haproxy", ['CMD ["haproxy", "-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]', "USER 99"]),
 }
 # The programs that the Dockerfile and the drills call in the build image.
 BUILD_TOOLS = ["sh", "bash", "cat", "chmod", "cp", "dd", "find", "grep", "ldd", "mkdir", "od", "rm", "sleep", "xargs"]
@@ -193,7 +192,7 @@ class Engine:
         wait_for("podman's socket", socket.exists)
 
     def prepare_images(self, binary, old_binary, pull):
-        """Returns the names of the images `alluvium`, `old`, `build`, `store`, `balancer`, `postgres` and `import`."""
+        """Returns the names of the images `alluvium`, `old`, `build`, `store`, `postgres` and `import`."""
 
         def is_available(image):
             return succeeds(self.name, "image", "inspect", image) or pull and succeeds(self.name, "pull", image)

@@ -56,7 +56,7 @@ def eavesdropper(cluster, _):
     cluster.start()
     marker, canary = secrets.token_hex(12), secrets.token_hex(12)
     texts = {"a row": marker, "the canary": canary, "the API's token": cluster.token, "a request to the store": "AWS4-HMAC-SHA256"}
-    texts |= {name: cluster.secret(name) for name in ("cluster-token", "postgres-password")}
+    texts |= {name: cluster.secret(name) for name in ("cluster-token", "gateway-token", "postgres-password")}
 
     def verified(statement, port="write"):
         return run(*cluster.psql(port), "--command", statement, f"host=localhost sslmode=verify-full sslrootcert={cluster.authority}")

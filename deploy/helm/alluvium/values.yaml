@@ -120,7 +120,7 @@ compute:
   scratch: {size: 48Gi, spills: 12GiB, columns: 8GiB}
   resources: {requests: {cpu: 500m, memory: 2Gi, ephemeral-storage: 48Gi}, limits: {memory: 3Gi}}
 
-# Computes that are always read replicas, so that Kubernetes can scale them. While one is ready, they get all reads.
+# Computes that are always read replicas, so that Kubernetes can scale them. They share the reads with the instance `reads`.
 readPool:
   # Ignored with autoscaling.
   replicas: 0
@@ -134,15 +134,20 @@ readPool:
 control:
   resources: {requests: {cpu: 50m, memory: 256Mi}, limits: {memory: 1Gi}}
 
-balancer:
+# The processes to which clients connect: docs/deployment/gateway.md. Replacing one ends its sessions.
+gateway:
   replicas: 2
-  image: docker.io/library/haproxy:3.2-alpine
+  # The limits of each gateway: its connections, and the memory for the state of their sessions.
+  maxConnections: 10000
+  memory: 256MiB
+  # With db.example, the server name trial.db.example selects the branch trial. The generated certificate gets these names.
+  domain: ""
   # The Services RELEASE, for writes, and RELEASE-reads.
   service: {type: ClusterIP, annotations: {}}
   # host:port in the connection strings of branches. Default: the names of those Services.
   writeAddress: ""
   readAddress: ""
-  resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 256Mi}}
+  resources: {requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 2Gi}}
 
 # The jobs that generate the secrets and prepare the store.
 jobs:

@@ -80,7 +80,7 @@ def drain(cluster, _):
     """Draining the primary's machine loses none, and the disruption budgets then keep a second machine from being drained."""
     cluster.start()
     # The bundled store has one pod, which is no part of this drill.
-    evict = ["drain", "--delete-emptydir-data", "--pod-selector=app.kubernetes.io/component in (log,pages,compactor,compute,balancer)"]
+    evict = ["drain", "--delete-emptydir-data", "--pod-selector=app.kubernetes.io/component in (log,pages,compactor,compute,gateway)"]
     try:
         with Writer(cluster) as writer:
             writer.wait_for_progress()
@@ -108,9 +108,7 @@ def read_pool(cluster, _):
 
     def wait_for_readers(find_names):
         def are_all():
-            pods = cluster.pods()
-            wanted = {pods[name]["status"].get("podIP") for name in find_names() if name in pods}
-            return {cluster.sql("SELECT host(inet_server_addr())", "read") for _ in range(12)} == wanted
+            return {cluster.reader() for _ in range(12)} == set(find_names())
 
         wait_for("reads to go to their nodes", are_all, seconds=300)
 
@@ -129,7 +127,7 @@ def read_pool(cluster, _):
         try:
             wait_for("a second replica", lambda: replicas[1] in cluster.pods(), seconds=300)
             # The load has one session, which would keep other connections from its replica.
-            wait_for("reads on the second replica", lambda: cluster.sql("SELECT host(inet_server_addr())", "read") == cluster.pods()[replicas[1]]["status"].get("podIP"))
+            wait_for("reads on the second replica", lambda: cluster.reader() == replicas[1])
             wait_for("control to see it", lambda: replicas[1] in str(cluster.api("clusters/main/health")["processes"]))
         finally:
             client.kill()
@@ -142,14 +140,14 @@ def read_pool(cluster, _):
 
 
 def identities(cluster):
-    return {name: pod["metadata"]["uid"] for name, pod in cluster.pods("log", "pages", "compactor", "compute", "control", "balancer").items()}
+    return {name: pod["metadata"]["uid"] for name, pod in cluster.pods("log", "pages", "compactor", "compute", "control", "gateway").items()}
 
 
 def upgrade(cluster, _):
     """A rolling upgrade from --old-binary, one tier at a time, loses no acknowledged insert and restarts no other tier."""
     cluster.start({"image.tag": "old"})
     with Writer(cluster) as writer:
-        for tiers in (["log"], ["pages", "compactor"], ["compute"], ["control"]):
+        for tiers in (["log"], ["pages", "compactor"], ["compute"], ["control"], ["gateway"]):
             writer.wait_for_progress()
             before, expected = identities(cluster), set(cluster.pods(*tiers))
             cluster.install({f"{tier}.tag": "new" for tier in tiers})
@@ -166,12 +164,12 @@ def upgrade(cluster, _):
 
 
 def restart(cluster, _):
-    """A change that rolls all tiers and the balancer at once loses no acknowledged insert."""
+    """A change that rolls all tiers and the gateways at once loses no acknowledged insert."""
     cluster.start()
     before = identities(cluster)
     with Writer(cluster) as writer:
         writer.wait_for_progress()
-        cluster.install({"settings.ALLUVIUM_LOG_FORMAT": "json", "balancer.podAnnotations.drill": "restart"})
+        cluster.install({"settings.ALLUVIUM_LOG_FORMAT": "json"})
         cluster.wait_until_ready()
         writer.wait_for_progress()
     expect(not (left := before.items() & identities(cluster).items()), f"{left} were not replaced")

@@ -16,7 +16,7 @@ from ..engine import Skipped, pack, program, run, wait_for
 from .isolation import CGROUPS, cover, shield
 
 PROGRAMS = "etcd kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubelet coredns containerd ctr runc".split()
-PROGRAMS += "helm kubectl conntrack iptables-restore ip openssl minio haproxy psql pgbench pg_dump".split()
+PROGRAMS += "helm kubectl conntrack iptables-restore ip openssl minio psql pgbench pg_dump".split()
 NODES = {"node-a": "a", "node-b": "b", "node-c": "c"}
 ADDRESS, PODS, SERVICES = "10.244.0.1", "10.244.0.0/16", "10.96.0.0/16"
 VOLUMES_PER_NODE = 40

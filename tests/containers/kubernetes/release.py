@@ -27,7 +27,7 @@ VALUES = {
     "image": {"repository": "localhost/alluvium", "tag": "new", "pullPolicy": "Never"},
     "dnsCacheSeconds": DNS_CACHE_SECONDS,
     "bundledStore": small(image="localhost/minio:1"),
-    "balancer": small(image="localhost/haproxy:1"),
+    "gateway": small(),
     "log": small(),
     "pages": small(memory="512MiB", cache="512MiB"),
     "compactor": small(),
@@ -40,14 +40,12 @@ VALUES = {
 
 
 def add_images(machines, binary, old_binary):
-    """The program as in deploy/Dockerfile, and this machine's programs in place of the two other images."""
+    """The program as in deploy/Dockerfile, and this machine's MinIO in place of the store's image."""
     own = {"Entrypoint": ["/alluvium"], "User": "10001:10001"}
     machines.add_image(["alluvium:new", *([] if old_binary else ["alluvium:old"])], {"alluvium": binary, "sleep": program("sleep")}, **own)
     if old_binary:
         machines.add_image(["alluvium:old"], {"alluvium": old_binary, "sleep": program("sleep")}, **own)
     machines.add_image(["minio:1"], {"minio": program("minio")}, Entrypoint=["minio"], Env=["PATH=/bin", "MINIO_UPDATE=off"])
-    command = ["haproxy", "-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
-    machines.add_image(["haproxy:1"], {"haproxy": program("haproxy")}, Cmd=command, User="99", StopSignal="SIGUSR1")
 
 
 class Release(Clients):
@@ -157,7 +155,7 @@ class Release(Clients):
 
     def crash(self):
         """Stops every process of the tiers where it is. The log goes first: it must not archive what was written meanwhile."""
-        self.signal([*self.pods("log").values(), *self.pods("pages", "compactor", "compute", "control", "balancer").values()], signal.SIGSTOP)
+        self.signal([*self.pods("log").values(), *self.pods("pages", "compactor", "compute", "control", "gateway").values()], signal.SIGSTOP)
         self.uninstall(is_gentle=False)
 
     def uninstall(self, is_gentle=True):
@@ -190,7 +188,7 @@ class Release(Clients):
         """Installs the release after `remove_volumes`. The tokens are new. The password is that of the database."""
         self.install()
         self.kubectl("wait", "--for=condition=Complete", "--timeout=5m", "jobs", "--all")
-        self.kubectl("rollout", "status", f"deploy/{NAME}-balancer")
+        self.kubectl("rollout", "status", f"deploy/{NAME}-gateway")
         wait_for("the log nodes' refusal", lambda: "run `alluvium ctl disaster-recovery`" in self.kubectl("logs", f"{NAME}-log-1"), seconds=300, interval=3)
         wait_for("control", lambda: self.ctl("--help"), seconds=300)
 

@@ -18,10 +18,10 @@ MAY_READ = {
     "log": f"{CLUSTER} encryption-key s3-credentials-log",
     "pages": f"{CLUSTER} encryption-key s3-credentials-pages",
     "compactor": f"{CLUSTER} encryption-key s3-credentials-pages",
-    "compute": f"{CLUSTER} encryption-key s3-credentials-compute clients-key.pem postgres-password",
+    "compute": f"{CLUSTER} encryption-key s3-credentials-compute clients-key.pem postgres-password gateway-token",
     "control": f"{CLUSTER} encryption-key s3-credentials-control clients-key.pem tokens",
     "store": "s3-user s3-password store-key.pem",
-    "balancer": "",
+    "gateway": "gateway-token clients-key.pem",
 }
 
 
@@ -58,7 +58,7 @@ def defaults(cluster, _):
 def network(cluster, _):
     """Other pods reach only the ports that the network policies open to them."""
     cluster.start()
-    ports = {"log": [6300, 8432], "pages": [6400, 8432], "compactor": [8432], "compute": [5432, 6500, 8432], "control": [8430], "balancer": [5432, 5433], "store": [9000]}
+    ports = {"log": [6300, 8432], "pages": [6400, 8432], "compactor": [8432], "compute": [5432, 6500, 8432], "control": [8430], "gateway": [5432, 5433], "store": [9000]}
     # An idle compute does not listen for clients.
     primary, standby = (cluster.pods()[cluster.node("primary", state)] for state in ("PRIMARY", "STANDBY"))
     chosen = {tier: next(iter(cluster.pods(tier).values())) for tier in ports} | {"compute": primary}
@@ -81,10 +81,10 @@ def network(cluster, _):
 
     cases = {
         "another namespace": (stranger("default"), set()),
-        "the same namespace": (stranger(NAMESPACE), {("balancer", 5432), ("balancer", 5433)}),
+        "the same namespace": (stranger(NAMESPACE), {("gateway", 5432), ("gateway", 5433)}),
         "monitoring": (stranger("monitoring"), {target for target in targets if target[1] in (8430, 8432)}),
         "a compute": (standby, set(targets) - {("control", 8430)}),
-        "a balancer": (list(cluster.pods("balancer").values())[-1], {("compute", 5432), ("compute", 8432), ("balancer", 5432), ("balancer", 5433)}),
+        "a gateway": (list(cluster.pods("gateway").values())[-1], {("compute", 5432), ("compute", 8432), ("gateway", 5432), ("gateway", 5433)}),
     }
     for name, (pod, allowed) in cases.items():
         expect((found := reached(pod)) == allowed, f"{name} reaches {sorted(found)} instead of {sorted(allowed)}")

@@ -45,11 +45,14 @@ metadata:
     {{- if has .tier (list "log" "pages" "compactor" "cache" "compute" "replica" "control") }}
     alluvium/member: "true"
     {{- end }}
-    {{- if has .tier (list "balancer" "control" "compute" "replica") }}
+    {{- if has .tier (list "gateway" "control" "compute" "replica") }}
     alluvium/proxy: "true"
     {{- end }}
+    {{- if has .tier (list "compute" "replica") }}
+    alluvium/compute: "true"
+    {{- end }}
     {{- with .own.podLabels }}{{ toYaml . | nindent 4 }}{{ end }}
-  {{- with merge (dict) (.annotations | default dict) (.own.podAnnotations | default dict) }}
+  {{- with .own.podAnnotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
@@ -124,7 +127,7 @@ volumeMounts: [{name: secrets, mountPath: /secrets, readOnly: true}]
 
 {{/*
 The probes of a tier, with the key `ready` for the path of its readiness. Readiness paces rollouts and evictions, and routes nothing:
-the balancer has its own checks. Liveness asks for /metrics, which answers also while another tier is away. Log nodes and page servers
+gateways ask the computes. Liveness asks for /metrics, which answers also while another tier is away. Log nodes and page servers
 have no such probe: their peers take over from one that hangs, and on overloaded machines it would restart them all.
 */}}
 {{- define "alluvium.probes" -}}

@@ -5,7 +5,7 @@
 {{- $account := include "alluvium.account" . }}
 {{- $store := .Values.store }}
 {{- $log := printf "%s-log-%%d.%s:6300" .Release.Name (include "alluvium.nodes" .) }}
-{{- if ne .tier "bucket" }}
+{{- if not (has .tier (list "bucket" "gateway")) }}
 ALLUVIUM_CLUSTER_ID: {{ .Release.Name | quote }}
 ALLUVIUM_LOG_SERVICE: {{ printf $log 1 }},{{ printf $log 2 }},{{ printf $log 3 }}
 ALLUVIUM_CLUSTER_TOKEN_FILE: /secrets/cluster/cluster-token
@@ -44,12 +44,15 @@ ALLUVIUM_BACKUP_CREDENTIALS: /secrets/backup/credentials
 {{- end }}
 {{- end }}
 
-{{- if has .tier (list "compute" "replica" "control") }}
+{{- if has .tier (list "compute" "replica" "control" "gateway") }}
 ALLUVIUM_TLS_CERTIFICATE: /secrets/clients/certificate.pem
 ALLUVIUM_TLS_KEY: /secrets/clients/key.pem
 {{- end }}
 {{- if has .tier (list "compute" "replica") }}
 ALLUVIUM_LOG_SLOW_STATEMENTS: 1s
+{{- end }}
+{{- if has .tier (list "compute" "replica" "gateway") }}
+ALLUVIUM_GATEWAY_TOKEN_FILE: /secrets/gateway/gateway-token
 {{- if .Values.tls.clientAuthority.secretName }}
 ALLUVIUM_TLS_CLIENT_AUTHORITY: /secrets/client-authority/ca.crt
 {{- if .Values.tls.clientAuthority.crl }}
@@ -59,8 +62,8 @@ ALLUVIUM_TLS_CLIENT_CRL: /secrets/client-authority/ca.crl
 {{- end }}
 
 {{- if eq .tier "control" }}
-ALLUVIUM_WRITE_ADDRESS: {{ .Values.balancer.writeAddress | default (printf "%s.%s.svc:5432" .Release.Name .Release.Namespace) | quote }}
-ALLUVIUM_READ_ADDRESS: {{ .Values.balancer.readAddress | default (printf "%s-reads.%s.svc:5432" .Release.Name .Release.Namespace) | quote }}
+ALLUVIUM_WRITE_ADDRESS: {{ .Values.gateway.writeAddress | default (printf "%s.%s.svc:5432" .Release.Name .Release.Namespace) | quote }}
+ALLUVIUM_READ_ADDRESS: {{ .Values.gateway.readAddress | default (printf "%s-reads.%s.svc:5432" .Release.Name .Release.Namespace) | quote }}
 ALLUVIUM_BACKUP_CONTINUOUS: {{ .Values.backup.continuous | quote }}
 ALLUVIUM_BACKUP_RETENTION: {{ .Values.backup.retention | quote }}
 {{- end }}
@@ -99,12 +102,19 @@ name: secrets
 projected:
   defaultMode: 0440
   sources:
-    {{- if ne .tier "bucket" }}
+    {{- if not (has .tier (list "bucket" "gateway")) }}
     - secret: {name: {{ $generated }}, items: [{key: cluster-token, path: cluster/cluster-token}]}
     {{- include "alluvium.certificate" (merge (dict "kind" "cluster") .) | nindent 4 }}
     {{- end }}
-    {{- if has .tier (list "compute" "replica" "control") }}
+    {{- if has .tier (list "compute" "replica" "control" "gateway") }}
     {{- include "alluvium.certificate" (merge (dict "kind" "clients") .) | nindent 4 }}
+    {{- end }}
+    {{- if has .tier (list "compute" "replica" "gateway") }}
+    - secret: {name: {{ $generated }}, items: [{key: gateway-token, path: gateway/gateway-token}]}
+    {{- end }}
+    {{- if eq .tier "gateway" }}
+    {{- $own := .Values.tls.cluster.secretName }}
+    - secret: {name: {{ $own | default $generated }}, items: [{key: {{ if $own }}ca.crt{{ else }}cluster-authority.pem{{ end }}, path: cluster/authority.pem}]}
     {{- end }}
     {{- if eq .tier "control" }}
     - secret: {name: {{ $generated }}, items: [{key: tokens, path: api/tokens}]}
@@ -112,7 +122,7 @@ projected:
     {{- if eq .tier "compute" }}
     - secret: {name: {{ $generated }}, items: [{key: postgres-password, path: postgres/postgres-password}]}
     {{- end }}
-    {{- if and .Values.tls.clientAuthority.secretName (has .tier (list "compute" "replica")) }}
+    {{- if and .Values.tls.clientAuthority.secretName (has .tier (list "compute" "replica" "gateway")) }}
     - secret:
         name: {{ .Values.tls.clientAuthority.secretName }}
         items:

@@ -1,12 +1,11 @@
 {{- /*
 Headless Services, which only give names. They list pods that are not ready, because a tier needs the others to become ready.
 
-  nodes             a name for each pod of the tiers
-  proxies           the pods that may name a client's address: the balancer, the console's SQL editor, and computes for other branches
-  compute, replica  the servers of the balancer
+  nodes    a name for each pod of the tiers
+  proxies  the pods that may name a client's address: the gateways, the console's SQL editor, and computes for other branches
+  compute  the pods whose routes the gateways read, replicas included
 */}}
-{{- $component := "app.kubernetes.io/component" }}
-{{- $selectors := dict "nodes" (dict "alluvium/member" "true") "proxies" (dict "alluvium/proxy" "true") "compute" (dict $component "compute") "replica" (dict $component "replica") }}
+{{- $selectors := dict "nodes" (dict "alluvium/member" "true") "proxies" (dict "alluvium/proxy" "true") "compute" (dict "alluvium/compute" "true") }}
 {{- range $name, $selector := $selectors }}
 ---
 apiVersion: v1

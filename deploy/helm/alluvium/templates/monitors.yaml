@@ -12,7 +12,7 @@ spec:
   selector:
     matchLabels:
       {{- include "alluvium.releaseLabels" . | nindent 6 }}
-      alluvium/member: "true"
+    matchExpressions: [{key: app.kubernetes.io/component, operator: NotIn, values: [store, bucket, secrets]}]
   podMetricsEndpoints:
     {{- /* Pods are scraped by address, which is in no certificate. `control` has the clients' certificate, and the tiers the cluster's. */}}
     {{- $control := .Values.tls.clients.hosts | first | default (printf "%s-control.%s.svc" .Release.Name .Release.Namespace) }}
@@ -31,6 +31,14 @@ spec:
         - {action: replace, targetLabel: job, replacement: alluvium}
         - {action: replace, targetLabel: release, replacement: {{ quote $.Release.Name }}}
     {{- end }}
+    {{- /* Only gateways have this port, which has no TLS. */}}
+    - port: status
+      interval: {{ .Values.monitoring.interval }}
+      relabelings:
+        - {action: replace, targetLabel: tier, sourceLabels: [{{ $component }}]}
+        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+        - {action: replace, targetLabel: job, replacement: alluvium}
+        - {action: replace, targetLabel: release, replacement: {{ quote $.Release.Name }}}
 ---
 {{- $rules := .Files.Get "files/rules.yml" | fromYaml }}
 {{- $scope := dict "namespace" .Release.Namespace "release" .Release.Name }}

@@ -6,7 +6,7 @@ A rule without peers would admit everything, so it is left out.
 {{- $release := include "alluvium.releaseLabels" . | fromYaml }}
 {{- $peers := pick .Values.networkPolicy "clients" "operators" "monitors" }}
 {{- $_ := set $peers "members" (list (dict "podSelector" (dict "matchLabels" (merge (dict "alluvium/member" "true") $release)))) }}
-{{- range list "balancer" "bucket" }}
+{{- range list "gateway" "bucket" }}
 {{- $_ := set $peers . (list (dict "podSelector" (dict "matchLabels" (merge (dict "app.kubernetes.io/component" .) $release)))) }}
 {{- end }}
 {{- $ports := `
@@ -14,10 +14,10 @@ log:       {members: [6300, 8432], monitors: [8432]}
 pages:     {members: [6400, 8432], monitors: [8432]}
 compactor: {members: [8432], monitors: [8432]}
 cache:     {members: [6600, 8432], monitors: [8432]}
-compute:   {members: [5432, 6500, 8432], balancer: [5432, 8432], monitors: [8432]}
-replica:   {members: [5432, 6500, 8432], balancer: [5432, 8432], monitors: [8432]}
+compute:   {members: [5432, 6500, 8432], gateway: [5432, 8432], monitors: [8432]}
+replica:   {members: [5432, 6500, 8432], gateway: [5432, 8432], monitors: [8432]}
 control:   {operators: [8430], monitors: [8430]}
-balancer:  {members: [5432, 5433], clients: [5432, 5433]}
+gateway:   {members: [5432, 5433], clients: [5432, 5433], monitors: [8432]}
 store:     {members: [9000], bucket: [9000]}
 ` }}
 {{- range $name, $admitted := fromYaml $ports }}

@@ -14,6 +14,7 @@ or deletes the encryption key. The job's rights exist only while it runs.
 {{- $hosts = append $hosts (print $service .) }}
 {{- end }}
 {{- end }}
+{{- with .Values.gateway.domain }}{{ $hosts = concat $hosts (list . (print "*." .)) }}{{ end }}
 {{- define "alluvium.hook" -}}
 {{ include "alluvium.metadata" . }}
 annotations:
