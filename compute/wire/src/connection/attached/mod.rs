@@ -48,7 +48,7 @@ pub(super) struct Attachment {
     checkpoint: Checkpoint,
     block: Block,
     idle_limit_ms: Option<u64>,
-    /// Whether the session has promised not to detach before its next message.
+    /// Whether the session must not detach before its next message.
     is_staying: bool,
     is_pinned_by_gateway: bool,
     /// Whether a partial commit has happened since the last checkpoint without unfinished work.
@@ -182,6 +182,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let Message { is_answered_in_log, has_partial_commit, .. } =
             std::mem::take(&mut attachment.journal.notes.lock().message);
         attachment.has_committed_part |= has_partial_commit;
+        // After the tag of a COMMIT, libpq blocks until the Sync is answered. Its thread may have other sessions in open blocks,
+        // for which a switchover waits.
+        attachment.is_staying |= message_type == b'E';
         // A checkpoint can name only one asynchronous commit of a message.
         if has_partial_commit {
             Box::pin(self.await_own_commits()).await?;
