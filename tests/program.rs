@@ -13,6 +13,7 @@ mod cluster;
 mod faults;
 mod formats;
 mod fuzz;
+mod gateway;
 mod replication;
 mod sql;
 mod workloads;

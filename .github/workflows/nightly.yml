@@ -59,6 +59,10 @@ jobs:
             command: cargo run --locked --profile sim -p alluvium-sim -- --seeds 20000 --from "$SEED" --jobs 4
           - name: SQL in the simulator
             command: cargo run --locked --profile sim -p alluvium-sim -- --sql --seeds 5000 --from "$SEED" --jobs 4
+          - name: the gateway in the simulator
+            command: cargo run --locked --profile sim -p alluvium-sim -- --gateway --seeds 10000 --from "$SEED" --jobs 4
+          - name: SQL scripts through a gateway
+            command: ALLUVIUM_GATEWAY_SCRIPTS=all cargo test --locked --test program through_a_gateway
     env:
       CARGO_INCREMENTAL: "0"
     defaults:

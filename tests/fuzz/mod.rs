@@ -54,6 +54,11 @@ fn wire() {
 }
 
 #[test]
+fn gateway() {
+    Target { name: "gateway", function: targets::gateway, has_header: true, corpus: corpus("gateway") }.run(20_000);
+}
+
+#[test]
 fn http() {
     Target { name: "http", function: targets::http, has_header: true, corpus: corpus("http") }.run(10_000);
 }

@@ -3,6 +3,8 @@
 pub mod api;
 pub mod ballast;
 pub mod cluster;
+pub mod conversation;
+pub mod gateway;
 pub mod lists;
 pub mod log_nodes;
 pub mod namespaces;
@@ -15,6 +17,7 @@ pub mod s3;
 pub mod scripts;
 pub mod seeds;
 pub mod small_disk;
+pub mod teller;
 pub mod tier;
 pub mod tools;
 pub mod writers;

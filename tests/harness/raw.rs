@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use super::Program;
+pub use super::conversation::frame;
 
 /// A raw protocol connection.
 pub struct Raw(pub TcpStream);
@@ -69,11 +70,4 @@ pub fn startup(version: u32, parameters: &[u8]) -> Vec<u8> {
     packet.extend_from_slice(&version.to_be_bytes());
     packet.extend_from_slice(parameters);
     packet
-}
-
-pub fn frame(message_type: u8, body: &[u8]) -> Vec<u8> {
-    let mut frame = vec![message_type];
-    frame.extend_from_slice(&(body.len() as u32 + 4).to_be_bytes());
-    frame.extend_from_slice(body);
-    frame
 }

@@ -6,6 +6,7 @@
 mod change;
 mod client;
 mod copy;
+mod gateway;
 mod http;
 #[cfg(feature = "columnar")]
 mod parquet;
@@ -28,6 +29,7 @@ use alluvium_session::Server;
 pub use change::{change, change_form};
 pub use client::client;
 pub use copy::copy;
+pub use gateway::gateway;
 pub use http::http;
 pub use pgp::pgp;
 pub use replication::replication;

@@ -54,7 +54,8 @@ pub fn wire(input: &[u8]) -> bool {
     !answer.is_empty() && !contains(b"SERROR\0") && !contains(b"SFATAL\0")
 }
 
-fn framed(message: &[u8]) -> Vec<u8> {
+/// Returns the bytes of a message in the notation of this module.
+pub(super) fn framed(message: &[u8]) -> Vec<u8> {
     let length = (message.len() as u32 + 3).to_be_bytes();
     match message {
         [] => Vec::new(),

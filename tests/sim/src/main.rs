@@ -7,10 +7,10 @@ use std::io::Read;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use alluvium_sim::{Histories, Mixture, SqlEvents, Vectors};
+use alluvium_sim::{GatewayEvents, Histories, Mixture, SqlEvents, Vectors};
 use clap::Parser;
 
-/// So many seeds of `--histories` or `--sql` must meet every situation that they count.
+/// So many seeds of `--histories`, `--sql` or `--gateway` must meet every situation that they count.
 const COVERING_SEEDS: u64 = 30;
 
 /// Simulates whole clusters under faults, one run for each seed.
@@ -83,6 +83,11 @@ struct Arguments {
     #[arg(conflicts_with_all = ["restore", "ageing", "histories", "vectors"])]
     sql: bool,
 
+    /// Every seed carries sessions through failovers, broken connections and parking, and each write must take effect once.
+    #[arg(long, conflicts_with_all = ["outage", "outage_reads", "failover", "zones", "takeovers", "branch_computes"])]
+    #[arg(conflicts_with_all = ["restore", "ageing", "histories", "vectors", "sql", "log_minority"])]
+    gateway: bool,
+
     /// With that seed: what its processes log; twice: also what happens in the world.
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -122,6 +127,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         histories,
         vectors,
         sql,
+        gateway,
         ..
     } = *arguments;
     let report = std::panic::take_hook();
@@ -144,6 +150,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         false if histories => format!("{:?}", alluvium_sim::check_histories(seed)),
         false if vectors => format!("{:?}", alluvium_sim::check_vectors(seed)),
         false if sql => format!("{:?}", alluvium_sim::run_sql(seed)),
+        false if gateway => format!("{:?}", alluvium_sim::run_gateway(seed)),
         false if restore => format!("{:?}", alluvium_sim::lose_and_restore(seed)),
         false if let Some(days) = ageing => format!("{:?}", alluvium_sim::age(seed, days)),
         false => format!("{:?}", alluvium_sim::run(seed, mixture)),
@@ -178,6 +185,7 @@ impl Running {
             .args(arguments.histories.then_some("--histories"))
             .args(arguments.vectors.then_some("--vectors"))
             .args(arguments.sql.then_some("--sql"))
+            .args(arguments.gateway.then_some("--gateway"))
             .args(arguments.restore.then_some("--restore"))
             .args(arguments.ageing.map(|days| format!("--ageing={days}")))
             // The message says what is wrong; a seed that failed can be run again for more.
@@ -288,6 +296,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         Arguments { histories: true, .. } => Histories::SITUATIONS,
         Arguments { vectors: true, .. } => Vectors::SITUATIONS,
         Arguments { sql: true, .. } => SqlEvents::NAMES,
+        Arguments { gateway: true, .. } => GatewayEvents::NAMES,
         _ => &of_faults,
     };
     let mut totals = vec![0; names.len()];
@@ -325,8 +334,9 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         });
         pause();
     }
-    let lacks_situation =
-        (arguments.histories || arguments.sql) && arguments.seeds >= COVERING_SEEDS && totals.contains(&0);
+    let lacks_situation = (arguments.histories || arguments.sql || arguments.gateway)
+        && arguments.seeds >= COVERING_SEEDS
+        && totals.contains(&0);
     if lacks_situation {
         eprintln!("a situation has occurred in no seed");
     }

@@ -170,3 +170,13 @@ fn a_seed_with_sql_repeats_itself() {
     assert_eq!(["1", "2"].map(run), first);
     assert_ne!(first[0], first[1]);
 }
+
+/// The assertions are in `tests/harness/teller.rs`. The run also fails if a kind of event has occurred in no seed.
+#[test]
+fn sessions_of_a_gateway_outlive_their_computes() {
+    let (holds, report, failures) = simulate(&["--gateway", "--seeds", "30", "--jobs", "2"]);
+    assert!(holds, "{report}\n{failures}");
+    println!("{report}");
+    let run = || simulate(&["--gateway", "--seed", "1"]);
+    assert_eq!(run(), run());
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Buf;
 
+use crate::harness::conversation::row;
 use crate::harness::raw::{Raw, startup};
 
 /// The answer to a query string.
@@ -113,12 +114,4 @@ impl Client {
 /// A field of an ErrorResponse or a NoticeResponse.
 fn field(body: &[u8], code: char) -> Option<String> {
     String::from_utf8_lossy(body).split('\0').find_map(|field| field.strip_prefix(code)).map(str::to_owned)
-}
-
-fn row(mut body: &[u8]) -> String {
-    let values = (0..body.get_u16()).map(|_| match usize::try_from(body.get_i32()) {
-        Ok(length) => String::from_utf8_lossy(&body.copy_to_bytes(length)).into_owned(),
-        Err(_) => "NULL".to_owned(),
-    });
-    values.collect::<Vec<_>>().join("|")
 }

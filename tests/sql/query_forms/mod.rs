@@ -7,6 +7,7 @@
 //! A script runs in one of the forms, which `rotation.rs` chooses. With `ALLUVIUM_SCRIPT` or `ALLUVIUM_FORMS=all` it runs in all of them.
 
 mod client;
+mod moving;
 mod notation;
 mod rotation;
 
@@ -228,6 +229,15 @@ fn with_parameters(query: &str) -> (String, String) {
     (text, if values.is_empty() { String::new() } else { format!("({})", values.join(", ")) })
 }
 
+/// Returns each statement of a script with its expected answer.
+fn steps(path: &Path) -> Vec<(String, String)> {
+    let step = |block: &str| {
+        let block = block.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join("\n");
+        block.split_once("\n----").map(|(statement, expected)| (statement.trim().to_owned(), expected.to_owned()))
+    };
+    std::fs::read_to_string(path).expect("a readable script").split("\n\n").filter_map(step).collect()
+}
+
 fn run_script(path: &Path, notation: Notation, forms: &'static [&'static str], exemptions: &str, report: &mut Report) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     // The scripts expect the limits of the stack and of one value, which a small `--memory` would lower.
@@ -244,11 +254,8 @@ fn run_script(path: &Path, notation: Notation, forms: &'static [&'static str], e
     }
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let mut script = Script { name, notation, forms, primary, replica, primary_only: None, exemptions, report };
-    for block in std::fs::read_to_string(path).expect("a readable script").split("\n\n") {
-        let block = block.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join("\n");
-        if let Some((statement, expected)) = block.split_once("\n----") {
-            script.statement(statement.trim(), expected);
-        }
+    for (statement, expected) in steps(path) {
+        script.statement(&statement, &expected);
     }
     program.kill();
 }

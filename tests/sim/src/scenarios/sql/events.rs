@@ -1,16 +1,16 @@
-//! [`SqlEvents`]: the counts that show that the checks of a seed had something to check.
+//! [`SqlEvents`] and [`GatewayEvents`]: the counts that show that the checks of a seed had something to check.
 
 macro_rules! events {
-    ($($(#[$comment:meta])* $name:ident,)*) => {
+    ($events:ident: $($(#[$comment:meta])* $name:ident,)*) => {
         /// The number of times that each kind of event has occurred in a seed.
         #[derive(Clone, Debug, Default)]
-        pub struct SqlEvents {
+        pub struct $events {
             /// A hash of all messages of the log and of all bytes between SQL clients and nodes, with their times.
             pub trace: u64,
             $($(#[$comment])* pub $name: u64,)*
         }
 
-        impl SqlEvents {
+        impl $events {
             /// The names of the counts.
             pub const NAMES: &[&str] = &[$(stringify!($name)),*];
         }
@@ -18,6 +18,7 @@ macro_rules! events {
 }
 
 events! {
+    SqlEvents:
     /// The length of the seed in simulated milliseconds.
     simulated_ms,
     /// Transactions whose commit was acknowledged.
@@ -82,4 +83,34 @@ events! {
     restores_undone,
     /// Restores of the subscriber, each of which was undone.
     subscriber_restores,
+}
+
+events! {
+    GatewayEvents:
+    /// Rows whose insertion was acknowledged.
+    rows,
+    /// Transfers whose commit was acknowledged.
+    transfers,
+    /// Transactions of several exchanges or with BEGIN that failed with 40001.
+    failed_blocks,
+    /// Other requests that failed with 40001.
+    failed_requests,
+    /// Connections of the gateway to a compute.
+    connections,
+    /// Connections that broke while their compute lived.
+    cuts,
+    /// Cuts after which the compute still received the rest of a request.
+    late_requests,
+    /// Cuts that lost the answer to a successful COMMIT.
+    lost_commit_tags,
+    /// Sessions that were parked when a fault began.
+    parked,
+    /// Primaries that were killed.
+    crashes,
+    /// Primaries that were paused or cut off.
+    stalls,
+    /// Primaries that were told to stop or to switch over.
+    handovers,
+    /// Standbys that became a primary.
+    promotions,
 }

@@ -9,6 +9,7 @@ use alluvium_pageserver::cluster::record::MAIN_NAME;
 use tokio::sync::oneshot;
 
 use super::{BEGINNING_US, Run, SUBSCRIBER};
+use crate::pages::process::Process;
 use crate::threads::block_on;
 
 /// The text in the row of a transfer without DDL. Such a mark shows which kind of commit an append carries.
@@ -38,7 +39,7 @@ pub fn observe_append(run: &Run, node: u64, bytes: &[u8]) {
 }
 
 /// Waits until a node sends a commit with this mark to the log, and returns whether it has done so in time.
-fn await_commit(run: &Run, node: u64, mark: &'static str) -> bool {
+pub fn await_commit(run: &Run, node: u64, mark: &'static str) -> bool {
     let (hit, is_hit) = oneshot::channel();
     *run.aim.lock() = Some(Aim { node, mark, hit });
     let is_hit = block_on(tokio::time::timeout(AIM_LIMIT, is_hit)).is_ok();
@@ -71,6 +72,11 @@ pub fn inject(run: &Run) {
         run.sleep(run.between(0, 300));
     }
     run.events().subscriber_faults += u64::from(is_of_subscriber);
+    strike(run, &process, !is_of_subscriber);
+}
+
+/// Injects a random fault into a primary now, and returns when its cause has ended.
+pub fn strike(run: &Run, process: &Process, may_switch_over: bool) {
     // A standby takes over after 700 ms, so some pauses and partitions pass without a failover.
     let length_ms = run.between(400, 1_600);
     let announce = |fault: &str| tracing::warn!(now = run.sim.now(), node = process.id, length_ms, fault);
@@ -88,7 +94,7 @@ pub fn inject(run: &Run) {
             run.sleep(length_ms);
             run.sim.with(|world| world.links.heal());
         }
-        4 if !is_of_subscriber => {
+        4 if may_switch_over => {
             announce("switchover");
             switch_over(run);
         }

@@ -8,12 +8,14 @@
 //!
 //! A node runs the program's own role machine, engine, SQL server, services and wire protocol ([`node`]). Clients speak that
 //! protocol over a simulated [`network`]. They record each outcome in the [`ledger`], against which every snapshot is checked. The
-//! [`operator`] leads a seed through its phases, and ends each with an [`audit`].
+//! [`operator`] leads a seed through its phases, and ends each with an [`audit`]. The scenario [`gateway`] has the same nodes
+//! and faults, but other clients.
 
 mod audit;
 mod consumer;
 mod events;
 mod faults;
+mod gateway;
 mod ledger;
 mod network;
 mod node;
@@ -25,10 +27,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_replication::client::Transport;
+use alluvium_wire::gateway::GatewayConfig;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard, RwLock};
 use tokio::sync::oneshot;
 
-pub use self::events::SqlEvents;
+pub use self::events::{GatewayEvents, SqlEvents};
+pub use self::gateway::run_gateway;
 use self::ledger::Ledger;
 use crate::options::{Options, PageOptions};
 use crate::pages::process::Process;
@@ -61,6 +65,8 @@ pub struct Run {
     silent_connections: Mutex<Vec<Box<dyn Transport>>>,
     /// The directory for the temporary files of all nodes.
     temporary: std::path::PathBuf,
+    /// The settings with which nodes accept a gateway, if the scenario has one.
+    gateways: Option<GatewayConfig>,
 }
 
 impl Run {
@@ -105,10 +111,19 @@ impl Run {
 
 /// Runs one seed on this thread, which must be the only use of its process. It panics when a check fails.
 pub fn run_sql(seed: u64) -> SqlEvents {
+    run_seed(seed, None, move |run| operator::operate(run, seed)).1
+}
+
+/// Starts the storage tiers, and runs `operate` on a thread of the clients' process.
+fn run_seed<T: Send + 'static>(
+    seed: u64,
+    gateways: Option<GatewayConfig>,
+    operate: impl FnOnce(&Arc<Run>) -> T + Send + 'static,
+) -> (T, SqlEvents) {
     let temporary = tempfile::tempdir().expect("a temporary directory can be made");
     system_calls::begin();
     let runtime = simulation::runtime();
-    let events = runtime.block_on(simulate(seed, temporary.path()));
+    let events = runtime.block_on(simulate(seed, temporary.path(), gateways, operate));
     // The threads stand still with all that they hold, so the destructor of a task could wait for them without end.
     std::mem::forget(runtime);
     events
@@ -138,7 +153,12 @@ fn options(random: &mut Random) -> Options {
     }
 }
 
-async fn simulate(seed: u64, temporary: &std::path::Path) -> SqlEvents {
+async fn simulate<T: Send + 'static>(
+    seed: u64,
+    temporary: &std::path::Path,
+    gateways: Option<GatewayConfig>,
+    operate: impl FnOnce(&Arc<Run>) -> T + Send + 'static,
+) -> (T, SqlEvents) {
     let mut random = Random::new(seed);
     let sim = Sim::new(World::with(options(&mut random), random));
     // No reader compares pages, so the world need not replay the log.
@@ -159,17 +179,15 @@ async fn simulate(seed: u64, temporary: &std::path::Path) -> SqlEvents {
         aim: Mutex::default(),
         silent_connections: Mutex::default(),
         temporary: temporary.to_owned(),
+        gateways,
     });
-    let (end, ended) = oneshot::channel::<()>();
+    let (end, ended) = oneshot::channel();
     let of_operator = run.clone();
-    let operate = move || {
-        operator::operate(&of_operator, seed);
-        drop(end);
-    };
+    let operate = move || _ = end.send(operate(&of_operator));
     spawn_plain(&run.clients, "operator", Box::new(operate));
     let limit = std::time::Duration::from_millis(3 * RECOVERY_MS);
-    assert!(tokio::time::timeout(limit, ended).await.is_ok(), "a statement or an operation hangs");
+    let Ok(Ok(outcome)) = tokio::time::timeout(limit, ended).await else { panic!("a statement or an operation hangs") };
     let trace = sim.with(|world| world.finish(&PlaneReport::default())).trace;
     let events = run.events().clone();
-    SqlEvents { trace, simulated_ms: sim.now(), ..events }
+    (outcome, SqlEvents { trace, simulated_ms: sim.now(), ..events })
 }

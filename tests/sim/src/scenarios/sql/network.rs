@@ -17,7 +17,7 @@ use crate::pages::process::Process;
 use crate::threads::block_on;
 
 /// The bytes that each end of a connection buffers.
-const BUFFER_BYTES: usize = 16 << 10;
+pub const BUFFER_BYTES: usize = 16 << 10;
 /// The interval at which stalled bytes are sent again.
 const RETRANSMIT_MS: u64 = 100;
 
@@ -38,6 +38,11 @@ fn refused() -> SqlError {
 impl Port {
     /// Opens a connection from the process `client`.
     pub fn open(&self, client: &Arc<Process>) -> Result<Box<dyn Transport>> {
+        Ok(Box::new(Socket::new(self.connect(client)?)))
+    }
+
+    /// Opens a connection for a task of the process `client`.
+    pub fn connect(&self, client: &Arc<Process>) -> Result<DuplexStream> {
         let (client_end, towards_client) = tokio::io::duplex(BUFFER_BYTES);
         let (server_end, towards_server) = tokio::io::duplex(BUFFER_BYTES);
         self.streams.try_send(server_end).map_err(|_| refused())?;
@@ -55,7 +60,7 @@ impl Port {
                 _ = futures::future::join(requests, answers) => {}
             }
         });
-        Ok(Box::new(Socket { stream: client_end, read_wait: Duration::MAX.into() }))
+        Ok(client_end)
     }
 }
 
@@ -83,9 +88,16 @@ async fn carry(
 }
 
 /// The client's end of a connection.
-struct Socket {
+pub struct Socket {
     stream: DuplexStream,
     read_wait: std::cell::Cell<Duration>,
+}
+
+impl Socket {
+    /// Wraps a stream for a thread, whose reads wait without a limit.
+    pub fn new(stream: DuplexStream) -> Socket {
+        Socket { stream, read_wait: Duration::MAX.into() }
+    }
 }
 
 impl Read for Socket {

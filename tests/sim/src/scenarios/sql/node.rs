@@ -201,6 +201,7 @@ impl Host for SqlHost {
         let config = WireConfig {
             authentication: Authentication::TrustLoopback,
             branch: branch_name.to_owned(),
+            gateways: self.run.gateways.clone(),
             ..WireConfig::default()
         };
         let (stop, stopped) = watch::channel(None);

@@ -77,6 +77,18 @@ pub fn operate(run: &Arc<Run>, seed: u64) {
     subscriber.expect(JOB_COMMITS, &inherited_commits);
 }
 
+/// Waits for the branch `main`, and starts its primary and its standby. Returns the administration of branches.
+pub fn start_primary_instance(run: &Arc<Run>) -> Storage {
+    let log = SimLog::new(run.clients.clone());
+    let sim = run.sim.clone();
+    let storage = Storage::new(log.clone(), log, run.plane.pages.clone(), move || BEGINNING_US + sim.now() * 1_000);
+    run.wait_for("the first branch", || block_on(storage.branch(MAIN_NAME)).ok());
+    for id in PRIMARY_NODES {
+        run.start_node(id, MAIN_NAME, RoleSource::Pool { takes: vec![InstanceType::Primary], primary_nodes: 2 });
+    }
+    storage
+}
+
 fn fixed(kind: RoleKind, branch_name: &str) -> RoleSource {
     RoleSource::Fixed(Role::fixed(kind, branch_name.to_owned()))
 }
@@ -88,13 +100,7 @@ fn present_state(branch_name: &str) -> Source {
 impl<'a> Operator<'a> {
     /// Starts the nodes and the clients. The subscription has only begun to copy its tables when this returns.
     fn set_up(run: &'a Arc<Run>) -> Self {
-        let log = SimLog::new(run.clients.clone());
-        let sim = run.sim.clone();
-        let storage = Storage::new(log.clone(), log, run.plane.pages.clone(), move || BEGINNING_US + sim.now() * 1_000);
-        run.wait_for("the first branch", || block_on(storage.branch(MAIN_NAME)).ok());
-        for id in PRIMARY_NODES {
-            run.start_node(id, MAIN_NAME, RoleSource::Pool { takes: vec![InstanceType::Primary], primary_nodes: 2 });
-        }
+        let storage = start_primary_instance(run);
         let mut main = Auditor::new(run, MAIN_NAME, MAIN);
         main.text(SCHEMA);
         main.text(&format!("INSERT INTO account SELECT generate_series(0, {ACCOUNTS} - 1), 0, 0"));

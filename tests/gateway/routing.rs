@@ -1,0 +1,69 @@
+//! The choice of a compute: by the address, by an option, and by the server name of TLS.
+
+use super::stranger;
+use crate::harness::conversation::Conversation;
+use crate::harness::gateway::{Site, knock};
+use crate::harness::tools::client_program;
+use crate::harness::wait_for;
+
+const TRIAL: &str = "user\0postgres\0options\0-c alluvium.branch=trial\0";
+
+#[test]
+fn a_session_follows_its_branch_to_an_instance() {
+    let site = Site::start(2, "");
+    site.ctl("instance scale primary 1 --wait");
+    let mut main = site.connect();
+    main.text("CREATE TABLE t (a int)");
+    let refusal = stranger(knock(site.writes, TRIAL)).reply();
+    assert!(refusal.is_closed && refusal.error.as_ref().is_some_and(|error| error.contains("trial")), "{refusal:?}");
+    site.ctl("branch create trial");
+    let mut trial = Conversation::begin(knock(site.writes, TRIAL));
+    trial.text("INSERT INTO t VALUES (1)");
+    site.ctl("instance create trial --type primary --branch trial --wait");
+    trial.text("INSERT INTO t VALUES (2)");
+    assert_eq!(trial.text("SELECT sum(a), current_setting('alluvium.branch') FROM t"), "3|trial");
+    assert_eq!(main.text("SELECT count(*) FROM t"), "0");
+}
+
+#[test]
+fn the_read_address_leads_to_a_replica() {
+    let site = Site::start(2, "");
+    site.await_standby();
+    site.connect().text("CREATE TABLE t AS SELECT 1 AS a");
+    let mut reader = Conversation::begin(knock(site.reads, "user\0postgres\0"));
+    wait_for("the table", || reader.run("TABLE t").rows == ["1"]);
+    assert_eq!(reader.run("INSERT INTO t VALUES (2)").state(), Some("25006"));
+    site.switch_over();
+    assert_eq!(reader.text("SELECT a, pg_is_in_recovery() FROM t"), "1|t");
+}
+
+#[test]
+fn tls_binds_the_channel_and_names_the_branch() {
+    let site = Site::start(1, "--park-after 0");
+    let root = site.directory.path().display();
+    site.connect().text("CREATE ROLE guarded LOGIN PASSWORD 'right'");
+    site.ctl("branch create trial");
+    site.ctl(&format!("certificates {root}/tls main.db.test trial.db.test"));
+    let (_gateway, address) = site.another_gateway(&format!(
+        "--gateway-token-file {root}/token --domain db.test
+        --tls-certificate {root}/tls/certificate.pem --tls-key {root}/tls/key.pem"
+    ));
+    let secure = format!(
+        "hostaddr=127.0.0.1 user=guarded password=right channel_binding=require sslmode=verify-full \
+        sslrootcert={root}/tls/authority.pem"
+    );
+    let sql = "SELECT current_setting('alluvium.branch'), ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
+    for (connection, expected) in [
+        ("host=localhost", "main|t\nmain|t"),
+        ("host=main.db.test sslnegotiation=direct", "main|t\nmain|t"),
+        ("host=trial.db.test", "trial|t\ntrial|t"),
+        ("host=localhost options=-calluvium.branch=trial", "trial|t\ntrial|t"),
+        ("host=trial.db.test options=-calluvium.branch=main", "FATAL"),
+        ("host=localhost password=wrong", "password authentication failed"),
+    ] {
+        let mut psql = client_program("psql", address);
+        let output = psql.args(["-XAtw", "-c", sql, "-c", sql, &format!("{secure} {connection}")]).output().unwrap();
+        let told = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(told.contains(expected), "{connection}: {told}");
+    }
+}
