@@ -218,6 +218,8 @@ class Cluster:
     `log_options` are added to those of each log node.
     """
 
+    compute_role = "--standby"
+
     def __init__(self, directory, binary, page_options=(), round_trip_us=0, log_options=()):
         # A compute asks for a password; libpq and the first start of a database take it from here.
         os.environ |= {"PGPASSWORD": "bench", "ALLUVIUM_INITIAL_PASSWORD": "bench"}
@@ -266,7 +268,23 @@ class Cluster:
     def start_compute(self, name):
         port, admin = self.computes[name]
         options = ["--listen", f"127.0.0.1:{port}", "--admin-listen", f"127.0.0.1:{admin}", "--temp-dir", self.path(f"{name}-tmp")]
-        self.start(name, "compute", "--standby", "--log", self.log, *self.compute_options, *options)
+        self.start(name, "compute", self.compute_role, "--log", self.log, *self.compute_options, *options)
+
+    def gateway_token(self):
+        """The option with which computes and the gateway find their common token."""
+        path = self.path("gateway-token")
+        if not os.path.exists(path):
+            with open(path, "w") as file:
+                file.write(os.urandom(16).hex())
+        return ["--gateway-token-file", path]
+
+    def start_gateway(self):
+        """Starts a gateway before the computes, which need `gateway_token`. Returns its ports for writes and for reads."""
+        writes, reads, self.gateway_admin = free_port(), free_port(), free_port()
+        computes = ",".join(f"127.0.0.1:{admin}" for _, admin in self.computes.values())
+        ports = ["--listen", f"127.0.0.1:{writes}", "--read-listen", f"127.0.0.1:{reads}", "--admin-listen", f"127.0.0.1:{self.gateway_admin}"]
+        self.start("gateway", "gateway", "--computes", computes, *ports, *self.gateway_token())
+        return writes, reads
 
     def restart_computes(self, options, names=("compute-1",)):
         """Stops all computes and starts some with these options. Returns the primary as a server."""
