@@ -5,6 +5,7 @@ pub(crate) mod page_owners;
 mod resignation;
 mod store;
 mod tiers;
+mod torn_tail;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -39,7 +40,6 @@ use crate::lock::{KeyUpdates, LockTable};
 use crate::log::contact::{Asking, Contact, Doubt};
 use crate::log::receipts::{READ_LIMIT_BYTES, ReceiptReader};
 use crate::log::shipper::{Destination, Group, Shipper, drive};
-use crate::log::torn_tail;
 use crate::positions::Positions;
 use crate::private::moved_rows::MovedRows;
 use crate::private::spilling::Spilling;

@@ -7,4 +7,3 @@ pub(crate) mod load_window;
 pub(crate) mod lone_session;
 pub(crate) mod receipts;
 pub(crate) mod shipper;
-pub(crate) mod torn_tail;
