@@ -1,4 +1,4 @@
-//! [`Attachments`]: the sessions of gateways on one port, for those who need one of them to leave.
+//! [`Attachments`]: the registry through which a port parks or ends the sessions of gateways.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
