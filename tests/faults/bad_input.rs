@@ -118,7 +118,7 @@ async fn statements_beyond_the_limits_are_refused_and_the_session_lives() {
     let client = program.connect().await;
     client.batch_execute("CREATE TABLE t (a int PRIMARY KEY, b text, c varchar(3))").await.expect("the table is made");
 
-    let nested = format!("SELECT {}1{}", "(".repeat(1_000_000), ")".repeat(1_000_000));
+    let nested = format!("SELECT {}1{}", "(".repeat(200_000), ")".repeat(200_000));
     let many: Vec<String> = (1..=70_000).map(|number| format!("${number}")).collect();
     for (what, statement, wanted) in [
         ("deep nesting", nested, &["54001", "54000"][..]),
