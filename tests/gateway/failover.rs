@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::{await_sessions, await_sleepers};
 use crate::harness::cluster::{metric, signal};
-use crate::harness::conversation::query;
+use crate::harness::conversation::{SYNC, execute, parse, query};
 use crate::harness::gateway::Site;
 use crate::harness::teller::{Book, FORMS, SCHEMA, Teller, audit};
 use crate::harness::wait_for;
@@ -100,6 +100,26 @@ fn a_lost_block_fails_and_its_connection_stays() {
     assert_eq!(partial.reply().state(), Some("08007"));
     for mut session in [continuing, committing, leaving] {
         assert_eq!(session.text("SELECT a, current_setting('work_mem') FROM t"), "2|7MB");
+    }
+}
+
+#[test]
+fn a_block_that_has_only_begun_moves_with_its_modes() {
+    let mut site = Site::start(2, "--drain-timeout 10min");
+    site.connect().text("CREATE TABLE t (a int)");
+    for fault in [Site::crash, |site: &mut Site| site.switch_over()] {
+        let mut simple = site.connect();
+        simple.text("BEGIN ISOLATION LEVEL REPEATABLE READ");
+        let mut extended = site.connect();
+        extended.send(&[&parse("", "BEGIN"), &execute("", &[]), SYNC].concat());
+        assert_eq!(extended.reply().tag, "BEGIN");
+        fault(&mut site);
+        for (mut session, isolation) in [(simple, "repeatable read"), (extended, "read committed")] {
+            session.text("INSERT INTO t VALUES (1)");
+            assert_eq!(session.text("SHOW transaction_isolation"), isolation);
+            session.text("ROLLBACK");
+            assert_eq!(session.text("SELECT count(*) FROM t"), "0");
+        }
     }
 }
 

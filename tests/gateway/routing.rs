@@ -59,6 +59,7 @@ fn tls_binds_the_channel_and_names_the_branch() {
         ("host=trial.db.test", "trial|t\ntrial|t"),
         ("host=localhost options=-calluvium.branch=trial", "trial|t\ntrial|t"),
         ("host=trial.db.test options=-calluvium.branch=main", "FATAL"),
+        ("host=missing.db.test sslmode=prefer sslrootcert=none channel_binding=prefer", "must connect with TLS"),
         ("host=localhost password=wrong", "password authentication failed"),
     ] {
         let mut psql = client_program("psql", address);

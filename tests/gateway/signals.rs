@@ -98,3 +98,16 @@ fn a_client_that_does_not_read_cannot_escape_its_termination() {
     await_sessions(&site, &format!("pid = {process}"), 0);
     assert_ended(&session.reply(), "57P01", "a blocked session");
 }
+
+#[test]
+fn a_terminated_session_does_not_resume_on_another_compute() {
+    let mut site = Site::start(2, "");
+    let mut session = site.connect();
+    let process = session.text("SELECT pg_backend_pid()");
+    session.send(&query("SELECT repeat('x', 1000) FROM generate_series(1, 200000)"));
+    await_sessions(&site, &format!("pid = {process} AND wait_event = 'ClientWrite'"), 1);
+    site.connect().text(&format!("SELECT pg_terminate_backend({process})"));
+    await_sessions(&site, &format!("pid = {process}"), 0);
+    site.crash();
+    assert_ended(&session.reply(), "57P01", "a blocked session");
+}

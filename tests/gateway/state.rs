@@ -1,5 +1,7 @@
 //! The state that moves with a session, and the state that ends it.
 
+use alluvium_wire::gateway::protocol::WINDOW_BYTES;
+
 use super::{assert_ended, await_sessions};
 use crate::harness::conversation::{Conversation, SYNC, execute, parse};
 use crate::harness::gateway::{Site, knock};
@@ -44,7 +46,7 @@ fn a_pinned_session_ends_with_its_compute() {
         "SELECT * FROM hypopg_create_index('CREATE INDEX ON t (a)')",
         "SELECT setseed(0.5)",
         "SELECT ctid FROM t",
-        "SELECT length(set_config('app.large', repeat('x', 1100000), false))",
+        "SELECT length(set_config('app.large', repeat('x', 11000000), false))",
     ];
     for fault in [Site::crash, |site: &mut Site| site.switch_over()] {
         let sessions = pins.map(|pin| {
@@ -67,6 +69,36 @@ fn a_pinned_session_ends_with_its_compute() {
         assert!(replicating.reply().is_closed);
         assert_eq!(released.text("SELECT 1"), "1");
     }
+}
+
+#[test]
+fn a_large_unnamed_statement_pins_until_it_is_replaced() {
+    let mut site = Site::start(2, "--park-after 0");
+    let large = format!("SELECT $1::int /* {} */", "x".repeat(10 * WINDOW_BYTES));
+    let [mut pinned, mut released] = [(); 2].map(|()| {
+        let mut session = site.connect();
+        session.send(&[&parse("", &large), SYNC].concat());
+        assert_eq!(session.reply().kinds, "1Z");
+        session.send(&[&execute("", &["5"]), SYNC].concat());
+        assert_eq!(session.reply().rows, ["5"]);
+        session
+    });
+    released.send(&[&parse("", "SELECT 1"), SYNC].concat());
+    assert_eq!(released.reply().kinds, "1Z");
+    site.crash();
+    assert_ended(&pinned.reply(), "57P01", "a large unnamed statement");
+    assert_eq!(released.text("SELECT 1"), "1");
+}
+
+#[test]
+fn a_temporary_slot_pins_its_session() {
+    let mut site = Site::start(2, "--park-after 0");
+    let mut session = site.connect();
+    session.text("SELECT 1 FROM pg_create_logical_replication_slot('brief', 'wal2json', true)");
+    let reason = session.text("SELECT pinned_by FROM alluvium_sessions WHERE pid = pg_backend_pid()");
+    assert_eq!(reason, "temporary replication slots");
+    site.crash();
+    assert_ended(&session.reply(), "57P01", "a temporary slot");
 }
 
 #[test]

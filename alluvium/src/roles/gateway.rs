@@ -13,6 +13,7 @@ use alluvium_process::{CommandError, Context, say, shell, size, tokens};
 use alluvium_wire::TrustedProxy;
 use alluvium_wire::gateway::acceptor::AcceptorConfig;
 use clap::Args;
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::options::certificates::TlsArguments;
 
@@ -48,6 +49,7 @@ pub struct GatewayArguments {
     admin_listen: SocketAddr,
 
     /// Domain below which the TLS server name selects a branch: with db.example, trial.db.example leads to the branch trial.
+    /// Implies --require-tls.
     #[arg(long, env = "ALLUVIUM_DOMAIN", requires = "tls_certificate")]
     domain: Option<String>,
 
@@ -106,6 +108,8 @@ pub fn run(arguments: GatewayArguments) -> Result<(), CommandError> {
 
 async fn serve(arguments: GatewayArguments) -> Result<(), CommandError> {
     let metrics = alluvium_control::metrics::install()?;
+    // SIGHUP asks for a reload. It must not end the connections of a gateway that has no certificate to reload.
+    let _hangups = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
     let token = tokens::of_gateways(&arguments.gateway_token_file)?;
     let ports = AcceptorConfig {
         tls: arguments.tls.load(arguments.tls_client_authority, arguments.tls_client_crl)?,

@@ -42,8 +42,13 @@ pub trait Dialer: Send + Sync {
     /// The type of the connections.
     type Stream: AsyncRead + AsyncWrite + Unpin + Send;
 
-    /// Connects to a compute. It may wait until there is one. After an error or a refusal, it is called again until the hold timeout.
+    /// Connects to a compute. It may wait until there is one.
     fn dial(&self) -> BoxFuture<'_, io::Result<Upstream<Self::Stream>>>;
+
+    /// Connects again after an error or a refusal. It is called until the hold timeout, and may prefer another compute.
+    fn redial(&self) -> BoxFuture<'_, io::Result<Upstream<Self::Stream>>> {
+        self.dial()
+    }
 }
 
 impl Sessions {
@@ -191,6 +196,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin, D: Dialer> Carrier<'_, C, D> {
 
     fn write(&mut self, task: &mut Context<'_>) -> io::Result<bool> {
         let has_answered = self.front.write(task, &mut self.machine.buffers.to_client)?;
+        self.machine.written();
         if has_answered && self.machine.idle_limit().is_some() {
             self.last_answer = Instant::now();
             self.idle = None;
@@ -236,6 +242,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin, D: Dialer> Carrier<'_, C, D> {
             Box::pin(async move {
                 if is_retry {
                     sleep(pause).await;
+                    return dialer.redial().await;
                 }
                 dialer.dial().await
             })
@@ -274,5 +281,53 @@ impl<C: AsyncRead + AsyncWrite + Unpin, D: Dialer> Carrier<'_, C, D> {
             self.machine.buffers.from_client = BytesMut::new();
             self.machine.buffers.to_client.shrink_to_fit();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use parking_lot::Mutex;
+    use tokio::io::DuplexStream;
+
+    use super::*;
+    use crate::Limits;
+
+    /// A dialer that fails, and records the times of its attempts.
+    #[derive(Default)]
+    struct Unreachable(Mutex<Vec<Instant>>);
+
+    impl Dialer for Unreachable {
+        type Stream = DuplexStream;
+
+        fn dial(&self) -> BoxFuture<'_, io::Result<Upstream<DuplexStream>>> {
+            self.0.lock().push(Instant::now());
+            Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) })
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_pause_between_attempts_stays_within_its_bounds() {
+        // Without its bound, the last pause would be ten times as long.
+        let limits = Limits { hold_timeout: 100 * MAX_RETRY_PAUSE, state_bytes: 0 };
+        let client = Client {
+            address: ([127, 0, 0, 1], 9).into(),
+            reached: String::new(),
+            encryption: None,
+            binding: None,
+            may_be_trusted: false,
+            branch: String::new(),
+            is_reader: false,
+            startup: Vec::new(),
+        };
+        let (_peer, stream) = tokio::io::duplex(4096);
+        let dialer = Unreachable::default();
+        Sessions::new(Arc::new(|| Arc::from("")), limits).carry(stream, BytesMut::new(), client, &dialer, None).await;
+        let pauses: Vec<_> = dialer.0.lock().windows(2).map(|pair| pair[1] - pair[0]).collect();
+        // Timers round up to a millisecond.
+        let bounds = MIN_RETRY_PAUSE..=MAX_RETRY_PAUSE + Duration::from_millis(1);
+        assert!(pauses.iter().all(|pause| bounds.contains(pause)), "{pauses:?}");
+        assert!(pauses.last() >= Some(&MAX_RETRY_PAUSE), "{pauses:?}");
     }
 }

@@ -277,6 +277,10 @@ async fn accept(listener: TcpListener, mut arrivals: mpsc::Receiver<Arrival>, fr
     front.end_connections(connections, patience).await;
 }
 
+async fn all_ended(connections: &mut JoinSet<()>) {
+    while connections.join_next().await.is_some() {}
+}
+
 /// Resolves when `stop` gives a grace period, or when its sender is dropped.
 async fn asked_to_stop(stop: &mut watch::Receiver<Option<Duration>>) -> Duration {
     stop.wait_for(Option::is_some).await.ok().and_then(|patience| *patience).unwrap_or_default()
@@ -311,12 +315,16 @@ impl Front {
         while self.server.activity.terminate_idle(&self.attachments.ask_all(Leave::AtIdlePoint)) > 0
             && begun.elapsed() < patience
         {
-            tokio::time::sleep(DRAIN_PAUSE).await;
+            if connections.is_empty() {
+                tokio::time::sleep(DRAIN_PAUSE).await;
+            } else {
+                // The end of the last connection cuts the pause short, because all writers wait for the switchover.
+                let _ = tokio::time::timeout(DRAIN_PAUSE, all_ended(&mut connections)).await;
+            }
         }
         self.attachments.ask_all(Leave::Now);
         self.server.activity.terminate_all();
-        let ended = async { while connections.join_next().await.is_some() {} };
-        if tokio::time::timeout(Duration::from_secs(10), ended).await.is_err() {
+        if tokio::time::timeout(Duration::from_secs(10), all_ended(&mut connections)).await.is_err() {
             tracing::warn!("sessions did not end in 10 s; closing their connections");
         }
     }

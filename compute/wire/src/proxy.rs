@@ -32,7 +32,7 @@ pub struct Origin {
     /// The client's address. For a proxy's health check, this is the proxy's own address.
     pub client: SocketAddr,
     /// The branch that the proxy's address belongs to, if its header names one.
-    branch: Option<String>,
+    pub branch: Option<String>,
     /// The way by which the client has come.
     pub channel: Channel,
 }

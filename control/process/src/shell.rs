@@ -115,7 +115,7 @@ pub fn thread_cpu_us() -> i64 {
 /// Listens at an address. An error names the option to change. The returned address has the assigned port in place
 /// of 0.
 pub async fn bind(address: SocketAddr, option: &str) -> Result<(TcpListener, SocketAddr), CommandError> {
-    let listener = TcpListener::bind(address).await.map_err(|error| match error.kind() {
+    let listener = listen(address, false).map_err(|error| match error.kind() {
         std::io::ErrorKind::AddrInUse => {
             command_error!("{address} is in use by another server; stop it or choose another address with {option}")
         }
@@ -174,8 +174,12 @@ fn reserve_free_port(address: SocketAddr) -> std::io::Result<(TcpSocket, SocketA
 /// Listens at an address that this process has bound before. If the address is shared, each connection goes to one of
 /// its listeners.
 pub fn listen_at(address: SocketAddr, is_shared: bool) -> Result<TcpListener, CommandError> {
-    let listening = socket_at(address, is_shared).and_then(|socket| socket.listen(1024));
-    listening.with_context(|| format!("cannot listen on {address}"))
+    listen(address, is_shared).with_context(|| format!("cannot listen on {address}"))
+}
+
+/// Listens with a queue that holds the connections of a pool which starts at once.
+fn listen(address: SocketAddr, is_shared: bool) -> std::io::Result<TcpListener> {
+    socket_at(address, is_shared)?.listen(1024)
 }
 
 fn socket_at(address: SocketAddr, is_shared: bool) -> std::io::Result<TcpSocket> {

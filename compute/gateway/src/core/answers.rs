@@ -133,7 +133,11 @@ impl Machine {
             (Report::Checkpoint(checkpoint), _) => self.reach(checkpoint).ok_or_else(malformed)?,
             // It has taken effect when it arrived.
             (Report::Staying, _) => {}
-            (Report::Detach, _) => self.park(),
+            (Report::Detach, stage) => {
+                // Only the attachment's own compute knows that it has not terminated the session.
+                self.is_behind &= stage == Stage::InDoubt;
+                self.park();
+            }
         }
         Ok(())
     }
@@ -144,7 +148,7 @@ impl Machine {
         for number in self.checkpoint.messages + 1..=checkpoint.messages {
             self.window.pop(|frame| {
                 if checkpoint.unnamed.is_some_and(|unnamed| unnamed.message == number) {
-                    // The frame is a substitute if the Parse message was too large to be kept.
+                    // The frame is a substitute if the Parse message was too large to be kept. The compute has then pinned the session.
                     self.state.set_unnamed((frame[0] == b'P').then(|| &frame[HEADER_BYTES..]));
                 }
             })?;
@@ -154,6 +158,7 @@ impl Machine {
         }
         self.checkpoint = checkpoint;
         self.has_shown = false;
+        self.is_behind &= self.stage == Stage::InDoubt || !self.window.is_empty();
         Some(())
     }
 

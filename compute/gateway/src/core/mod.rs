@@ -3,7 +3,7 @@
 //! Its host has four duties:
 //!
 //! 1. It appends input to [`Buffers`] while the machine wants some, and then calls [`Machine::advance`].
-//! 2. It writes the output in [`Buffers`], and removes what it has written.
+//! 2. It writes the output in [`Buffers`], removes what it has written, and calls [`Machine::written`].
 //! 3. It connects to a compute while the machine [needs one](Machine::needs_compute), and sends [`Machine::connected`]'s purpose.
 //! 4. It reports the end of that connection, and closes the connection when the machine no longer [has one](Machine::is_connected).
 
@@ -94,6 +94,11 @@ pub struct Machine {
     acknowledged: u64,
     /// Whether the client has got a part of an answer after the checkpoint.
     has_shown: bool,
+    /// Whether the client's unread output keeps the host from reading the compute's.
+    is_blocked: bool,
+    /// Whether that has happened since the compute had last answered all messages. A compute that terminates the session does
+    /// not wait until it can say so, and the end of its connection then looks like a crash.
+    is_behind: bool,
     /// Whether the compute waits for a message of the authentication.
     awaits_password: bool,
     /// Whether the client has sent Terminate.
@@ -120,6 +125,12 @@ impl Machine {
         if let Err(error) = self.take_answers().and_then(|()| self.take_requests()) {
             self.end(&error);
         }
+    }
+
+    /// Notes that the host has written as much as the client takes at present.
+    pub fn written(&mut self) {
+        self.is_blocked = self.stage == Stage::Attached && !self.wants_compute_input();
+        self.is_behind |= self.is_blocked && !self.window.is_empty();
     }
 
     /// Returns the stage of the session.
@@ -213,6 +224,7 @@ impl Machine {
     fn lose_attachment(&mut self) {
         self.events.losses += 1;
         self.was_lost = true;
+        self.is_behind |= self.is_blocked;
         self.window.note_loss();
         let may_have_committed = !self.window.is_empty() || self.checkpoint.unconfirmed.is_some();
         // A pinned session ends too, but its client first learns the outcome of its last commit.
@@ -236,6 +248,9 @@ impl Machine {
         if let Some(reason) = self.pin() {
             let detail = format!("The session cannot move to another compute node. It is pinned by: {reason}.");
             self.end(&shutdown("its compute node has stopped").with_detail(detail));
+        } else if self.is_behind {
+            let detail = "The client was behind in reading its answers, so the session may have been terminated.";
+            self.end(&shutdown("its connection to the compute node has ended").with_detail(detail));
         }
         self.window.shrink();
     }

@@ -90,16 +90,44 @@ fn a_request_is_repeated_only_once() {
 fn a_long_answer_is_shown_early_and_is_then_not_repeated() {
     let mut machine = Machine::attached();
     machine.ask(&message(b'Q', b"x\0"));
-    machine.answer(&message(b'D', &[0; 1000]).repeat(3 * MAX_HELD_BYTES / 1000));
+    machine.answer(&message(b'D', &[0; 1000]).repeat(10 * MAX_HELD_BYTES / 1000));
     assert!(machine.buffers.from_compute.len() < MAX_HELD_BYTES + 1005 && !machine.wants_compute_input());
     assert!(machine.fail_over().checkpoint.phase.is_unfinished);
+}
+
+#[test]
+fn a_session_whose_client_was_behind_resumes_only_if_its_compute_has_been_heard_out() {
+    for (last_output, expected) in [
+        (Vec::new(), Stage::Ended),
+        (checkpoint(1), Stage::Ended),
+        (checkpoint(2), Stage::Parked),
+        ([checkpoint(1), report(Report::Detach)].concat(), Stage::Parked),
+    ] {
+        let mut machine = Machine::attached();
+        machine.ask(&message(b'Q', b"x\0").repeat(2));
+        machine.answer(&message(b'D', &[0; 1000]).repeat(10 * MAX_OUTPUT_BYTES / 1000));
+        machine.written();
+        machine.answer(&last_output);
+        machine.buffers.to_client.clear();
+        machine.written();
+        machine.disconnected();
+        if machine.stage() == Stage::InDoubt {
+            machine.connected();
+            machine.answer(&[checkpoint(2), report(Report::Detach)].concat());
+        }
+        assert_eq!(
+            (machine.stage(), machine.has_told("57P01")),
+            (expected, expected == Stage::Ended),
+            "{last_output:?}"
+        );
+    }
 }
 
 #[test]
 fn a_loss_within_a_streamed_frame_closes_the_connection() {
     let mut machine = Machine::attached();
     machine.ask(&message(b'Q', b"x\0"));
-    let row = message(b'D', &vec![0; 2 * MAX_WHOLE_FRAME_BYTES]);
+    let row = message(b'D', &vec![0; 10 * MAX_WHOLE_FRAME_BYTES]);
     machine.answer(&row[..100]);
     machine.disconnected();
     assert_eq!((machine.stage(), &machine.buffers.to_client[..]), (Stage::Ended, &row[..100]));
@@ -122,7 +150,7 @@ fn a_full_window_stops_the_client() {
 #[test]
 fn a_large_message_waits_for_a_promise_and_is_not_sent_again() {
     let mut machine = Machine::attached();
-    let large = message(b'B', &vec![7; 4 * WINDOW_BYTES]);
+    let large = message(b'B', &vec![7; 10 * WINDOW_BYTES]);
     machine.ask(&large[..1000]);
     assert_eq!(Command::decode(machine.buffers.to_compute[0], &[]), Some(Command::Stay));
     assert_eq!(machine.buffers.to_compute.len(), 5);
@@ -147,7 +175,7 @@ fn malformed_input_ends_the_session() {
     }
     for output in [
         checkpoint(1),
-        report(Report::Seal(&vec![0; 2 * MAX_STATE_FRAME_BYTES]))[..5].to_vec(),
+        report(Report::Seal(&vec![0; 10 * MAX_STATE_FRAME_BYTES]))[..5].to_vec(),
         [message(0xff, &[]), checkpoint(0)].concat(),
     ] {
         let mut machine = Machine::attached();
@@ -160,7 +188,7 @@ fn malformed_input_ends_the_session() {
 fn little_is_read_before_the_authentication() {
     let mut machine = Machine::default();
     machine.connected();
-    machine.ask(&message(b'p', &[0; 2 * MAX_WAITING_BYTES])[..MAX_WAITING_BYTES]);
+    machine.ask(&message(b'p', &[0; 10 * MAX_WAITING_BYTES])[..MAX_WAITING_BYTES]);
     assert!(!machine.wants_client_input() && machine.buffers.to_compute.is_empty());
     machine.answer(&message(b'R', &[0, 0, 0, 3]));
     assert!(machine.has_told("08P01"));
@@ -192,13 +220,13 @@ fn a_request_in_doubt_is_never_reported_as_failed() {
 fn sessions_beyond_the_memory_are_pinned() {
     let limits = Limits { hold_timeout: Duration::ZERO, state_bytes: 250_000 };
     let sessions = Sessions::new(Arc::new(|| Arc::from("")), limits);
-    let mut all: Vec<_> = (0..10).map(|_| (sessions.enter(), Machine::attached())).collect();
+    let mut all: Vec<_> = (0..25).map(|_| (sessions.enter(), Machine::attached())).collect();
     for (member, machine) in &mut all {
         machine.answer(&[report(Report::Entry(b"key", Some(&[0; 100_000]))), checkpoint(0)].concat());
         member.synchronize(machine);
     }
     let census = sessions.census();
-    assert_eq!((census.attached, census.pinned[MEMORY_PIN]), (2, 8));
+    assert_eq!((census.attached, census.pinned[MEMORY_PIN]), (2, 23));
     assert!(census.state_bytes <= limits.state_bytes);
     all[9].1.disconnected();
     assert!(all[9].1.has_told("57P01"));

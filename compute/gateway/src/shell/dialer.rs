@@ -41,6 +41,11 @@ impl Dialer for RouteDialer {
     type Stream = Box<dyn Transport>;
 
     fn dial(&self) -> BoxFuture<'_, io::Result<Upstream<Self::Stream>>> {
+        self.wanted.tried.lock().clear();
+        self.redial()
+    }
+
+    fn redial(&self) -> BoxFuture<'_, io::Result<Upstream<Self::Stream>>> {
         Box::pin(async move {
             let mut lease = self.routes.lease(&self.wanted).await;
             let report = lease.report.clone();

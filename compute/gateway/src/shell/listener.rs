@@ -146,7 +146,7 @@ impl Gateway {
                 };
                 let dialer = RouteDialer {
                     routes: self.routes.clone(),
-                    wanted: Wanted { branch: client.branch.clone(), is_reader: client.is_reader, instance },
+                    wanted: Wanted::new(&client.branch, client.is_reader, instance),
                     client: client.address,
                     may_be_trusted: client.may_be_trusted,
                 };

@@ -24,9 +24,18 @@ const DEFAULT_POOL: &str = "reads";
 
 /// The computes that a session may use.
 pub(super) struct Wanted {
-    pub branch: String,
-    pub is_reader: bool,
-    pub instance: Option<String>,
+    branch: String,
+    is_reader: bool,
+    instance: Option<String>,
+    /// The computes that the present search has tried, the latest last. A replica that refuses sessions has the fewest connections,
+    /// and would otherwise be chosen every time.
+    pub tried: Mutex<Vec<SocketAddr>>,
+}
+
+impl Wanted {
+    pub(super) fn new(branch: &str, is_reader: bool, instance: Option<String>) -> Wanted {
+        Wanted { branch: branch.to_owned(), is_reader, instance, tried: Mutex::default() }
+    }
 }
 
 /// The last reports of the computes, by their admin addresses.
@@ -71,6 +80,10 @@ impl Routes {
         let unheard = || Node { report: report.clone(), silent_ticks: LOST_TICKS, leases: BTreeMap::new() };
         let node = table.nodes.entry(source).or_insert_with(unheard);
         let is_news = node.report != report || node.is_lost();
+        // A machine that has restarted is its own successor, and knows nothing of its earlier connections.
+        if node.is_lost() && node.report.epoch.is_some() && node.report.epoch != report.epoch {
+            node.leases.clear();
+        }
         node.silent_ticks = 0;
         if is_news {
             let Report { address, branch, duty, epoch, .. } = &*report;
@@ -126,6 +139,9 @@ impl Routes {
             // The primary of `main` hosts the branches without an instance, and refuses the others.
             false => table.writer(&wanted.branch).or_else(|| table.writer(DEFAULT_BRANCH))?,
         };
+        let mut tried = wanted.tried.lock();
+        tried.retain(|earlier| *earlier != source);
+        tried.push(source);
         table.next_lease += 1;
         let id = table.next_lease;
         let node = table.nodes.get_mut(&source)?;
@@ -156,8 +172,11 @@ impl Table {
             (duty, _) => duty == Duty::Standby,
         };
         let nodes = self.present().filter(|(_, node)| node.report.branch == wanted.branch && fits(&node.report));
-        let best =
-            nodes.min_by_key(|(_, node)| (!node.is_sound(), node.report.duty == Duty::Standby, node.leases.len()));
+        let tried = wanted.tried.lock();
+        let best = nodes.min_by_key(|(source, node)| {
+            let turn = tried.iter().position(|earlier| earlier == *source);
+            (!node.is_sound(), turn, node.report.duty == Duty::Standby, node.leases.len())
+        });
         best.map(|(source, _)| *source)
     }
 

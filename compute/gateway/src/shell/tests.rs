@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_wire::gateway::acceptor::AcceptorConfig;
+use alluvium_wire::proxy_header;
 use futures::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -28,7 +29,7 @@ fn hear(routes: &Routes, report: Report) {
 }
 
 fn lease(routes: &Arc<Routes>, branch: &str, is_reader: bool, instance: Option<&str>) -> Lease {
-    let wanted = Wanted { branch: branch.to_owned(), is_reader, instance: instance.map(str::to_owned) };
+    let wanted = Wanted::new(branch, is_reader, instance.map(str::to_owned));
     routes.lease(&wanted).now_or_never().expect("there is a route")
 }
 
@@ -86,6 +87,29 @@ fn readers_share_the_pool_and_else_use_the_standby() {
     assert!(routes.forget_if_lost(first.report.address));
 }
 
+#[test]
+fn a_reader_that_is_turned_away_tries_each_compute_in_turn() {
+    let routes = Arc::new(Routes::default());
+    for (port, duty) in [(1, Duty::Standby), (2, Duty::Replica), (3, Duty::Replica)] {
+        hear(&routes, report(port, duty, None));
+    }
+    let wanted = Wanted::new("main", true, None);
+    let ports = [(); 5].map(|()| routes.lease(&wanted).now_or_never().unwrap().report.address.port());
+    assert_eq!(ports, [2, 3, 1, 2, 3]);
+}
+
+#[test]
+fn a_lost_primary_that_returns_is_cut_unless_it_has_kept_its_epoch() {
+    for (epoch, is_cut) in [(7, false), (8, true)] {
+        let routes = Arc::new(Routes::default());
+        hear(&routes, report(1, Duty::Primary, Some(7)));
+        let mut old = lease(&routes, "main", false, None);
+        (0..LOST_TICKS).for_each(|_| routes.tick());
+        hear(&routes, report(1, Duty::Primary, Some(epoch)));
+        assert_eq!(old.cut().now_or_never().is_some(), is_cut);
+    }
+}
+
 /// Starts a gateway for one session. Returns its address, and the port of its only compute.
 async fn start() -> std::io::Result<(SocketAddr, TcpListener)> {
     let limits = Limits { hold_timeout: Duration::from_secs(60), state_bytes: 1 << 20 };
@@ -109,7 +133,8 @@ async fn connections_beyond_the_limit_and_malformed_ones_are_refused() {
     let (address, compute) = start().await.unwrap();
     let _first = send(address, STARTUP).await.unwrap();
     let _attachment = compute.accept().await.unwrap();
-    for (packet, code) in [(STARTUP, "53300"), (b"\x7f\xff\xff\xff", "08P01")] {
+    let astray = [&proxy_header(address, "trial", false), STARTUP].concat();
+    for (packet, code) in [(STARTUP, "53300"), (&astray, "08004"), (b"\x7f\xff\xff\xff", "08P01")] {
         let mut answer = Vec::new();
         send(address, packet).await.unwrap().read_to_end(&mut answer).await.unwrap();
         assert!(String::from_utf8_lossy(&answer).contains(code), "{answer:?}");

@@ -636,6 +636,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     }
 
     fn complete(&mut self, tag: &str) {
+        self.note_tag(tag);
         self.tell_notices();
         backend::command_complete(&mut self.output, tag);
         self.note_end_of_answer();

@@ -44,7 +44,7 @@ pub struct AcceptorConfig {
     pub proxy_protocol: bool,
     /// The peers whose PROXY header gives the client's address.
     pub trusted_proxies: Vec<TrustedProxy>,
-    /// The domain below which a TLS server name selects a branch.
+    /// The domain below which a TLS server name selects a branch. It implies `requires_tls`.
     pub domain: Option<String>,
 }
 
@@ -128,11 +128,19 @@ impl Acceptor {
             Opening::Closed => return Ok(None),
             _ => return Err(startup::violation("unexpected request in place of a startup packet").into()),
         };
-        if self.config.requires_tls && !stream.is_encrypted() {
+        // With sslmode=prefer, a client that its branch has refused comes again without TLS. It would then reach `main`.
+        if (self.config.requires_tls || self.config.domain.is_some()) && !stream.is_encrypted() {
             let message = format!("role \"{}\" must connect with TLS: sslmode=require", startup.user);
             return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message).into());
         }
+        // As on a compute, a balancer's address admits only the branch in its header, unless that is `main`.
+        let proxied = origin.branch.filter(|proxied| proxied != DEFAULT_BRANCH);
         let option = branches::take_option(&mut startup);
+        let branch = choose_branch(self.config.domain.as_deref(), stream.server_name(), option)?;
+        if let Some(proxied) = proxied.filter(|proxied| *proxied != branch) {
+            let message = format!("the PROXY header names branch {proxied:?}, but the client selects {branch:?}");
+            return Err(SqlError::new(REJECTED, message).into());
+        }
         let instance = startup.settings.into_iter().rfind(|(name, _)| name.eq_ignore_ascii_case(INSTANCE_OPTION));
         let client = Client {
             address: origin.client,
@@ -140,7 +148,7 @@ impl Acceptor {
             encryption: stream.encryption(),
             binding: stream.binding().map(<[u8]>::to_vec),
             may_be_trusted: matches!(origin.channel, Channel::Native { may_be_trusted: true, .. }),
-            branch: choose_branch(self.config.domain.as_deref(), stream.server_name(), option)?,
+            branch,
             is_reader: is_read_port || instance.is_some(),
             startup: startup.packet,
         };
@@ -173,8 +181,8 @@ pub fn tune(socket: &TcpStream) -> io::Result<()> {
 /// Returns the branch that the server name or the option selects. A name outside of `domain` selects none.
 fn choose_branch(domain: Option<&str>, server_name: Option<&str>, option: Option<String>) -> Result<String, SqlError> {
     let named = domain.zip(server_name).and_then(|(domain, name)| {
-        let (label, rest) = name.split_once('.')?;
-        rest.trim_end_matches('.').eq_ignore_ascii_case(domain.trim_matches('.')).then_some(label)
+        let domain = domain.trim_matches('.').to_ascii_lowercase();
+        name.trim_end_matches('.').strip_suffix(&domain)?.strip_suffix('.')
     });
     match (named, option) {
         (Some(named), Some(option)) if named != option => {
@@ -196,6 +204,8 @@ mod tests {
             ("trial.db.example", None, Some("trial")),
             ("trial.db.example", Some("trial"), Some("trial")),
             ("trial.db.example", Some("main"), None),
+            ("x.trial.db.example.", None, Some("x.trial")),
+            ("otherdb.example", None, Some("main")),
             ("db.example", None, Some("main")),
             ("db.example", Some("trial"), Some("trial")),
             ("localhost", None, Some("main")),

@@ -28,6 +28,8 @@ pub(crate) struct Message {
     /// Whether ReadyForQuery follows `last_commit`.
     pub ends_request: bool,
     pub unnamed: Option<Unnamed>,
+    /// The reason for a pin that outlasts `last_commit`, and that only the connection knows.
+    pub pin: Option<&'static str>,
     /// Whether a commit has happened whose receipt has the answer.
     pub is_answered_in_log: bool,
     /// Whether a commit has happened whose receipt is partial.
@@ -86,8 +88,9 @@ impl ReceiptWriter for Journal {
             None => Outcome::Partial,
             Some(((tag, is_chained), (offset, output))) => {
                 notes.sealer.predict(&changes.entries, &mut reports);
-                if changes.pin != notes.pin {
-                    Report::Pin(changes.pin).encode(&mut reports);
+                let pin = changes.pin.or(message.pin);
+                if pin != notes.pin {
+                    Report::Pin(pin).encode(&mut reports);
                 }
                 Outcome::Answered(Answer {
                     offset: *offset,

@@ -18,6 +18,8 @@ use crate::backend;
 pub(crate) const MAX_ANSWER_BYTES: usize = 16 << 10;
 /// The command tag of COMMIT, which a flag stands for.
 pub(crate) const COMMIT_TAG: &str = "COMMIT";
+/// BindComplete and NoData, which precede the commit of a prepared COMMIT. A flag stands for them too.
+pub(super) const USUAL_OUTPUT: &[u8] = b"2\0\0\0\x04n\0\0\0\x04";
 
 const _: () = assert!(MAX_ANSWER_BYTES < MAX_RECEIPT_BYTES);
 
@@ -30,6 +32,7 @@ const HAS_REPORTS: u16 = 1 << 5;
 const HAS_UNNAMED: u16 = 1 << 6;
 const IS_CHAINED: u16 = 1 << 7;
 const IS_TOO_LARGE: u16 = 1 << 8;
+const HAS_USUAL_OUTPUT: u16 = 1 << 9;
 
 /// The record of one commit.
 pub(crate) struct Receipt<'a> {
@@ -94,9 +97,10 @@ impl<'a> Receipt<'a> {
             let outcome = if has(IS_TOO_LARGE) { Outcome::TooLarge } else { Outcome::Partial };
             return Some(Receipt { message, outcome });
         }
+        let implied_output = if has(HAS_USUAL_OUTPUT) { USUAL_OUTPUT } else { &[] };
         let answer = Answer {
             offset: fields.number()?,
-            output: if has(HAS_OUTPUT) { fields.bytes()? } else { &[] },
+            output: if has(HAS_OUTPUT) { fields.bytes()? } else { implied_output },
             tag: if has(HAS_OTHER_TAG) { Some(fields.text()?) } else { has(HAS_COMMIT_TAG).then_some(COMMIT_TAG) },
             reports: if has(HAS_REPORTS) { fields.bytes()? } else { &[] },
             ends_request: has(ENDS_REQUEST),
@@ -112,12 +116,17 @@ impl Answer<'_> {
         self.tag.filter(|tag| *tag != COMMIT_TAG)
     }
 
+    fn has_other_output(&self) -> bool {
+        !self.output.is_empty() && self.output != USUAL_OUTPUT
+    }
+
     fn flags(&self) -> u16 {
         let flags = [
             (ENDS_REQUEST, self.ends_request),
             (HAS_COMMIT_TAG, self.tag == Some(COMMIT_TAG)),
             (HAS_OTHER_TAG, self.other_tag().is_some()),
-            (HAS_OUTPUT, !self.output.is_empty()),
+            (HAS_OUTPUT, self.has_other_output()),
+            (HAS_USUAL_OUTPUT, self.output == USUAL_OUTPUT),
             (HAS_REPORTS, !self.reports.is_empty()),
             (HAS_UNNAMED, self.unnamed.is_some()),
             (IS_CHAINED, self.is_chained),
@@ -127,7 +136,7 @@ impl Answer<'_> {
 
     fn write(&self, out: &mut Writer<'_>) {
         out.number(self.offset);
-        if !self.output.is_empty() {
+        if self.has_other_output() {
             out.bytes(self.output);
         }
         if let Some(tag) = self.other_tag() {

@@ -7,7 +7,7 @@ use alluvium_base::store::MAX_RECEIPT_BYTES;
 use super::admission::unseal;
 use super::attachments::{Attachments, MAX_TERMINATED};
 use super::protocol::{Checkpoint, Client, Report, Resolve, Resume, header};
-use super::receipt::{Answer, COMMIT_TAG, MAX_ANSWER_BYTES, Outcome, Receipt, missing_output};
+use super::receipt::{Answer, COMMIT_TAG, MAX_ANSWER_BYTES, Outcome, Receipt, USUAL_OUTPUT, missing_output};
 use super::seal::{HEAD_KEY, Head, Sealer, client_hash};
 use super::transcript::Transcript;
 
@@ -73,10 +73,10 @@ fn only_the_unchanged_state_of_the_same_client_resumes() {
 fn only_the_latest_terminated_sessions_are_remembered() {
     let attachments = Attachments::default();
     let limit = MAX_TERMINATED as u64;
-    for session in 0..3 * limit {
+    for session in 0..10 * limit {
         attachments.register(session, session, Default::default()).handle.forbid_resume();
     }
-    assert!(!attachments.was_terminated(2 * limit - 1) && attachments.was_terminated(2 * limit));
+    assert!(!attachments.was_terminated(9 * limit - 1) && attachments.was_terminated(9 * limit));
 }
 
 fn answered(message: u64, offset: u64, output: &[u8]) -> Vec<u8> {
@@ -122,4 +122,12 @@ fn a_receipt_is_bounded_and_never_gives_a_truncated_answer() {
     let receipt = Receipt { message: 6, outcome: Outcome::Answered(Answer { reports, ..Answer::default() }) }.encode();
     assert!(receipt.len() <= MAX_RECEIPT_BYTES);
     assert_eq!(resolved(0, None, &[receipt]), "08007");
+}
+
+#[test]
+fn the_receipt_of_a_prepared_commit_implies_its_output() {
+    let receipt = answered(1_000_000, 10_000_000, USUAL_OUTPUT);
+    assert_eq!(receipt.len(), 9);
+    let output = missing_output(&Resolve { released: 10_000_000, ..Resolve::default() }, &[receipt]).unwrap();
+    assert!(output.starts_with(&[USUAL_OUTPUT, b"C"].concat()));
 }

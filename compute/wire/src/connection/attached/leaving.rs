@@ -14,12 +14,19 @@ use crate::gateway::protocol::Report;
 const LINGER: Duration = Duration::from_secs(1);
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
-    /// Whether the session is at an idle point, and has a reason to leave.
+    /// Whether the session can move unnoticed, and has a reason to leave.
     #[inline]
     pub(in crate::connection) fn must_detach(&self) -> bool {
         let Some(attachment) = &self.attachment else { return false };
-        if !attachment.is_at_checkpoint() || !attachment.checkpoint.phase.is_idle() || attachment.is_staying {
+        if !attachment.is_at_checkpoint() || attachment.is_staying {
             return false;
+        }
+        let phase = attachment.checkpoint.phase;
+        if !phase.is_idle() {
+            // Only a drain moves an empty block, because no timeout of a transaction runs while its session is parked.
+            return phase.can_begin_again()
+                && attachment.handle.is_asked(Leave::AtIdlePoint)
+                && !attachment.is_pinned();
         }
         // A resumed session runs at least one request, so that sessions which compete for slots make progress.
         let yields_slot =

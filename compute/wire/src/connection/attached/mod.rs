@@ -4,16 +4,20 @@
 //! that follow them. So a report must follow each answer from which the client can learn of a change.
 
 mod leaving;
+mod progress;
 mod recovery;
+#[cfg(test)]
+mod tests;
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_session::TransactionStatus;
+use alluvium_session::{Session, TransactionStatus};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, Sleep};
 
+use self::progress::Progress;
 use super::{Connection, End, Mode, violation};
 use crate::Hosted;
 use crate::gateway::admission::Attached;
@@ -40,6 +44,10 @@ pub(super) struct Attachment {
     window_bytes: usize,
     /// The number of the Parse message that has made the unnamed statement.
     unnamed_message: u64,
+    /// Whether that message, and the present one, are too large for the gateway to keep.
+    is_unnamed_large: bool,
+    is_message_large: bool,
+    progress: Progress,
     /// The number of the last message that must not run.
     refused_messages: u64,
     /// The phase of a request that an earlier compute has left unfinished, until the client is told.
@@ -67,7 +75,7 @@ impl Attachment {
     pub(super) async fn tick(attachment: &mut Option<Box<Attachment>>) {
         let Some(attachment) = attachment else { return std::future::pending().await };
         attachment.tick.as_mut().await;
-        attachment.tick.as_mut().reset(Instant::now() + attachment.park_after.clamp(MIN_TICK, MAX_TICK));
+        attachment.tick.as_mut().reset(Instant::now() + tick_interval(attachment.park_after));
     }
 
     pub(super) fn idle_time(&self) -> Duration {
@@ -76,6 +84,11 @@ impl Attachment {
 
     fn is_pinned(&self) -> bool {
         self.is_pinned_by_gateway || self.journal.notes.lock().pin.is_some()
+    }
+
+    /// Returns the reason for a pin if the session has an unnamed statement that the gateway lacks.
+    fn pin_of_unnamed(&self, session: &Session) -> Option<&'static str> {
+        (self.is_unnamed_large && session.unnamed_signature().is_some()).then_some("a large unnamed statement")
     }
 
     fn is_at_checkpoint(&self) -> bool {
@@ -98,6 +111,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             messages: 0,
             window_bytes: 0,
             unnamed_message: 0,
+            is_unnamed_large: false,
+            is_message_large: false,
+            progress: Progress::None,
             refused_messages: 0,
             unfinished: None,
             checkpoint: Checkpoint::default(),
@@ -109,7 +125,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             is_pinned_by_request: false,
             is_overdue: false,
             last_message: Instant::now(),
-            tick: Box::pin(tokio::time::sleep(park_after.clamp(MIN_TICK, MAX_TICK))),
+            tick: Box::pin(tokio::time::sleep(tick_interval(park_after))),
         }));
     }
 
@@ -128,6 +144,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             return Ok(());
         }
         self.begin_messages(1, size);
+        self.attachment().progress.note_message(frame_type);
         if self.attachment().unfinished.is_some() && frame_type != b'X' {
             bytes::Buf::advance(&mut self.input, size);
             Box::pin(self.fail_lost_message(frame_type)).await?;
@@ -166,6 +183,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let Some(attachment) = &mut self.attachment else { return };
         attachment.messages += count;
         attachment.window_bytes += size;
+        attachment.is_message_large = size > WINDOW_BYTES;
         attachment.is_staying = false;
         attachment.is_overdue = attachment.park_after.is_zero();
         attachment.journal.notes.lock().message = Message { number: attachment.messages, ..Message::default() };
@@ -206,6 +224,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     pub(super) fn note_unnamed_statement(&mut self) {
         if let Some(attachment) = &mut self.attachment {
             attachment.unnamed_message = attachment.messages;
+            attachment.is_unnamed_large = attachment.is_message_large;
+        }
+    }
+
+    /// Notes the command tag of a completed statement.
+    #[inline]
+    pub(super) fn note_tag(&mut self, tag: &str) {
+        if let Some(attachment) = &mut self.attachment {
+            attachment.progress.note_tag(tag);
         }
     }
 
@@ -217,6 +244,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         message.last_commit = last_commit();
         message.ends_request = ends_request;
         message.unnamed = self.unnamed(attachment);
+        message.pin = attachment.pin_of_unnamed(&self.session);
     }
 
     fn unnamed(&self, attachment: &Attachment) -> Option<Unnamed> {
@@ -232,6 +260,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
         let changes = self.session.export_changes();
         let pin = changes.pin.or(attachment.is_pinned_by_request.then_some("a partly committed request"));
+        let pin = pin.or(attachment.pin_of_unnamed(&self.session));
+        if pin != changes.pin {
+            self.session.context().activity.now.lock().pin = pin;
+        }
         let notes = &mut *attachment.journal.notes.lock();
         notes.sealer.report(&changes.entries, &mut self.output);
         if std::mem::replace(&mut notes.pin, pin) != pin {
@@ -245,8 +277,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         // The checkpoint shows the preceding answers to the client.
         self.limit_exception_to_blocks();
         let has_work = block == Block::None && self.session.has_unfinished_work();
+        let is_empty_block = block == Block::Open && attachment.progress == Progress::Begun;
         let phase = attachment.unfinished.unwrap_or(match self.mode {
-            Mode::Ready => Phase { block, is_unfinished: has_work, ..Phase::default() },
+            Mode::Ready => Phase { block, is_unfinished: has_work, is_empty_block, ..Phase::default() },
             Mode::SkipToSync => Phase { block, is_skipping: true, ..Phase::default() },
             Mode::CopyIn { simple, .. } => {
                 Phase { block, is_unfinished: true, is_simple_copy: simple, ..Phase::default() }
@@ -259,6 +292,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let unnamed = self.unnamed(attachment);
         let checkpoint = Checkpoint { messages: attachment.messages, phase, position, unnamed, unconfirmed };
         let attachment = self.attachment();
+        if phase.is_idle() {
+            attachment.progress = Progress::None;
+        }
         attachment.has_committed_part &= phase.is_unfinished;
         attachment.is_pinned_by_request = attachment.has_committed_part;
         // The checkpoint itself reports the block.
@@ -301,6 +337,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             self.report_checkpoint();
         }
     }
+}
+
+fn tick_interval(park_after: Duration) -> Duration {
+    park_after.clamp(MIN_TICK, MAX_TICK)
 }
 
 fn block_of(status: TransactionStatus) -> Block {

@@ -1,12 +1,14 @@
 //! The beginning of a resumed session: the phase in which its previous compute has left it, and the failure of lost work.
 
 use alluvium_base::error::Result;
-use alluvium_session::{SchedulingClass, lost_request};
+use alluvium_session::{SchedulingClass, Session, lost_request};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::progress::Progress;
 use crate::connection::{Connection, End, Mode, violation};
 use crate::frontend::{self, Frontend};
 use crate::gateway::protocol::Block;
+use crate::rows::Rows;
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Enters the phase of the session's last checkpoint. Returns false if the session is a new one.
@@ -21,6 +23,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         if phase.block != Block::None {
             let enter = || self.session.enter_lost_block(phase.block == Block::Failed);
             self.hooks.run(SchedulingClass::Normal, enter).await?;
+        }
+        if phase.can_begin_again() && self.hooks.run(SchedulingClass::Normal, || begin_again(&mut self.session)).await?
+        {
+            self.attachment().progress = Progress::Begun;
         }
         if phase.is_skipping {
             self.mode = Mode::SkipToSync;
@@ -64,4 +70,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
         self.fail_request(lost_request(), ends_request).await
     }
+}
+
+/// Replaces a lost block by a new one with the same modes. Returns false if none can begin, as on a replica beyond
+/// `alluvium.max_lag`. The block then stays lost, and its client gets 40001.
+fn begin_again(session: &mut Session) -> Result<bool> {
+    for statement in session.parse_script("ROLLBACK AND CHAIN")? {
+        let chained =
+            session.run_statement(statement).and_then(|_| session.fetch_simple(&mut Rows::new(&mut Vec::new())));
+        if chained.is_err() {
+            session.statement_failed();
+            return session.enter_lost_block(false).map(|()| false);
+        }
+        session.close_simple();
+    }
+    session.end_statement_group()?;
+    Ok(true)
 }

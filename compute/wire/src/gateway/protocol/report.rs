@@ -48,6 +48,8 @@ pub struct Phase {
     pub is_skipping: bool,
     /// The unfinished request is a COPY that a Query message has begun, so no Sync will end it.
     pub is_simple_copy: bool,
+    /// The open block had only run BEGIN at the checkpoint.
+    pub is_empty_block: bool,
 }
 
 /// The unnamed statement of a session. The gateway keeps its Parse message, which saves reporting the text of most queries.
@@ -178,9 +180,18 @@ impl Phase {
         self == Phase::default()
     }
 
+    /// Whether a successor can begin the open block again, unnoticed by the client.
+    pub fn can_begin_again(self) -> bool {
+        self == Phase { block: Block::Open, is_empty_block: true, ..Phase::default() }
+    }
+
     fn code(self) -> u8 {
-        let Phase { block, is_unfinished, is_skipping, is_simple_copy } = self;
-        block as u8 | u8::from(is_unfinished) << 2 | u8::from(is_skipping) << 3 | u8::from(is_simple_copy) << 4
+        let Phase { block, is_unfinished, is_skipping, is_simple_copy, is_empty_block } = self;
+        block as u8
+            | u8::from(is_unfinished) << 2
+            | u8::from(is_skipping) << 3
+            | u8::from(is_simple_copy) << 4
+            | u8::from(is_empty_block) << 5
     }
 
     fn of_code(code: u8) -> Option<Phase> {
@@ -190,6 +201,7 @@ impl Phase {
             is_unfinished: has(2),
             is_skipping: has(3),
             is_simple_copy: has(4),
+            is_empty_block: has(5),
         })
     }
 }
