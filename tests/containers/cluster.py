@@ -11,6 +11,8 @@ from .clients import Clients
 from .engine import Failure, run, wait_for
 
 LOG_NODES = ["log1", "log2", "log3"]
+# For each gateway, the name of its port for writes.
+GATEWAYS = {"gateway1": "write", "gateway2": "second_write"}
 
 
 class Cluster(Clients):
@@ -51,7 +53,7 @@ class Cluster(Clients):
         wait_for("a primary and its standby", lambda: self.api("clusters/main/instances/primary")["state"] == "READY")
         for service in LOG_NODES:
             wait_for(f"{service} to be ready", lambda: self.health(service, "/readyz"))
-        for port in ("write", "second_write"):
+        for port in GATEWAYS.values():
             wait_for(f"the {port} address", lambda: self.sql("SELECT 1", port))
 
     def read_token(self):

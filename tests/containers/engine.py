@@ -251,8 +251,9 @@ class Engine:
     def postgres_stand_in(self):
         """An image of this machine's PostgreSQL 15, with the role `postgres` of the published one."""
         root, home = self.directory / "postgres", Path("/usr/lib/postgresql/15")
+        # The JIT provider would need LLVM. Without the provider, the server interprets all expressions.
         for tree in (home / "lib", Path("/usr/share/postgresql/15"), Path("/usr/share/zoneinfo")):
-            shutil.copytree(tree, root / tree.relative_to("/"), symlinks=True, ignore=shutil.ignore_patterns("bitcode"))
+            shutil.copytree(tree, root / tree.relative_to("/"), symlinks=True, ignore=shutil.ignore_patterns("bitcode", "llvmjit*"))
         (root / "etc").mkdir()
         (root / "etc/passwd").write_text("postgres:x:999:999::/tmp:/bin/sh\n")
         # The server finds its other files relative to its own path.

@@ -5,7 +5,7 @@ import re
 import time
 
 from .clients import Writer
-from .cluster import LOG_NODES
+from .cluster import GATEWAYS, LOG_NODES
 from .engine import Failure, program, run, succeeds, wait_for
 
 
@@ -73,11 +73,18 @@ def rotation(cluster, options):
     return f"{re.search(r'all [0-9]+ processes', printed)[0]} have the new token; {verify(writer, options)}"
 
 
+def replace(cluster, service):
+    """Replaces a container of the old image with one of the new image."""
+    cluster.old_services.remove(service)
+    cluster.write_override(None)
+    cluster.compose("up", "--detach", "--no-build", "--no-deps", "--force-recreate", service)
+
+
 def upgrade(cluster, options):
-    """A rolling upgrade from --old-binary, in the documented order, loses nothing and pauses writes only briefly."""
+    """A rolling upgrade from --old-binary, in the documented order, causes no error and pauses writes only briefly."""
     ours = [name for name, service in cluster.services.items() if service["image"] == cluster.images["alluvium"]]
     order = [name for tier in ("log", "pages", "compactor", "cache", "compute", "control") for name in sorted(ours) if name.startswith(tier)]
-    cluster.is_reusable, cluster.old_services = False, set(order)
+    cluster.is_reusable, cluster.old_services = False, {*order, *GATEWAYS}
     try:
         cluster.start()
         with Writer(cluster) as writer:
@@ -89,13 +96,17 @@ def upgrade(cluster, options):
             for service in order:
                 writer.wait_for_progress()
                 steps[time.monotonic()] = service
-                cluster.old_services.remove(service)
-                cluster.write_override(None)
-                cluster.compose("up", "--detach", "--no-build", "--no-deps", "--force-recreate", service)
+                replace(cluster, service)
                 if service != "control":
                     route = "/readyz" if service in LOG_NODES or service.startswith("compute") else "/healthz"
                     wait_for(f"{service} to be ready", lambda: cluster.health(service, route))
             writer.wait_for_progress()
+        expect(not writer.errors, f"the client has seen errors: {writer.errors[:3]}")
+        # Sessions do not survive their gateway, so the writer has stopped by now.
+        for service, port in GATEWAYS.items():
+            replace(cluster, service)
+            wait_for(f"{service} to be ready", lambda: cluster.ctl("health", "/readyz", "--api", f"http://{service}:8432"))
+            cluster.sql("SELECT 1", port)
     finally:
         cluster.old_services = set()
 
@@ -105,4 +116,4 @@ def upgrade(cluster, options):
     wait_for("all processes to report their version", all_report)
     _, resumed = max(itertools.pairwise(writer.acknowledged.values()), key=lambda pair: pair[1] - pair[0])
     slowest = [service for begun, service in steps.items() if begun < resumed] or ["none"]
-    return f"{len(order)} processes replaced; {verify(writer, options, f' (at {slowest[-1]})')}"
+    return f"{len(order) + len(GATEWAYS)} processes replaced; {verify(writer, options, f' (at {slowest[-1]})')}"
