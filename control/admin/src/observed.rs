@@ -11,8 +11,8 @@ use alluvium_cluster::health::damage::Affected;
 use alluvium_compute::{Compute, Ownership};
 use alluvium_control::admin::ErrorBody;
 use alluvium_control::console::{
-    Interval, Lock, Question, ScanCounts, Session, Sessions, Signal, Table, TableColumn, TableFilter, TableIndex,
-    Tables, statement_text, time_text,
+    Interval, Lock, Question, ScanCounts, SchemaChangeProgress, Session, Sessions, Signal, Table, TableColumn,
+    TableFilter, TableIndex, Tables, statement_text, time_text,
 };
 use alluvium_inspection::IndexSize;
 use alluvium_monitoring::activity::{ActivityState, SessionActivity};
@@ -164,6 +164,15 @@ impl Observed {
             start_time: time_text((session.started_us + shell::POSTGRES_EPOCH_US).unsigned_abs()),
             statement_seconds: seconds_since(now.query_started_us),
             transaction_seconds: now.transaction_started_us.map(seconds_since),
+            schema_change: self.server.catalogs.schema_changes().of(session.process).map(|change| {
+                SchemaChangeProgress {
+                    method: change.method.to_owned(),
+                    phase: change.phase.name().to_owned(),
+                    rows_done: change.rows_done(),
+                    rows_total: change.rows_total(),
+                    phase_seconds_left: change.time_left_us(now_us).map(|left_us| left_us as f64 / 1e6),
+                }
+            }),
         }
     }
 

@@ -15,12 +15,19 @@ function interrupt(session, verb, label, text) {
   return action(label, () => ask({ title, text, fields: [h("pre.statement", session.statement)], confirm, danger: true, run }));
 }
 
+function progress({ method, phase, rowsDone, rowsTotal, phaseSecondsLeft }) {
+  const rows = rowsDone !== undefined && rowsTotal !== undefined && `${count(rowsDone)} of ${count(rowsTotal)} rows`;
+  const left = phaseSecondsLeft !== undefined && `about ${duration(phaseSecondsLeft)} left in this phase`;
+  return h("small", [`${method}: ${phase}`, rows, left].filter(Boolean).join(", "));
+}
+
 function state(session, all) {
   const blocked = all.filter(other => other.node === session.node && other.blockedBy.includes(session.pid));
   const own = isWaiting(session) ? badge("bad.dot", `waits for ${session.blockedBy.join(", ")}`)
     : session.wait ? badge("good.dot", session.wait === "CPU" ? "running" : `waits: ${session.wait}`)
     : badge(holdsTransaction(session) ? "warn.dot" : "plain.dot", session.state);
-  return [own, blocked.length > 0 && h("small", `blocks ${blocked.map(other => other.pid).join(", ")}`)];
+  const change = session.schemaChange && progress(session.schemaChange);
+  return [own, change, blocked.length > 0 && h("small", `blocks ${blocked.map(other => other.pid).join(", ")}`)];
 }
 
 const gatewayColumns = [

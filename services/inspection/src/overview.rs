@@ -184,6 +184,9 @@ pub fn table_structure(server: &Server, database: &str, table: u32) -> Result<Op
             if key.descending { name + " DESC" } else { name }
         };
         let keys = index.columns.iter().map(key).collect::<Vec<_>>().join(", ");
+        if index.primary {
+            return (index.oid, format!("PRIMARY KEY ({keys})"));
+        }
         let unique = if index.unique { "UNIQUE " } else { "" };
         let method = index.method.name();
         let partial = if index.predicate.is_some() { " WHERE …" } else { "" };

@@ -75,6 +75,8 @@ pub struct Interrupt {
     deadlock_timeout_ms: AtomicU64,
     /// The setting `log_lock_waits`.
     logs_lock_waits: AtomicBool,
+    /// Whether the session is the victim of any deadlock that its lock waits are part of.
+    loses_deadlocks: AtomicBool,
     waker: Mutex<Option<Box<dyn Fn() + Send>>>,
     /// Wakes the session while it waits for its client.
     idle_waker: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -104,6 +106,7 @@ impl Default for Interrupt {
             // Most lock waits are over by then.
             deadlock_timeout_ms: AtomicU64::new(20),
             logs_lock_waits: AtomicBool::new(false),
+            loses_deadlocks: AtomicBool::new(false),
             waker: Mutex::new(None),
             idle_waker: OnceLock::new(),
             observer: OnceLock::new(),
@@ -373,6 +376,24 @@ impl Interrupt {
     /// Returns whether a wait for a lock is logged when it outlasts deadlock_timeout.
     pub fn logs_lock_waits(&self) -> bool {
         self.logs_lock_waits.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the session is inside [`Interrupt::losing_deadlocks`].
+    pub fn loses_deadlocks(&self) -> bool {
+        self.loses_deadlocks.load(Ordering::Relaxed)
+    }
+
+    /// Calls `run`. If one of its lock waits is part of a deadlock, that wait fails with 40P01, whichever session
+    /// finds the cycle. Calls may nest.
+    pub fn losing_deadlocks<T>(&self, run: impl FnOnce() -> T) -> T {
+        struct Restore<'a>(&'a AtomicBool, bool);
+        impl Drop for Restore<'_> {
+            fn drop(&mut self) {
+                self.0.store(self.1, Ordering::Relaxed);
+            }
+        }
+        let _restore = Restore(&self.loses_deadlocks, self.loses_deadlocks.swap(true, Ordering::Relaxed));
+        run()
     }
 
     /// Sets `log_lock_waits`.

@@ -29,7 +29,7 @@ use super::persistence::counter::LargeObjectOids;
 use super::persistence::object::{Object, ObjectKey, decode_row};
 use super::persistence::transaction_number::TransactionNumbers;
 use super::relations::analyses::Analyses;
-use super::relations::progress::IndexBuilds;
+use super::relations::progress::SchemaChanges;
 use super::relations::sequence::Sequences;
 use super::snapshot::footprint::Charge;
 use super::snapshot::older_snapshot::SnapshotTables;
@@ -62,7 +62,7 @@ pub struct CatalogManager {
     abandoned_states: AbandonedStates,
     sequences: Sequences,
     transactions: TransactionNumbers,
-    index_builds: IndexBuilds,
+    schema_changes: SchemaChanges,
     analyses: Analyses,
     temporary: TemporaryRegistry,
 }
@@ -201,7 +201,7 @@ impl CatalogManager {
             large_object_oids: LargeObjectOids::default(),
             sequences: Sequences::new(),
             transactions: TransactionNumbers::default(),
-            index_builds: IndexBuilds::default(),
+            schema_changes: SchemaChanges::default(),
             analyses: Analyses::default(),
             sequence_states: Mutex::default(),
             abandoned_states: AbandonedStates::default(),
@@ -217,9 +217,9 @@ impl CatalogManager {
         &self.store
     }
 
-    /// The index builds that are running.
-    pub fn index_builds(&self) -> &IndexBuilds {
-        &self.index_builds
+    /// The schema changes that are running.
+    pub fn schema_changes(&self) -> &SchemaChanges {
+        &self.schema_changes
     }
 
     /// Returns the record of the ANALYZE runs on each table.

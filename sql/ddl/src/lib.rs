@@ -14,9 +14,10 @@
 //! - A copy of a template database has the template's OIDs, and new trees and sequence states
 //!   (`sql/ddl/src/databases/template.rs`). An OID therefore identifies an object only within its database, and table locks take
 //!   their key from `Catalog::lock_key`.
-//! - CREATE INDEX CONCURRENTLY loads a provisional tree and catches up; only its last round blocks writers
-//!   (`sql/ddl/src/indexes/online_index.rs`). The tree of pending frees lists that tree until the catalog does, so a failure
-//!   leaves no invalid index, unless overlapping writers had to take it over (`sql/ddl/src/indexes/handover.rs`).
+//! - An action of a schema change submits its work on existing rows, and may be run more than once (`sql/ddl/src/online/mod.rs`).
+//! - Online work fills provisional trees. The tree of pending frees lists them until the catalog does, so a failure leaves nothing.
+//!   Only CREATE INDEX CONCURRENTLY can leave an invalid index, if overlapping writers had to take it over
+//!   (`sql/ddl/src/indexes/handover.rs`).
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
@@ -29,6 +30,7 @@ mod constraints;
 mod databases;
 mod drop;
 mod indexes;
+mod online;
 mod replication;
 mod routines;
 mod security;
@@ -74,6 +76,7 @@ pub use self::maintenance::automatic::{Gathered, gather_statistics, lacks_statis
 pub use self::maintenance::fingerprint::{estimate_changed_share, estimate_rows};
 pub use self::maintenance::forbidden_in_block;
 pub use self::maintenance::restore::change_statistics;
+pub use self::online::describe::{PassSummary, SchemaChange, describe_change};
 pub use self::replication::statements::is_replicable;
 pub use self::replication::subscription::{SubscriptionSteps, update_subscription};
 pub use self::security::large_object::provide_large_objects;
@@ -173,10 +176,7 @@ fn run(
     journal: Option<&RefCell<Journal>>,
     context: &DdlContext<'_>,
 ) -> Result<CommandTag> {
-    let read_only = || {
-        let message = format!("cannot execute {} in a read-only transaction", statement.tag());
-        SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message)
-    };
+    let read_only = || read_only_error(statement);
     let runs_read_only = match context.manager.store().is_standby() {
         true => tables::temporary::may_be_temporary(statement),
         false => maintenance::is_plain_vacuum(statement),
@@ -203,13 +203,20 @@ fn run(
             owner_search_path: None,
             deferred_rechecks: None,
             tables_with_virtual_columns: Vec::new(),
+            requests: Default::default(),
+            has_fixed_snapshot: false,
         };
-        let tag = dispatch_and_collect(statement, &mut inner)?;
+        let tag = inner.run_statement(statement)?;
         inner.lock_published_tables(statement, &work.catalog)?;
         inner.capture_statement(statement, &work.catalog)?;
         inner.protect_other_sessions(statement, &work.catalog).map(|()| tag)
     })
     .map_err(|error| if error.fields().message == tables::temporary::NEEDS_PRIMARY { read_only() } else { error })
+}
+
+fn read_only_error(statement: &Ddl) -> SqlError {
+    let message = format!("cannot execute {} in a read-only transaction", statement.tag());
+    SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message)
 }
 
 /// The WHERE clause of COPY FROM, over a row of the table. Generated columns have no value yet.

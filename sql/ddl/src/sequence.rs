@@ -366,6 +366,7 @@ impl DdlTransaction<'_> {
         spec: &SequenceSpec,
         restart: Option<Option<i64>>,
     ) -> Result<()> {
+        self.prepare_sequence_change(sequence.oid)?;
         self.lock(sequence.oid, TableLockMode::ShareRowExclusive)?;
         self.refresh()?;
         let newest = self.catalog.sequence(sequence.oid).cloned();

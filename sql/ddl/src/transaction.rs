@@ -17,6 +17,7 @@ use alluvium_syntax::ast::{self, RoleSpec, TypeName};
 use alluvium_types::DataType;
 use alluvium_types::text::MAX_NAME_BYTES;
 
+use super::online::submit::Requests;
 use super::replication::statements::Outcome;
 use super::tables::temporary::Reach;
 use super::trigger::event::journal::Journal;
@@ -43,6 +44,10 @@ pub(super) struct DdlTransaction<'a> {
     pub deferred_rechecks: Option<super::tables::retyped::Rechecks>,
     /// The tables with virtual columns whose descriptors the statement has written.
     pub tables_with_virtual_columns: Vec<Oid>,
+    /// The work on existing rows that the statement has asked for.
+    pub requests: Requests,
+    /// Whether all steps read one snapshot, as those of a catch-up round must.
+    pub has_fixed_snapshot: bool,
 }
 
 /// The currently open storage-level statement. A DDL statement runs as a series of these steps. It is `None` if
@@ -101,6 +106,8 @@ impl<'a> DdlTransaction<'a> {
             owner_search_path: None,
             deferred_rechecks: None,
             tables_with_virtual_columns: Vec::new(),
+            requests: Requests::default(),
+            has_fixed_snapshot: false,
         })
     }
 
@@ -119,23 +126,30 @@ impl<'a> DdlTransaction<'a> {
     pub fn next_step_at_newest(&self) -> Result<()> {
         // Every snapshot has the newest rows of temporary tables, so they need no wait for the commits of others.
         let is_local = self.reach.get() == Reach::Temporary;
-        self.next_step(if is_local { StatementMode::Write } else { StatementMode::WriteAtNewest })
+        self.next_step(if is_local || self.has_fixed_snapshot {
+            StatementMode::Write
+        } else {
+            StatementMode::WriteAtNewest
+        })
     }
 
     /// Starts a new storage-level statement that sees all of this transaction's writes so far.
     pub fn next_step(&self, mode: StatementMode) -> Result<()> {
-        if let Some(ended) = self.step.take() {
-            ended.finish();
-        }
+        self.end_step();
         self.step.replace(Some(self.context.transaction.begin(mode)?));
         Ok(())
     }
 
-    /// Runs nested statements while no storage-level statement is open, and then reads the catalog again.
-    pub fn between_steps(&mut self, run: impl FnOnce() -> Result<()>) -> Result<()> {
+    /// Completes the open storage-level statement. The caller must start the next one.
+    pub fn end_step(&self) {
         if let Some(ended) = self.step.take() {
             ended.finish();
         }
+    }
+
+    /// Runs nested statements while no storage-level statement is open, and then reads the catalog again.
+    pub fn between_steps(&mut self, run: impl FnOnce() -> Result<()>) -> Result<()> {
+        self.end_step();
         run()?;
         self.next_step(StatementMode::Write)?;
         self.refresh()
@@ -299,15 +313,14 @@ impl<'a> DdlTransaction<'a> {
             let only_uses = matches!(mode, TableLockMode::AccessShare | TableLockMode::ShareUpdateExclusive);
             return if only_uses || is_temporary_oid(oid) { Ok(()) } else { self.require_primary() };
         }
-        self.context.transaction.lock_table(self.catalog.lock_key(oid), mode, WaitPolicy::Block)?;
-        Ok(())
+        self.lock_now(oid, self.requests.note_lock(oid, mode))
     }
 
     /// Locks a name that is to be taken, and reads the catalog again: two sessions creating the same name
     /// wait for each other. `space` is the schema, or 0 for databases and roles.
     pub fn lock_name(&mut self, space: Oid, name: &str) -> Result<()> {
         self.note_target(space);
-        if is_temporary_oid(space) || self.is_on_replica() {
+        if is_temporary_oid(space) || self.is_on_replica() || self.requests.is_rehearsal() {
             return self.refresh();
         }
         let mut key = vec![u8::MAX];

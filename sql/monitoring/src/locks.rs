@@ -64,7 +64,8 @@ pub fn lock_entry(lock: &LockStatus, catalogs: &[std::sync::Arc<Catalog>]) -> Lo
     }
 }
 
-fn mode_name(mode: TableLockMode) -> &'static str {
+/// The name of a mode in `pg_locks`.
+pub fn mode_name(mode: TableLockMode) -> &'static str {
     match mode {
         TableLockMode::AccessShare => "AccessShareLock",
         TableLockMode::RowShare => "RowShareLock",

@@ -117,6 +117,12 @@ const OWN: &[Definition] = &[
         "Whether large queries use the columnar engine: never, when a columnar copy is ready, or always, building \
          the copy first if needed.",
     ),
+    user(
+        "alluvium.ddl_max_pause",
+        integer(1, MAX_INTEGER, Unit::Milliseconds),
+        "1000",
+        "Longest time for which one attempt of DDL to lock a large table may hold up other sessions.",
+    ),
     superuser(user(
         DDL_OWNER,
         Kind::Text,
@@ -134,6 +140,19 @@ const OWN: &[Definition] = &[
     timeout(
         "alluvium.max_lag",
         "Maximum replication lag on a read replica; transactions fail beyond it. 0 disables the limit.",
+    ),
+    user(
+        "alluvium.online_ddl",
+        Kind::Enum(&["off", "on", "require"]),
+        "on",
+        "Whether DDL on large tables works beside readers and writers: never, where possible, or always, refusing \
+         a statement that cannot.",
+    ),
+    user(
+        "alluvium.online_ddl_min_rows",
+        integer(0, MAX_INTEGER, Unit::None),
+        "10000",
+        "Estimated number of rows from which DDL treats a table as large. With 0, every permanent table is large.",
     ),
     superuser(user(
         "alluvium.publish_ddl",
@@ -398,6 +417,9 @@ const OWN: &[Definition] = &[
 /// The settings that affect no plan. Sessions that differ only in these settings share their plans. Every other setting
 /// is assumed to affect plans.
 const UNREAD_BY_PLANNING: &[&str] = &[
+    "alluvium.ddl_max_pause",
+    "alluvium.online_ddl",
+    "alluvium.online_ddl_min_rows",
     "application_name",
     "client_min_messages",
     "deadlock_timeout",

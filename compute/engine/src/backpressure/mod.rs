@@ -19,6 +19,7 @@
 //! early, as what is committed is committed. Reading pays nothing, ever.
 
 pub(crate) mod control;
+mod slowed_trees;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +32,7 @@ use alluvium_base::supervision::{LOG_DEBT_BYTES, check_interrupt};
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 
+use self::slowed_trees::SlowedTrees;
 use crate::blocking::{INTERRUPT_POLL, blocking};
 use crate::threads;
 
@@ -39,6 +41,9 @@ const LONGEST_COMMIT_DELAY: Duration = Duration::from_secs(1);
 /// The shortest backpressure pause, below which the overhead exceeds the pause itself. Shorter delays are accumulated,
 /// and the thread that reaches this sum pauses.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
+/// The factor by which a byte of background work is delayed more than others. The lag then settles where other writers
+/// feel only this fraction of the delay.
+const BACKGROUND_WEIGHT: u64 = 16;
 
 /// The lag limits of the log's consumers, in bytes. Throttling of writers begins at a quarter of a limit. Zero disables
 /// a limit.
@@ -70,6 +75,11 @@ pub(crate) fn charge(bytes: u64) {
     LOG_DEBT_BYTES.with(|debt| debt.set(debt.get().saturating_add(bytes)));
 }
 
+/// Counts this thread's debt as that of background work. The caller must pay it next.
+pub(crate) fn charge_as_background() {
+    LOG_DEBT_BYTES.with(|debt| debt.set(debt.get().saturating_mul(BACKGROUND_WEIGHT)));
+}
+
 /// The throttle that slows writers gradually while a consumer of the log lags.
 #[derive(Default)]
 pub(crate) struct Backpressure {
@@ -78,6 +88,7 @@ pub(crate) struct Backpressure {
     /// The running total of the delays that were too short for a pause of their own, in nanoseconds.
     gathered_ns: AtomicU64,
     limits: Mutex<Vec<LogLimit>>,
+    slowed: SlowedTrees,
     delayed_us: AtomicU64,
     delays: AtomicU64,
 }

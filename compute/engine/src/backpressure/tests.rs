@@ -144,3 +144,31 @@ fn a_cancel_ends_a_load_with_an_error_and_a_commit_without() {
     backpressure.pay_commit();
     assert_eq!(delayed_us(&backpressure) - before_us, LONGEST_COMMIT_DELAY.as_micros() as u64);
 }
+
+#[test]
+fn background_work_pays_more_for_a_byte() {
+    let backpressure = backpressure(1_000_000);
+    charge(1000);
+    super::charge_as_background();
+    backpressure.pay().unwrap();
+    assert_eq!(delayed_us(&backpressure), 16_000);
+}
+
+#[test]
+fn the_writers_of_a_slowed_tree_pay_for_their_rows_until_that_ends() {
+    let backpressure = backpressure(0);
+    let tree = |number| alluvium_storage::TreeId(alluvium_storage::PageNo(number));
+    let pay = || backpressure.pay_for_trees([(tree(7), 100), (tree(8), 1000)].into_iter());
+    backpressure.slow_writers(tree(7), 2);
+    pay();
+    assert_eq!(delayed_us(&backpressure), 6400);
+    backpressure.slow_writers(tree(7), u32::MAX);
+    std::thread::scope(|scope| {
+        scope.spawn(pay);
+        while delayed_us(&backpressure) == 6400 {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        backpressure.slow_writers(tree(7), 0);
+    });
+    assert!(delayed_us(&backpressure) < 60_000_000);
+}

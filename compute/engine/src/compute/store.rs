@@ -117,8 +117,8 @@ impl ImmediateRows for Compute {
 }
 
 impl TreeStatus for Compute {
-    fn last_key(&self, tree: TreeId) -> Result<Option<Bytes>> {
-        self.engine.sequencer.last_key(tree)?.wait_until_visible(&*self.engine)
+    fn last_key_below(&self, tree: TreeId, end: Option<&[u8]>) -> Result<Option<Bytes>> {
+        self.engine.sequencer.last_key_below(tree, end)?.wait_until_visible(&*self.engine)
     }
 
     fn is_freed(&self, tree: TreeId) -> Result<bool> {
@@ -305,7 +305,11 @@ impl OnlineDdl for Compute {
     }
 
     fn pausing_writers(&self, tables: &[u64], lock: &mut dyn FnMut() -> Result<bool>) -> Result<bool> {
-        self.engine.writer_pauses.while_paused(tables, lock)
+        self.engine.writer_pauses.while_paused(tables, false, lock)
+    }
+
+    fn slow_writers(&self, tree: TreeId, level: u32) {
+        self.engine.backpressure.slow_writers(tree, level);
     }
 }
 

@@ -44,7 +44,7 @@ impl LockTable {
         let mut waits = self.waits.lock();
         let session = start.owner.session();
         let lock_of = |name: LockName| shards[self.shard_index(name)].get(&name);
-        let Some(path) = cycle(session, &waits, &lock_of, Edges::Holders) else {
+        let Some(mut path) = cycle(session, &waits, &lock_of, Edges::Holders) else {
             let Some(path) = cycle(session, &waits, &lock_of, Edges::HoldersAndQueues) else { return Search::NoCycle };
             let mut requests = path.into_iter().rev().filter_map(|edge| waits.get(&edge.waiter));
             let is_admitted = |(name, waiter): &&(LockName, Arc<Waiter>)| {
@@ -60,14 +60,20 @@ impl LockTable {
             }
             return Search::Again;
         };
-        waits.remove(&session);
+        let loses = |edge: &Edge| waits.get(&edge.waiter).is_some_and(|(_, waiter)| waiter.loses_deadlocks);
+        // The path begins at the searching session, which is the victim unless another one has volunteered.
+        let place = path.iter().position(loses).unwrap_or(0);
+        path.rotate_left(place);
+        let victim = waits.remove(&path[0].waiter);
+        drop(waits);
         self.deadlocks.fetch_add(1, Ordering::Relaxed);
         let detail: Vec<String> = path.iter().map(Edge::describe).collect();
-        Search::Deadlock(
-            SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
-                .with_detail(detail.join("\n"))
-                .with_hint("See server log for query details."),
-        )
+        let error = SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
+            .with_detail(detail.join("\n"))
+            .with_hint("See server log for query details.");
+        let Some((_, other)) = victim.filter(|_| place > 0) else { return Search::Deadlock(error) };
+        other.defeat(error);
+        Search::Again
     }
 
     /// Returns whether `goal` is reachable from itself by following edges from a lock to the locks that its holders

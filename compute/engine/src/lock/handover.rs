@@ -69,9 +69,10 @@ impl LockTable {
         owner: OwnerId,
         name: LockName,
         modes: LockModes,
+        limit: Option<Duration>,
         interrupt: &Interrupt,
     ) -> Result<Observed<()>> {
-        self.wait_for_holders(owner, name, modes, interrupt)?;
+        self.wait_for_holders(owner, name, modes, limit, interrupt)?;
         Ok(Observed::read((), self.commit_lsns.released_at(name, modes)))
     }
 

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -38,8 +38,8 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 pub(super) enum Search {
     /// The waiter is in no cycle, and need not search again.
     NoCycle,
-    /// The deadlock search must be repeated. It found a cycle through a wait queue, and that cycle or another may
-    /// remain.
+    /// The deadlock search must be repeated. It found a cycle through a wait queue or with another victim, and a
+    /// cycle may remain.
     Again,
     /// The waiter is the victim.
     Deadlock(SqlError),
@@ -85,6 +85,10 @@ pub(super) struct Waiter {
     /// The event that triggers the waiter's [`Recheck`], if it has one.
     recheck_after: Option<RecheckAfter>,
     is_recheck_due: AtomicBool,
+    /// Whether this waiter is the victim of any cycle through it.
+    pub(super) loses_deadlocks: bool,
+    /// The error of a deadlock that another waiter has found, and of which this one is the victim.
+    defeat: OnceLock<SqlError>,
 }
 
 /// The times at which a waiter has something to do.
@@ -166,14 +170,26 @@ impl Waiter {
             wake: Condvar::new(),
             recheck_after: None,
             is_recheck_due,
+            loses_deadlocks: false,
+            defeat: OnceLock::new(),
         }
     }
 
     /// Creates a waiter for a lock's queue. With `RecheckAfter::Handover` the first recheck is due immediately, because
     /// the lock may have changed holders just before the request.
-    fn queued(owner: OwnerId, modes: LockModes, recheck_after: Option<RecheckAfter>) -> Arc<Self> {
+    fn queued(
+        owner: OwnerId,
+        modes: LockModes,
+        recheck_after: Option<RecheckAfter>,
+        loses_deadlocks: bool,
+    ) -> Arc<Self> {
         let is_recheck_due = AtomicBool::new(recheck_after == Some(RecheckAfter::Handover));
-        Arc::new(Self { recheck_after, is_recheck_due, ..Self::without_recheck(owner, modes, WaitKind::Queued) })
+        Arc::new(Self {
+            recheck_after,
+            is_recheck_due,
+            loses_deadlocks,
+            ..Self::without_recheck(owner, modes, WaitKind::Queued)
+        })
     }
 
     /// Returns whether a later request for `modes` must wait behind this waiter.
@@ -189,6 +205,14 @@ impl Waiter {
             let _ordered = self.granted.lock();
             self.wake.notify_one();
         }
+    }
+
+    /// Makes the wait end with the error of a deadlock.
+    pub(super) fn defeat(&self, error: SqlError) {
+        self.defeat.get_or_init(|| error);
+        // The mutex orders the notification after the waiter's look at the error.
+        let _ordered = self.granted.lock();
+        self.wake.notify_one();
     }
 
     fn grant(&self) {
@@ -445,7 +469,8 @@ impl LockTable {
             for (stand_in, held) in spilled {
                 lock.hold(stand_in, held);
             }
-            let waiter = Waiter::queued(owner, modes, recheck.map(|recheck| recheck.after));
+            let waiter =
+                Waiter::queued(owner, modes, recheck.map(|recheck| recheck.after), interrupt.loses_deadlocks());
             let queue = lock.queue.get_or_insert_with(Box::default);
             if lock.holders.iter().any(|(holder, _)| holder.is_same_session(owner)) {
                 queue.push_front(waiter.clone());
@@ -530,8 +555,8 @@ impl LockTable {
         patience: Duration,
         interrupt: &Interrupt,
     ) -> Result<bool> {
-        let waited =
-            self.enqueue_and_wait(name, modes, interrupt, |_| Waiter::new(owner, modes, WaitKind::Bounded(patience)));
+        let waited = self
+            .enqueue_and_wait(name, modes, None, interrupt, |_| Waiter::new(owner, modes, WaitKind::Bounded(patience)));
         match waited {
             Err(error) if error.state() == SqlState::LOCK_NOT_AVAILABLE => Ok(false),
             other => other.map(|()| true),
@@ -539,16 +564,19 @@ impl LockTable {
     }
 
     /// Waits until the present holders of a table's lock no longer conflict with `modes`. Errors as for [`LockTable::acquire`].
+    /// A `limit` replaces `lock_timeout`.
     pub(super) fn wait_for_holders(
         &self,
         owner: OwnerId,
         name: LockName,
         modes: LockModes,
+        limit: Option<Duration>,
         interrupt: &Interrupt,
     ) -> Result<()> {
-        self.enqueue_and_wait(name, modes, interrupt, |lock| {
+        self.enqueue_and_wait(name, modes, limit, interrupt, |lock| {
             let holders = Mutex::new(lock.conflicting_holders(owner, modes).collect());
-            Waiter::new(owner, modes, WaitKind::ForHolders(holders))
+            let waiter = Waiter::without_recheck(owner, modes, WaitKind::ForHolders(holders));
+            Arc::new(Waiter { loses_deadlocks: interrupt.loses_deadlocks(), ..waiter })
         })
     }
 
@@ -573,6 +601,7 @@ impl LockTable {
         &self,
         name: LockName,
         modes: LockModes,
+        limit: Option<Duration>,
         interrupt: &Interrupt,
         waiter: impl FnOnce(&Lock) -> Arc<Waiter>,
     ) -> Result<()> {
@@ -591,7 +620,9 @@ impl LockTable {
         if *waiter.granted.lock() {
             return Ok(());
         }
-        blocking(|| self.wait(name, &waiter, interrupt, &mut Deadlines::new(&waiter, interrupt))).map(drop)
+        let mut deadlines = Deadlines::new(&waiter, interrupt);
+        deadlines.gives_up = limit.map(|limit| deadlines.began + limit).or(deadlines.gives_up);
+        blocking(|| self.wait(name, &waiter, interrupt, &mut deadlines)).map(drop)
     }
 
     /// Waits until the lock is granted, or returns false when a [`Recheck`] is due.
@@ -626,7 +657,7 @@ impl LockTable {
             if waiter.is_recheck_due.load(Ordering::Acquire) {
                 return Ok(*granted);
             }
-            if !*granted && interrupt.check().is_ok() {
+            if !*granted && waiter.defeat.get().is_none() && interrupt.check().is_ok() {
                 threads::wait_for(&waiter.wake, &mut granted, deadlines.time_left());
             }
         }
@@ -650,6 +681,9 @@ impl LockTable {
         let give_up = |error: SqlError| if self.leave_queue(name, waiter) { Err(error) } else { Ok(true) };
         if let Err(interrupted) = interrupt.check() {
             return give_up(interrupted);
+        }
+        if let Some(deadlock) = waiter.defeat.get() {
+            return give_up(deadlock.clone()).inspect_err(|_| interrupt.usage.count_deadlock());
         }
         let now = Instant::now();
         if deadlines.gives_up.is_some_and(|at| now >= at) {

@@ -63,7 +63,7 @@ fn a_wait_for_no_holder_is_not_announced() {
     interrupt.set_observer(Box::new(|announcement| panic!("the session has announced {announcement:?}")));
     let name = LockName::table(1);
     take(&table, 1, name, LockModes::of(TableLockMode::AccessShare), WaitPolicy::Block).unwrap();
-    table.wait_for_holders(OwnerId(2), name, LockModes::of(TableLockMode::Share), &interrupt).unwrap();
+    table.wait_for_holders(OwnerId(2), name, LockModes::of(TableLockMode::Share), None, &interrupt).unwrap();
 }
 
 #[test]

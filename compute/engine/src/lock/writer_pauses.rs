@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::Result;
 use alluvium_base::interrupt::Wait;
+use alluvium_base::store::TableLockMode;
 use alluvium_base::supervision::check_interrupt;
 use parking_lot::{Condvar, Mutex};
 
@@ -18,13 +19,20 @@ use crate::threads;
 #[derive(Default)]
 pub(crate) struct WriterPauses {
     has_any: AtomicBool,
-    /// Sets of lock keys, each ascending.
-    paused: Mutex<Vec<Arc<[u64]>>>,
+    paused: Mutex<Vec<Arc<PausedSet>>>,
     resumed: Condvar,
 }
 
+/// The tables of one pause.
+struct PausedSet {
+    /// The lock keys, ascending.
+    tables: Box<[u64]>,
+    /// Whether readers count as writers: new ones wait, and present ones may go on to write.
+    includes_readers: bool,
+}
+
 /// Ends the pause of its tables when it is dropped.
-struct WriterPause<'a>(&'a WriterPauses, Arc<[u64]>);
+struct WriterPause<'a>(&'a WriterPauses, Arc<PausedSet>);
 
 impl WriterPauses {
     #[inline]
@@ -33,8 +41,8 @@ impl WriterPauses {
     }
 
     /// Runs `work` while new writers of some tables are paused. The tables ascend.
-    pub(crate) fn while_paused<T>(&self, tables: &[u64], work: impl FnOnce() -> T) -> T {
-        let pause = WriterPause(self, tables.into());
+    pub(crate) fn while_paused<T>(&self, tables: &[u64], includes_readers: bool, work: impl FnOnce() -> T) -> T {
+        let pause = WriterPause(self, Arc::new(PausedSet { tables: tables.into(), includes_readers }));
         let mut paused = self.paused.lock();
         paused.push(pause.1.clone());
         self.has_any.store(true, Ordering::Relaxed);
@@ -43,11 +51,14 @@ impl WriterPauses {
     }
 
     /// Waits while new writers of `table` are paused. A pause does not apply if it also covers a table that the
-    /// transaction has already `written`.
+    /// transaction has already written, according to its `held` locks.
     #[cold]
-    pub(crate) fn pass(&self, table: u64, written: &[u64]) -> Result<()> {
-        let keeps_out = |set: &Arc<[u64]>| {
-            set.binary_search(&table).is_ok() && written.iter().all(|held| set.binary_search(held).is_err())
+    pub(crate) fn pass(&self, table: u64, mode: TableLockMode, held: &[(u64, TableLockMode)]) -> Result<()> {
+        let keeps_out = |set: &Arc<PausedSet>| {
+            let covers = |(table, mode): &(u64, TableLockMode)| {
+                (set.includes_readers || *mode != TableLockMode::AccessShare) && set.tables.binary_search(table).is_ok()
+            };
+            covers(&(table, mode)) && !held.iter().any(covers)
         };
         if !self.paused.lock().iter().any(keeps_out) {
             return Ok(());

@@ -30,7 +30,7 @@ pub(crate) struct ChangedKeys {
 pub(crate) enum Watcher {
     /// The columnar copy, of which there is one.
     Copy,
-    /// An index build. These are counted.
+    /// A schema change. These are counted.
     Follower,
 }
 
@@ -45,14 +45,12 @@ struct Changes {
 }
 
 impl Changes {
-    fn forget(&mut self, until: Lsn) {
-        while let Some((lsn, _, bytes)) = self.commits.front()
-            && *lsn <= until
-        {
-            self.bytes -= bytes;
-            self.commits.pop_front();
-        }
+    /// Removes the commits up to `until`, and returns their writes. Freeing many takes long, and is best done outside the mutex.
+    fn forget(&mut self, until: Lsn) -> Vec<Arc<TreeWrites>> {
+        let count = self.commits.partition_point(|(lsn, ..)| *lsn <= until);
         self.since = self.since.max(until);
+        self.bytes -= self.commits.range(..count).map(|(.., bytes)| bytes).sum::<usize>();
+        self.commits.drain(..count).map(|(_, writes, _)| writes).collect()
     }
 }
 
@@ -80,10 +78,9 @@ impl ChangedKeys {
             Watcher::Copy => changes.has_copy = false,
             Watcher::Follower => changes.followers = changes.followers.saturating_sub(1),
         }
-        if !changes.has_copy && changes.followers == 0 {
-            trees.remove(&tree);
-        }
+        let _forgotten = (!changes.has_copy && changes.followers == 0).then(|| trees.remove(&tree));
         self.is_watching.store(!trees.is_empty(), Ordering::Relaxed);
+        drop(trees);
     }
 
     /// Records a commit's writes to watched trees. The caller must hold the sequencer lock.
@@ -100,10 +97,10 @@ impl ChangedKeys {
                     changes.commits.push_back((lsn, writes, written.bytes));
                 }
                 // Writes on disk go away with their transaction.
-                None => changes.forget(lsn),
+                None => drop(changes.forget(lsn)),
             }
-            if changes.bytes > MAX_BYTES {
-                changes.forget(lsn);
+            while changes.bytes > MAX_BYTES {
+                changes.forget(changes.commits[0].0);
             }
         }
         for dropped in &commit.dropped {
@@ -112,9 +109,12 @@ impl ChangedKeys {
     }
 
     pub(crate) fn between(&self, tree: TreeId, after: Lsn, until: Lsn, found: &mut dyn FnMut(&[u8])) -> bool {
+        let _forgotten;
         let writes: Vec<Arc<TreeWrites>> = {
-            let trees = self.trees.lock();
-            let Some(changes) = trees.get(&tree).filter(|changes| changes.since <= after) else { return false };
+            let mut trees = self.trees.lock();
+            let Some(changes) = trees.get_mut(&tree).filter(|changes| changes.since <= after) else { return false };
+            // A schema change never asks about earlier commits again, and would otherwise free them all under its locks.
+            _forgotten = (!changes.has_copy && changes.followers == 1).then(|| changes.forget(after));
             let first = changes.commits.partition_point(|(lsn, ..)| *lsn <= after);
             let commits = changes.commits.range(first..).take_while(|(lsn, ..)| *lsn <= until);
             commits.map(|(_, writes, _)| writes.clone()).collect()

@@ -79,11 +79,15 @@ impl Sequencer {
         Ok(Observed::under_lock(since, self.recent_writes.last_write(tree, key)))
     }
 
-    /// The greatest key of a tree, as of the newest commit.
-    pub(crate) fn last_key(&self, tree: TreeId) -> Result<Observed<Option<Bytes>>> {
+    /// The greatest key of a tree as of the newest commit, among those less than `end`, if that is given.
+    pub(crate) fn last_key_below(&self, tree: TreeId, end: Option<&[u8]>) -> Result<Observed<Option<Bytes>>> {
         let key = self.read_newest(|reader| {
             let mut cursor = btree::Cursor::new(reader, tree);
-            match cursor.seek_last() {
+            let found = match end {
+                Some(end) => cursor.seek_below(end),
+                None => cursor.seek_last(),
+            };
+            match found {
                 Ok(true) => Ok(Some(Bytes::copy_from_slice(cursor.key()))),
                 Ok(false) => Ok(None),
                 Err(SequencerError::Broken(TreeError::Damaged { page, .. })) if page == tree.0 => Ok(None),

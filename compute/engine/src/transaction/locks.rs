@@ -171,10 +171,9 @@ impl Locks {
         self.tables.iter().any(|(locked, held)| *locked == table && held.contains(modes))
     }
 
-    /// The tables that are locked for more than plain queries.
-    pub fn written_tables(&self) -> Vec<u64> {
-        let written = self.tables.iter().filter(|(_, held)| *held != LockModes::of(TableLockMode::AccessShare));
-        written.map(|(table, _)| *table).collect()
+    /// Returns the table locks, with one entry for each mode.
+    pub fn tables(&self) -> Vec<(u64, TableLockMode)> {
+        self.tables.iter().flat_map(|(table, held)| held.iter().map(|mode| (*table, mode))).collect()
     }
 
     /// Notes the lock of a table.

@@ -5,6 +5,7 @@
 //! durable: a load of a gigabyte holds half a megabyte in memory.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::Interrupt;
@@ -127,6 +128,9 @@ impl PageSink {
         self.engine.sequencer.cache.make_room_for(self.records.len())?;
         let lsn = self.engine.sequencer.write_loaded(&self.records)?;
         self.records.clear();
+        if self.owner.as_ref().is_some_and(|(transaction, _)| transaction.is_background.load(Ordering::Relaxed)) {
+            crate::backpressure::charge_as_background();
+        }
         keep_pace(&self.engine, lsn)
     }
 

@@ -1,7 +1,7 @@
 //! The state of an open transaction.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use alluvium_base::store::{Interrupt, Receipt, SavepointId};
 use alluvium_storage::{Lsn, TreeId};
@@ -25,6 +25,8 @@ pub(super) struct Shared {
     pub(super) state: Mutex<State>,
     /// The LSN of the last finished bulk load, which may have been rolled back since.
     pub(super) last_load: AtomicU64,
+    /// Whether the transaction fills provisional trees, and gives way to others.
+    pub(super) is_background: AtomicBool,
 }
 
 pub(super) struct State {

@@ -62,7 +62,7 @@ pub use schema::Login;
 pub use schema::diff::{DiffRequest, Difference, SchemaDiff};
 pub use schema::roles::{Database, Role, Roles};
 pub use schema::tables::{ScanCounts, Table, TableColumn, TableFilter, TableIndex, Tables};
-pub use sessions::{GatewaySessions, Lock, Session, Sessions, Signal};
+pub use sessions::{GatewaySessions, Lock, SchemaChangeProgress, Session, Sessions, Signal};
 pub use shards::{
     Compaction, CompactionJob, Compactor, MoveRequest, Scrub, ScrubRequest, ServerCompaction, Shard, ShardScrub,
     Shards, Split,

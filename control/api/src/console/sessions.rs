@@ -44,6 +44,28 @@ pub struct Session {
     /// Age of its transaction, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transaction_seconds: Option<f64>,
+    /// The progress of its statement, if that rewrites a table, builds an index or checks a constraint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema_change: Option<SchemaChangeProgress>,
+}
+
+/// The progress of a schema change, as in `alluvium_schema_changes`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct SchemaChangeProgress {
+    /// `rewrite`, `index build` or `check`.
+    pub method: String,
+    /// The present phase.
+    pub phase: String,
+    /// The rows that the phase has processed, if it counts them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rows_done: Option<u64>,
+    /// The estimated number of rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rows_total: Option<u64>,
+    /// The estimated time until the phase ends.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub phase_seconds_left: Option<f64>,
 }
 
 /// A lock that a session holds or waits for.

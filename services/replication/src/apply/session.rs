@@ -26,7 +26,7 @@ use crate::subscriptions::progress::{Copied, OriginProgress, Progress, ProgressR
 use crate::subscriptions::routing::Routing;
 use crate::subscriptions::status::Monitor;
 
-const SETTINGS: [(&str, &str); 6] = [
+const SETTINGS: [(&str, &str); 7] = [
     ("search_path", ""),
     ("session_replication_role", "replica"),
     ("lock_timeout", "0"),
@@ -34,6 +34,7 @@ const SETTINGS: [(&str, &str); 6] = [
     ("plan_cache_mode", "force_generic_plan"),
     ("enable_seqscan", "off"),
     ("alluvium.columnar", "off"),
+    ("alluvium.online_ddl", "off"),
 ];
 
 /// The total `work_mem` of a subscription's copy jobs is at most the server's memory divided by this number. A load may

@@ -18,6 +18,36 @@ pub trait ObjectLocks {
     /// Waits until the transactions that hold a table's lock in conflict with `mode` now have released it. Takes no lock, and holds up no
     /// other request. Errors as for [`WaitPolicy::Block`].
     fn wait_for_lockers(&self, table: u64, mode: TableLockMode) -> Result<()>;
+    /// Takes all of these table locks or none, in attempts that hold up other transactions only for a bounded time.
+    /// `lock_timeout` bounds the sum of the waits. If `step` returns false, another attempt begins.
+    fn lock_yielding(
+        &self,
+        locks: &[(u64, TableLockMode)],
+        patience: Patience,
+        step: &mut dyn FnMut(LockStep) -> Result<bool>,
+    ) -> Result<()>;
+    /// Returns the table locks that the transaction holds, with one entry for each mode.
+    fn table_locks(&self) -> Vec<(u64, TableLockMode)>;
+}
+
+/// The time for which one attempt of [`ObjectLocks::lock_yielding`] may hold up other transactions.
+#[derive(Clone, Copy, Debug)]
+pub struct Patience {
+    /// The time of the first attempts, in milliseconds.
+    pub first_ms: u64,
+    /// The bound for all attempts, in milliseconds.
+    pub max_ms: u64,
+}
+
+/// The points of an attempt at which [`ObjectLocks::lock_yielding`] calls its caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockStep {
+    /// The wait for the present holders is about to begin.
+    Waiting,
+    /// The locks are about to be requested.
+    Approaching,
+    /// All locks are held. They are given back unless the caller returns true.
+    Locked,
 }
 
 /// The locks that a session holds beyond its transactions, and the list of all locks.

@@ -65,7 +65,9 @@ pub use self::differences::{changed_ranges, snapshot_reader};
 pub use self::durability::Durability;
 pub use self::immediate_rows::ImmediateRows;
 pub use self::key_batch::KeyBatch;
-pub use self::locks::{AdvisoryKey, LockStatus, LockTarget, ObjectLocks, SessionLocks, TableLockMode, WaitPolicy};
+pub use self::locks::{
+    AdvisoryKey, LockStatus, LockStep, LockTarget, ObjectLocks, Patience, SessionLocks, TableLockMode, WaitPolicy,
+};
 pub use self::lookups::{Answer, Answers, Lookups};
 pub use self::online_ddl::{OmittedIndex, OnlineDdl};
 pub use self::range_batch::RangeBatch;

@@ -14,6 +14,9 @@ pub trait OnlineDdl {
     /// already written or locked rows of any of these tables continue; others wait before they do so. `lock` must
     /// return soon. `tables` holds lock keys in ascending order.
     fn pausing_writers(&self, tables: &[u64], lock: &mut dyn FnMut() -> Result<bool>) -> Result<bool>;
+    /// Delays the commits that write to a tree, in proportion to their rows and after they have released their locks.
+    /// Each level doubles the delay, up to a bound. Level 0 ends it, also for commits that are waiting.
+    fn slow_writers(&self, tree: TreeId, level: u32);
 }
 
 /// An index whose writes are discarded at commit, because its concurrent build still owns the index's tree. Writers

@@ -107,6 +107,6 @@ pub trait RowLocks {
     /// this when it has locked a row in order to write it, and then leaves it as it is.
     fn withdraw_write(&self, tree: TreeId, key: &[u8]) -> Result<()>;
     /// Runs `probe`, which must not write. Unless it returns true, the locks of one kind that it took are given back. Any other lock
-    /// stays, because the code that took it may have noted it as held. Calls do not nest.
+    /// stays, because the code that took it may have noted it as held. Only calls for table locks may nest.
     fn keep_locks_if(&self, kind: ProbedLocks, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool>;
 }

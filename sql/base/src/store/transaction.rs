@@ -34,6 +34,9 @@ pub trait Transaction:
     fn commit_lsn(&self) -> Arc<OnceLock<Lsn>>;
     /// Lets the commit become visible before it is durable. If [`Durability::visible_lsn`](super::Durability::visible_lsn) then holds it, it may be acknowledged at once.
     fn allow_asynchronous_commit(&self);
+    /// Marks the transaction as one that fills provisional trees. Backpressure delays it before it delays others.
+    /// Its commit may be applied in several batches, so the trees must be given up if the commit fails.
+    fn set_background(&self);
     /// Whether [`Transaction::commit`] may append a batch to the log. The call is cheap.
     fn has_logged_writes(&self) -> bool;
     /// Sets the receipt that the commit's batch carries. If it exceeds [`super::MAX_RECEIPT_BYTES`], the commit fails with 54000.

@@ -47,7 +47,11 @@ pub trait TreeSizes {
 pub trait TreeStatus {
     /// The newest committed last row of a permanent tree (its greatest key), for row id counters. Waits as
     /// [`ImmediateRows::get_newest`](super::ImmediateRows::get_newest) does.
-    fn last_key(&self, tree: TreeId) -> Result<Option<Bytes>>;
+    fn last_key(&self, tree: TreeId) -> Result<Option<Bytes>> {
+        self.last_key_below(tree, None)
+    }
+    /// Like [`TreeStatus::last_key`], among the keys that are less than `end`, if that is given.
+    fn last_key_below(&self, tree: TreeId, end: Option<&[u8]>) -> Result<Option<Bytes>>;
     /// Whether a tree is known to be dropped, with its pages freed. Its id is never used again.
     fn is_freed(&self, tree: TreeId) -> Result<bool>;
     /// The rows of a tree that commits have inserted, updated or deleted since this store was opened. 0 on a replica.

@@ -29,7 +29,7 @@ pub const INFORMATION_SCHEMA_OID: Oid = 13_000;
 /// The first OID for user objects. Lower OIDs belong to PostgreSQL's system objects.
 pub const FIRST_USER_OID: Oid = 16_384;
 
-/// A table. Rows live in `tree`, keyed by the primary key's columns or, without one, by an 8-byte row id.
+/// A table. Rows live in `tree`, keyed by the primary key's columns or, without one, by a row id.
 #[derive(Clone, Debug)]
 pub struct Table {
     /// `pg_class.oid`
@@ -48,8 +48,11 @@ pub struct Table {
     /// The tree of values that are too long to store in their rows (see `table/out_of_line.rs`). `None` if no column
     /// can have such values, or if the table has not been changed since out-of-line storage was introduced.
     pub out_of_line: Option<TreeId>,
-    /// The primary key; its columns, in order, are the rows' key.
+    /// The primary key, if its columns, in order, are the rows' key. Any other primary key is among the indexes.
     pub primary_key: Option<PrimaryKey>,
+    /// Whether rows may still be stored under the keys of a former primary key. Those serve as row ids and are never
+    /// decoded. They have any length and begin with 0x01, while a new row id has 8 bytes and begins with 0x00.
+    pub has_opaque_keys: bool,
     /// Secondary indexes.
     pub indexes: Vec<Arc<Index>>,
     /// CHECK constraints.
@@ -120,6 +123,7 @@ impl Table {
             tree,
             out_of_line: None,
             primary_key: None,
+            has_opaque_keys: false,
             indexes: Vec::new(),
             checks: Vec::new(),
             foreign_keys: Vec::new(),
@@ -176,6 +180,19 @@ impl Table {
     /// Returns whether the table has a primary key, deferrable or not.
     pub fn has_primary_key(&self) -> bool {
         self.primary_key.is_some() || self.indexes.iter().any(|index| index.primary)
+    }
+
+    /// Returns the OID of the PRIMARY KEY constraint, whether or not the rows are stored by it.
+    pub fn primary_constraint(&self) -> Option<Oid> {
+        let separate = self.indexes.iter().find(|index| index.primary).map(|index| index.constraint_oid);
+        self.primary_key.as_ref().map(|key| key.constraint_oid).or(separate)
+    }
+
+    /// Returns the primary key if it is a separate index although the rows could be stored by it.
+    pub fn unclustered_key(&self) -> Option<&Arc<Index>> {
+        let index = self.indexes.iter().find(|index| index.primary)?;
+        let is_deterministic = index.collators.iter().all(|(_, collator)| collator.is_deterministic());
+        (index.is_key() && !index.is_checked_later() && is_deterministic).then_some(index)
     }
 
     /// The secondary index of this OID.

@@ -389,8 +389,8 @@ fn check_bounds(sequence: &Sequence, value: i64) -> Result<()> {
     Ok(())
 }
 
-/// Returns the sequence value that follows `position`.
-fn step(sequence: &Sequence, position: SequencePosition) -> Result<i64> {
+/// Returns the sequence value that follows `position`. Fails with 2200H at the end of a sequence without CYCLE.
+pub fn step(sequence: &Sequence, position: SequencePosition) -> Result<i64> {
     let Sequence { increment, min, max, .. } = *sequence;
     if !position.is_called {
         return Ok(position.last_value);

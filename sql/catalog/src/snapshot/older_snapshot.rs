@@ -259,13 +259,19 @@ fn over_old_trees(now: &Arc<Table>, then: &Table) -> Table {
         tree: then.tree,
         out_of_line: then.out_of_line.or(now.out_of_line),
         primary_key: then.primary_key.clone(),
+        has_opaque_keys: then.has_opaque_keys,
         indexes: now.indexes.iter().filter_map(old_index).collect(),
         adapted_from: Some(now.clone()),
         ..Table::clone(now)
     };
     if table.primary_key.take_if(|key| key.columns.iter().any(|column| now.columns[*column].dropped)).is_some() {
         table.indexes.clear();
+        table.has_opaque_keys = true;
     }
+    // CLUSTER has replaced a separate primary key, on which a GROUP BY may rely.
+    table.indexes.extend(
+        then.unclustered_key().filter(|key| now.primary_key.as_ref().is_some_and(|own| own.oid == key.oid)).cloned(),
+    );
     relax_not_null(&mut table, then);
     table
 }

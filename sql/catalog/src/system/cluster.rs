@@ -23,7 +23,6 @@ system_views! {
     pg_settings,
     pg_stat_activity,
     pg_stat_progress_copy,
-    pg_stat_progress_create_index,
     pg_stat_replication,
     pg_stat_wal_receiver,
     pg_stat_ssl,
@@ -197,7 +196,7 @@ fn pg_hba_file_rules(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
 }
 
 /// Whether the current role may see the details of a role's sessions.
-fn sees_sessions_of(context: &SystemContext<'_>, role: u32) -> bool {
+pub(super) fn sees_sessions_of(context: &SystemContext<'_>, role: u32) -> bool {
     let reader = context.information().current_role();
     context.catalog.acts_as(reader, READ_ALL_STATS_OID) || context.catalog.acts_as(reader, role)
 }
@@ -250,26 +249,6 @@ fn pg_stat_progress_copy(context: &SystemContext<'_>, rows: &mut Rows) -> Result
             type: copy.endpoint, bytes_processed: copy.bytes_processed as i64, bytes_total: copy.bytes_total as i64,
             tuples_processed: copy.rows_processed as i64, tuples_excluded: copy.rows_excluded as i64,
             tuples_skipped: copy.rows_skipped as i64);
-    }
-    Ok(())
-}
-
-/// Adds a row for each running index build. The totals are estimates, and the pages done are derived from the rows
-/// done.
-fn pg_stat_progress_create_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for build in context.information().index_builds() {
-        let name = context.catalog.database(build.database).map(|database| database.name.clone());
-        if !sees_sessions_of(context, build.role) {
-            row!(rows, pid: build.process as i32, datid: build.database, datname: name);
-            continue;
-        }
-        let total = build.estimated_rows.max(build.rows_done);
-        let pages_done = build.estimated_pages as f64 * build.rows_done as f64 / total.max(1) as f64;
-        row!(rows,
-            pid: build.process as i32, datid: build.database, datname: name, relid: build.table,
-            index_relid: build.index, command: build.command, phase: build.phase,
-            blocks_total: build.estimated_pages as i64,
-            blocks_done: pages_done as i64, tuples_total: total as i64, tuples_done: build.rows_done as i64);
     }
     Ok(())
 }

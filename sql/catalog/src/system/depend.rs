@@ -87,9 +87,7 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
         (&Dependency::Collation(oid), _) => (class::COLLATION, oid, 0),
         (&Dependency::Schema(oid), _) => (class::SCHEMA, oid, 0),
         (&Dependency::Constraint(_, oid), _) => (class::CONSTRAINT, oid, 0),
-        (&Dependency::PrimaryKey(table), _) => {
-            (class::CONSTRAINT, catalog.table(table)?.primary_key.as_ref()?.constraint_oid, 0)
-        }
+        (&Dependency::PrimaryKey(table), _) => (class::CONSTRAINT, catalog.table(table)?.primary_constraint()?, 0),
         (&Dependency::TextSearch(oid), _) => {
             (crate::text_search_class(catalog.text_search_object(oid)?.kind()), oid, 0)
         }

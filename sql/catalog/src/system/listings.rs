@@ -1,4 +1,4 @@
-//! Convenience views: `pg_tables`, `pg_views`, `pg_indexes`, `pg_sequences`, `pg_stats`.
+//! Convenience views: `pg_tables`, `pg_views`, `pg_indexes`, `pg_sequences`, `pg_stats`, `alluvium_unclustered_tables`.
 
 use alluvium_base::error::Result;
 use alluvium_types::{Array, DataType, Datum};
@@ -15,6 +15,7 @@ system_views! {
     pg_indexes,
     pg_sequences,
     pg_stats,
+    alluvium_unclustered_tables,
 }
 
 pub(super) fn schema<'a>(context: &SystemContext<'a>, oid: Oid) -> &'a str {
@@ -34,6 +35,17 @@ fn pg_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         row!(rows,
             schemaname: view.schema, tablename: view.name, tableowner: context.role_name(10), hasindexes: false,
             hasrules: false, hastriggers: false, rowsecurity: false, tablespace: view.is_shared.then_some("pg_global"));
+    }
+    Ok(())
+}
+
+/// The tables that CLUSTER would store by their primary key.
+fn alluvium_unclustered_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for table in context.catalog.tables().filter(|table| !table.is_partitioned()) {
+        let Some(index) = table.unclustered_key() else { continue };
+        row!(rows,
+            relid: table.oid, schemaname: schema(context, table.schema), relname: &table.name,
+            indexrelname: &index.name);
     }
     Ok(())
 }

@@ -18,6 +18,7 @@ mod relations;
 mod replication;
 mod routines;
 mod rows;
+mod schema_changes;
 mod security;
 mod statistics;
 pub(crate) mod text_search;

@@ -189,6 +189,15 @@ fn positions(table: &Table, columns: &[String], eval: &EvalContext) -> Result<Ve
     Ok(found)
 }
 
+/// Fails with 42P16 if a table has a primary key already.
+pub(crate) fn refuse_second_primary_key(table: &Table) -> Result<()> {
+    if table.has_primary_key() {
+        let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    Ok(())
+}
+
 impl DdlTransaction<'_> {
     /// Adds a constraint to a table's descriptor, and creates new B+trees for its index. The table's rows must already
     /// satisfy the constraint. The caller adds the NOT NULL constraints of a primary key.
@@ -203,10 +212,7 @@ impl DdlTransaction<'_> {
             }
             ConstraintKind::PrimaryKey(key) => {
                 let deferral = key.deferral;
-                if table.has_primary_key() {
-                    let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
-                    return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-                }
+                refuse_second_primary_key(table)?;
                 let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
                 refuse_virtual(table, "primary keys", &|at| columns.contains(&at) || include.contains(&at))?;
                 let name = self.index_name(table, constraint.name, &[], "pkey")?;
@@ -228,6 +234,7 @@ impl DdlTransaction<'_> {
                 let oid = self.allocate_oid_in(table.oid)?;
                 let constraint_oid = self.allocate_oid_in(table.oid)?;
                 table.primary_key = Some(PrimaryKey { oid, constraint_oid, name, columns, include, options });
+                table.has_opaque_keys = false;
             }
             ConstraintKind::Unique(key) => {
                 let (columns, include) = keys_and_included(table, &key, self.context.eval)?;

@@ -99,6 +99,10 @@ fn key_index(parent: &Table, columns: &[usize]) -> Result<Oid> {
     if let Some(key) = parent.primary_key.as_ref().filter(|key| same(&mut key.columns.iter().copied())) {
         return Ok(key.oid);
     }
+    let separate = parent.indexes.iter().find(|index| index.primary && index.is_key());
+    if let Some(key) = separate.filter(|key| same(&mut key.columns.iter().map(|column| column.column))) {
+        return Ok(key.oid);
+    }
     let deferrable = |index: &&Arc<Index>| {
         index.deferral.is_deferrable()
             && !index.is_exclusion()
@@ -304,8 +308,7 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// Fails with 23503 if a row references a missing key. The current step must read at the newest snapshot, and the
-    /// referenced table must be locked against writers.
+    /// Makes the statement fail with 23503 if a row of a table or of its partitions references a missing key.
     pub fn validate_foreign_key(&self, table: &Arc<Table>, constraint: &ForeignKey) -> Result<()> {
         if constraint.not_enforced {
             return Ok(());
@@ -314,11 +317,36 @@ impl DdlTransaction<'_> {
             let part = partition.foreign_keys.iter().find(|key| partition.attached_to(key.oid) == Some(constraint.oid));
             part.map_or(Ok(()), |part| self.validate_foreign_key(partition, part))?;
         }
+        self.submit_foreign_key(table, constraint)
+    }
+
+    /// Prepares the lookups of a foreign key. `table` may be newer than the catalog.
+    pub fn foreign_key_access(&self, table: &Arc<Table>, constraint: &ForeignKey) -> Result<ForeignKeyAccess> {
         let parent = if constraint.parent == table.oid { Some(table) } else { self.catalog.table(constraint.parent) };
         let parent = parent.ok_or_else(|| SqlError::internal("a locked table no longer exists"))?;
-        let access = ForeignKeyAccess::new(constraint, table, parent, self.context.eval)?;
+        ForeignKeyAccess::new(constraint, table, parent, self.context.eval)
+    }
+
+    /// Fails with 23503 if one of the table's own rows references a missing key.
+    pub fn scan_foreign_key(&self, table: &Arc<Table>, constraint: &ForeignKey) -> Result<()> {
         // Both tables are read at one snapshot, which shows the keys that this statement has built.
         self.next_step_at_newest()?;
+        self.report_scan(table)?;
+        let mut done = 0;
+        self.check_references(&self.foreign_key_access(table, constraint)?, |check| {
+            self.for_each_row(table, &constraint.columns, |_, row| {
+                self.report_row(&mut done);
+                check(row)
+            })
+        })
+    }
+
+    /// Fails with 23503 if one of the rows that `source` supplies references a key that is missing at the current step.
+    pub fn check_references(
+        &self,
+        access: &ForeignKeyAccess,
+        source: impl FnOnce(&mut dyn FnMut(&Row) -> Result<()>) -> Result<()>,
+    ) -> Result<()> {
         let mut seen = SeenKeys::new(self.context.work_mem_bytes);
         let statement = self.statement();
         let eval = self.context.eval;
@@ -348,16 +376,16 @@ impl DdlTransaction<'_> {
         let mut window = Window::new(false);
         let mut batch = 1;
         let mut references = Vec::new();
-        self.for_each_row(table, &constraint.columns, |_, row| {
+        source(&mut |row| {
             let wanted = access.wanted(row, eval)?;
             if wanted == Wanted::Nothing || matches!(&wanted, Wanted::Key(key) if !seen.insert(key)) {
                 return Ok(());
             }
-            if constraint.has_period
+            if access.constraint().has_period
                 && wanted != Wanted::Mixed
                 && let Some(values) = access.referenced_values(row, eval)
             {
-                let context = self.run_context(&statement, parent);
+                let context = self.run_context(&statement, access.parent());
                 let reference = access.period_reference(&values, |_| Ok(self.catalog.clone()), &context)?;
                 return if reference.is_covered_at(&context)? { Ok(()) } else { Err(access.missing(row, false, eval)) };
             }

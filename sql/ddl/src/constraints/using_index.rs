@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Index, Oid, Relation, Table};
 use alluvium_syntax::ast::Constraint;
 
-use super::constraint::{ConstraintKind, NewConstraint, NewKey, deferral};
+use super::constraint::{ConstraintKind, NewConstraint, NewKey, deferral, refuse_second_primary_key};
 use crate::tables::alter_table::table_of;
 use crate::transaction::{DdlTransaction, QualifiedName};
 
@@ -64,8 +64,11 @@ pub(crate) fn add(
             "a deferrable constraint USING an index that a foreign key or a partitioned index needs",
         ));
     }
-    if primary || deferral.is_deferrable() {
-        // The index cannot serve: rows are stored by their primary key, and the entries of a deferrable key have another form.
+    if primary {
+        refuse_second_primary_key(&old)?;
+    }
+    if deferral.is_deferrable() || primary && work.is_new_or_empty(&old)? {
+        // The index is replaced: the entries of a deferrable key have another form, and a new table is stored by its key.
         let name = |at: &usize| old.columns[*at].name.clone();
         let columns = index.columns.iter().map(|column| name(&column.column)).collect();
         let key = NewKey {
@@ -91,7 +94,16 @@ pub(crate) fn add(
     }
     let constraint_oid = work.allocate_oid_in(old.oid)?;
     for found in table.indexes.iter_mut().filter(|found| found.oid == index.oid) {
-        *found = Arc::new(Index { name: constraint.clone(), constraint: true, constraint_oid, ..Index::clone(found) });
+        *found = Arc::new(Index {
+            name: constraint.clone(),
+            constraint: true,
+            constraint_oid,
+            primary,
+            ..Index::clone(found)
+        });
+    }
+    if primary {
+        work.add_key_not_nulls(&old, &mut table)?;
     }
     work.put_table(table)
 }

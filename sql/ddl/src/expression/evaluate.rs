@@ -6,7 +6,6 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::plan_options::EngineUse;
 use alluvium_catalog::Table;
 use alluvium_catalog::stored::Definition;
-use alluvium_executor::table::{TableAccess, check_violation};
 use alluvium_executor::{ExecContext, Execution, Prepared};
 use alluvium_planner::binder::{ScalarColumns, VariableScope, bind_scalar};
 use alluvium_planner::plan::{Expr, Node, OutputColumn, Plan, ScanOutput};
@@ -15,7 +14,7 @@ use alluvium_syntax::ast::{self, Dml};
 use alluvium_types::functions::Volatility;
 use alluvium_types::{DataType, Datum, Row};
 
-use crate::indexes::build::EachRow;
+use crate::online::plan::Test;
 use crate::transaction::DdlTransaction;
 
 /// Columns of a table as an expression over its rows may name them; dropped ones have no name.
@@ -30,13 +29,12 @@ fn node_plan(node: Node, types: impl Iterator<Item = DataType>) -> Arc<Plan> {
     Arc::new(Plan { node, columns: columns.collect(), rows: 0.0, startup_cost: 0.0, total_cost: 0.0 })
 }
 
-/// A scan of all columns of a table, followed by the row's key if that is a row id.
-fn scan(table: &Arc<Table>, filter: Option<Expr>) -> Arc<Plan> {
+/// A scan of all columns of the rows that satisfy a condition.
+fn scan(table: &Arc<Table>, condition: Expr) -> Arc<Plan> {
     let alias = Arc::from(table.name.as_str());
-    let with_key = table.primary_key.is_none();
-    let output = ScanOutput { columns: (0..table.columns.len()).collect(), with_key, unread: Vec::new(), alias };
-    let types = table.columns.iter().map(|column| column.data_type).chain(with_key.then_some(DataType::BYTEA));
-    node_plan(Node::SeqScan { table: Arc::clone(table), output, filter }, types)
+    let output = ScanOutput { columns: (0..table.columns.len()).collect(), with_key: false, unread: Vec::new(), alias };
+    let types = table.columns.iter().map(|column| column.data_type);
+    node_plan(Node::SeqScan { table: Arc::clone(table), output, filter: Some(condition) }, types)
 }
 
 impl DdlTransaction<'_> {
@@ -169,76 +167,30 @@ impl DdlTransaction<'_> {
 
     /// The value of an expression that reads no row.
     pub fn evaluate(&self, expr: Expr) -> Result<Datum> {
+        self.prepare_evaluation(&expr)?;
         let data_type = expr.data_type();
         let mut execution =
             self.execute(node_plan(Node::Values { rows: vec![vec![expr]] }, [data_type].into_iter()))?;
         let mut row = Row::new();
-        execution.next(&mut row)?;
+        self.refusing_nested_changes(|| execution.next(&mut row))?;
         Ok(row.into_iter().next().unwrap_or(Datum::Null))
     }
 
-    /// Calls `visit` with the row id of every row and its columns, some of them computed anew from the row. The row id is empty if
-    /// the table has a primary key.
-    pub fn for_each_computed(
-        &self,
-        table: &Arc<Table>,
-        computed: Vec<(usize, Expr)>,
-        visit: EachRow<'_>,
-    ) -> Result<()> {
-        let input = scan(table, None);
-        let column = |(index, column): (usize, &OutputColumn)| Expr::Column { index, data_type: column.data_type };
-        let mut exprs: Vec<_> = input.columns.iter().enumerate().map(column).collect();
-        // A column added by this statement stands after the key, which moves behind it.
-        let key_expr = exprs.split_off(table.columns.len());
-        for (position, expr) in computed {
-            if position < exprs.len() { exprs[position] = expr } else { exprs.push(expr) }
-        }
-        exprs.extend(key_expr);
-        let types: Vec<_> = exprs.iter().map(Expr::data_type).collect();
-        let mut execution = self.execute(node_plan(
-            Node::Project { input: Box::new(Arc::unwrap_or_clone(input)), exprs },
-            types.into_iter(),
-        ))?;
-        let access = TableAccess::new(table, self.context.eval);
-        let mut row = Row::new();
-        while execution.next(&mut row)? {
-            match row.pop_if(|_| table.primary_key.is_none()) {
-                Some(locator) => visit(&access.locate(&locator)?.key, &row, None)?,
-                None => visit(&[], &row, None)?,
-            }
-        }
-        Ok(())
-    }
-
-    /// Fails with 23514 if an existing row violates a CHECK condition. The caller must have advanced to the newest
-    /// snapshot.
+    /// Makes the statement fail with 23514 if an existing row violates a CHECK condition.
     pub fn validate_check(&self, table: &Arc<Table>, name: &str, condition: &Definition) -> Result<()> {
-        // NULL obeys: only a false condition is found.
-        let filter = Expr::Not(Box::new(self.bind_condition(condition, table, "CHECK")?));
-        let mut execution = self.execute(scan(table, Some(filter)))?;
-        let mut row = Row::new();
-        if !execution.next(&mut row)? {
-            return Ok(());
-        }
         let message = format!("check constraint \"{name}\" of relation \"{}\" is violated by some row", table.name);
-        let shown = check_violation(table, name, &row[..table.columns.len()], self.context.eval);
-        let error = SqlError::new(shown.state(), message);
-        Err(error.of_table(table.schema, &table.name).with_constraint(name))
-    }
-
-    /// Evaluates expressions for every row of a table. The caller must have advanced to the newest snapshot.
-    pub fn compute_rows(&self, table: &Arc<Table>, exprs: Vec<Expr>) -> Result<Execution> {
-        let types: Vec<_> = exprs.iter().map(Expr::data_type).collect();
-        let input = Box::new(Arc::unwrap_or_clone(scan(table, None)));
-        self.execute(node_plan(Node::Project { input, exprs }, types.into_iter()))
+        let error = SqlError::new(SqlState::CHECK_VIOLATION, message).of_table(table.schema, &table.name);
+        let test = Test::Check(self.bind_condition(condition, table, "CHECK")?);
+        self.submit_condition(table, test, error.with_constraint(name))
     }
 
     /// Returns whether any row of a table satisfies a condition. The caller must have advanced to the newest snapshot.
     pub fn has_row(&self, table: &Arc<Table>, condition: Expr) -> Result<bool> {
-        self.execute(scan(table, Some(condition)))?.next(&mut Row::new())
+        self.admit_blocking(table)?;
+        self.execute(scan(table, condition))?.next(&mut Row::new())
     }
 
-    /// Fails with 23502 if a column contains a NULL. The caller must have advanced to the newest snapshot.
+    /// Makes the statement fail with 23502 if a column contains a NULL.
     pub fn validate_not_null(&self, table: &Arc<Table>, column: usize) -> Result<()> {
         for check in table.checks.iter().filter(|check| !check.not_valid && check.expression.reads(column)) {
             if excludes_null(&self.bind_condition(&check.expression, table, "CHECK")?, column) {
@@ -247,17 +199,12 @@ impl DdlTransaction<'_> {
         }
         let data_type = table.columns[column].data_type;
         let read = Expr::Column { index: column, data_type };
-        let filter = Expr::IsNull { expr: Box::new(read), negated: false };
-        let mut row = Row::new();
-        if !self.execute(scan(table, Some(filter)))?.next(&mut row)? {
-            return Ok(());
-        }
-        Err(crate::constraints::not_null::contains_nulls(table, &table.columns[column].name))
-    }
-
-    /// Whether a table has no row at all.
-    pub fn is_empty(&self, table: &Arc<Table>) -> Result<bool> {
-        Ok(!self.execute(scan(table, None))?.next(&mut Row::new())?)
+        let test = Test::Check(Expr::IsNull { expr: Box::new(read), negated: true });
+        self.submit_condition(
+            table,
+            test,
+            crate::constraints::not_null::contains_nulls(table, &table.columns[column].name),
+        )
     }
 }
 

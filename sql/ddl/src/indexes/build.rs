@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{BulkLoader, BulkPush, Direction, KeyRange, Statement};
-use alluvium_catalog::relations::progress::Phase;
 use alluvium_catalog::{Index, Table};
 use alluvium_executor::Reservation;
 use alluvium_executor::entry_sorter::EntrySorter;
@@ -12,12 +11,11 @@ use alluvium_executor::table::{
     ColumnDecoder, IndexAccess, LoadingOutOfLine, OutOfLineLoader, OutOfLineValues, RowCodec, RunContext, TableAccess,
     UniqueKey, VectorBuilder, WriteContext,
 };
-use alluvium_planner::plan::Expr;
 use alluvium_planner::stored::index_reads;
-use alluvium_storage::row::{ColumnWidth, RowEncoder};
-use alluvium_types::codec::column_width;
+use alluvium_storage::row::RowEncoder;
+use alluvium_types::functions::system::progress::Phase;
 use alluvium_types::value::hash::row_bytes;
-use alluvium_types::{BaseType, DataType, Datum, Row};
+use alluvium_types::{Datum, Row};
 
 use crate::transaction::DdlTransaction;
 
@@ -26,7 +24,7 @@ pub type EachRow<'a> = &'a mut dyn FnMut(&[u8], &Row, Option<&[u8]>) -> Result<(
 
 /// The memory of the rows that a rewrite collects for its expression indexes. Switching to the table's owner copies the session's
 /// settings, which is too slow to do for each row.
-const PENDING_BYTES: usize = 256 << 10;
+pub const PENDING_BYTES: usize = 256 << 10;
 
 /// The order in which a rewrite receives the rows, relative to the new primary key.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,27 +35,10 @@ pub enum RowOrder {
     Unknown,
 }
 
-impl RowOrder {
-    /// Returns the order of a rewrite that keeps the columns of the primary key, and computes the columns at some positions anew.
-    pub fn after_computing(old: &Table, computed: &[(usize, Expr)]) -> Self {
-        let is_integer =
-            |of: DataType| !of.array && matches!(of.base, BaseType::Int2 | BaseType::Int4 | BaseType::Int8);
-        let keeps_order = |key: &usize| match computed.iter().find(|(at, _)| at == key) {
-            // The stored order of other types can depend on a collator's version, or on the abbreviation of a long key.
-            None => column_width(old.columns[*key].data_type) != ColumnWidth::Variable,
-            Some((_, Expr::Cast { expr, to, .. })) => {
-                is_integer(*to)
-                    && is_integer(old.columns[*key].data_type)
-                    && matches!(**expr, Expr::Column { index, .. } if index == *key)
-            }
-            Some(_) => false,
-        };
-        if old.primary_key.as_ref().is_some_and(|key| key.columns.iter().all(keeps_order)) {
-            Self::Ascending
-        } else {
-            Self::Unknown
-        }
-    }
+/// Fails with 23502 if a row has NULL in a column with a valid NOT NULL constraint.
+pub fn require_values(table: &Table, row: &[Datum]) -> Result<()> {
+    let empty = table.columns.iter().zip(row).find(|(column, value)| value.is_null() && column.has_no_nulls());
+    empty.map_or(Ok(()), |(column, _)| Err(crate::constraints::not_null::contains_nulls(table, &column.name)))
 }
 
 impl DdlTransaction<'_> {
@@ -112,7 +93,7 @@ impl DdlTransaction<'_> {
         }
     }
 
-    pub(super) fn sorter(&self) -> EntrySorter {
+    pub fn sorter(&self) -> EntrySorter {
         let memory = Reservation::new(self.context.operator_memory, self.context.work_mem_bytes);
         EntrySorter::within(memory, &self.context.spill_space)
     }
@@ -134,7 +115,7 @@ impl DdlTransaction<'_> {
         let columns: Vec<usize> =
             (0..table.columns.len()).filter(|column| index_reads(index, table, *column, self.context.eval)).collect();
         let mut done = 0;
-        self.report_phase(Phase::Scanning);
+        self.report_scan(table)?;
         self.for_each_row(table, &columns, |key, row| {
             self.report_row(&mut done);
             builder.add(key, row)
@@ -143,24 +124,19 @@ impl DdlTransaction<'_> {
         builder.finish(self, table)
     }
 
-    /// Builds an index of a table whose writers are locked out, and returns it with its new tree.
+    /// Asks for an index of a table whose writers the statement locks out, and returns it with its new tree.
     pub fn build_locked(&self, table: &Arc<Table>, index: Index) -> Result<Arc<Index>> {
         let index = Arc::new(Index { tree: self.create_tree_in(table.oid)?.0.0, ..index });
-        self.next_step_at_newest()?;
-        self.build_index(table, &index)?;
-        Ok(index)
-    }
-
-    /// Builds the index of a constraint with [`DdlTransaction::build_index`]. The index of a deferrable constraint
-    /// accepts any rows, which are validated afterwards.
-    pub fn build_constraint_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
-        self.build_index(table, index)?;
-        self.validate_deferrable(table, index)
+        self.submit_index(table, &index).map(|()| index)
     }
 
     /// 55006 while a deferred UNIQUE or PRIMARY KEY constraint is violated: its pending checks name keys as they are stored now.
     pub fn refuse_pending_duplicates(&self, table: &Table) -> Result<()> {
+        if self.can_build_elsewhere(table) {
+            return Ok(());
+        }
         for index in table.indexes.iter().filter(|index| index.deferral.is_deferrable()) {
+            self.next_step_at_newest()?;
             if self.first_violation(table, index)?.is_some() {
                 let message = format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name);
                 return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
@@ -197,21 +173,17 @@ impl DdlTransaction<'_> {
         Ok(values.map(|values| self.not_unique(access.violation(table, &values, eval), &index.name)))
     }
 
-    /// Writes the rows of `old` into the trees of `new`, which must be empty and created by this transaction. `source`
-    /// supplies every row in the order of the old keys, with its row id, if any, and its new values. If the stored form can be
-    /// kept, `source` supplies that too, and only the key and index values are needed. Stops at the first duplicate
-    /// key.
+    /// Writes rows into the trees of `new`, which must be empty and created by this transaction. `source` supplies every row with
+    /// its old key and its new values. The old keys ascend, and a table without a storage key keeps them. If the stored form can
+    /// be kept, `source` supplies that too, and only the key and index values are needed. Stops at the first duplicate key.
     pub fn rewrite(
         &self,
-        old: &Table,
         new: &Arc<Table>,
         order: RowOrder,
         source: impl FnOnce(EachRow<'_>) -> Result<()>,
     ) -> Result<()> {
         let access = TableAccess::new(new, self.context.eval);
         let mut indexes = RewrittenIndexes::new(self, new);
-        // Rows come by their old key. Row ids ascend in that order, whether they are kept or assigned anew.
-        let keeps_row_ids = old.primary_key.is_none() && new.primary_key.is_none();
         let sorted = new.primary_key.is_none() || order == RowOrder::Ascending;
         let mut sorter = self.sorter();
         let mut loader = if sorted { Some(self.context.transaction.bulk_load(new.tree)?) } else { None };
@@ -222,20 +194,11 @@ impl DdlTransaction<'_> {
         let mut last_id = 0u64;
         let mut out_of_line = OutOfLineLoader::default();
         source(&mut |old_key, row, stored| {
-            if stored.is_none()
-                && let Some((column, _)) =
-                    new.columns.iter().zip(row).find(|(column, value)| value.is_null() && column.has_no_nulls())
-            {
-                return Err(crate::constraints::not_null::contains_nulls(new, &column.name));
-            }
             key.clear();
             value.clear();
             if !access.primary_key(row, &mut key)? {
-                last_id = match old_key.try_into() {
-                    Ok(id) if keeps_row_ids => u64::from_be_bytes(id),
-                    _ => last_id + 1,
-                };
-                key.extend_from_slice(&last_id.to_be_bytes());
+                key.extend_from_slice(old_key);
+                last_id = row_id(old_key).unwrap_or(last_id);
             }
             let stored = match stored {
                 Some(stored) => stored,
@@ -273,17 +236,34 @@ impl DdlTransaction<'_> {
         match loader {
             Some(loader) => loader.finish()?,
             None => {
-                let key_of = |value: &[u8]| {
-                    let primary = new.primary_key.as_ref().expect("only a primary key can have duplicates");
-                    let mut row = Row::new();
-                    access.codec().decode_all(value, &self.statement(), &mut row)?;
-                    let violation = access.duplicate(UniqueKey::Primary, &row, self.context.eval);
-                    Ok(self.not_unique(violation, &primary.name))
-                };
-                self.load(self.context.transaction.bulk_load(new.tree)?, sorter, |_, value| key_of(value))?;
+                let loader = self.context.transaction.bulk_load(new.tree)?;
+                self.load(loader, sorter, |_, stored| self.duplicate_key(&access, stored))?;
             }
         }
-        indexes.builders.into_iter().try_for_each(|index| index.finish_from_rows(self, new))
+        if new.indexes.iter().any(|index| index.unique) {
+            // The error for a duplicate reads the new rows.
+            self.next_step_at_newest()?;
+        }
+        for (builder, index) in indexes.builders.into_iter().zip(&new.indexes) {
+            let mut builder = Some(builder);
+            self.for_index(new, index, &mut || builder.take().map_or(Ok(()), |builder| builder.finish(self, new)))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the error (23505) for a stored row whose new storage key another row has.
+    pub fn duplicate_key(&self, access: &TableAccess, stored: &[u8]) -> Result<SqlError> {
+        let primary = access.table().primary_key.as_ref().expect("only a primary key can have duplicates");
+        let mut row = Row::new();
+        access.codec().decode_all(stored, &self.statement(), &mut row)?;
+        Ok(self.not_unique(access.duplicate(UniqueKey::Primary, &row, self.context.eval), &primary.name))
+    }
+
+    /// Keeps later rows of a rewritten table from getting the row id of a copied row.
+    pub fn reserve_row_id(&self, table: &Table, key: &[u8]) {
+        if let Some(id) = row_id(key) {
+            self.context.row_ids.raise(&**self.context.manager.store(), table.tree, id + 1);
+        }
     }
 
     /// Loads sorted entries into a tree; `duplicate` makes the error for two equal keys.
@@ -326,6 +306,11 @@ impl DdlTransaction<'_> {
             _ => error,
         }
     }
+}
+
+/// Returns the number in a row's key, unless that is a present or former primary key. Those do not begin with a zero.
+fn row_id(key: &[u8]) -> Option<u64> {
+    key.try_into().ok().filter(|_| key[0] == 0).map(u64::from_be_bytes)
 }
 
 /// The indexes of a table that is being rewritten.
@@ -414,21 +399,6 @@ impl IndexBuilder {
             }
             let values = access.values(work.context.eval, &row)?.unwrap_or_default();
             Ok(work.not_unique(access.violation(table, &values, work.context.eval), &access.index().name))
-        })
-    }
-
-    /// Completes the index of a table that was just rewritten. The statement cannot read those rows back, so a
-    /// duplicate key error shows no values.
-    fn finish_from_rows(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
-        let name = self.access.index().name.clone();
-        let loader = self.access.bulk_load(&work.statement())?;
-        if let Some(vectors) = self.vectors {
-            return work.load_vectors(loader, vectors);
-        }
-        work.load(loader, self.sorter, |_, _| {
-            Ok(SqlError::new(SqlState::UNIQUE_VIOLATION, format!("could not create unique index \"{name}\""))
-                .of_table(table.schema, &table.name)
-                .with_constraint(name.clone()))
         })
     }
 }

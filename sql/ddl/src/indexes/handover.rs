@@ -13,12 +13,13 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{KeyRange, OmittedIndex, OnlineDdl, ProbedLocks, TableLockMode};
-use alluvium_catalog::relations::progress::Phase;
 use alluvium_catalog::{BuildStage, Index, Table};
 use alluvium_executor::table::IndexAccess;
 use alluvium_planner::stored::index_reads;
+use alluvium_types::functions::system::progress::Phase;
 
-use super::online_index::{Build, CatchUp, PATIENCE_MS};
+use crate::online::catch_up::CatchUp;
+use crate::online::locking::{PATIENCE_MS, Switch};
 use crate::transaction::DdlTransaction;
 
 /// The mode that waits for writers and keeps them out.
@@ -47,10 +48,10 @@ impl DdlTransaction<'_> {
         index: &Index,
         mode: TableLockMode,
     ) -> Result<(Arc<Index>, bool)> {
-        let build = self.autonomous(|work| Build::load(work, table, index))?;
-        let index = Arc::clone(&build.index);
+        let catch_up = CatchUp::of_indexes(self, table, std::slice::from_ref(index))?;
+        let index = catch_up.indexes().remove(0);
         let mut is_adopted = false;
-        let outcome = self.complete_online(table, build, mode, &mut is_adopted);
+        let outcome = self.complete_online(table, catch_up, mode, &mut is_adopted);
         // Also after an error: the rollback then frees the tree.
         if !is_adopted {
             self.context.transaction.adopt_tree(index.tree())?;
@@ -63,19 +64,21 @@ impl DdlTransaction<'_> {
     fn complete_online(
         &self,
         table: &Arc<Table>,
-        build: Build,
+        mut catch_up: CatchUp<'_>,
         mode: TableLockMode,
         is_adopted: &mut bool,
     ) -> Result<()> {
         let transaction = self.context.transaction;
         let store = &**self.context.manager.store();
-        let index = Arc::clone(&build.index);
-        let mut catch_up = CatchUp::new(store, table, vec![build])?;
+        let index = catch_up.indexes().remove(0);
         self.wait_for_users(table, mode)?;
-        catch_up.approach(self)?;
-        if transaction.lock_table_within(self.catalog.lock_key(table.oid), mode, PATIENCE_MS)? {
-            return catch_up.finish(self);
+        catch_up.approach()?;
+        let key = self.catalog.lock_key(table.oid);
+        let mut switch = || Ok(transaction.lock_table_within(key, mode, PATIENCE_MS)? && catch_up.finish()?);
+        if transaction.keep_locks_if(ProbedLocks::Tables, &mut switch)? {
+            return Ok(());
         }
+        catch_up.pause();
         let omitted = OmittedIndex { table: table.tree, index: index.tree(), lock: self.catalog.lock_key(index.oid) };
         store.omit_index_writes(omitted);
         let mut omission = Some(Omission(store, omitted));
@@ -86,8 +89,7 @@ impl DdlTransaction<'_> {
         })?;
         self.wait_for_writers(table)?;
         transaction.keep_locks_if(ProbedLocks::Tables, &mut || {
-            self.lock_yielding(index.oid, NO_WRITERS, || catch_up.approach(self))?;
-            catch_up.finish(self)?;
+            self.lock_yielding(&[(index.oid, NO_WRITERS)], &mut catch_up)?;
             drop(omission.take());
             Ok(false)
         })?;

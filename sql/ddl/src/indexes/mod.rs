@@ -4,7 +4,6 @@ pub(crate) mod build;
 mod handover;
 pub(crate) mod hypothetical;
 pub(crate) mod index;
-pub(crate) mod online_index;
 pub(crate) mod order;
 pub(crate) mod progress;
 pub(crate) mod purge;

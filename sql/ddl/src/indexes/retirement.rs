@@ -15,7 +15,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::{BuildStage, Index, Table, class};
 
-use super::online_index::PATIENCE_MS;
+use crate::online::locking::PATIENCE_MS;
 use crate::transaction::DdlTransaction;
 
 /// The lock mode that also waits for readers. A reader whose plan uses an old tree must not take its snapshot after the

@@ -301,10 +301,14 @@ pub(super) fn reindex(work: &mut DdlTransaction<'_>, statement: &Reindex) -> Res
                 continue;
             }
             // No table stays locked while the next one is read.
-            work.autonomous(|work| {
+            let actions = |work: &mut DdlTransaction<'_>| {
                 work.lock(table.oid, rebuild_lock(concurrently))?;
                 work.refresh()?;
                 rebuild(work, table.oid, None, concurrently)
+            };
+            work.autonomous(|work| match concurrently {
+                true => actions(work),
+                false => work.change_schema("REINDEX", std::slice::from_ref(table), &actions),
             })?;
             work.note_reindexed(table.oid, None);
         }

@@ -1,7 +1,7 @@
 //! The order in which the actions of one ALTER TABLE run.
 //!
 //! As in PostgreSQL, they run in passes and not as they are written, and every USING expression reads the row as it was
-//! before the statement. Each action here rewrites the table by itself, so a column changes only after its readers have run.
+//! before the statement. A rewrite computes one column after the other, so a column changes only after its readers have run.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{ColumnAction, ColumnRef, ConstraintKind, TableAction};

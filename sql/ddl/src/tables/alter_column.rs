@@ -13,7 +13,7 @@ use super::alter_table::{generated_from, misrouted_not_null, reads_column};
 use super::create_table::column_type;
 use super::generated::{require_built_in, unsupported_action};
 use super::options::{self, OptionTarget};
-use super::relabel::{same_instants, same_values};
+use super::relabel::{converts_integer, same_instants, same_values};
 use super::retyped::Rechecks;
 use super::tuning;
 use crate::drop::Target;
@@ -246,7 +246,9 @@ impl DdlTransaction<'_> {
         if column.is_virtual {
             return self.retype_virtual(old, table, at);
         }
-        let keeps_values = using.is_none_or(|expr| expr.as_name().is_some_and(|name| name.name == column.name));
+        // An outstanding rewrite reads the column in its old type, and so has to convert it.
+        let keeps_values = !self.requests.rewrites(old.oid)
+            && using.is_none_or(|expr| expr.as_name().is_some_and(|name| name.name == column.name));
         let is_moved = self.separate_primary_key(&mut table)?;
         let keeps_rows = keeps_values && same_values(column.data_type, target) && !is_moved;
         let is_recollated = self.catalog.column_collation(column) != self.catalog.column_collation(&table.columns[at]);
@@ -261,7 +263,7 @@ impl DdlTransaction<'_> {
             self.put_table(table)?;
             return self.recheck(rechecks);
         }
-        let rechecks = self.rechecks_of(old, at)?;
+        let mut rechecks = self.rechecks_of(old, at)?;
         self.require_fitting(&table, &rechecks)?;
         let user_cast = self.catalog.cast_between(column.data_type, target);
         let has_user_cast = user_cast.is_some_and(|cast| cast.context <= CastContext::Assignment);
@@ -285,6 +287,9 @@ impl DdlTransaction<'_> {
             }
         };
         let computed = self.bind(&value, Some(old), Some(target))?;
+        if converts_integer(&computed, at) {
+            rechecks.trust_keys();
+        }
         let is_computed = |index: &Arc<Index>| index.definitions().any(|definition| definition.reads(at));
         if keeps_rows {
             self.refuse_pending_duplicates(old)?;

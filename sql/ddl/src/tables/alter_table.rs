@@ -1,4 +1,4 @@
-//! ALTER TABLE. Dropping a column and adding one with a constant default touch the catalog only; primary
+//! ALTER TABLE. Dropping a column and adding one with a constant default touch the catalog only; new primary
 //! keys and most changes of type write the table anew, because its rows are stored by primary key.
 
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::stored::{Definition, Dependency};
-use alluvium_catalog::{Check, Index, Oid, PrimaryKey, Relation, ReplicaIdentity, Table, class};
+use alluvium_catalog::{Check, Index, Oid, Relation, ReplicaIdentity, Table, class};
 use alluvium_planner::plan::Expr;
 use alluvium_syntax::ast::{
     self, AlterTable, ColumnAction, ColumnDefinition, ConstraintAttributes, ObjectKind, TableAction, TableSwitch,
@@ -22,7 +22,6 @@ use crate::constraints::constraint::{ConstraintKind, FoundConstraint, NewConstra
 use crate::constraints::not_null::{NewNotNull, contains_nulls, taken_names};
 use crate::drop::{Target, missing};
 use crate::expression::evaluate::is_volatile;
-use crate::indexes::build::RowOrder;
 use crate::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified};
 
 /// Executes ALTER TABLE and the ALTER commands for other relation kinds. ALTER TABLE accepts any relation, while the
@@ -338,24 +337,18 @@ impl DdlTransaction<'_> {
         computed: Vec<(usize, Expr)>,
     ) -> Result<()> {
         self.announce_rewrite(old, &new)?;
-        self.next_step_at_newest()?;
         self.refuse_pending_duplicates(old)?;
         computed.iter().for_each(|(at, expr)| self.outcome.note_computed(old.oid, *at, expr));
         let new = Arc::new(Table { rewrites: old.rewrites + 1, ..self.with_new_trees(&new)? });
-        let order = RowOrder::after_computing(old, &computed);
-        self.rewrite(old, &new, order, |visit| self.for_each_computed(old, computed, visit))?;
-        new.indexes.iter().try_for_each(|index| self.validate_deferrable(&new, index))?;
-        self.put_table(Table::clone(&new))?;
-        self.next_step_at_newest()
+        self.submit_rewrite(old, &new, computed)?;
+        self.put_table(Table::clone(&new))
     }
 
     /// Writes a table anew under a descriptor with another primary key.
-    fn recluster(&mut self, old: &Arc<Table>, new: Table) -> Result<()> {
-        self.next_step_at_newest()?;
+    pub(crate) fn recluster(&mut self, old: &Arc<Table>, new: Table) -> Result<()> {
         let new = Arc::new(self.with_new_row_trees(&new)?);
-        self.recluster_rows(old, &new)?;
-        self.put_table(Table::clone(&new))?;
-        self.next_step_at_newest()
+        self.submit_rewrite(old, &new, Vec::new())?;
+        self.put_table(Table::clone(&new))
     }
 
     /// Executes VALIDATE CONSTRAINT by checking the rows of one snapshot. Writers can continue, because they already
@@ -395,7 +388,6 @@ impl DdlTransaction<'_> {
         let mut table = Table::clone(old);
         let not_valid = not_valid || matches!(constraint.kind, ConstraintKind::Unenforced(_));
         self.attach_constraint(&mut table, constraint)?;
-        self.next_step_at_newest()?;
         if !old.has_primary_key() {
             self.add_key_not_nulls(old, &mut table)?;
         }
@@ -418,7 +410,7 @@ impl DdlTransaction<'_> {
             self.validate_foreign_key(old, &table.foreign_keys[old.foreign_keys.len()])?;
         }
         if table.indexes.len() > old.indexes.len() {
-            self.build_constraint_index(old, &table.indexes[old.indexes.len()])?;
+            self.submit_index(old, &table.indexes[old.indexes.len()])?;
         }
         self.put_table(table)
     }
@@ -501,9 +493,8 @@ impl DdlTransaction<'_> {
         match found {
             Some(FoundConstraint::ForeignKey(at)) => self.drop_foreign_key(old.oid, old.foreign_keys[at].oid),
             Some(FoundConstraint::PrimaryKey) => {
-                let key = table.primary_key.take();
-                self.forget_key(key)?;
-                self.recluster(old, table)
+                self.drop_storage_key(&mut table)?;
+                self.put_table(table)
             }
             Some(FoundConstraint::Unique(oid)) => {
                 self.remove_index(&mut table, oid)?;
@@ -529,12 +520,6 @@ impl DdlTransaction<'_> {
             }
             None => Err(undefined_constraint(old, name)),
         }
-    }
-
-    fn forget_key(&mut self, key: Option<PrimaryKey>) -> Result<()> {
-        let Some(key) = key else { return Ok(()) };
-        self.delete_comments(class::RELATION, key.oid)?;
-        self.delete_comments(class::CONSTRAINT, key.constraint_oid)
     }
 
     pub(crate) fn remove_index(&mut self, table: &mut Table, oid: Oid) -> Result<()> {
@@ -659,12 +644,9 @@ impl DdlTransaction<'_> {
             at as i32 + 1,
         ))?;
         if table.primary_key.as_ref().is_some_and(|key| key.columns.contains(&at) || key.include.contains(&at)) {
-            let key = table.primary_key.take();
-            self.forget_key(key)?;
-            self.recluster(old, table)?;
-        } else {
-            self.put_table(table)?;
+            self.drop_storage_key(&mut table)?;
         }
+        self.put_table(table)?;
         self.drop_targets(owned, true)
     }
 

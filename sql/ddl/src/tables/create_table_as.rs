@@ -113,7 +113,7 @@ impl DdlTransaction<'_> {
     pub fn fill(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {
         let capture = self.capture_of_new(table)?;
         let mut rows = 0u64;
-        self.rewrite(table, table, RowOrder::Unknown, |visit| {
+        self.rewrite(table, RowOrder::Unknown, |visit| {
             let mut execution = self.execute(plan)?;
             let mut row = Row::new();
             while execution.next(&mut row)? {

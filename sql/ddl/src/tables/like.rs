@@ -154,12 +154,15 @@ impl DdlTransaction<'_> {
                 }
                 continue;
             };
+            if index.primary {
+                crate::constraints::constraint::refuse_second_primary_key(table)?;
+            }
             let copied =
                 Index { tree: self.create_tree_in(table.oid)?.0.0, ..self.copied_index(table, source, index)? };
             self.copy_comment(comments, (class::RELATION, index.oid, 0), copied.oid, 0)?;
             table.indexes.push(Arc::new(copied));
         }
-        Ok(())
+        self.store_by_primary_key(table)
     }
 
     fn copy_primary_key(&mut self, table: &mut Table, source: &Table) -> Result<()> {

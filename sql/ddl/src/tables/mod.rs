@@ -15,6 +15,7 @@ pub(crate) mod options;
 pub(crate) mod recluster;
 pub(crate) mod relabel;
 pub(crate) mod retyped;
+mod storage_key;
 pub(crate) mod temporary;
 pub(crate) mod truncate;
 pub(crate) mod tuning;

@@ -1,5 +1,6 @@
 //! Changes of a column's type that leave its stored values as they are.
 
+use alluvium_planner::plan::Expr;
 use alluvium_types::datetime::is_always_utc;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType};
@@ -42,4 +43,15 @@ fn widens(from: DataType, to: DataType) -> bool {
         }
         _ => false,
     }
+}
+
+/// Returns whether an expression only converts a column between integer types, so that its values and their order stay.
+pub(super) fn converts_integer(mut expr: &Expr, column: usize) -> bool {
+    let is_integer = |of: DataType| !of.array && matches!(of.base, BaseType::Int2 | BaseType::Int4 | BaseType::Int8);
+    while let Expr::Cast { expr: operand, to, .. } = expr
+        && is_integer(*to)
+    {
+        expr = operand;
+    }
+    matches!(expr, Expr::Column { index, data_type } if *index == column && is_integer(*data_type))
 }

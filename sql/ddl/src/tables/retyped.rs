@@ -1,7 +1,6 @@
 //! The constraints that must be checked again after the values or types of columns have changed.
 //!
-//! Each change of a type rewrites its table by itself. Where one statement has several, the constraints are checked after the
-//! last, because they may not hold, or not even bind, in between.
+//! Where one statement changes several types, the constraints are bound after the last change, because they may not bind in between.
 
 use std::collections::BTreeSet;
 
@@ -22,9 +21,16 @@ pub(crate) struct Rechecks {
     tables: BTreeSet<Oid>,
     checks: BTreeSet<(Oid, Oid)>,
     keys: BTreeSet<(Oid, Oid)>,
+    /// The foreign keys whose values stay, so that only their types must still be comparable.
+    trusted_keys: BTreeSet<(Oid, Oid)>,
 }
 
 impl Rechecks {
+    /// Spares the validation of the foreign keys, because the column keeps its values.
+    pub fn trust_keys(&mut self) {
+        self.trusted_keys.append(&mut self.keys);
+    }
+
     /// Returns the rechecks for a change of a column's type that leaves the values unchanged.
     pub fn of_type(table: &Table) -> Self {
         Self { tables: [table.oid].into(), ..Self::default() }
@@ -109,7 +115,10 @@ impl DdlTransaction<'_> {
             return Ok(());
         }
         changed.checks.iter().try_for_each(|check| self.check_condition(&check.expression, changed))?;
-        rechecks.keys.iter().try_for_each(|(child, key)| self.require_comparable(changed, *child, *key))
+        rechecks
+            .keys
+            .union(&rechecks.trusted_keys)
+            .try_for_each(|(child, key)| self.require_comparable(changed, *child, *key))
     }
 
     /// Revalidates existing rows against the constraints in `rechecks`, or queues the constraints if revalidation is
@@ -119,6 +128,7 @@ impl DdlTransaction<'_> {
             deferred.tables.append(&mut rechecks.tables);
             deferred.checks.append(&mut rechecks.checks);
             deferred.keys.append(&mut rechecks.keys);
+            deferred.trusted_keys.append(&mut rechecks.trusted_keys);
             return Ok(());
         }
         for (table, oid) in rechecks.checks {
@@ -140,7 +150,6 @@ impl DdlTransaction<'_> {
         let changed = change(self);
         let rechecks = self.deferred_rechecks.take().unwrap_or_default();
         changed?;
-        self.next_step_at_newest()?;
         rechecks.tables.iter().try_for_each(|oid| self.require_fitting(&*table_of(self, *oid)?, &rechecks))?;
         self.recheck(rechecks)
     }

@@ -56,6 +56,7 @@ pub(crate) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> R
         work.require_unused(&table, "TRUNCATE")?;
         let mut emptied = work.with_new_trees(&table)?;
         emptied.truncations += 1;
+        emptied.has_opaque_keys = false;
         if let Some(ledger) = emptied.ledger {
             work.context.transaction.drop_tree(ledger)?;
             emptied.ledger = Some(work.context.transaction.create_tree()?);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::{Column, Oid, Relation, ReplicaIdentity, Table, TableIndex};
+use alluvium_catalog::{Column, Oid, Privilege, Relation, ReplicaIdentity, Table, TableIndex};
 use alluvium_syntax::ast::{Cluster, Ident};
 use alluvium_types::functions::EvalContext;
 
@@ -211,7 +211,28 @@ impl DdlTransaction<'_> {
         Ok(found.oid())
     }
 
-    /// Warns if the rows of a table are not in the order of its clustered index. Those of a primary key always are.
+    /// Stores a table by its clustered index if that is its primary key, and otherwise warns.
+    fn cluster_table(&mut self, oid: Oid) -> Result<()> {
+        if let Some(index) = self.catalog.table(oid).and_then(|table| table.marks.clustered) {
+            self.cluster_by_key(oid, index)?;
+        }
+        if let Some(table) = self.catalog.table(oid) {
+            self.warn_unless_clustered(table);
+        }
+        Ok(())
+    }
+
+    /// Stores the partitions of a table by their parts of an index, where those are their primary keys.
+    fn cluster_partitions(&mut self, table: Oid, index: Oid) -> Result<()> {
+        let catalog = &self.catalog;
+        let parts: Vec<(Oid, Oid)> = (catalog.descendants(table).into_iter())
+            .filter(|partition| catalog.has_privilege(self.context.role, partition.oid, Privilege::Maintain))
+            .filter_map(|partition| Some((partition.oid, catalog.part_in(partition, table, index)?)))
+            .collect();
+        parts.into_iter().try_for_each(|(partition, part)| self.cluster_by_key(partition, part))
+    }
+
+    /// Warns if the rows of a table are not stored by its clustered index.
     fn warn_unless_clustered(&self, table: &Table) {
         if let Some(index) = table.marks.clustered.and_then(|oid| table.index(oid)) {
             let message = format!(
@@ -232,11 +253,10 @@ pub(crate) fn cluster(work: &mut DdlTransaction<'_>, statement: &Cluster) -> Res
         ));
     }
     let Some(name) = &statement.table else {
-        let may_maintain =
-            |oid| work.catalog.has_privilege(work.context.role, oid, alluvium_catalog::Privilege::Maintain);
+        let may_maintain = |oid| work.catalog.has_privilege(work.context.role, oid, Privilege::Maintain);
         let own = work.catalog.tables().filter(|table| may_maintain(table.oid));
-        own.for_each(|table| work.warn_unless_clustered(table));
-        return Ok(());
+        let own: Vec<Oid> = own.map(|table| table.oid).collect();
+        return own.into_iter().try_for_each(|oid| work.cluster_table(oid));
     };
     let name = qualified(name, work)?;
     let table =
@@ -247,7 +267,9 @@ pub(crate) fn cluster(work: &mut DdlTransaction<'_>, statement: &Cluster) -> Res
     if let Some(index) = statement.index.as_ref().filter(|_| table.is_partitioned()) {
         // A partitioned table does not remember its index.
         let mut marked = Table::clone(&table);
-        marked.marks.clustered = Some(work.clustering_index(&table, index)?);
+        let index = work.clustering_index(&table, index)?;
+        work.cluster_partitions(table.oid, index)?;
+        marked.marks.clustered = Some(index);
         work.warn_unless_clustered(&marked);
     } else if statement.index.is_some() {
         work.set_clustered(&table, statement.index.as_ref())?;
@@ -255,6 +277,5 @@ pub(crate) fn cluster(work: &mut DdlTransaction<'_>, statement: &Cluster) -> Res
         let message = format!("there is no previously clustered index for table \"{}\"", table.name);
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
     }
-    work.warn_unless_clustered(&*super::alter_table::table_of(work, table.oid)?);
-    Ok(())
+    work.cluster_table(table.oid)
 }

@@ -210,7 +210,7 @@ fn truncate_empties_and_restarts() {
 }
 
 #[test]
-fn row_ids_go_on_after_a_rewrite() {
+fn row_ids_do_not_meet_the_keys_of_a_dropped_primary_key() {
     let mut data = Data::new(&["create table t(a int primary key, b text)"]);
     data.insert(pairs(20));
     data.check(&[("alter table t drop constraint t_pkey", "ALTER TABLE")]);

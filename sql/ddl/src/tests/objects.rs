@@ -24,6 +24,18 @@ fn check_round_trip(object: Object) {
 }
 
 #[test]
+fn only_a_table_with_opaque_keys_has_format_9() {
+    let tree = alluvium_storage::TreeId(alluvium_storage::PageNo(77));
+    for (has_opaque_keys, version) in [(false, 8), (true, 9)] {
+        let mut table = alluvium_catalog::Table::new(1, 2, "t", Vec::new(), tree);
+        table.has_opaque_keys = has_opaque_keys;
+        let object = Object::Table(table);
+        assert_eq!(object.encode().unwrap()[0], version);
+        check_round_trip(object);
+    }
+}
+
+#[test]
 fn every_kind_comes_back() {
     let tree = alluvium_storage::TreeId(alluvium_storage::PageNo(77));
     check_round_trip(Object::Counters(tree));

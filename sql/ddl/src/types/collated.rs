@@ -163,6 +163,7 @@ impl DdlTransaction<'_> {
         let columns = &table.columns;
         let key = table.primary_key.take_if(|key| key.columns.iter().any(|at| self.is_nondeterministic(&columns[*at])));
         let Some(key) = key else { return Ok(false) };
+        table.has_opaque_keys = !table.is_partitioned();
         let index = self.constraint_index(table, key.name, &key.columns)?;
         let oid = key.oid;
         let constraint_oid = key.constraint_oid;
@@ -177,7 +178,6 @@ impl DdlTransaction<'_> {
         for index in table.indexes.iter_mut().filter(|index| is_chosen(index)) {
             self.context.transaction.drop_tree(index.tree())?;
             *index = self.build_locked(&rows, Index::clone(index))?;
-            self.validate_deferrable(&rows, index)?;
         }
         self.put_table(table)?;
         self.next_step_at_newest()

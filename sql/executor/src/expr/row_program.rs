@@ -53,6 +53,25 @@ impl RowProgram {
     }
 }
 
+/// Expressions without subqueries that a schema change evaluates for the rows of a table, on the session's thread.
+pub struct RowExpressions {
+    codes: Vec<CompiledExpr>,
+    context: Context,
+}
+
+impl RowExpressions {
+    /// Compiles expressions that use the time, settings and catalog of `eval`.
+    pub fn new(exprs: &[Expr], eval: &Arc<EvalContext>) -> Result<Self> {
+        let (codes, shape) = compile::compile_exprs(exprs, eval)?;
+        Ok(Self { codes, context: Context::detached(eval, &shape) })
+    }
+
+    /// Evaluates the expression at a position.
+    pub fn evaluate(&self, position: usize, row: &[Datum]) -> Result<Datum> {
+        self.codes[position].eval(row, &self.context)
+    }
+}
+
 /// An expression that another engine evaluates on its own threads, using the row engine's code.
 pub struct RowExpr(RowProgram);
 

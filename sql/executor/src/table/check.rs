@@ -141,7 +141,11 @@ fn each_row(
             continue;
         }
         key.clear();
-        let suits = if access.primary_key(&row, &mut key)? { key == cursor.key() } else { cursor.key().len() == 8 };
+        let suits = if access.primary_key(&row, &mut key)? {
+            key == cursor.key()
+        } else {
+            super::row_id::is_row_id(table, cursor.key())
+        };
         if !suits {
             found(&table.name, format!("row {} is stored under the wrong key", hex(cursor.key())))?;
         }

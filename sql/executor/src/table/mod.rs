@@ -2,7 +2,7 @@
 //! deletion.
 //!
 //! ```text
-//! table tree   key   = primary key columns (ASC NULLS LAST), or the row id, 8 bytes big endian
+//! table tree   key   = primary key columns (ASC NULLS LAST), or the row id, 8 bytes big endian, or a dropped primary key
 //!              value = all columns, dropped ones as NULL, then the version; long values may be apart, see [`out_of_line`]
 //! index tree   key   = indexed columns, then the row's key (left out in a unique index without NULLs)
 //!              value = the row's key in a unique index's entries without NULL, else empty; with INCLUDE, see [`included`]
@@ -69,7 +69,7 @@ pub(crate) use long_key::{full_row_key, stored_key};
 pub use out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineSink, OutOfLineValues};
 pub use row_id::RowIds;
 pub(crate) use stored_column::{ScanColumns, StoredColumn};
-pub(crate) use tid::number_bytes;
+pub(crate) use tid::keys_between_tids;
 pub use tid::{key_of_tid, tid_of_stored_row};
 pub(crate) use vector::elements_of;
 pub use vector::{OweVectorStep, VectorBuilder};

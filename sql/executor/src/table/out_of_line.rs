@@ -318,12 +318,7 @@ impl OutOfLineValues {
     }
 
     /// Deletes the values of the columns that `gone` names.
-    pub(super) fn release(
-        &mut self,
-        tree: Option<TreeId>,
-        statement: &Statement,
-        gone: impl Fn(usize) -> bool,
-    ) -> Result<()> {
+    pub fn release(&mut self, tree: Option<TreeId>, statement: &Statement, gone: impl Fn(usize) -> bool) -> Result<()> {
         let (released, kept) = std::mem::take(&mut self.columns).into_iter().partition(|(column, _)| gone(*column));
         self.columns = kept;
         let Some(tree) = tree else { return Ok(()) };

@@ -103,6 +103,10 @@ fn row_ids_go_on_behind_the_last_key() {
     let empty_tree = transaction.create_tree().expect("a tree");
     transaction.commit().expect("commits");
     store.put_immediate(tree, &41u64.to_be_bytes(), bytes::Bytes::from_static(b"row")).expect("put");
+    // The keys of a dropped primary key do not count, even if they have the length of a row id.
+    for tree in [tree, empty_tree] {
+        store.put_immediate(tree, b"\x01eight\0\0", bytes::Bytes::from_static(b"row")).expect("put");
+    }
     let ids = RowIds::default();
     assert_eq!(ids.allocate(&*store, tree).expect("id"), 42);
     assert_eq!(ids.allocate(&*store, tree).expect("id"), 43);

@@ -98,7 +98,7 @@ impl IndexAccess {
     }
 
     fn put_pending(&self, context: WriteContext<'_>, key: &[u8], value: Option<&Value>) -> Result<()> {
-        let number = context.row_ids.allocate(context.store, self.tree())?;
+        let number = context.row_ids.allocate_pending(context.store, self.tree())?;
         // All writers share the numbers, so on average each owes a step for as many entries as a step takes.
         if number.is_multiple_of(STEP_ROWS as u64) {
             context.eval.ask_service(OweVectorStep { table: self.index().table, index: self.index().oid }, &[])?;

@@ -30,7 +30,7 @@ impl ExplainFormat {
     }
 
     /// Renders the EXPLAIN output of one statement. Returns `None` for the text format, which is shown line by line.
-    pub(crate) fn write(self, explanation: Map<String, Value>) -> Option<String> {
+    pub fn write(self, explanation: Map<String, Value>) -> Option<String> {
         let mut text = String::new();
         match self {
             Self::Text => return None,

@@ -135,8 +135,8 @@ impl SystemInformation for SessionContext {
         self.server.copies.list()
     }
 
-    fn index_builds(&self) -> Vec<alluvium_types::functions::system::information::IndexBuildEntry> {
-        self.server.catalogs.index_builds().list()
+    fn schema_changes(&self) -> Vec<alluvium_types::functions::system::progress::SchemaChangeEntry> {
+        self.server.catalogs.schema_changes().list()
     }
 
     fn activity(&self) -> Vec<Activity> {

@@ -26,6 +26,13 @@ impl Runner {
         executed: Option<(Arc<Prepared>, Arc<[Datum]>)>,
     ) -> Result<Vec<Row>> {
         let options = ExplainOptions::of(&explain.options)?;
+        let value = if options.format == ExplainFormat::Json { Datum::Json } else { Datum::Text };
+        let rows_of = |lines: Vec<String>| lines.into_iter().map(|line| vec![value(line.into())]).collect();
+        if let Statement::Ddl(change) = &explain.statement
+            && matches!(**change, Ddl::AlterTable(_) | Ddl::CreateIndex(_) | Ddl::Reindex(_) | Ddl::Cluster(_))
+        {
+            return self.explain_change(change, &parsed.source, &options).map(rows_of);
+        }
         let eval = self.context.eval_context();
         let no_values = Arc::from([]);
         let parameters = if options.generic_plan {
@@ -100,8 +107,7 @@ impl Runner {
         let lines = replaced.transpose()?.unwrap_or_else(|| {
             alluvium_planner::explain(&plan.planned, &options, &measurements, &self.context.eval_context())
         });
-        let value = if options.format == ExplainFormat::Json { Datum::Json } else { Datum::Text };
-        Ok(lines.into_iter().map(|line| vec![value(line.into())]).collect())
+        Ok(rows_of(lines))
     }
 }
 

@@ -14,6 +14,7 @@ mod constraints;
 mod current_of;
 pub(crate) mod cursors;
 pub(crate) mod explain;
+mod explain_change;
 pub(crate) mod planning;
 pub(crate) mod templates;
 pub(crate) mod timing;

@@ -3,7 +3,9 @@
 use alluvium_base::error::Result;
 use alluvium_base::store::TableLockMode;
 
-use crate::ast::{Ddl, DiscardTarget, Do, Execute, Explain, Ident, LockTable, Pos, Prepare, Statement, UtilityOption};
+use crate::ast::{
+    Ddl, DiscardTarget, Do, Execute, Explain, Ident, LockTable, ObjectKind, Pos, Prepare, Statement, UtilityOption,
+};
 use crate::keyword::Kw;
 use crate::parser::{Parser, Pattern};
 use crate::token::Tk;
@@ -57,15 +59,21 @@ impl Parser<'_> {
                 options.push(UtilityOption { name: self.label()?, value: None });
             }
         }
-        if !self.at_dml() && !matches!(self.keyword(), Some(Kw::Create | Kw::Declare | Kw::Execute | Kw::Refresh)) {
+        let is_definition = matches!(self.keyword(), Some(Kw::Alter | Kw::Cluster | Kw::Create | Kw::Reindex));
+        if !is_definition && !self.at_dml() && !matches!(self.keyword(), Some(Kw::Declare | Kw::Execute | Kw::Refresh))
+        {
             return self.unexpected();
         }
-        let is_create = self.at(Kw::Create);
-        let second = self.token_at(1);
+        // The token at which PostgreSQL's grammar fails, if the statement cannot be explained.
+        let refused = self.token_at(usize::from(self.at(Kw::Create)));
         let statement = self.statement()?;
-        if is_create && !matches!(&statement, Statement::Ddl(ddl) if matches!(**ddl, Ddl::CreateTableAs(_))) {
-            let message = format!("syntax error at or near \"{}\"", second.text(self.source()));
-            return Err(self.syntax_error(Pos::new(second.start), message));
+        let is_explainable = |ddl: &Ddl| match ddl {
+            Ddl::AlterTable(alter) => alter.kind == ObjectKind::Table,
+            _ => matches!(ddl, Ddl::CreateTableAs(_) | Ddl::CreateIndex(_) | Ddl::Reindex(_) | Ddl::Cluster(_)),
+        };
+        if is_definition && !matches!(&statement, Statement::Ddl(ddl) if is_explainable(ddl)) {
+            let message = format!("syntax error at or near \"{}\"", refused.text(self.source()));
+            return Err(self.syntax_error(Pos::new(refused.start), message));
         }
         Ok(Statement::Explain(Box::new(Explain { options, statement })))
     }

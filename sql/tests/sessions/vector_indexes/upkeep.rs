@@ -112,7 +112,7 @@ fn builds_and_rewrites_leave_nothing_pending() {
         "reindex index i".to_owned(),
         "reindex table concurrently t".to_owned(),
         "alter table t alter n type int8".to_owned(),
-        "alter table t drop constraint t_pkey".to_owned(),
+        "alter table t drop constraint t_pkey; reindex index i".to_owned(),
         "alter table t add primary key (n, id)".to_owned(),
         format!("set maintenance_work_mem = '1MB'; truncate t; {}", insertion("t", 1, 1200)),
     ] {

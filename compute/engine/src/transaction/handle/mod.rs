@@ -1,5 +1,6 @@
 //! [`EngineTransaction`]: the transaction that SQL holds.
 
+mod background;
 mod capture;
 mod claims;
 mod copies;
@@ -10,6 +11,7 @@ mod serializable;
 mod statement;
 mod table_locks;
 mod temporary;
+mod yielding;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -17,10 +19,10 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
-    AdvisoryKey, BulkLoader, ChangeCapture, CursorMark, Interrupt, IsolationLevel, KeyClaim, Lookups,
-    MAX_RECEIPT_BYTES, NewChange, ObjectLocks, Origin, ProbedLocks, Receipt, Reservation, RowLockMode, RowLocks,
-    SavepointId, Savepoints, SnapshotControl, TableLockMode, Transaction, TransactionOptions, TreeLifecycle, TreeSizes,
-    UniqueKeys, WaitPolicy,
+    AdvisoryKey, BulkLoader, ChangeCapture, CursorMark, Interrupt, IsolationLevel, KeyClaim, LockStep, Lookups,
+    MAX_RECEIPT_BYTES, NewChange, ObjectLocks, Origin, Patience, ProbedLocks, Receipt, Reservation, RowLockMode,
+    RowLocks, SavepointId, Savepoints, SnapshotControl, TableLockMode, Transaction, TransactionOptions, TreeLifecycle,
+    TreeSizes, UniqueKeys, WaitPolicy,
 };
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
@@ -111,7 +113,12 @@ impl EngineTransaction {
             unsettled: AtomicU64::new(0),
             serializable: (options.isolation == IsolationLevel::Serializable)
                 .then(|| Participant::new(engine.sequencer.serializable.clone(), interrupt.process())),
-            shared: Arc::new(Shared { interrupt, state: Mutex::new(state), last_load: AtomicU64::new(0) }),
+            shared: Arc::new(Shared {
+                interrupt,
+                state: Mutex::new(state),
+                last_load: AtomicU64::new(0),
+                is_background: AtomicBool::new(false),
+            }),
             engine,
         })
     }
@@ -631,10 +638,20 @@ impl ObjectLocks for EngineTransaction {
     }
 
     fn wait_for_lockers(&self, table: u64, mode: TableLockMode) -> Result<()> {
-        let name = LockName::table(table);
-        let gone = self.engine.locks.wait_for_lockers(self.owner, name, LockModes::of(mode), &self.shared.interrupt)?;
-        self.dependencies.accept(gone);
-        Ok(())
+        self.outwait_holders(table, mode, None)
+    }
+
+    fn lock_yielding(
+        &self,
+        locks: &[(u64, TableLockMode)],
+        patience: Patience,
+        step: &mut dyn FnMut(LockStep) -> Result<bool>,
+    ) -> Result<()> {
+        self.acquire_yielding(locks, patience, step)
+    }
+
+    fn table_locks(&self) -> Vec<(u64, TableLockMode)> {
+        self.shared.state.lock().locks.tables()
     }
 }
 
@@ -772,6 +789,10 @@ impl Transaction for EngineTransaction {
         self.is_asynchronous.store(true, Ordering::Relaxed);
     }
 
+    fn set_background(&self) {
+        self.shared.is_background.store(true, Ordering::Relaxed);
+    }
+
     fn delay_handover(&self) -> Result<()> {
         self.pass_write_gate(&mut self.shared.state.lock())
     }
@@ -818,7 +839,8 @@ impl Transaction for EngineTransaction {
             return Ok(self.handover().lsn());
         }
         let moving = (!state.moves.is_empty()).then(|| self.engine.moved_rows.announce());
-        let outcome = self.commit_assembled(&commit);
+        let is_background = self.shared.is_background.load(Ordering::Relaxed);
+        let outcome = if is_background { self.commit_in_slices(&commit) } else { self.commit_assembled(&commit) };
         // After a panic, the locks would be released as those of a rollback, and their next holders would overlook this commit.
         let stop_on_panic = StopOnPanic::new(&self.engine.shipper);
         if outcome.is_ok() {
@@ -835,8 +857,14 @@ impl Transaction for EngineTransaction {
         self.finish(&mut state, committed);
         drop(stop_on_panic);
         drop(state);
-        // All locks are released: only its own client waits.
-        self.engine.backpressure.pay_commit();
+        // All locks are released: only its own client waits. The session of a background transaction may still hold
+        // a table's lock, so that debt is left for the thread's next payment.
+        if !is_background {
+            self.engine.backpressure.pay_commit();
+            self.engine
+                .backpressure
+                .pay_for_trees(commit.trees.iter().map(|tree| (tree.tree, background::estimated_writes(tree))));
+        }
         match outcome {
             Ok(lsn) => {
                 self.engine.reclaim_later(reclaim);

@@ -22,9 +22,9 @@ impl EngineTransaction {
             state.latch_hold.get_or_insert_with(|| standby.catalog_latch.enter());
             return Ok(true);
         }
-        if self.engine.writer_pauses.has_any() && mode != TableLockMode::AccessShare && wait == WaitPolicy::Block {
-            let written = self.shared.state.lock().locks.written_tables();
-            self.engine.writer_pauses.pass(table, &written)?;
+        if self.engine.writer_pauses.has_any() && wait == WaitPolicy::Block {
+            let held = self.shared.state.lock().locks.tables();
+            self.engine.writer_pauses.pass(table, mode, &held)?;
         }
         let modes = LockModes::of(mode);
         {
@@ -64,6 +64,15 @@ impl EngineTransaction {
             self.keep_table_lock(table, modes)?;
         }
         Ok(is_granted)
+    }
+
+    /// Waits outside the queue for the present holders of a table's lock. A `limit` replaces `lock_timeout`.
+    pub(super) fn outwait_holders(&self, table: u64, mode: TableLockMode, limit: Option<Duration>) -> Result<()> {
+        let name = LockName::table(table);
+        let gone =
+            self.engine.locks.wait_for_lockers(self.owner, name, LockModes::of(mode), limit, &self.shared.interrupt)?;
+        self.dependencies.accept(gone);
+        Ok(())
     }
 
     /// Makes a granted table lock the transaction's, unless the transaction has ended while it waited.

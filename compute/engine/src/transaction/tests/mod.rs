@@ -12,6 +12,7 @@ mod large;
 mod lent_rows;
 mod lone_commits;
 mod model;
+mod online_ddl;
 mod range_batches;
 mod receipts;
 mod record;

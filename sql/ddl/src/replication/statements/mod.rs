@@ -85,6 +85,11 @@ impl Outcome {
         self.unrepeatable.entry(table).or_default();
     }
 
+    /// Returns whether all rows of some table must be sent to a subscriber again.
+    pub fn has_unrepeatable_rows(&self) -> bool {
+        !self.unrepeatable.is_empty()
+    }
+
     /// Notes that a column of all rows is computed by an expression.
     pub fn note_computed(&mut self, table: Oid, column: usize, expr: &Expr) {
         if require_immutable(expr, "").is_err() {
@@ -259,6 +264,7 @@ impl DdlTransaction<'_> {
         if !computed.is_empty() && self.is_empty(table)? {
             return Ok(());
         }
+        self.admit_blocking(table)?;
         let statement = self.statement();
         // PostgreSQL does not truncate a table that a foreign key refers to. Its trigger turns the statement into a DELETE.
         let is_referenced = !self.catalog.references_into(table).is_empty();

@@ -9,6 +9,7 @@ use alluvium_planner::{constraints_imply_bounds, partition_levels};
 use alluvium_syntax::ast::{self, Expr};
 
 use super::{error, invalid};
+use crate::online::plan::Test;
 use crate::transaction::DdlTransaction;
 
 impl DdlTransaction<'_> {
@@ -154,39 +155,21 @@ impl DdlTransaction<'_> {
             self.next_step_at_newest()?;
             for oid in descendants.into_iter().chain([top]) {
                 let table = self.table(oid)?;
-                if self.has_stray_row(&table)? {
-                    let message = match top == partition {
-                        true => format!("partition constraint of relation \"{}\" is violated by some row", table.name),
-                        false => format!(
-                            "updated partition constraint for default partition \"{}\" would be violated by some row",
-                            table.name
-                        ),
-                    };
-                    return Err(SqlError::new(SqlState::CHECK_VIOLATION, message).of_table(table.schema, &table.name));
+                if self.is_empty(&table)? || constraints_imply_bounds(&table, &self.plan_context())? {
+                    continue;
                 }
+                let message = match top == partition {
+                    true => format!("partition constraint of relation \"{}\" is violated by some row", table.name),
+                    false => format!(
+                        "updated partition constraint for default partition \"{}\" would be violated by some row",
+                        table.name
+                    ),
+                };
+                let error = SqlError::new(SqlState::CHECK_VIOLATION, message).of_table(table.schema, &table.name);
+                let mut levels = partition_levels(&table, &self.plan_context())?.into_iter();
+                levels.try_for_each(|level| self.submit_condition(&table, Test::Partition(level), error.clone()))?;
             }
         }
         Ok(())
-    }
-
-    /// Whether a row of a partition violates its partition constraint. The rows are not read if its constraints prove that none does.
-    fn has_stray_row(&self, table: &Arc<Table>) -> Result<bool> {
-        if self.is_empty(table)? || constraints_imply_bounds(table, &self.plan_context())? {
-            return Ok(false);
-        }
-        let levels = partition_levels(table, &self.plan_context())?;
-        let mut keys = self.compute_rows(table, levels.iter().flat_map(|level| level.key.clone()).collect())?;
-        let mut row = Vec::new();
-        while keys.next(&mut row)? {
-            let mut rest = &row[..];
-            for level in &levels {
-                let (key, others) = rest.split_at(level.key.len());
-                if level.partitions.route(key)? != Some(level.partition) {
-                    return Ok(true);
-                }
-                rest = others;
-            }
-        }
-        Ok(false)
     }
 }

@@ -242,7 +242,7 @@ impl DdlTransaction<'_> {
             }
             let exclusive = TableLockMode::AccessExclusive;
             self.context.transaction.wait_for_lockers(self.catalog.lock_key(parent.oid), exclusive)?;
-            self.lock_yielding(child.oid, exclusive, || Ok(()))?;
+            self.lock_yielding(&[(child.oid, exclusive)], &mut ())?;
         }
         self.lock_descendants(child.oid, TableLockMode::AccessExclusive)?;
         self.require_unused(&child, "ALTER TABLE")?;

@@ -199,9 +199,7 @@ impl DdlTransaction<'_> {
             Some(index) => {
                 let mut changed = Table::clone(table);
                 let copied = self.copied_index(table, parent, index)?;
-                let built = self.build_locked(table, copied)?;
-                self.validate_deferrable(table, &built)?;
-                changed.indexes.push(built);
+                changed.indexes.push(self.build_locked(table, copied)?);
                 self.put_table(changed)?;
             }
             None => {

@@ -95,6 +95,11 @@ impl Journal {
         Self { tag: statement.tag(), ..Self::default() }
     }
 
+    /// Forgets the effects of a statement that has been undone and starts again.
+    pub(crate) fn clear(&mut self) {
+        *self = Self { tag: std::mem::take(&mut self.tag), ..Self::default() };
+    }
+
     fn note_row(&mut self, key: ObjectKey, before: &Catalog, after: &Catalog, eval: &EvalContext) -> Result<()> {
         if key.kind == ObjectKind::Comment {
             self.writes.commented = Some((key.oid, key.object, key.sub));

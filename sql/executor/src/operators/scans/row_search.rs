@@ -6,14 +6,14 @@ use alluvium_base::usage::{AccessPath, Meter};
 use alluvium_catalog::Table;
 use alluvium_catalog::access_method::{IndexCondition, IndexReader, RowKeys};
 use alluvium_planner::plan::{IndexRange, KeyMatch};
-use alluvium_types::{Datum, require_resolved_tid, row_keys_between_tids};
+use alluvium_types::{Datum, require_resolved_tid};
 use bytes::Bytes;
 
 use super::index_scan::Searched;
 use super::scan::RowOutput;
 use crate::entry_sorter::EntrySorter;
 use crate::table::IndexAccess;
-use crate::table::{key_of_tid, number_bytes};
+use crate::table::{key_of_tid, keys_between_tids};
 use crate::tally::index_path;
 use crate::{CompiledExpr, Context};
 
@@ -65,7 +65,7 @@ impl RowSearchCode {
             require_resolved_tid(&value)?;
             *tid = Some(value);
         }
-        Ok(row_keys_between_tids(tids[0].as_deref(), tids[1].as_deref(), number_bytes(table), table.has_integer_key()))
+        Ok(keys_between_tids(table, tids[0].as_deref(), tids[1].as_deref()))
     }
 
     /// The error for a key without a row. `None` if that is no sign of damage: a `ctid` need not name a row.
@@ -121,6 +121,7 @@ fn keys_in_ranges(searched: &Searched, output: &RowOutput, limit: usize, cx: &Co
         && range.is_single()
         && !range.has_ends()
         && !output.access.table().may_have_long_keys()
+        && !output.access.table().has_opaque_keys
         && let Some(prefix) = searched.prefix(&[], cx)?.filter(|prefix| prefix.len() <= SHORT_PREFIX_BYTES)
     {
         let meter = begin_scan(searched.path, cx);

@@ -353,13 +353,30 @@ impl Exclusion {
     pub fn first_violation(&self, context: &RunContext<'_>, eval: &EvalContext) -> Result<Option<SqlError>> {
         let mut error = None;
         self.scan(context, &mut |key, values| {
-            error = self.find(context, &values, key, eval)?.map(|(_, other)| {
-                let message = format!("could not create exclusion constraint \"{}\"", self.index.index().name);
-                self.violation(context.table, message, [&values, &other], "key", eval)
-            });
+            error = self.violation_by_values(context, key, &values, eval)?;
             Ok(error.is_some())
         })?;
         Ok(error)
+    }
+
+    /// Returns the error of [`Self::first_violation`] if another row conflicts with the row at `key`.
+    pub fn violation_by_row(&self, context: &RunContext<'_>, key: &[u8], row: &[Datum]) -> Result<Option<SqlError>> {
+        self.index.require_period(context.table, row)?;
+        let values = self.index.excluded_values(context.eval, row)?;
+        values.map_or(Ok(None), |values| self.violation_by_values(context, key, &values, context.eval))
+    }
+
+    fn violation_by_values(
+        &self,
+        context: &RunContext<'_>,
+        key: &[u8],
+        values: &Row,
+        eval: &EvalContext,
+    ) -> Result<Option<SqlError>> {
+        Ok(self.find(context, values, key, eval)?.map(|(_, other)| {
+            let message = format!("could not create exclusion constraint \"{}\"", self.index.index().name);
+            self.violation(context.table, message, [values, &other], "key", eval)
+        }))
     }
 
     #[cold]

@@ -8,10 +8,11 @@ mod place;
 mod recent_keys;
 
 use std::borrow::Cow;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyBatch, KeyRange};
+use alluvium_base::store::{Direction, KeyBatch, KeyRange};
 use alluvium_base::usage::AccessPath;
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_catalog::{Catalog, ForeignKey, KeySource, Oid, Table};
@@ -30,6 +31,7 @@ use super::access::{TableAccess, UniqueKey};
 use super::constraint::{format_row_values, may_read_key};
 use super::exclusion::Exclusion;
 use super::index::{Entry, IndexAccess};
+use super::long_key::{PREFIX_BYTES, RunContext};
 
 /// A FOREIGN KEY between two tables as they are now.
 #[derive(Debug)]
@@ -100,7 +102,7 @@ impl ForeignKeyAccess {
     }
 
     /// Positions of the referenced columns in a partition of the referenced table.
-    fn columns_in(&self, partition: &Table) -> Result<Vec<usize>> {
+    pub fn columns_in(&self, partition: &Table) -> Result<Vec<usize>> {
         let positions =
             self.constraint.parent_columns.iter().map(|column| partition.column(&self.parent().columns[*column].name));
         positions.collect::<Option<_>>().ok_or_else(|| SqlError::internal("a partition lacks a column of its parent"))
@@ -254,6 +256,38 @@ impl ForeignKeyAccess {
         let mut prefix = Vec::new();
         columns.iter().try_for_each(|column| column.encode(&value(column)?, &mut prefix).ok())?;
         Some(KeyRange::prefix(prefix.into()))
+    }
+
+    /// Returns the keys of rows of `child` that include all rows which reference `values`. Returns `None` if no index finds them, or
+    /// if it yields more than `max_rows`.
+    pub fn candidate_rows(
+        &self,
+        child: &TableAccess,
+        values: &[Datum],
+        max_rows: usize,
+        context: &RunContext<'_>,
+    ) -> Result<Option<Vec<Vec<u8>>>> {
+        // The index may have a stricter collation than the key.
+        let is_exact =
+            |at: usize| self.parent.indexes()[at].index().collators.iter().all(|own| own.1.is_deterministic());
+        if matches!(self.key, UniqueKey::Index(at) if !is_exact(at)) {
+            return Ok(None);
+        }
+        let Some((index, columns)) = self.referring_index(child) else { return Ok(None) };
+        let Some(range) = self.referring_range(columns, values, context.eval) else { return Ok(None) };
+        // A long key is stored in an abbreviated form, which the range would miss.
+        if matches!(&range.lower, Bound::Included(prefix) if prefix.len() > PREFIX_BYTES) {
+            return Ok(None);
+        }
+        let mut cursor = match index {
+            Some(index) => index.scan(context.statement, range)?,
+            None => context.statement.scan(child.table().tree, range, Direction::Forward)?,
+        };
+        let mut rows = Vec::new();
+        while rows.len() <= max_rows && cursor.advance()? {
+            rows.push(index.map_or(Ok(cursor.key()), |index| index.row_key(cursor.key(), cursor.value()))?.to_vec());
+        }
+        Ok((rows.len() <= max_rows).then_some(rows))
     }
 
     /// Returns whether the old and new referenced values differ even though they may compare equal, like 0 and -0, or

@@ -417,6 +417,15 @@ impl IndexAccess {
         unique_violation(table, &self.index.name, &names.collect::<Vec<_>>().join(", "), positions, typed, eval)
     }
 
+    /// Returns the values of a stored row if another row has them too, although the index is of a deferrable UNIQUE constraint.
+    pub fn find_duplicate_of(&self, context: &RunContext<'_>, row: &[Datum]) -> Result<Option<Row>> {
+        let is_compared = |values: &Row| self.index.nulls_not_distinct || !values.iter().any(Datum::is_null);
+        let Some(values) = self.values(context.eval, row)?.filter(is_compared) else { return Ok(None) };
+        let mut prefix = Vec::new();
+        self.put_prefix(values.iter(), &mut prefix)?;
+        self.find_duplicate(context, KeyRange::prefix(prefix.into()))
+    }
+
     /// The values that two entries in a range have in common although the index is of a UNIQUE constraint.
     pub fn find_duplicate(&self, context: &RunContext<'_>, range: KeyRange) -> Result<Option<Row>> {
         let mut cursor = IndexCursor::open(context.statement, self, range, Direction::Forward)?;
@@ -520,7 +529,7 @@ impl IndexCursor {
 }
 
 /// Reconstructs the full key of an index entry that was shortened to fit the tree. A row key at its end is also
-/// restored in full.
+/// restored in full, unless it is opaque.
 fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<'_>) -> Result<Vec<u8>> {
     let RunContext { statement, table, eval, .. } = context;
     let damaged = || {
@@ -529,7 +538,8 @@ fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<
     };
     let held = index.row_key(key, value)?;
     let stored = statement.get(table.tree, held)?.ok_or_else(damaged)?;
-    let row_key = if is_abbreviated(held) { full_primary_key(table, &stored, statement)? } else { held.to_vec() };
+    let is_restored = is_abbreviated(held) && table.primary_key.is_some();
+    let row_key = if is_restored { full_primary_key(table, &stored, statement)? } else { held.to_vec() };
     let mut full = Vec::new();
     let row = indexed_columns(index, table, &stored, statement)?;
     index.for_stored_row(eval, || index.full_key(eval, &row, &row_key, &mut full))?;

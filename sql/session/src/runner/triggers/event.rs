@@ -20,20 +20,28 @@ impl Runner {
     /// `variables` holds a routine's variables, which only the query of CREATE TABLE AS sees.
     pub fn execute_ddl(&self, statement: &Ddl, source: &str, variables: Option<VariableValues<'_>>) -> Result<String> {
         self.context.audit_ddl(statement, || {
-            let caller = self.context.role();
-            let execute = || self.execute_with_event_triggers(caller, statement, source, variables);
-            match self.context.ddl_owner()? {
-                Some(owner) => {
-                    let _frame = self.context.enter(FrameKind::Restore);
-                    self.context.restricted(owner, execute)
-                }
-                None => execute(),
-            }
+            self.as_ddl_owner(|caller| self.execute_with_event_triggers(caller, statement, source, variables))
         })
     }
 
+    /// Calls `run` as the role whose definitions the session restores, if there is one. Its argument is the role before that.
+    pub(crate) fn as_ddl_owner<T>(&self, run: impl FnOnce(Oid) -> Result<T>) -> Result<T> {
+        let caller = self.context.role();
+        let Some(owner) = self.context.ddl_owner()? else { return run(caller) };
+        let _frame = self.context.enter(FrameKind::Restore);
+        self.context.restricted(owner, || run(caller))
+    }
+
+    /// Fails inside a `table_rewrite` trigger, because the interrupted statement holds descriptors that it has yet to write.
+    pub(crate) fn refuse_ddl_during_rewrite(&self) -> Result<()> {
+        if self.context.statement.frames.event().is_some_and(|running| running.event == DdlEvent::Rewrite) {
+            return Err(SqlError::unsupported("DDL in a table_rewrite event trigger"));
+        }
+        Ok(())
+    }
+
     /// Runs DDL with the privileges of `caller`. Statements that its functions run have only those of the current role.
-    fn with_ddl_of<T>(&self, caller: Oid, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
+    pub(crate) fn with_ddl_of<T>(&self, caller: Oid, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
         self.with_ddl(|context| run(&DdlContext { role: caller, spill_space: context.spill_space.clone(), ..*context }))
     }
 
@@ -44,10 +52,7 @@ impl Runner {
         source: &str,
         variables: Option<VariableValues<'_>>,
     ) -> Result<String> {
-        // The interrupted statement holds descriptors that it has yet to write.
-        if self.context.statement.frames.event().is_some_and(|running| running.event == DdlEvent::Rewrite) {
-            return Err(SqlError::unsupported("DDL in a table_rewrite event trigger"));
-        }
+        self.refuse_ddl_during_rewrite()?;
         if !self.may_fire_event_triggers(statement)? {
             return self.with_ddl_of(caller, |context| {
                 alluvium_ddl::execute_with(statement, source, variables, context).map(|tag| tag.0)

@@ -22,8 +22,8 @@ pub trait SystemInformation: Send + Sync {
     fn access_rules(&self) -> Result<Vec<super::access::RuleEntry>> {
         Ok(Vec::new())
     }
-    /// Running index builds, for `pg_stat_progress_create_index`.
-    fn index_builds(&self) -> Vec<IndexBuildEntry> {
+    /// Running schema changes, for `alluvium_schema_changes` and the progress views.
+    fn schema_changes(&self) -> Vec<super::progress::SchemaChangeEntry> {
         Vec::new()
     }
     /// Returns the named stores (object store locations for COPY) of the cluster.
@@ -255,23 +255,6 @@ pub struct Activity {
     /// The reason why the session of a gateway cannot move to another compute.
     pub pin: Option<&'static str>,
     pub query: String,
-}
-
-/// An index build, as `pg_stat_progress_create_index` shows it.
-#[derive(Clone, Debug)]
-#[allow(missing_docs)]
-pub struct IndexBuildEntry {
-    pub process: u32,
-    pub database: Oid,
-    pub role: Oid,
-    pub table: Oid,
-    pub index: Oid,
-    pub command: &'static str,
-    pub phase: &'static str,
-    pub estimated_pages: u64,
-    pub estimated_rows: u64,
-    /// Rows or entries that the phase has processed.
-    pub rows_done: u64,
 }
 
 /// A COPY statement, as `pg_stat_progress_copy` shows it.

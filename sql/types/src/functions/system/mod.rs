@@ -13,6 +13,7 @@ pub mod large_object;
 pub(crate) mod locator;
 pub(crate) mod object_address;
 pub(crate) mod privileges;
+pub mod progress;
 pub mod replication;
 pub mod service;
 pub(crate) mod session;
