@@ -59,6 +59,8 @@ jobs:
             command: cargo run --locked --profile sim -p alluvium-sim -- --seeds 20000 --from "$SEED" --jobs 4
           - name: SQL in the simulator
             command: cargo run --locked --profile sim -p alluvium-sim -- --sql --seeds 5000 --from "$SEED" --jobs 4
+          - name: schema changes in the simulator
+            command: cargo run --locked --profile sim -p alluvium-sim -- --schema-changes --seeds 3000 --from "$SEED" --jobs 4
           - name: the gateway in the simulator
             command: cargo run --locked --profile sim -p alluvium-sim -- --gateway --seeds 10000 --from "$SEED" --jobs 4
           - name: SQL scripts through a gateway

@@ -14,6 +14,7 @@ pub mod postgres;
 pub mod proxy;
 pub mod raw;
 pub mod s3;
+pub mod schema_changes;
 pub mod scripts;
 pub mod seeds;
 pub mod small_disk;

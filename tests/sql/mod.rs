@@ -17,6 +17,7 @@ pub(crate) mod privileges;
 pub(crate) mod query_forms;
 pub(crate) mod replay;
 pub(crate) mod routines;
+pub(crate) mod schema_changes;
 pub(crate) mod surface;
 pub(crate) mod threads;
 pub(crate) mod work_oracle;

@@ -7,10 +7,10 @@ use std::io::Read;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use alluvium_sim::{GatewayEvents, Histories, Mixture, SqlEvents, Vectors};
+use alluvium_sim::{GatewayEvents, Histories, Mixture, SchemaChangeEvents, SqlEvents, Vectors};
 use clap::Parser;
 
-/// So many seeds of `--histories`, `--sql` or `--gateway` must meet every situation that they count.
+/// So many seeds of `--histories`, `--sql`, `--gateway` or `--schema-changes` must meet every situation that they count.
 const COVERING_SEEDS: u64 = 30;
 
 /// Simulates whole clusters under faults, one run for each seed.
@@ -88,6 +88,11 @@ struct Arguments {
     #[arg(conflicts_with_all = ["restore", "ageing", "histories", "vectors", "sql", "log_minority"])]
     gateway: bool,
 
+    /// Every seed changes the definitions of tables beside writers, with violating rows, cancels and failovers.
+    #[arg(long, conflicts_with_all = ["outage", "outage_reads", "failover", "zones", "takeovers", "branch_computes"])]
+    #[arg(conflicts_with_all = ["restore", "ageing", "histories", "vectors", "sql", "log_minority", "gateway"])]
+    schema_changes: bool,
+
     /// With that seed: what its processes log; twice: also what happens in the world.
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -128,6 +133,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         vectors,
         sql,
         gateway,
+        schema_changes,
         ..
     } = *arguments;
     let report = std::panic::take_hook();
@@ -151,6 +157,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         false if vectors => format!("{:?}", alluvium_sim::check_vectors(seed)),
         false if sql => format!("{:?}", alluvium_sim::run_sql(seed)),
         false if gateway => format!("{:?}", alluvium_sim::run_gateway(seed)),
+        false if schema_changes => format!("{:?}", alluvium_sim::run_schema_changes(seed)),
         false if restore => format!("{:?}", alluvium_sim::lose_and_restore(seed)),
         false if let Some(days) = ageing => format!("{:?}", alluvium_sim::age(seed, days)),
         false => format!("{:?}", alluvium_sim::run(seed, mixture)),
@@ -186,6 +193,7 @@ impl Running {
             .args(arguments.vectors.then_some("--vectors"))
             .args(arguments.sql.then_some("--sql"))
             .args(arguments.gateway.then_some("--gateway"))
+            .args(arguments.schema_changes.then_some("--schema-changes"))
             .args(arguments.restore.then_some("--restore"))
             .args(arguments.ageing.map(|days| format!("--ageing={days}")))
             // The message says what is wrong; a seed that failed can be run again for more.
@@ -297,6 +305,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         Arguments { vectors: true, .. } => Vectors::SITUATIONS,
         Arguments { sql: true, .. } => SqlEvents::NAMES,
         Arguments { gateway: true, .. } => GatewayEvents::NAMES,
+        Arguments { schema_changes: true, .. } => SchemaChangeEvents::NAMES,
         _ => &of_faults,
     };
     let mut totals = vec![0; names.len()];
@@ -334,7 +343,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         });
         pause();
     }
-    let lacks_situation = (arguments.histories || arguments.sql || arguments.gateway)
+    let lacks_situation = (arguments.histories || arguments.sql || arguments.gateway || arguments.schema_changes)
         && arguments.seeds >= COVERING_SEEDS
         && totals.contains(&0);
     if lacks_situation {

@@ -180,3 +180,11 @@ fn sessions_of_a_gateway_outlive_their_computes() {
     let run = || simulate(&["--gateway", "--seed", "1"]);
     assert_eq!(run(), run());
 }
+
+/// The assertions are in `scenarios/sql/schema_changes`. Six seeds in a row have every kind of statement.
+#[test]
+fn schema_changes_keep_every_write() {
+    let (holds, report, failures) = simulate(&["--schema-changes", "--seeds", "6", "--jobs", "2", "--limit-s", "300"]);
+    assert!(holds && !report.contains(" 0 overlapping_commits"), "{report}\n{failures}");
+    println!("{report}");
+}

@@ -26,6 +26,15 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// Removes the notices that a schema change sends only for a large table, with their details.
+    pub fn forget_notices_of_blocking(&mut self) {
+        let mut is_forgotten = false;
+        self.notices.retain(|line| {
+            is_forgotten = line.contains("other users of table") || (is_forgotten && line.starts_with("DETAIL:"));
+            !is_forgotten
+        });
+    }
+
     pub fn state(&self) -> Option<&str> {
         self.error.as_ref().map(|(state, _)| state.as_str())
     }
@@ -39,11 +48,16 @@ pub struct Client {
 
 impl Client {
     pub fn connect(address: SocketAddr) -> Client {
+        Client::connect_with(address, "")
+    }
+
+    /// Connects with further parameters in the start-up packet. Each name and each value ends in a zero byte.
+    pub fn connect_with(address: SocketAddr, parameters: &str) -> Client {
         let stream = TcpStream::connect(address).expect("the server listens");
         stream.set_nodelay(true).expect("an open socket");
         stream.set_read_timeout(Some(Duration::from_secs(120))).expect("an open socket");
         let mut raw = Raw(stream);
-        raw.send(&startup(3 << 16, b"user\0postgres\0database\0postgres\0\0"));
+        raw.send(&startup(3 << 16, format!("user\0postgres\0database\0postgres\0{parameters}\0").as_bytes()));
         raw.read_until(b'Z');
         Client { raw, status: b'I' }
     }

@@ -5,6 +5,7 @@
 //! exceptions with their reasons. `ALLUVIUM_SCRIPT=joins` runs only the scripts with that in their name.
 //!
 //! A script runs in one of the forms, which `rotation.rs` chooses. With `ALLUVIUM_SCRIPT` or `ALLUVIUM_FORMS=all` it runs in all of them.
+//! With the forms of [`ONLINE_FORMS`], every table counts as large, so the script's schema changes run online.
 
 mod client;
 mod moving;
@@ -25,6 +26,8 @@ use crate::harness::tools::{repository, setting};
 
 /// Scripts that run at once. Each spends much of its time waiting: for its server to start, for the log and for the replica.
 const WORKERS: usize = 3;
+/// The forms whose scripts run with `alluvium.online_ddl_min_rows = 0`. They share the runs of other checks, and so add none.
+const ONLINE_FORMS: [&str; 2] = ["cte", "replica"];
 /// Settings that the replica's session takes from the script's. Those for superusers come before the role.
 const SETTINGS: &str = "'search_path', 'TimeZone', 'DateStyle', 'IntervalStyle', 'extra_float_digits', 'bytea_output', 'work_mem', 'temp_file_limit', \
     'session_authorization', 'role', 'default_text_search_config', 'pg_trgm.similarity_threshold', 'standard_conforming_strings', 'xmloption',
@@ -86,7 +89,10 @@ impl Script<'_> {
             self.primary_only = None;
             None
         };
-        let found = self.primary.run(statement);
+        let mut found = self.primary.run(statement);
+        if self.forms.iter().any(|form| ONLINE_FORMS.contains(form)) {
+            found.forget_notices_of_blocking();
+        }
         self.primary_only.take_if(|_| words(query).any(|word| word == "set_config"));
         self.count("plain");
         let expected = self.notation.trim(expected);
@@ -247,7 +253,9 @@ fn run_script(path: &Path, notation: Notation, forms: &'static [&'static str], e
         options.extend(["--replicas", "1", "--read-listen", "127.0.0.1:0"]);
     }
     let program = Program::start_with(directory.path(), &options);
-    let primary = Client::connect(program.address);
+    let is_online = forms.iter().any(|form| ONLINE_FORMS.contains(form));
+    let options = if is_online { "options\0-calluvium.online_ddl_min_rows=0\0" } else { "" };
+    let primary = Client::connect_with(program.address, options);
     let mut replica = has_replica.then(|| Client::connect(program.address_of("reads")));
     if let Some(replica) = &mut replica {
         assert_eq!(replica.rows("SELECT pg_is_in_recovery()"), ["t"]);

@@ -33,7 +33,7 @@ pub(super) struct Action {
 pub(super) fn written() -> Vec<Action> {
     let relations = [TABLES, VIEWS, &[MATERIALIZED_VIEW]].concat();
     let mut actions = Vec::new();
-    for mut entry in script::entries(include_str!("actions.sql")) {
+    for mut entry in script::entries(include_str!("actions.sql")).into_iter().flat_map(with_online_forms) {
         let is_alone = entry.take_mark("ALONE");
         let must_succeed = !entry.take_mark("REFUSED");
         let kinds = [("{table}", TABLES), ("{view}", VIEWS), ("{relation}", &relations)];
@@ -54,6 +54,19 @@ pub(super) fn written() -> Vec<Action> {
         }
     }
     actions
+}
+
+/// Adds two entries to one that is marked ONLINE: its run on a table that counts as large, and its EXPLAIN. Neither may run a wire
+/// that the statement itself does not run on PostgreSQL.
+fn with_online_forms(mut entry: Entry) -> Vec<Entry> {
+    if !entry.take_mark("ONLINE") {
+        return vec![entry];
+    }
+    let form = |prefix: &str| Entry {
+        candidate: format!("SET LOCAL alluvium.online_ddl_min_rows = 0; {prefix}{}", entry.candidate),
+        reference: entry.reference.clone(),
+    };
+    vec![form(""), form("EXPLAIN "), entry]
 }
 
 /// Every statement that is written for the superuser to run on the server under test.

@@ -2,6 +2,7 @@
 --
 -- An entry runs in a transaction that is rolled back. ALONE marks one that runs outside of a transaction, and leaves the schema as it was.
 -- REFUSED marks one that the server under test does not support. `{table}`, `{view}` and `{relation}` stand for each of their kind.
+-- ONLINE marks a schema change that also runs as on a large table, and under EXPLAIN.
 
 -- Queries and changes of rows.
 SELECT * FROM {relation}
@@ -76,12 +77,12 @@ ANALYZE {table}
 ANALYZE stored (a)
 ALONE VACUUM (ANALYZE) plain, parted, stored, embedded
 ALONE VACUUM (FULL) plain, parted, stored, embedded
-REINDEX INDEX by_expression
+ONLINE REINDEX INDEX by_expression
 REINDEX TABLE plain; REINDEX TABLE stored; REINDEX TABLE embedded
 ALONE REINDEX SCHEMA app
 ALONE REINDEX DATABASE wired
 ALONE REINDEX TABLE CONCURRENTLY parted; REINDEX INDEX CONCURRENTLY by_predicate
-CLUSTER plain USING by_expression
+ONLINE CLUSTER plain USING by_expression
 REFRESH MATERIALIZED VIEW stored
 REFRESH MATERIALIZED VIEW CONCURRENTLY stored
 REFRESH MATERIALIZED VIEW stored WITH NO DATA
@@ -116,8 +117,8 @@ CREATE TEMP TABLE made AS TABLE {view}
 CREATE VIEW made AS SELECT *, defaulted(), returned(1) FROM {relation}
 CREATE OR REPLACE VIEW guarded AS SELECT id, a, b FROM plain
 CREATE MATERIALIZED VIEW made AS TABLE {view} WITH NO DATA
-CREATE INDEX ON {table} (a)
-CREATE UNIQUE INDEX ON plain (id, generated, pair)
+ONLINE CREATE INDEX ON {table} (a)
+ONLINE CREATE UNIQUE INDEX ON plain (id, generated, pair)
 ALONE CREATE INDEX CONCURRENTLY made ON plain (a); DROP INDEX CONCURRENTLY made
 CREATE STATISTICS made ON a, b FROM {table}
 CREATE SEQUENCE made OWNED BY plain.a
@@ -154,20 +155,20 @@ ALTER TABLE {relation} OWNER TO postgres
 ALTER TABLE {table} RENAME CONSTRAINT rule TO made
 ALTER TABLE {table} ADD made int
 ALTER TABLE {table} ADD made int DEFAULT 1 NOT NULL
-ALTER TABLE {table} ADD made float8 DEFAULT random()
-ALTER TABLE {table} ADD made int GENERATED ALWAYS AS (a + 1) STORED
-ALTER TABLE plain ADD made ruled
+ONLINE ALTER TABLE {table} ADD made float8 DEFAULT random()
+ONLINE ALTER TABLE {table} ADD made int GENERATED ALWAYS AS (a + 1) STORED
+ONLINE ALTER TABLE plain ADD made ruled
 ALTER TABLE {table} DROP b CASCADE
 ALTER TABLE {table} DROP a CASCADE
-ALTER TABLE {table} ALTER b TYPE bigint
-ALTER TABLE {table} ALTER a TYPE int USING a + 0
-ALTER TABLE plain ALTER serial TYPE bigint
-ALTER TABLE plain ALTER typed TYPE int
-ALTER TABLE plain ALTER added TYPE bigint
+ONLINE ALTER TABLE {table} ALTER b TYPE bigint
+ONLINE ALTER TABLE {table} ALTER a TYPE int USING a + 0
+ONLINE ALTER TABLE plain ALTER serial TYPE bigint
+ONLINE ALTER TABLE plain ALTER typed TYPE int
+ONLINE ALTER TABLE plain ALTER added TYPE bigint
 ALTER TABLE {relation} ALTER b SET DEFAULT 1
 ALTER TABLE {relation} ALTER b DROP DEFAULT
-ALTER TABLE {table} ALTER id SET NOT NULL
-ALTER TABLE plain ALTER generated SET EXPRESSION AS (a + 2) ON POSTGRES ALTER TABLE plain ALTER generated TYPE bigint
+ONLINE ALTER TABLE {table} ALTER id SET NOT NULL
+ONLINE ALTER TABLE plain ALTER generated SET EXPRESSION AS (a + 2) ON POSTGRES ALTER TABLE plain ALTER generated TYPE bigint
 ALTER TABLE plain ALTER generated DROP EXPRESSION
 ALTER TABLE plain ALTER a ADD GENERATED ALWAYS AS IDENTITY
 ALTER TABLE plain ALTER serial SET GENERATED ALWAYS RESTART
@@ -175,10 +176,10 @@ ALTER TABLE plain ALTER serial DROP IDENTITY
 ALTER TABLE plain ALTER a SET STATISTICS 10, ALTER a SET (n_distinct = 2), ALTER list SET STORAGE MAIN, ALTER list SET COMPRESSION pglz
 ALTER INDEX by_expression ALTER 1 SET STATISTICS 10
 ALTER INDEX by_expression RENAME TO made
-ALTER TABLE {table} ADD CHECK (a > 0)
-ALTER TABLE {table} ADD UNIQUE (id, a)
-ALTER TABLE {table} ADD FOREIGN KEY (a) REFERENCES plain
-ALTER TABLE {table} ADD PRIMARY KEY (id)
+ONLINE ALTER TABLE {table} ADD CHECK (a > 0)
+ONLINE ALTER TABLE {table} ADD UNIQUE (id, a)
+ONLINE ALTER TABLE {table} ADD FOREIGN KEY (a) REFERENCES plain
+ONLINE ALTER TABLE {table} ADD PRIMARY KEY (id)
 ALTER TABLE plain DROP CONSTRAINT plain_pkey CASCADE
 ALTER TABLE plain VALIDATE CONSTRAINT unproved
 ALTER TABLE child ALTER CONSTRAINT child_a_fkey DEFERRABLE

@@ -1,4 +1,4 @@
-//! [`SqlEvents`] and [`GatewayEvents`]: the counts that show that the checks of a seed had something to check.
+//! The counts that show that the checks of a seed had something to check.
 
 macro_rules! events {
     ($events:ident: $($(#[$comment:meta])* $name:ident,)*) => {
@@ -111,6 +111,36 @@ events! {
     stalls,
     /// Primaries that were told to stop or to switch over.
     handovers,
+    /// Standbys that became a primary.
+    promotions,
+}
+
+events! {
+    SchemaChangeEvents:
+    /// Rewrites that have committed.
+    rewrites,
+    /// Index builds that have committed.
+    builds,
+    /// Checks that have committed.
+    checks,
+    /// Changes of only the catalog that have committed.
+    catalog_changes,
+    /// Changes of a partitioned table that have committed.
+    partitioned,
+    /// Transactions of writers whose commit was acknowledged.
+    commits,
+    /// Those that began after a statement had reported its progress, and were acknowledged before it ended.
+    overlapping_commits,
+    /// Statements that failed on a violating write.
+    violated,
+    /// Violating writes that failed on the new definition.
+    violations_refused,
+    /// Changes that were cancelled.
+    cancelled,
+    /// Statements that ROLLBACK TO has undone.
+    rolled_back,
+    /// Faults that began during a statement.
+    faults_in_statements,
     /// Standbys that became a primary.
     promotions,
 }

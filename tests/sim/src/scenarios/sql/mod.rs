@@ -8,8 +8,8 @@
 //!
 //! A node runs the program's own role machine, engine, SQL server, services and wire protocol ([`node`]). Clients speak that
 //! protocol over a simulated [`network`]. They record each outcome in the [`ledger`], against which every snapshot is checked. The
-//! [`operator`] leads a seed through its phases, and ends each with an [`audit`]. The scenario [`gateway`] has the same nodes
-//! and faults, but other clients.
+//! [`operator`] leads a seed through its phases, and ends each with an [`audit`]. The scenarios [`gateway`] and
+//! [`schema_changes`] have the same nodes and faults, but other clients.
 
 mod audit;
 mod consumer;
@@ -21,6 +21,7 @@ mod network;
 mod node;
 mod operator;
 mod reader;
+mod schema_changes;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -31,9 +32,10 @@ use alluvium_wire::gateway::GatewayConfig;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard, RwLock};
 use tokio::sync::oneshot;
 
-pub use self::events::{GatewayEvents, SqlEvents};
+pub use self::events::{GatewayEvents, SchemaChangeEvents, SqlEvents};
 pub use self::gateway::run_gateway;
 use self::ledger::Ledger;
+pub use self::schema_changes::run_schema_changes;
 use crate::options::{Options, PageOptions};
 use crate::pages::process::Process;
 use crate::pages::store::SimStore;
