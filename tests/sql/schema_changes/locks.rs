@@ -1,8 +1,9 @@
 //! A statement that waits holds up no other session, gives none a deadlock, and shows its progress.
 
-use super::{REWRITE, Scene, WRITE, contents};
+use super::{ALL_ARE_LARGE, REWRITE, Scene, WRITE, connect, contents};
 use crate::harness::api::Api;
-use crate::harness::schema_changes::tables;
+use crate::harness::postgres::Postgres;
+use crate::harness::schema_changes::{CHANGES, tables};
 use crate::harness::wait_for;
 
 const ADD_COLUMN: &str = "ALTER TABLE t ADD extra int";
@@ -95,5 +96,36 @@ fn a_statement_holds_no_table_while_it_waits_for_another() {
         scene.hold("TABLE t1", statement);
         scene.other.text("TABLE t; TABLE parent");
         assert_eq!(scene.release(), "", "{statement}");
+    }
+}
+
+#[test]
+fn a_finished_statement_stops_the_same_requests_as_on_postgres() {
+    let postgres = Postgres::start();
+    let scene = Scene::start(&[]);
+    let requests = [
+        "TABLE t",
+        "TABLE t FOR UPDATE",
+        "DELETE FROM t WHERE false",
+        "TABLE parent",
+        "DELETE FROM parent WHERE false",
+    ];
+    let outcomes = |address, setting: &str| {
+        let [mut migrator, mut other] = [address; 2].map(connect);
+        migrator.text(setting);
+        other.text("SET lock_timeout = 1");
+        let mut outcomes = Vec::new();
+        for change in CHANGES {
+            migrator.text(&tables(2, false));
+            migrator.text(change.preparation);
+            migrator.text(&format!("BEGIN; {}", change.statement));
+            outcomes.push((change.statement, requests.map(|request| other.run(request).state().map(str::to_owned))));
+            migrator.text("COMMIT");
+        }
+        outcomes
+    };
+    let expected = outcomes(postgres.address, "");
+    for setting in ["", ALL_ARE_LARGE] {
+        assert_eq!(outcomes(scene.program.address, setting), expected, "{setting}");
     }
 }
