@@ -24,6 +24,8 @@ const FIRST_RUN_PAGES: u64 = 16;
 const LAST_RUN_PAGES: u64 = 1024;
 /// Pages written in one batch, half a megabyte: short enough not to hold up other commits.
 const BATCH_PAGES: usize = 64;
+/// The log that background work may have in flight when it begins a batch. The commits of others wait behind it.
+const BACKGROUND_WINDOW_BYTES: u64 = 512 << 10;
 
 /// A sink that logs new pages before they are linked into a tree.
 pub(super) struct PageSink {
@@ -129,7 +131,7 @@ impl PageSink {
         let lsn = self.engine.sequencer.write_loaded(&self.records)?;
         self.records.clear();
         if self.owner.as_ref().is_some_and(|(transaction, _)| transaction.is_background.load(Ordering::Relaxed)) {
-            crate::backpressure::charge_as_background();
+            return keep_background_pace(&self.engine, lsn);
         }
         keep_pace(&self.engine, lsn)
     }
@@ -163,6 +165,13 @@ pub(super) fn keep_pace(engine: &Engine, lsn: Lsn) -> Result<()> {
     }
     engine.backpressure.pay()?;
     Ok(())
+}
+
+/// Waits like [`keep_pace`], for work that gives way to the commits of others.
+pub(super) fn keep_background_pace(engine: &Engine, lsn: Lsn) -> Result<()> {
+    crate::backpressure::charge_as_background();
+    engine.block_durable(Lsn(lsn.0.saturating_sub(BACKGROUND_WINDOW_BYTES)))?;
+    keep_pace(engine, lsn)
 }
 
 impl BulkSink for PageSink {

@@ -7,9 +7,8 @@ use alluvium_storage::Lsn;
 use alluvium_storage::page::meta::CATALOG_TREE;
 
 use super::EngineTransaction;
-use crate::backpressure::charge_as_background;
 use crate::sequencer::{Commit, CommitTree};
-use crate::transaction::sink::keep_pace;
+use crate::transaction::sink::keep_background_pace;
 use crate::writes::{TreeWrites, Writes};
 
 /// The number of writes in one slice. Each may copy a page inside the sequencer.
@@ -42,8 +41,7 @@ impl EngineTransaction {
                 let slice = writes.by_ref().take(SLICE_WRITES).map(|(key, write)| (key.to_vec(), write.clone()));
                 let trees = vec![CommitTree::new(Writes::of_memory(tree.tree, slice.collect()))];
                 lsn = self.commit_assembled(&Commit { trees, ..Commit::default() })?;
-                charge_as_background();
-                keep_pace(&self.engine, lsn)?;
+                keep_background_pace(&self.engine, lsn)?;
             }
         }
         Ok(lsn)
