@@ -23,12 +23,13 @@ use alluvium_cluster::{NodeState, OrderKind, Role, RoleKind};
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_logstore::liveness::attachments::Primary;
 use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_storage::Epoch;
 use futures::future::{BoxFuture, Shared};
 use handover::hand_over_during;
 use suspension::wait_until_unused;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::branch::Branch;
 use crate::election::{Cause, Election, POLL_INTERVAL, outlast_predecessors, wait_for_first_primary};
@@ -54,8 +55,8 @@ pub(crate) struct RoleMachine<'a, H: Host> {
     /// The role to serve; none: idle.
     roles: watch::Receiver<Option<Role>>,
     stop: Stop,
-    /// The node stands for no election before this time.
-    holdoff_until: Instant,
+    /// The node stands for no election before this time, unless the epoch that it has handed over has got a successor.
+    holdoff: Option<(Instant, Epoch)>,
     /// The database's identity before the node's first compute opened. Read only where there may be cache nodes.
     database: OnceLock<String>,
 }
@@ -96,7 +97,7 @@ struct Serving<F> {
 
 impl<'a, H: Host> RoleMachine<'a, H> {
     pub(crate) fn new(node: &'a ComputeNode<H>, roles: watch::Receiver<Option<Role>>, stop: Stop) -> Self {
-        RoleMachine { node, roles, stop, holdoff_until: Instant::now(), database: OnceLock::new() }
+        RoleMachine { node, roles, stop, holdoff: None, database: OnceLock::new() }
     }
 
     /// Serves one role after another until the node stops, or until a fixed role fails.
@@ -273,7 +274,15 @@ impl<'a, H: Host> RoleMachine<'a, H> {
 
     /// Resolves when the branch has no primary and this node is to become it.
     async fn elected(&self, branch: &Branch) -> Cause {
-        sleep_until(self.holdoff_until).await;
+        if let Some((until, own)) = self.holdoff.filter(|(until, _)| *until > Instant::now()) {
+            // The successor may hand over or fail at once, and then this node is needed.
+            let has_successor = async {
+                while !branch.log.status(branch.id).await.is_ok_and(|status| status.epoch > own) {
+                    sleep(POLL_INTERVAL).await;
+                }
+            };
+            let _ = timeout_at(until, has_successor).await;
+        }
         let metadata = &*self.node.clients.metadata;
         let config = &self.node.config;
         loop {
@@ -406,7 +415,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             (Reason::Stop | Reason::Failure(_) | Reason::Closed, _) => Duration::ZERO,
         };
         if let Some(OrderKind::Drain | OrderKind::Yield) = order {
-            self.holdoff_until = Instant::now() + ELECTION_HOLDOFF;
+            self.holdoff = serving.compute.epoch().map(|epoch| (Instant::now() + ELECTION_HOLDOFF, epoch));
         }
         self.report(NodeState::Draining, None);
         served.send_modify(|served| served.is_draining = true);
