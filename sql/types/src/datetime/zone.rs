@@ -169,7 +169,12 @@ pub fn setting_zone(value: &str) -> Option<(String, TimeZone)> {
     if let Some(seconds) = parse_offset(value).or_else(unsigned) {
         return Some((value.to_owned(), fixed(-seconds)?));
     }
-    let zone = named_zone(value).or_else(|| posix_zone(value))?;
+    // The shown form of an offset with minutes is no POSIX name, because of its colon. A moved session sets it again.
+    let of_shown_offset = || {
+        let (_, west) = value.strip_prefix('<')?.split_once('>')?;
+        named_by_offset(-parse_offset(west)?).filter(|(shown, _)| shown == value).map(|(_, zone)| zone)
+    };
+    let zone = named_zone(value).or_else(|| posix_zone(value)).or_else(of_shown_offset)?;
     let name = zone.iana_name().unwrap_or(value).to_owned();
     Some((name, zone))
 }
@@ -194,5 +199,18 @@ pub(super) fn format_offset(seconds: i32, out: &mut impl TextSink) {
     if rest != 0 {
         out.push(':');
         put_two_digits(rest, out);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shown_form_of_an_offset_can_be_set_again() {
+        for value in ["-2.5", "5.75", "interval '-00:19:32'"] {
+            let (shown, zone) = setting_zone(value).unwrap();
+            assert_eq!(setting_zone(&shown), Some((shown, zone)));
+        }
     }
 }
