@@ -60,7 +60,7 @@ impl DdlTransaction<'_> {
         // The OIDs of the statement's own new relations have been given back, and may soon be those of another session.
         rehearsal.used =
             others.map(|(oid, _)| oid).filter(|oid| rehearsal.catalog.relation_by_oid(*oid).is_none()).collect();
-        // VALIDATE CONSTRAINT does its work under a lock that stops nobody.
+        // A statement without a lock against writers, such as VALIDATE CONSTRAINT, is not blocking.
         if rehearsal.plan.passes.is_empty() || rehearsal.strong_locks().is_empty() {
             rehearsal.obstacle = None;
         }
