@@ -128,7 +128,7 @@ pub struct DdlContext<'a> {
     pub row_ids: &'a Arc<RowIds>,
     /// The collected notices, which are sent before the command tag.
     pub notices: &'a Mutex<Vec<Notice>>,
-    /// Fills bytes at random: salts of password verifiers.
+    /// Fills bytes at random: salts of password verifiers, and secrets of tables.
     pub random: &'a (dyn Fn(&mut [u8]) + Send + Sync),
 }
 

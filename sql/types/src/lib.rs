@@ -65,8 +65,8 @@ pub use scalars::bits::BitString;
 pub use scalars::enum_label::EnumLabel;
 pub use scalars::network::Inet;
 pub use scalars::tid::{
-    INVALID_TID, SharedTidAliases, TidAliases, require_resolved_tid, row_key_of_tid, row_keys_between_tids, tid_of_row,
-    tid_with_revision,
+    INVALID_TID, KeySecret, SharedTidAliases, TidAliases, TidScheme, require_resolved_tid, row_key_of_tid,
+    row_keys_between_tids, tid_of_row, tid_with_revision,
 };
 pub use value::borrowed::{ValueKind, ValueRef};
 pub use value::datum::{Array, Datum, Interval, MAX_ROW_BYTES, Row};

@@ -115,7 +115,8 @@ impl LockName {
         } else if let LockTarget::Advisory(AdvisoryKey { database, key, pair }) = self.target() {
             format!("advisory lock [{database},{},{},{}]", key >> 32, key as u32, if pair { 2 } else { 1 })
         } else {
-            format!("tuple {:016x} of tree {}", self.key, self.space)
+            // The name is a hash of the row's key, which the role may not be allowed to read.
+            format!("tuple of tree {}", self.space)
         }
     }
 }

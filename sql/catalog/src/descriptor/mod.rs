@@ -8,7 +8,7 @@ use std::sync::Arc;
 use alluvium_storage::TreeId;
 use alluvium_types::codec::Shape;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
-use alluvium_types::{DataType, Datum};
+use alluvium_types::{DataType, Datum, KeySecret, TidScheme};
 use serde::{Deserialize, Serialize};
 
 pub use self::constraint::{Check, ForeignKey, NotNull};
@@ -53,6 +53,9 @@ pub struct Table {
     /// Whether rows may still be stored under the keys of a former primary key. Those serve as row ids and are never
     /// decoded. They have any length and begin with 0x01, while a new row id has 8 bytes and begins with 0x00.
     pub has_opaque_keys: bool,
+    /// The secret that hides the rows' keys in `ctid` and in TABLESAMPLE. It is drawn anew whenever keys become opaque, so
+    /// that not even the owner can have guessed keys encrypted with the secret of existing rows.
+    pub key_secret: KeySecret,
     /// Secondary indexes.
     pub indexes: Vec<Arc<Index>>,
     /// CHECK constraints.
@@ -112,6 +115,20 @@ impl Table {
             if integers.iter().any(|integer| self.columns[*only].data_type.same_type(*integer)))
     }
 
+    /// Returns the way in which `ctid` is computed from the key of a row.
+    pub fn tid_scheme(&self) -> TidScheme {
+        if self.has_opaque_keys {
+            return TidScheme::Encrypted(self.key_secret);
+        }
+        if self.has_integer_key() { TidScheme::Integer } else { TidScheme::Plain }
+    }
+
+    /// Returns the secret with which TABLESAMPLE hashes the key of a row.
+    pub fn sample_secret(&self) -> KeySecret {
+        // The owner could otherwise add a primary key, insert guesses, and compare their samples with those of opaque keys.
+        self.key_secret.derive(if self.has_opaque_keys { "sample of opaque keys" } else { "sample" })
+    }
+
     /// Creates a table descriptor that has only these columns and is owned by the bootstrap role.
     pub fn new(oid: Oid, schema: Oid, name: impl Into<String>, columns: Vec<Column>, tree: TreeId) -> Self {
         Self {
@@ -124,6 +141,7 @@ impl Table {
             out_of_line: None,
             primary_key: None,
             has_opaque_keys: false,
+            key_secret: KeySecret::NONE,
             indexes: Vec::new(),
             checks: Vec::new(),
             foreign_keys: Vec::new(),

@@ -25,11 +25,7 @@ use crate::{
 };
 
 /// The format version of catalog rows.
-const FORMAT_VERSION: u8 = 8;
-
-/// The format version of a table with [opaque keys](Table::has_opaque_keys). A program that knows only version 8 would
-/// ignore that field and misread the keys.
-const OPAQUE_KEYS_VERSION: u8 = 9;
+const FORMAT_VERSION: u8 = 10;
 
 /// The maximum length of the body of a catalog row. A longer body is refused both when written and when read.
 const MAX_BODY_BYTES: usize = 64 << 20;
@@ -274,8 +270,7 @@ impl Object {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let mut bytes = Vec::with_capacity(body.len() + 5);
-        let has_opaque_keys = matches!(self, Object::Table(table) if table.has_opaque_keys);
-        bytes.push(if has_opaque_keys { OPAQUE_KEYS_VERSION } else { FORMAT_VERSION });
+        bytes.push(FORMAT_VERSION);
         bytes.extend((body.len() as u32).to_be_bytes());
         bytes.extend(body);
         Ok(Bytes::from(bytes))
@@ -307,9 +302,8 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         let message = format!("the catalog has format {version}: dump it with the release that wrote it, and restore");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    let newest = if key.kind == ObjectKind::Table { OPAQUE_KEYS_VERSION } else { FORMAT_VERSION };
-    if !(FORMAT_VERSION..=newest).contains(&version) {
-        return Err(corrupt(format!("format version {version} of {key:?}, this program reads {newest}")));
+    if version != FORMAT_VERSION {
+        return Err(corrupt(format!("format version {version} of {key:?}, this program reads {FORMAT_VERSION}")));
     }
     let length = u32::from_be_bytes([a, b, c, d]) as usize;
     if length != body.len() || length > MAX_BODY_BYTES {
@@ -321,13 +315,7 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         ObjectKind::Role => Object::Role(parse(key, body)?),
         ObjectKind::Schema => Object::Schema(parse(key, body)?),
         ObjectKind::Statistics => Object::Statistics(key.oid, parse::<StoredStatistics>(key, body)?.restore()?),
-        ObjectKind::Table => {
-            let table: StoredTable = parse(key, body)?;
-            if table.has_opaque_keys != (version == OPAQUE_KEYS_VERSION) {
-                return Err(corrupt(format!("format version {version} does not fit the keys of {key:?}")));
-            }
-            Object::Table(table.restore()?)
-        }
+        ObjectKind::Table => Object::Table(parse::<StoredTable>(key, body)?.restore()?),
         ObjectKind::View => Object::View(parse(key, body)?),
         ObjectKind::Sequence => Object::Sequence(parse(key, body)?),
         ObjectKind::Comment => {
@@ -380,6 +368,7 @@ struct StoredTable {
     primary_key: Option<PrimaryKey>,
     #[serde(default, skip_serializing_if = "crate::descriptor::is_default")]
     has_opaque_keys: bool,
+    key_secret: alluvium_types::KeySecret,
     indexes: Vec<Index>,
     checks: Vec<Check>,
     foreign_keys: Vec<ForeignKey>,
@@ -459,6 +448,7 @@ impl StoredTable {
             columns: table.columns.iter().map(column).collect(),
             primary_key: table.primary_key.clone(),
             has_opaque_keys: table.has_opaque_keys,
+            key_secret: table.key_secret,
             indexes: table.indexes.iter().map(|index| Index::clone(index)).collect(),
             checks: table.checks.clone(),
             foreign_keys: table.foreign_keys.clone(),
@@ -506,6 +496,7 @@ impl StoredTable {
             out_of_line: self.out_of_line.map(|tree| TreeId(PageNo(tree))),
             primary_key: self.primary_key,
             has_opaque_keys: self.has_opaque_keys,
+            key_secret: self.key_secret,
             indexes: self.indexes.into_iter().map(Into::into).collect(),
             checks: self.checks,
             foreign_keys: self.foreign_keys,

@@ -260,6 +260,8 @@ fn over_old_trees(now: &Arc<Table>, then: &Table) -> Table {
         out_of_line: then.out_of_line.or(now.out_of_line),
         primary_key: then.primary_key.clone(),
         has_opaque_keys: then.has_opaque_keys,
+        // Keys that become opaque below must get a secret that was drawn after they were written.
+        key_secret: if then.has_opaque_keys { then.key_secret } else { now.key_secret },
         indexes: now.indexes.iter().filter_map(old_index).collect(),
         adapted_from: Some(now.clone()),
         ..Table::clone(now)

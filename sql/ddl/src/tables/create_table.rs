@@ -43,7 +43,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
         return Ok(());
     };
     let oid = work.allocate_oid_in(schema)?;
-    let mut table = Table::new(oid, schema, name, Vec::new(), work.create_tree_in(schema)?);
+    let mut table = work.new_table(oid, schema, name)?;
     table.owner = work.context.creator;
     table.marks.is_unlogged = statement.persistence == Persistence::Unlogged;
     table.options = table_options(&statement.storage)?;

@@ -41,7 +41,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
         return Ok(None);
     };
     let plan = work.snapshot_plan(query, work.context.creator)?;
-    let mut table = Table::new(work.allocate_oid_in(schema)?, schema, name, Vec::new(), work.create_tree_in(schema)?);
+    let oid = work.allocate_oid_in(schema)?;
+    let mut table = work.new_table(oid, schema, name)?;
     table.owner = work.context.creator;
     table.marks.is_unlogged = statement.persistence == Persistence::Unlogged;
     table.options = table_options(&statement.storage)?;

@@ -8,14 +8,34 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::{Index, Oid, PrimaryKey, Table, class};
+use alluvium_types::KeySecret;
 
 use crate::transaction::DdlTransaction;
 
 impl DdlTransaction<'_> {
+    /// Returns the descriptor of a new table without columns, with its own tree and secret.
+    pub(crate) fn new_table(&mut self, oid: Oid, schema: Oid, name: String) -> Result<Table> {
+        let mut table = Table::new(oid, schema, name, Vec::new(), self.create_tree_in(schema)?);
+        table.key_secret = self.new_key_secret();
+        Ok(table)
+    }
+
+    fn new_key_secret(&self) -> KeySecret {
+        let mut secret = KeySecret::NONE;
+        (self.context.random)(&mut secret.0);
+        secret
+    }
+
+    /// Records that the rows stay under the keys of a primary key that has been removed from the descriptor.
+    pub(crate) fn make_keys_opaque(&self, table: &mut Table) {
+        table.has_opaque_keys = !table.is_partitioned();
+        table.key_secret = self.new_key_secret();
+    }
+
     /// Removes from a descriptor the primary key by which the rows are stored. No row or index entry changes.
     pub(crate) fn drop_storage_key(&mut self, table: &mut Table) -> Result<()> {
         let Some(key) = table.primary_key.take() else { return Ok(()) };
-        table.has_opaque_keys = !table.is_partitioned();
+        self.make_keys_opaque(table);
         self.delete_comments(class::RELATION, key.oid)?;
         self.delete_comments(class::CONSTRAINT, key.constraint_oid)
     }
@@ -27,11 +47,14 @@ impl DdlTransaction<'_> {
         Ok(is_new || self.is_empty(table)?)
     }
 
-    /// Rewrites a table in the order of an index, if that is a separate primary key by which rows can be stored.
+    /// Rewrites a table in the order of an index, if that is a primary key by which rows can be stored. A table that is stored
+    /// by it already gets a compact tree, whose interior pages hold no keys of deleted rows.
     pub(crate) fn cluster_by_key(&mut self, table: Oid, index: Oid) -> Result<()> {
         let candidate = |work: &Self| {
             let found = work.catalog.table(table)?;
-            (work.storable_key(found)?.oid == index).then(|| Arc::clone(found))
+            let present_key = found.primary_key.as_ref().filter(|_| !found.is_partitioned()).map(|key| key.oid);
+            let key = present_key.or_else(|| Some(work.storable_key(found)?.oid))?;
+            (key == index).then(|| Arc::clone(found))
         };
         let Some(found) = candidate(self) else { return Ok(()) };
         if !self.is_temporary(found.schema) {

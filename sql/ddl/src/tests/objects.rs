@@ -24,15 +24,15 @@ fn check_round_trip(object: Object) {
 }
 
 #[test]
-fn only_a_table_with_opaque_keys_has_format_9() {
+fn a_table_with_opaque_keys_keeps_its_secret() {
     let tree = alluvium_storage::TreeId(alluvium_storage::PageNo(77));
-    for (has_opaque_keys, version) in [(false, 8), (true, 9)] {
-        let mut table = alluvium_catalog::Table::new(1, 2, "t", Vec::new(), tree);
-        table.has_opaque_keys = has_opaque_keys;
-        let object = Object::Table(table);
-        assert_eq!(object.encode().unwrap()[0], version);
-        check_round_trip(object);
-    }
+    let mut table = alluvium_catalog::Table::new(1, 2, "t", Vec::new(), tree);
+    table.has_opaque_keys = true;
+    table.key_secret.0.fill(9);
+    let scheme = table.tid_scheme();
+    let object = Object::Table(table);
+    let again = decode_row(object.key(5), &object.encode().unwrap()).unwrap();
+    assert!(matches!(again, Object::Table(table) if table.tid_scheme() == scheme));
 }
 
 #[test]
@@ -89,6 +89,6 @@ fn damaged_keys_are_refused() {
         assert!(ObjectKey::decode(bytes).is_err(), "{bytes:?} was taken as a key");
     }
     let key = ObjectKey::new(ObjectKind::Table, 5, 1);
-    assert_eq!(decode_row(key, b"\x08\x00\x00\x00\x02{}").unwrap_err().code(), "XX001");
-    assert_eq!(decode_row(key, b"\x07\x00\x00\x00\x02{}").unwrap_err().code(), "0A000");
+    assert_eq!(decode_row(key, b"\x0a\x00\x00\x00\x02{}").unwrap_err().code(), "XX001");
+    assert_eq!(decode_row(key, b"\x09\x00\x00\x00\x02{}").unwrap_err().code(), "0A000");
 }

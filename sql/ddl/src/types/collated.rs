@@ -163,7 +163,7 @@ impl DdlTransaction<'_> {
         let columns = &table.columns;
         let key = table.primary_key.take_if(|key| key.columns.iter().any(|at| self.is_nondeterministic(&columns[*at])));
         let Some(key) = key else { return Ok(false) };
-        table.has_opaque_keys = !table.is_partitioned();
+        self.make_keys_opaque(table);
         let index = self.constraint_index(table, key.name, &key.columns)?;
         let oid = key.oid;
         let constraint_oid = key.constraint_oid;

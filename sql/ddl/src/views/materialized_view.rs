@@ -40,7 +40,8 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     let populated = statement.with_data;
     let creator = work.context.creator;
     let plan = populated.then(|| as_owner(work, creator, |work| work.snapshot_plan(&query, creator))).transpose()?;
-    let mut table = Table::new(work.allocate_oid_in(schema)?, schema, name, Vec::new(), work.create_tree_in(schema)?);
+    let oid = work.allocate_oid_in(schema)?;
+    let mut table = work.new_table(oid, schema, name)?;
     table.owner = work.context.creator;
     table.options = options;
     table.materialized = Some(Materialized { query: definition, populated });

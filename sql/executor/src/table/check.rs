@@ -46,6 +46,9 @@ pub fn check_table(
     eval: &EvalContext,
     found: &mut dyn FnMut(&str, String) -> Result<()>,
 ) -> Result<()> {
+    // An owner can provoke findings with an index on a function that is not immutable, and must not learn opaque keys from them.
+    let found: &mut dyn FnMut(&str, String) -> Result<()> =
+        &mut |relation, problem| found(relation, if table.has_opaque_keys { without_keys(&problem) } else { problem });
     let access = TableAccess::new(table, eval);
     let mut expected = vec![Tally::default(); access.indexes().len()];
     let mut expected_references = expected.clone();
@@ -232,6 +235,12 @@ fn pass_enough(error: SqlError) -> Result<()> {
 /// Propagates errors that do not indicate damaged data, such as interrupts and lost connections.
 fn damage(error: &SqlError) -> Result<()> {
     if error.state() == SqlState::DATA_CORRUPTED { Ok(()) } else { Err(error.clone()) }
+}
+
+/// Removes the keys from the description of a problem. All kinds of index write them as [`hex`] does.
+fn without_keys(problem: &str) -> String {
+    let words = problem.split(' ').map(|word| if word.contains("\\x") { "(hidden key)" } else { word });
+    words.collect::<Vec<_>>().join(" ")
 }
 
 /// Formats a key as hexadecimal bytes, because a damaged key may not decode.

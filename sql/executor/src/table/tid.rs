@@ -21,8 +21,7 @@ fn number_bytes(table: &Table) -> usize {
 
 /// The stored key of the row of a table that would have a tid; `None` if no row can.
 pub fn key_of_tid(table: &Table, tid: &[u8]) -> Option<Vec<u8>> {
-    let opaque = || row_key_of_tid(tid, 0, false).filter(|_| table.has_opaque_keys);
-    row_key_of_tid(tid, number_bytes(table), table.has_integer_key()).or_else(opaque)
+    row_key_of_tid(tid, number_bytes(table), table.tid_scheme())
 }
 
 /// Returns ascending, disjoint ranges of a table that cover at least the rows from tid `lower` through tid `upper`.
@@ -38,16 +37,22 @@ pub(crate) fn keys_between_tids(table: &Table, lower: Option<&[u8]>, upper: Opti
     for range in ranges.iter_mut().filter(|range| is_opaque(&range.upper)) {
         range.upper = Bound::Excluded(boundary.clone());
     }
-    for mut range in row_keys_between_tids(lower, upper, 0, false) {
-        if !is_opaque(&range.lower) {
-            range.lower = Bound::Included(boundary.clone());
-        }
-        ranges.push(range);
+    // Encryption does not keep the order of keys. So a range of tids can match any opaque key, unless it excludes them
+    // all, or holds only the versions of one row, as for WHERE CURRENT OF.
+    if row_keys_between_tids(lower, upper, 0, false).is_empty() {
+        return ranges;
     }
+    let key_at = |end: Option<&[u8]>| key_of_tid(table, end?).map(Bytes::from).filter(|key| *key >= boundary);
+    ranges.push(match (key_at(lower), key_at(upper)) {
+        (Some(first), Some(last)) if first == last => {
+            KeyRange { lower: Bound::Included(first), upper: Bound::Included(last) }
+        }
+        _ => KeyRange { lower: Bound::Included(boundary), upper: Bound::Unbounded },
+    });
     ranges
 }
 
 /// Returns the `ctid` of a row, given its key and its value in the table's tree.
 pub fn tid_of_stored_row(table: &Table, key: &[u8], value: &[u8]) -> Result<Datum> {
-    Ok(Datum::Bytea(tid_of_row(key, table.has_integer_key(), super::version_of(value)?.revision)))
+    Ok(Datum::Bytea(tid_of_row(key, table.tid_scheme(), super::version_of(value)?.revision)))
 }

@@ -61,7 +61,7 @@ impl TriggerCall<'_> {
         let (key, version) = split_locator(locator)?;
         Ok(match column {
             SystemColumn::TableOid => Datum::Oid(self.table.oid),
-            SystemColumn::Ctid => Datum::Bytea(tid_of_row(key, self.table.has_integer_key(), version.revision)),
+            SystemColumn::Ctid => Datum::Bytea(tid_of_row(key, self.table.tid_scheme(), version.revision)),
             SystemColumn::Xmin => Datum::Oid(version.writer),
         })
     }

@@ -1,7 +1,7 @@
 //! [`Expr`] → SQL text, as EXPLAIN shows it.
 
-use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::strings::collation::{KEY_VALUE, MARKED_PATTERN, SORT_KEY, unmarked};
+use alluvium_types::functions::{EvalContext, HIDDEN_ARGUMENT};
 use alluvium_types::{DataType, Datum, text};
 
 use crate::plan::{AggregateCall, Expr, SortKey, SubqueryKind};
@@ -27,7 +27,7 @@ pub(crate) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
     let show = |expr: &Expr| deparse(expr, names);
     let list = |exprs: &[Expr]| exprs.iter().map(show).collect::<Vec<_>>().join(", ");
     match expr {
-        Expr::Literal { .. } if names.hides_constants => "?".to_owned(),
+        Expr::Literal { data_type, .. } if names.hides_constants || *data_type == HIDDEN_ARGUMENT => "?".to_owned(),
         Expr::Literal { value: Datum::Collated(key), .. } => literal(&key.value, DataType::TEXT, names.eval),
         Expr::Literal { value, data_type } => literal(&unmarked(value), *data_type, names.eval),
         Expr::Call { function, args, .. } if function.is(&MARKED_PATTERN) => show(&args[0]),

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use alluvium_base::store::{RowLockMode, WaitPolicy};
 use alluvium_catalog::{Index, SystemView, Table};
-use alluvium_types::functions::{TableFunctionRef, Volatility};
-use alluvium_types::{DataType, RowType};
+use alluvium_types::functions::{HIDDEN_ARGUMENT, TableFunctionRef, Volatility};
+use alluvium_types::{DataType, Datum, RowType};
 
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::plan::{JoinKind, Recheck, RowCheck, SetOperation, WindowFrame};
@@ -314,7 +314,16 @@ impl Scan {
     /// The arguments from which [`alluvium_types::functions::ROW_POSITION`] computes `ctid`.
     pub fn position_arguments(&self) -> Vec<Scalar> {
         let key = Scalar::Column { id: self.key(), data_type: DataType::BYTEA };
-        vec![key, Scalar::bool(self.table.out_of_line.is_some()), Scalar::bool(self.table.has_integer_key())]
+        let mut scheme = Vec::new();
+        self.table.tid_scheme().encode(&mut scheme);
+        let scheme = Scalar::Literal { value: Datum::Bytea(scheme.into()), data_type: HIDDEN_ARGUMENT };
+        vec![key, Scalar::bool(self.table.out_of_line.is_some()), scheme]
+    }
+
+    /// The argument that holds the secret with which TABLESAMPLE hashes the row's key.
+    pub(crate) fn sample_secret(&self) -> Scalar {
+        let secret = self.table.sample_secret().0.to_vec();
+        Scalar::Literal { value: Datum::Bytea(secret.into()), data_type: HIDDEN_ARGUMENT }
     }
 
     /// Ids of all columns, the key's excluded.

@@ -156,7 +156,7 @@ impl Runner {
         let Some(present) = self.transaction.find_cursor_row(member.tree, &key, scanned.mark, mode)? else {
             return Ok(Some(Literal::Boolean(false).into()));
         };
-        let locator = [Datum::Bytea(tid_of_row(&present, member.has_integer_key(), 0)), Datum::Oid(*oid)];
+        let locator = [Datum::Bytea(tid_of_row(&present, member.tid_scheme(), 0)), Datum::Oid(*oid)];
         // The key's columns add nothing to the condition, but spare a scan.
         let may_read = |name: &str| {
             let allows =

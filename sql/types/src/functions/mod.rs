@@ -54,7 +54,7 @@ pub use system::administration::NAME_CHARACTER;
 pub use system::hierarchy::{
     MEMBER_LOCATOR, MEMBER_POSITION, MEMBER_TABLE, member_locator, member_locator_of, split_member_locator,
 };
-pub use system::locator::{ROW_POSITION, ROW_WRITER, split_locator};
+pub use system::locator::{HIDDEN_ARGUMENT, ROW_POSITION, ROW_WRITER, split_locator};
 pub use system::session::IDENTITY_NEXT;
 pub use system::session_function::SessionFunction;
 

@@ -127,7 +127,7 @@ impl Operator for KeyScan {
                     continue;
                 };
                 if let Some(tids) = tids {
-                    let tid = tid_of_row(key, output.access.table().has_integer_key(), version_of(value)?.revision);
+                    let tid = tid_of_row(key, output.access.table().tid_scheme(), version_of(value)?.revision);
                     if tids.binary_search(&tid).is_err() {
                         continue;
                     }

@@ -206,12 +206,7 @@ impl TableAccess {
     /// Converts a locator of this table to the form that a scan of its hierarchy returns.
     pub(crate) fn member_locator(&self, locator: &Datum) -> Result<Datum> {
         let table = &self.table;
-        alluvium_types::functions::member_locator(
-            table.oid,
-            locator,
-            table.out_of_line.is_some(),
-            table.has_integer_key(),
-        )
+        alluvium_types::functions::member_locator(table.oid, locator, table.out_of_line.is_some(), table.tid_scheme())
     }
 
     /// Decodes a row locator into the row's key and version.

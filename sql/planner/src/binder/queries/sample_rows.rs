@@ -3,22 +3,21 @@
 //! The order is that of a hash of each row's locator. The seed of the hash comes from an uncorrelated subquery, which is evaluated once
 //! in an execution. A join that reads the sample several times therefore gets the same rows, and the next execution gets other rows.
 
-use std::hash::BuildHasher;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::cast::CastContext;
 use alluvium_types::functions::framework::define::{bytea, float8, scalar};
-use alluvium_types::functions::{FunctionRef, MEMBER_TABLE, Overloads, ScalarFunction};
+use alluvium_types::functions::{FunctionRef, HIDDEN_ARGUMENT, MEMBER_TABLE, Overloads, ScalarFunction};
 use alluvium_types::{DataType as T, Datum};
-use foldhash::quality::FixedState;
 
+use super::table_sample::secret_of;
 use crate::binder::Binder;
 use crate::logical::rel::{Rel, Scan, WindowCall};
 use crate::logical::scalar::{Order, Scalar, Subquery, SubqueryKind};
 
-/// The function that computes the sort key of a row from its locator and the seed.
-static RANK: ScalarFunction = scalar("sample_rank", &[T::BYTEA, T::FLOAT8], T::INT8, |_, args| {
-    Ok(Datum::Int8(FixedState::with_seed(float8(&args[1])?.to_bits()).hash_one(bytea(&args[0])?).cast_signed()))
+/// The function that computes the sort key of a row from its locator, the seed and the table's secret.
+static RANK: ScalarFunction = scalar("sample_rank", &[T::BYTEA, T::FLOAT8, HIDDEN_ARGUMENT], T::INT8, |_, args| {
+    let seed = float8(&args[1])?.to_be_bytes();
+    Ok(Datum::Int8(secret_of(&args[2])?.hash(&[&seed, &bytea(&args[0])?[..]]).cast_signed()))
 });
 
 /// The function that checks the number of rows. LIMIT would take NULL for all rows.
@@ -44,7 +43,7 @@ impl Binder<'_> {
             data_type: function.result,
         };
         let limit = call(&SIZE, vec![self.coerce(size, T::INT8, CastContext::Assignment)?]);
-        let hash = call(&RANK, vec![self.columns.scalar(scan.key()), self.sample_seed()?]);
+        let hash = call(&RANK, vec![self.columns.scalar(scan.key()), self.sample_seed()?, scan.sample_secret()]);
         let rank = self.columns.add(T::INT8, RANK.name);
         let keys = vec![Order { expr: self.columns.scalar(rank), descending: false, nulls_first: false }];
         let input = Box::new(rel.mapped(vec![(rank, hash)]));

@@ -1,14 +1,11 @@
 //! TABLESAMPLE: a condition on the keys of a table's rows.
 
-use std::hash::BuildHasher;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::TableSample;
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::extensions::tsm_system_rows;
-use alluvium_types::functions::{Body, EvalContext, FunctionRef, ScalarFunction, Volatility};
-use alluvium_types::{DataType, Datum};
-use foldhash::quality::FixedState;
+use alluvium_types::functions::{Body, EvalContext, FunctionRef, HIDDEN_ARGUMENT, ScalarFunction, Volatility};
+use alluvium_types::{DataType, Datum, KeySecret};
 
 use crate::binder::Binder;
 use crate::binder::names::{Clause, Level, Namespace, Scope};
@@ -23,7 +20,7 @@ const fn sampling(name: &'static str, eval: fn(&EvalContext, &[Datum]) -> Result
     ScalarFunction {
         name,
         operator: false,
-        args: &[DataType::BYTEA, DataType::FLOAT4, DataType::FLOAT8],
+        args: &[DataType::BYTEA, DataType::FLOAT4, DataType::FLOAT8, HIDDEN_ARGUMENT],
         variadic: false,
         result: DataType::BOOL,
         strict: false,
@@ -42,9 +39,17 @@ pub(crate) fn is_sampling(condition: &Scalar) -> bool {
     matches!(condition, Scalar::Call { function, .. } if function.is(&SYSTEM) || function.is(&BERNOULLI))
 }
 
+/// Reads the argument with the table's secret. Without a secret, samples would reveal keys that the role may not read.
+pub(super) fn secret_of(argument: &Datum) -> Result<KeySecret> {
+    match argument {
+        Datum::Bytea(bytes) if let Ok(bytes) = bytes[..].try_into() => Ok(KeySecret(bytes)),
+        _ => Err(SqlError::internal("TABLESAMPLE has no secret")),
+    }
+}
+
 fn is_sampled(context: &EvalContext, args: &[Datum], ignored_bits: u8) -> Result<Datum> {
     let invalid = |message: &str| Err(SqlError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message));
-    let [Datum::Bytea(locator), percent, seed] = args else {
+    let [Datum::Bytea(locator), percent, seed, secret] = args else {
         return Err(SqlError::internal("invalid TABLESAMPLE arguments"));
     };
     let share = match percent {
@@ -59,7 +64,7 @@ fn is_sampled(context: &EvalContext, args: &[Datum], ignored_bits: u8) -> Result
     };
     let (key, _) = alluvium_types::functions::split_locator(locator)?;
     let (last, others) = key.split_last().unwrap_or((&0, &[]));
-    let hash = FixedState::with_seed(seed).hash_one((others, last >> ignored_bits));
+    let hash = secret_of(secret)?.hash(&[&seed.to_be_bytes(), others, &[last >> ignored_bits]]);
     // 53 bits are what a float holds.
     Ok(Datum::Bool(((hash >> 11) as f64 / (1u64 << 53) as f64) < share))
 }
@@ -119,7 +124,7 @@ impl Binder<'_> {
             }
             None => Scalar::null(DataType::FLOAT8),
         };
-        let args = vec![self.columns.scalar(scan.key()), percent, seed];
+        let args = vec![self.columns.scalar(scan.key()), percent, seed, scan.sample_secret()];
         Ok(rel.filtered(vec![Scalar::Call {
             function: FunctionRef::builtin(function),
             args,

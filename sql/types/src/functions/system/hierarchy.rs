@@ -1,32 +1,32 @@
 //! Functions on partitions and inheritance: `pg_partition_tree` and its kin, and the locators of rows in a hierarchy.
 //!
-//! A scan of a table with its descendants identifies a row by a *member locator*: the OID of the row's table, a byte of flags for
-//! `ctid`, and the row's locator in that table.
+//! A scan of a table with its descendants identifies a row by a *member locator*: the OID of the row's table, the arguments that
+//! `ctid` needs, and the row's locator in that table.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
 
 use crate::functions::framework::define::{boolean, bytea, oid, scalar, session, typed, unexpected};
 use crate::functions::{EvalContext, ScalarFunction, SessionFunction as F, TableFunction, partition_hash};
-use crate::{BaseType, DataType as T, Datum, PartitionEntry};
-
-/// The flag for a row locator in which a byte after the key says whether the row has long values. `INTEGER` is the flag
-/// for a key that is a single integer.
-const MARKED: u8 = 1;
-const INTEGER: u8 = 2;
+use crate::{BaseType, DataType as T, Datum, PartitionEntry, TidScheme};
 
 /// The function that builds a member locator, which identifies a row within a table hierarchy. It takes the arguments
 /// of [`crate::functions::ROW_POSITION`] and the table's OID.
 pub static MEMBER_LOCATOR: ScalarFunction =
-    scalar("ctid", &[T::BYTEA, T::BOOL, T::BOOL, T::OID], T::BYTEA, |_, args| {
-        member_locator(oid(&args[3])?, &args[0], boolean(&args[1])?, boolean(&args[2])?)
+    scalar("ctid", &[T::BYTEA, T::BOOL, super::locator::HIDDEN_ARGUMENT, T::OID], T::BYTEA, |_, args| {
+        member_locator(oid(&args[3])?, &args[0], boolean(&args[1])?, TidScheme::split(bytea(&args[2])?)?.0)
     });
 
 /// Builds the locator of a row within a table hierarchy, from the row's locator in its own table. `marked` and
-/// `is_integer` are as for [`crate::functions::ROW_POSITION`].
-pub fn member_locator(table: u32, locator: &Datum, marked: bool, is_integer: bool) -> Result<Datum> {
-    let flags = u8::from(marked) * MARKED + u8::from(is_integer) * INTEGER;
-    Ok(Datum::Bytea([&table.to_be_bytes()[..], &[flags], &bytea(locator)?[..]].concat().into()))
+/// `scheme` are as for [`crate::functions::ROW_POSITION`].
+pub fn member_locator(table: u32, locator: &Datum, marked: bool, scheme: TidScheme) -> Result<Datum> {
+    let locator = bytea(locator)?;
+    let mut bytes = Vec::with_capacity(size_of::<u32>() + 2 + locator.len());
+    bytes.extend(table.to_be_bytes());
+    bytes.push(marked.into());
+    scheme.encode(&mut bytes);
+    bytes.extend_from_slice(locator);
+    Ok(Datum::Bytea(bytes.into()))
 }
 
 /// The function that returns the `tableoid` of a member locator.
@@ -35,10 +35,11 @@ pub static MEMBER_TABLE: ScalarFunction =
 
 /// The function that returns the `ctid` of a member locator.
 pub static MEMBER_POSITION: ScalarFunction = scalar("ctid", &[T::BYTEA], T::TID, |_, args| {
-    let [_, _, _, _, flags, locator @ ..] = &bytea(&args[0])?[..] else {
+    let [_, _, _, _, marked, rest @ ..] = &bytea(&args[0])?[..] else {
         return Err(SqlError::unsupported("ctid of a row that is being written"));
     };
-    super::locator::position(locator, flags & MARKED != 0, flags & INTEGER != 0)
+    let (scheme, locator) = TidScheme::split(rest)?;
+    super::locator::position(locator, *marked != 0, scheme)
 });
 
 /// Returns the locator (row address within a table hierarchy) for a row that has just been written. Only the row's
@@ -51,8 +52,13 @@ pub fn member_locator_of(table: u32) -> Datum {
 /// table.
 pub fn split_member_locator(locator: &Datum) -> Result<(u32, Datum)> {
     let bytes = bytea(locator)?;
-    let table = bytes.first_chunk().ok_or_else(|| unexpected(locator))?;
-    Ok((u32::from_be_bytes(*table), Datum::Bytea(bytes.slice(bytes.len().min(5)..))))
+    let (table, rest) = bytes.split_first_chunk().ok_or_else(|| unexpected(locator))?;
+    let in_table = match rest {
+        [_marked, rest @ ..] => TidScheme::split(rest)?.1,
+        // The row is being written, so only its table is known.
+        [] => rest,
+    };
+    Ok((u32::from_be_bytes(*table), Datum::Bytea(bytes.slice_ref(in_table))))
 }
 
 fn ancestors(context: &EvalContext, relation: &Datum) -> Result<Vec<u32>> {

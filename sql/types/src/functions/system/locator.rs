@@ -9,12 +9,15 @@ use alluvium_storage::row::RowVersion;
 
 use crate::functions::ScalarFunction;
 use crate::functions::framework::define::{boolean, bytea, scalar};
-use crate::{DataType as T, Datum, tid_of_row};
+use crate::{BaseType, DataType as T, Datum, TidScheme, tid_of_row};
+
+/// The type of an argument that may hold a table's secret. SQL cannot write such a constant, and EXPLAIN does not show it.
+pub const HIDDEN_ARGUMENT: T = T::new(BaseType::Internal);
 
 /// The internal function that computes `ctid`. It cannot be called by name. Its arguments are the row's locator (key
-/// and version), whether a byte follows the key in the locator, and whether the primary key is a single integer.
-pub static ROW_POSITION: ScalarFunction = scalar("ctid", &[T::BYTEA, T::BOOL, T::BOOL], T::TID, |_, args| {
-    position(bytea(&args[0])?, boolean(&args[1])?, boolean(&args[2])?)
+/// and version), whether a byte follows the key in the locator, and the encoded [`TidScheme`].
+pub static ROW_POSITION: ScalarFunction = scalar("ctid", &[T::BYTEA, T::BOOL, HIDDEN_ARGUMENT], T::TID, |_, args| {
+    position(bytea(&args[0])?, boolean(&args[1])?, TidScheme::split(bytea(&args[2])?)?.0)
 });
 
 /// The function that returns the `xmin` of a locator or a member locator.
@@ -27,10 +30,9 @@ pub fn split_locator(locator: &[u8]) -> Result<(&[u8], RowVersion)> {
     RowVersion::split(locator).map_err(|_| SqlError::internal("a row locator has no version"))
 }
 
-/// Computes a row's `ctid` from its locator, for [`ROW_POSITION`]. `is_marked` says that a flag byte follows the key,
-/// and `is_integer` that the primary key is a single integer.
-pub(super) fn position(locator: &[u8], is_marked: bool, is_integer: bool) -> Result<Datum> {
+/// Computes a row's `ctid` from its locator, for [`ROW_POSITION`]. `is_marked` says that a flag byte follows the key.
+pub(super) fn position(locator: &[u8], is_marked: bool, scheme: TidScheme) -> Result<Datum> {
     let (key, version) = split_locator(locator)?;
     let key = &key[..key.len().saturating_sub(usize::from(is_marked))];
-    Ok(Datum::Bytea(tid_of_row(key, is_integer, version.revision)))
+    Ok(Datum::Bytea(tid_of_row(key, scheme, version.revision)))
 }

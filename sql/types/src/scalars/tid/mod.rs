@@ -5,7 +5,8 @@
 //!
 //! A row id or a primary key of one integer is read as a number. Keys 1 to 16383 give `(0,key)`. Any other number gives a *keyed*
 //! tid: its offset is 16384 plus the low 13 bits of the key, and its block is the remaining bits. PostgreSQL's rows never have such
-//! offsets. All other primary keys give an [`opaque`] tid.
+//! offsets. All other primary keys give an [`opaque`] tid. So do the keys of a dropped primary key, after their encryption with the
+//! table's [`secret`].
 //!
 //! Keyed and opaque tids sort as a part of block 0, after `(0,16383)`. All other tids sort as in PostgreSQL. The stored bytes
 //! compare in this order:
@@ -20,18 +21,20 @@
 mod alias;
 mod opaque;
 mod revision;
+mod secret;
 
 use std::borrow::Cow;
 use std::fmt::Write;
 use std::ops::{Bound, Range};
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::KeyRange;
 use bytes::Bytes;
 use num_bigint::BigUint;
 
 pub use self::alias::{SharedTidAliases, TidAliases, require_resolved_tid};
 pub use self::revision::tid_with_revision;
+pub use self::secret::KeySecret;
 use crate::functions::EvalContext;
 use crate::text::invalid_input;
 
@@ -46,12 +49,52 @@ const LAST_PLAIN_KEY: u64 = KEYED_OFFSETS.start as u64 - 1;
 /// The number of bits of a row's key that the offset part of its tid holds.
 const OFFSET_BITS: u32 = 13;
 
-/// Returns the tid of a row. `is_integer` says that the primary key is one integer.
-pub fn tid_of_row(key: &[u8], is_integer: bool, revision: u32) -> Bytes {
+/// The way in which the keys of a table's rows become tids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TidScheme {
+    /// The rows are stored by a primary key of one integer.
+    Integer,
+    /// The rows are stored by another primary key, or by row ids.
+    Plain,
+    /// Some rows are stored by a dropped primary key, which their tids must not reveal. The others have row ids.
+    Encrypted(KeySecret),
+}
+
+impl TidScheme {
+    /// Appends the scheme as plans and locators carry it: one byte for its kind, then its secret if it has one.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Integer => out.push(0),
+            Self::Plain => out.push(1),
+            Self::Encrypted(secret) => {
+                out.push(2);
+                out.extend(secret.0);
+            }
+        }
+    }
+
+    /// Reads an encoded scheme from the front of `bytes`, and returns it with the remaining bytes.
+    pub(crate) fn split(bytes: &[u8]) -> Result<(Self, &[u8])> {
+        match bytes {
+            [0, rest @ ..] => Ok((Self::Integer, rest)),
+            [1, rest @ ..] => Ok((Self::Plain, rest)),
+            [2, rest @ ..] if let Some((secret, rest)) = rest.split_first_chunk() => {
+                Ok((Self::Encrypted(KeySecret(*secret)), rest))
+            }
+            _ => Err(SqlError::internal("invalid scheme of tids")),
+        }
+    }
+}
+
+/// Returns the tid of a row.
+pub fn tid_of_row(key: &[u8], scheme: TidScheme, revision: u32) -> Bytes {
     let number = match key {
-        [_not_null, high, rest @ ..] if is_integer => BigUint::from_bytes_be(&[&[high ^ 0x80][..], rest].concat()),
+        [_not_null, high, rest @ ..] if scheme == TidScheme::Integer => {
+            BigUint::from_bytes_be(&[&[high ^ 0x80][..], rest].concat())
+        }
         // This is a row id, because a primary key never begins with a zero byte.
         [0, ..] => BigUint::from_bytes_be(key),
+        _ if let TidScheme::Encrypted(secret) = scheme => return opaque::of_row(&secret.encrypt(key), revision),
         _ => return opaque::of_row(key, revision),
     };
     tid_with_revision(&of_key_number(number), revision)
@@ -72,19 +115,24 @@ fn of_key_number(number: BigUint) -> Bytes {
     stored.expect("block 0 and keyed offsets have a stored form")
 }
 
-/// The stored key of the row that would have a tid; `None` if no row can. `number_bytes` is the size of the row id, or with
-/// `is_integer` that of the primary key's one integer, and 0 for any other primary key.
-pub fn row_key_of_tid(tid: &[u8], number_bytes: usize, is_integer: bool) -> Option<Vec<u8>> {
+/// The stored key of the row that would have a tid; `None` if no row can. `number_bytes` is the size of the row id, or
+/// that of the primary key's one integer, and 0 for any other primary key.
+pub fn row_key_of_tid(tid: &[u8], number_bytes: usize, scheme: TidScheme) -> Option<Vec<u8>> {
     if number_bytes == 0 {
         return opaque::key(tid);
     }
+    if let TidScheme::Encrypted(secret) = scheme
+        && opaque::is_opaque(tid)
+    {
+        return secret.decrypt(&opaque::key(tid)?);
+    }
     let (tid, _) = revision::split(tid);
-    let key = row_key(&key_number(tid)?, number_bytes, is_integer)?;
-    (tid_of_row(&key, is_integer, 0)[..] == *tid).then_some(key)
+    let key = row_key(&key_number(tid)?, number_bytes, scheme == TidScheme::Integer)?;
+    (tid_of_row(&key, scheme, 0)[..] == *tid).then_some(key)
 }
 
-/// Returns ascending ranges of stored keys that cover at least the rows from tid `lower` through tid `upper`. The other
-/// arguments are as for [`row_key_of_tid`].
+/// Returns ascending ranges of stored keys that cover at least the rows from tid `lower` through tid `upper`. `number_bytes` is as
+/// for [`row_key_of_tid`], and `is_integer` says that the primary key is one integer. Keys are not decrypted.
 pub fn row_keys_between_tids(
     lower: Option<&[u8]>,
     upper: Option<&[u8]>,
