@@ -65,6 +65,8 @@ jobs:
             command: cargo run --locked --profile sim -p alluvium-sim -- --gateway --seeds 10000 --from "$SEED" --jobs 4
           - name: SQL scripts through a gateway
             command: ALLUVIUM_GATEWAY_SCRIPTS=all cargo test --locked --test program through_a_gateway
+          - name: SQL scripts with forwarding
+            command: ALLUVIUM_FORWARDED_SCRIPTS=all cargo test --locked --test program when_forwarded
     env:
       CARGO_INCREMENTAL: "0"
     defaults:

@@ -13,10 +13,10 @@ use crate::harness::tools::{client_program, succeeded};
 use crate::harness::{PASSWORD, Program, binary, connect, state, wait_for};
 
 /// `alluvium ctl`, with the option that names the database.
-struct Ctl([String; 2]);
+pub(super) struct Ctl([String; 2]);
 
 impl Ctl {
-    fn of_dev(program: &Program) -> Ctl {
+    pub(super) fn of_dev(program: &Program) -> Ctl {
         Ctl(["--api".to_owned(), format!("http://{}", program.address_of("watch"))])
     }
 
@@ -27,16 +27,16 @@ impl Ctl {
         ctl.args(["ctl", command]).args(&self.0).args(rest.split_whitespace()).args(last).output().expect("it starts")
     }
 
-    fn run(&self, line: &str) -> String {
+    pub(super) fn run(&self, line: &str) -> String {
         succeeded(line, self.output(line, None)).trim().to_owned()
     }
 
-    fn run_with(&self, line: &str, last: &str) -> String {
+    pub(super) fn run_with(&self, line: &str, last: &str) -> String {
         succeeded(line, self.output(line, Some(last))).trim().to_owned()
     }
 
     #[track_caller]
-    fn refuses(&self, line: &str, reason: &str) {
+    pub(super) fn refuses(&self, line: &str, reason: &str) {
         let output = self.output(line, None);
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && errors.contains(reason), "{line}: {errors}");
@@ -44,7 +44,7 @@ impl Ctl {
 }
 
 /// The result of a statement at a connection string, or the error.
-fn try_at(uri: &str, sql: &str) -> Result<String, String> {
+pub(super) fn try_at(uri: &str, sql: &str) -> Result<String, String> {
     // The connection string overrides this address.
     let mut psql = client_program("psql", SocketAddr::from(([127, 0, 0, 1], 1)));
     let output = psql.args(["-XAtq", "-c", sql, uri]).output().expect("psql starts");
@@ -53,11 +53,11 @@ fn try_at(uri: &str, sql: &str) -> Result<String, String> {
 }
 
 #[track_caller]
-fn at(uri: &str, sql: &str) -> String {
+pub(super) fn at(uri: &str, sql: &str) -> String {
     try_at(uri, sql).unwrap_or_else(|error| panic!("{sql} at {uri}: {error}"))
 }
 
-fn config(uri: &str) -> Config {
+pub(super) fn config(uri: &str) -> Config {
     let mut config: Config = uri.parse().expect("a connection string");
     config.password(PASSWORD);
     config

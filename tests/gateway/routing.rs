@@ -38,6 +38,23 @@ fn the_read_address_leads_to_a_replica() {
 }
 
 #[test]
+fn reads_stay_current_when_their_session_moves() {
+    let site = Site::start(2, "--park-after 0");
+    site.await_standby();
+    let mut writer = site.connect();
+    writer.text("CREATE TABLE t AS SELECT 0 AS n");
+    let mut reader = Conversation::begin(knock(site.reads, "user\0postgres\0"));
+    reader.text("SET alluvium.replica_reads = current; SET alluvium.max_lag = '40s'");
+    for round in 0..40 {
+        if round == 20 {
+            site.switch_over();
+        }
+        let written = writer.text("UPDATE t SET n = n + 1 RETURNING n");
+        assert_eq!(reader.text("SELECT n FROM t WHERE pg_is_in_recovery()"), written);
+    }
+}
+
+#[test]
 fn tls_binds_the_channel_and_names_the_branch() {
     let site = Site::start(1, "--park-after 0");
     let root = site.directory.path().display();
@@ -67,4 +84,47 @@ fn tls_binds_the_channel_and_names_the_branch() {
         let told = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(told.contains(expected), "{connection}: {told}");
     }
+}
+
+#[test]
+fn branches_leave_the_connections_of_a_gateway_to_main() {
+    let site = Site::start(1, "");
+    site.ctl("branch create trial --connections 1");
+    let token = site.directory.path().join("token");
+    let (_gateway, address) =
+        site.another_gateway(&format!("--max-connections 12 --gateway-token-file {}", token.display()));
+    // The sessions take turns in the branch's one slot.
+    let mut pool: Vec<_> = (0..3).map(|_| Conversation::begin(knock(address, TRIAL))).collect();
+    for session in &mut pool {
+        assert_eq!(session.text("SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'"), "1");
+    }
+    for _ in 0..30 {
+        let refusal = stranger(knock(address, TRIAL)).reply();
+        assert!(refusal.error.as_ref().is_some_and(|error| error.contains("too many")), "{refusal:?}");
+    }
+    assert_eq!(Conversation::begin(knock(address, "user\0postgres\0")).text("SELECT 1"), "1");
+}
+
+#[test]
+fn a_masked_branch_keeps_its_terms_in_an_instance() {
+    let site = Site::start(2, "");
+    site.ctl("instance scale primary 1 --wait");
+    let mut main = site.connect();
+    main.text("CREATE TABLE t AS SELECT 'secret' AS a");
+    let past = format!("SET alluvium.as_of = '{}'", main.text("SELECT now()"));
+    let script = site.directory.path().join("script");
+    std::fs::write(&script, "UPDATE t SET a = 'masked'").unwrap();
+    let password = site.directory.path().join("password");
+    std::fs::write(&password, crate::harness::PASSWORD).unwrap();
+    site.ctl(&format!(
+        "branch create trial --size 1KiB --script {} --password-file {}",
+        script.display(),
+        password.display()
+    ));
+    let mut trial = Conversation::begin(knock(site.writes, TRIAL));
+    site.ctl("instance create trial --type primary --branch trial --wait");
+    assert_eq!(trial.text("TABLE t"), "masked");
+    assert_eq!(trial.text("SELECT count(rolpassword) FROM pg_authid"), "0", "the initial password is that of main");
+    assert!(trial.run(&past).error.is_some_and(|error| error.contains("before the history")));
+    assert!(trial.run("INSERT INTO t TABLE t").error.is_some_and(|error| error.contains("size limit")));
 }

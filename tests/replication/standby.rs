@@ -115,6 +115,7 @@ async fn sessions_outlast_a_flush_and_a_gap_or_another_lineage_ends_them() {
     assert!(error_of(address, "INSERT INTO t VALUES (1)").contains("25006"));
     assert!(error_of(address, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')").contains("0A000"));
     assert!(error_of(address, "SET alluvium.max_lag = 1;\nSELECT count(*) FROM t;").contains("behind the primary"));
+    assert!(error_of(address, "SET alluvium.replica_reads = current;\nSELECT count(*) FROM t;").contains("0A000"));
     let session = harness::connect(&harness::config(address)).await;
 
     write("first", &|address| insert(address, 1000));

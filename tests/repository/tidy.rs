@@ -41,6 +41,7 @@ const CRATES: &[&str] = &[
     "services/replication",
     "services",
     "sql",
+    "compute/budgets",
     "compute/columnar",
     "compute/failover",
     "compute/wire",

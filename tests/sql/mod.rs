@@ -2,6 +2,7 @@
 
 pub(crate) mod analytic;
 pub(crate) mod as_of;
+pub(crate) mod budgets;
 pub(crate) mod columnar;
 pub(crate) mod columnar_parts;
 pub(crate) mod differential;

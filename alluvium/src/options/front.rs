@@ -90,6 +90,10 @@ pub struct FrontArguments {
     #[arg(long, env = "ALLUVIUM_BRANCH_MEMORY", value_parser = size::parse)]
     pub branch_memory: Option<u64>,
 
+    /// Part of --max-connections that all such branches together may use. Default: a quarter, or all in a temporary server.
+    #[arg(long, env = "ALLUVIUM_BRANCH_CONNECTIONS")]
+    pub branch_connections: Option<usize>,
+
     #[command(flatten)]
     autovacuum: AutovacuumArguments,
 
@@ -145,6 +149,7 @@ impl FrontArguments {
             http_origins: self.http_origins.clone(),
             initial_password_file: self.initial_password_file.clone(),
             branch_computes: self.branch_computes,
+            branch_connections: self.branch_connections,
             branch_memory_bytes: self.branch_memory,
             #[cfg(feature = "columnar")]
             columnar: ColumnarLimits { memory_bytes: self.columnar_memory, disk_bytes: self.columnar_disk },

@@ -213,8 +213,15 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
         ..ComputeConfig::new(MAIN_BRANCH, memory)
     };
     let served = watch::Sender::new(Served::new(MAIN_BRANCH, log.clone()));
-    let peer_address =
-        fragments::listen(arguments.peer_listen, address.ip(), &remote.secret, served.subscribe()).await?;
+    let known_lineage = Arc::new(std::sync::OnceLock::new());
+    let peer_address = fragments::listen(
+        arguments.peer_listen,
+        address.ip(),
+        &remote.secret,
+        known_lineage.clone(),
+        served.subscribe(),
+    )
+    .await?;
     let advertised = |address: SocketAddr| match &arguments.advertise_host {
         Some(host) if !address.ip().is_loopback() => format!("{host}:{}", address.port()),
         _ => shell::reachable(address),
@@ -307,13 +314,14 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     tokio::spawn(load::tell(record.clone()));
     tokio::spawn(banner(record.subscribe(), address, http_url, admin_address));
 
-    let lineage = *timeline.lineage();
+    let lineage = *known_lineage.get_or_init(|| *timeline.lineage());
     let process = ComputeProcess {
         node: settings.node(clients.clone(), timeline),
         settings,
         objects,
         secret: remote.secret.clone(),
         observatory,
+        budgets: Arc::default(),
     };
     let host = PostgresHost {
         process: Arc::new(process),

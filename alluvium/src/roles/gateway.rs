@@ -81,6 +81,10 @@ pub struct GatewayArguments {
     #[arg(long, env = "ALLUVIUM_GATEWAY_MAX_CONNECTIONS", default_value_t = 50_000)]
     max_connections: u32,
 
+    /// Maximum number of client connections to all branches other than main together. Default: a quarter of --max-connections.
+    #[arg(long, env = "ALLUVIUM_GATEWAY_BRANCH_CONNECTIONS")]
+    branch_connections: Option<u32>,
+
     /// Time that a request waits for a compute. Its session then ends with SQLSTATE 57P03.
     #[arg(long, env = "ALLUVIUM_HOLD_TIMEOUT", default_value = "30s", value_parser = size::parse_duration)]
     hold_timeout: Duration,
@@ -127,7 +131,9 @@ async fn serve(arguments: GatewayArguments) -> Result<(), CommandError> {
     let state_bytes = usize::try_from(arguments.memory).context("--memory is too large")?;
     let limits = Limits { hold_timeout: arguments.hold_timeout, state_bytes };
     let shown = token.clone();
-    let gateway = Gateway::new(Sessions::new(Arc::new(move || shown.text()), limits), ports, arguments.max_connections);
+    let sessions = Sessions::new(Arc::new(move || shown.text()), limits);
+    let branch_connections = arguments.branch_connections.unwrap_or(arguments.max_connections / 4);
+    let gateway = Gateway::new(sessions, ports, arguments.max_connections, branch_connections);
     let watcher = Watcher {
         gateway: gateway.clone(),
         name: shell::own_name(address),

@@ -161,6 +161,7 @@ async fn serve(arguments: StandbyArguments) -> Result<(), CommandError> {
             objects: None,
             secret,
             observatory: Observatory::new(),
+            budgets: Arc::default(),
         };
         let host = PostgresHost {
             process: Arc::new(process),

@@ -90,6 +90,7 @@ pub mod threads;
 mod transaction;
 mod writes;
 
+pub use background::log_end::IsClosed;
 pub use backpressure::BackpressureConfig;
 pub use cache::tiers::{MemoryScale, TierConfig};
 pub use compute::log_check::check_log;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use alluvium_cluster::{Computes, InstanceStatus, InstanceType, NodeState};
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_pageserver::cluster::directory::Snapshot;
+use alluvium_pageserver::cluster::terms::BranchKind;
 use alluvium_pageserver::config::WallClock;
 use alluvium_storage::{BranchId, Epoch};
 use futures::future::join_all;
@@ -152,6 +153,12 @@ impl<H: BranchHost> BranchComputes<H> {
         }
     }
 
+    /// The kind of a branch; none if the branch does not exist.
+    pub async fn kind(&self, name: &str) -> Result<Option<BranchKind>, OpenError> {
+        let directory = self.shared.computes.directory().await.map_err(unavailable)?;
+        Ok(directory.branch(name).filter(|record| record.name == name).map(|record| record.kind))
+    }
+
     /// The front end of a branch without an instance. Starts its compute if necessary.
     pub async fn connect(&self, name: &str) -> Opened<H> {
         let (branch, instance) = self.shared.find(name).await?.ok_or(OpenError::NotFound)?;
@@ -276,7 +283,8 @@ impl<H: BranchHost> Shared<H> {
         let config = self.host.configure(branch).map_err(unavailable)?;
         let clock = config.clock.clone();
         let compute = if self.host.hosts_replicas() {
-            let following = timeout(START_TIMEOUT, Compute::follow(config, branch.log.clone(), pages.clone())).await;
+            let follow = Compute::follow(config, branch.log.clone(), pages.clone(), branch.closure_check());
+            let following = timeout(START_TIMEOUT, follow).await;
             following.map_err(|_| unavailable("its replica has not caught up"))?.map_err(unavailable)?
         } else {
             // Without a silence limit the log is in this process, and there is no other writer.

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_compute::Compute;
-use alluvium_storage::BranchId;
 use async_trait::async_trait;
 
-use crate::HostError;
+use crate::{Branch, HostError};
 
 /// The process that a node runs in.
 #[async_trait]
@@ -20,7 +19,7 @@ pub trait Host: Send + Sync + 'static {
 
     /// Starts to serve clients from `compute`, including those that wait at the port. On a primary it initializes the branch if
     /// necessary. May block.
-    fn open(&self, compute: &Arc<Compute>, branch: BranchId, branch_name: &str) -> Result<Self::FrontEnd, HostError>;
+    fn open(&self, compute: &Arc<Compute>, branch: &Branch) -> Result<Self::FrontEnd, HostError>;
 
     /// Opens the port without a front end. Connections wait in its queue.
     fn listen(&self) -> Result<(), HostError>;

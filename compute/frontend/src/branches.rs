@@ -11,15 +11,17 @@ use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_control::console::advisor::TRIAL_PREFIX;
 use alluvium_failover::{Branch, BranchComputes, BranchHost, BranchLimits, HostError, OpenError};
 use alluvium_node::Services;
+use alluvium_pageserver::cluster::terms::BranchKind;
 use alluvium_pageserver::config::WallClock;
 use alluvium_process::Context;
 use alluvium_process::memory::Extra;
 use alluvium_storage::BranchId;
-use alluvium_wire::{Destination, Hosted, OtherBranches};
+use alluvium_wire::{Destination, Hosted, Logins, OtherBranches};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::ColumnarLimits;
+use crate::limits::FollowedLimits;
 use crate::process::{ComputeProcess, ServerSettings};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -47,7 +49,8 @@ impl BranchSettings {
 
 /// The parts of a branch's front end that end with its compute.
 struct Running {
-    services: Services,
+    services: Option<Services>,
+    _limits: FollowedLimits,
     /// Shows the compute in the console.
     observed: Registration,
 }
@@ -101,18 +104,22 @@ impl BranchHost for SqlHost {
         // The configured limits are those of the process's own compute. Only a disabled engine is disabled for branches too.
         let memory_bytes = self.process.settings.columnar.memory_bytes.filter(|bytes| *bytes == 0);
         let settings = ServerSettings {
-            branch: branch.id,
-            branch_name: &branch.name,
+            branch,
+            is_hosted: true,
             temporary: self.settings.temporary(branch.id),
             operator_memory_bytes: self.memory_bytes(branch.id) / 4,
             columnar: ColumnarLimits { memory_bytes, disk_bytes: None },
             peer_address: "",
         };
         let server = self.process.open_server(compute, &settings)?;
-        let services = Services::start(&self.process.node, &server)?;
+        let limits = FollowedLimits::start(&self.process.node.clients, branch, compute, &server);
+        let connections = limits.connections.clone();
+        // On a staging branch, a job or an automatic ANALYZE could store old values after the script has removed them.
+        let has_services = branch.kind != BranchKind::Staging;
+        let services = has_services.then(|| Services::start(&self.process.node, &server)).transpose()?;
         let observed = self.process.observatory.register(&branch.name, compute, &server, None);
-        self.running.lock().insert(branch.id, Running { services, observed });
-        Ok(Hosted::new(server))
+        self.running.lock().insert(branch.id, Running { services, _limits: limits, observed });
+        Ok(Hosted::new(server, logins_of(branch.kind), connections))
     }
 
     fn end_sessions(&self, server: &Hosted) {
@@ -121,7 +128,7 @@ impl BranchHost for SqlHost {
 
     fn release(&self, branch: BranchId, server: Arc<Hosted>) {
         let running = self.running.lock().remove(&branch);
-        if let Some(Running { services, observed }) = running {
+        if let Some(Running { services, observed, .. }) = running {
             drop(services);
             drop(observed);
         }
@@ -131,6 +138,14 @@ impl BranchHost for SqlHost {
         if let Err(error) = std::fs::remove_dir_all(&temporary) {
             tracing::warn!(%error, "cannot remove {}", temporary.display());
         }
+    }
+}
+
+fn logins_of(kind: BranchKind) -> Logins {
+    match kind {
+        BranchKind::Ordinary => Logins::OfPort,
+        BranchKind::Staging => Logins::SuperusersOfPort,
+        BranchKind::Masked { .. } => Logins::Own,
     }
 }
 
@@ -197,6 +212,13 @@ impl OtherBranches for Branches {
         Box::pin(async move {
             let address = self.computes.instance_address(name).await.map_err(|error| self.refusal(name, error))?;
             Ok(address.map(|address| self.remote(address)))
+        })
+    }
+
+    fn logins<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Logins, SqlError>> {
+        Box::pin(async move {
+            let kind = self.computes.kind(name).await.map_err(|error| self.refusal(name, error))?;
+            Ok(kind.map_or(Logins::OfPort, logins_of))
         })
     }
 

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use alluvium_cluster::Computes;
-use alluvium_columnar::{Columnar, Limits};
+use alluvium_columnar::{Columnar, Fragment, FragmentError, Limits, Peer};
 use alluvium_failover::HostError;
-use alluvium_pageserver::config::WallClock;
+use alluvium_proto::analytics::{RunFragmentRequest, RunFragmentResponse};
 use alluvium_session::Server;
-use alluvium_storage::stored_columns;
+use alluvium_storage::{BranchId, stored_columns};
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::future::BoxFuture;
 
-use crate::peers::Peers;
+use crate::peers::{Peers, Replica};
 use crate::process::{ComputeProcess, ServerSettings};
 
 /// Gives a server its columnar engine, unless the settings leave no memory for one.
@@ -17,6 +19,7 @@ pub(crate) fn add_engine(
     server: Server,
     process: &ComputeProcess,
     settings: &ServerSettings<'_>,
+    peers: Arc<Peers>,
 ) -> Result<Server, HostError> {
     let memory_bytes = settings.columnar.memory_bytes.unwrap_or(settings.operator_memory_bytes / 2);
     if memory_bytes == 0 {
@@ -29,18 +32,48 @@ pub(crate) fn add_engine(
         directory: server.temporary_directory.to_path_buf(),
         operator_memory: server.operator_memory.clone(),
     };
-    let clients = &process.node.clients;
-    let computes = Computes::new(clients.log.clone(), clients.metadata.clone(), WallClock::default());
-    let prefix = stored_columns::prefix(settings.branch, process.node.timeline.lineage().timeline);
-    let stored = process.objects.clone().map(|objects| (objects.with_sink(computes.finding_sink()), prefix));
-    let peers = Peers {
-        computes,
-        branch: settings.branch,
-        own_address: settings.peer_address.to_owned(),
-        secret: process.secret.clone(),
-        known: Default::default(),
-    };
-    let engine = Columnar::new(limits, stored, Some(Arc::new(peers)))
-        .map_err(HostError::context("cannot start the columnar engine"))?;
+    let prefix = stored_columns::prefix(settings.branch.id, process.node.timeline.lineage().timeline);
+    let stored = process.objects.clone().map(|objects| (objects.with_sink(peers.computes.finding_sink()), prefix));
+    let engine =
+        Columnar::new(limits, stored, Some(peers)).map_err(HostError::context("cannot start the columnar engine"))?;
     Ok(server.with_engine(Arc::new(engine)))
+}
+
+impl alluvium_columnar::Peers for Peers {
+    fn list(&self) -> BoxFuture<'_, Vec<Arc<dyn Peer>>> {
+        let peer = move |replica| Arc::new(FragmentPeer { replica, branch: self.branch }) as Arc<dyn Peer>;
+        Box::pin(async move { self.replicas().await.into_iter().map(peer).collect() })
+    }
+}
+
+/// A replica that may run fragments.
+struct FragmentPeer {
+    replica: Replica,
+    branch: BranchId,
+}
+
+impl Peer for FragmentPeer {
+    fn name(&self) -> &str {
+        &self.replica.name
+    }
+
+    fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Fragment, FragmentError>> {
+        let mut client = self.replica.client.clone();
+        let branch = self.branch.0;
+        Box::pin(async move {
+            let reported = |status: tonic::Status| FragmentError::Reported(status.message().to_owned());
+            let answer = client.run_fragment(RunFragmentRequest { branch, request }).await;
+            let batches = answer.map_err(reported)?.into_inner();
+            let fragment = futures::stream::unfold(Some(batches), move |batches| async move {
+                let mut batches = batches?;
+                match batches.message().await {
+                    Ok(Some(RunFragmentResponse { is_end: true, .. })) => None,
+                    Ok(Some(RunFragmentResponse { batch, .. })) => Some((Ok(batch), Some(batches))),
+                    Ok(None) => Some((Err(FragmentError::Truncated), None)),
+                    Err(status) => Some((Err(reported(status)), None)),
+                }
+            });
+            Ok(fragment.boxed())
+        })
+    }
 }

@@ -1,13 +1,16 @@
-//! Runs fragments of large queries that other computes of the branch run.
+//! The port for the other computes of the branch. It runs fragments of their large queries, and the queries that the primary forwards.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::{Arc, OnceLock};
 
 use alluvium_admin::status::Served;
 use alluvium_base::error::SqlError;
 use alluvium_base::handoff::Delegation;
+use alluvium_logstore::archive::Lineage;
 use alluvium_process::{CommandError, command_error, shell};
 use alluvium_proto::analytics::analytics_service_server::{AnalyticsService, AnalyticsServiceServer};
-use alluvium_proto::analytics::{RunFragmentRequest, RunFragmentResponse};
+use alluvium_proto::analytics::{RunFragmentRequest, RunFragmentResponse, RunStatementRequest};
+use alluvium_session::MAX_FORWARDED_REQUEST_BYTES;
 use alluvium_transport::listener::{incoming_calls, serve_calls};
 use alluvium_transport::secret::Secret;
 use bytes::Bytes;
@@ -21,15 +24,20 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
+use crate::forwarding::serve::{ForwardedQueries, Parts};
+
 /// The maximum number of batches that are buffered until they are sent.
 const READY_BATCHES: usize = 2;
+/// The maximum size of a request, with room for the fields around a forwarded query.
+const MAX_MESSAGE_BYTES: usize = MAX_FORWARDED_REQUEST_BYTES + 4096;
 
 /// Listens for other computes at `address`, and returns the bound address. The default is any free port of `ip`, or of
-/// loopback if the cluster has no secret.
+/// loopback if the cluster has no secret. `lineage` gets the node's timeline when it has joined one.
 pub fn listen(
     address: Option<SocketAddr>,
     ip: IpAddr,
     secret: &Secret,
+    lineage: Arc<OnceLock<Lineage>>,
     served: watch::Receiver<Served>,
 ) -> BoxFuture<'_, Result<SocketAddr, CommandError>> {
     Box::pin(async move {
@@ -40,7 +48,8 @@ pub fn listen(
                 "--peer-listen {address} is not a loopback address: it needs --cluster-token-file"
             ));
         }
-        let service = secret.asked_by(AnalyticsServiceServer::new(Fragments { served }));
+        let service = AnalyticsServiceServer::new(Fragments { served, forwarded: ForwardedQueries::new(lineage) });
+        let service = secret.asked_by(service.max_decoding_message_size(MAX_MESSAGE_BYTES));
         let serving = serve_calls(Server::builder(), Routes::new(service), incoming_calls(listener, secret));
         // UNSUPERVISED: the task is the listener.
         tokio::spawn(async move {
@@ -55,6 +64,15 @@ pub fn listen(
 /// The service that runs query fragments for other computes.
 struct Fragments {
     served: watch::Receiver<Served>,
+    forwarded: ForwardedQueries,
+}
+
+impl Fragments {
+    fn server_of(&self, branch: u64) -> Result<Arc<alluvium_session::Server>, Status> {
+        let served = self.served.borrow();
+        let server = served.server.clone().filter(|_| served.branch.0 == branch);
+        server.ok_or_else(|| Status::unavailable("this compute node does not serve the requested branch"))
+    }
 }
 
 /// A message from the thread that runs a fragment of a distributed query.
@@ -70,16 +88,20 @@ fn failed(error: &SqlError) -> Status {
 #[tonic::async_trait]
 impl AnalyticsService for Fragments {
     type RunFragmentStream = BoxStream<'static, Result<RunFragmentResponse, Status>>;
+    type RunStatementStream = Parts;
+
+    async fn run_statement(&self, request: Request<RunStatementRequest>) -> Result<Response<Parts>, Status> {
+        let call = request.into_inner();
+        let server = self.server_of(call.branch)?;
+        self.forwarded.start(server, call).await.map(Response::new)
+    }
 
     async fn run_fragment(
         &self,
         request: Request<RunFragmentRequest>,
     ) -> Result<Response<Self::RunFragmentStream>, Status> {
         let RunFragmentRequest { branch, request } = request.into_inner();
-        let served = self.served.borrow().clone();
-        let server = served.server.filter(|_| served.branch.0 == branch);
-        let server =
-            server.ok_or_else(|| Status::unavailable("this compute node does not serve the requested branch"))?;
+        let server = self.server_of(branch)?;
         // It is dropped when the compute that has asked is gone, or has what it wants.
         let delegation = Delegation::remote();
         let interrupt = delegation.supervisor().interrupt().clone();

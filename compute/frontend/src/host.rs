@@ -9,13 +9,13 @@ use std::time::Duration;
 use alluvium_admin::Registration;
 use alluvium_catalog::is_initialized;
 use alluvium_compute::Compute;
-use alluvium_failover::{ComputeNode, FrontEnd, Host, HostError, NodeError, Sessions};
+use alluvium_failover::{Branch, ComputeNode, FrontEnd, Host, HostError, NodeError, Sessions};
 use alluvium_http::{Draining, HttpConfig};
 use alluvium_node::Services;
 use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_pageserver::cluster::terms::BranchKind;
 use alluvium_process::shell;
 use alluvium_session::Server;
-use alluvium_storage::BranchId;
 use alluvium_wire::{Authentication, OtherBranches, WireConfig};
 use async_trait::async_trait;
 use futures::future::BoxFuture;
@@ -27,6 +27,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::branches::{BranchSettings, Branches};
+use crate::limits::FollowedLimits;
 use crate::process::{ComputeProcess, ServerSettings};
 
 /// A port at which clients reach a node.
@@ -102,41 +103,53 @@ impl Host for PostgresHost {
         tokio::task::block_in_place(|| is_initialized(replica)).map_err(HostError::context("cannot read the catalog"))
     }
 
-    fn open(&self, compute: &Arc<Compute>, branch: BranchId, branch_name: &str) -> Result<Front, HostError> {
+    fn open(&self, compute: &Arc<Compute>, branch: &Branch) -> Result<Front, HostError> {
+        if branch.kind == BranchKind::Staging {
+            return Err(HostError::other("a staging branch cannot have an instance"));
+        }
         // One place for the primary of each branch: two would fence each other.
         let branches = self
             .branches
             .clone()
-            .filter(|others| branch_name == MAIN_NAME && others.are_replicas == compute.is_replica());
+            .filter(|others| branch.name == MAIN_NAME && others.are_replicas == compute.is_replica());
         let branches = branches.map(|settings| Branches::start(self.process.clone(), settings));
         let listener = self.port.take_listener()?;
         let http_listener = self.http_port.as_ref().map(Port::take_listener).transpose()?;
         let settings = &self.process.settings;
         let own = ServerSettings {
             branch,
-            branch_name,
+            is_hosted: false,
             temporary: self.temporary.clone(),
             operator_memory_bytes: self.operator_memory_bytes,
             columnar: settings.columnar,
             peer_address: &self.peer_address,
         };
         let server = self.process.open_server(compute, &own)?;
+        // The initial password is that of `main`, so its hash must not reach a masked branch.
+        let needs_password = !server.store.is_standby() && !branch.kind.is_masked();
         let password = settings.initial_password().map_err(HostError::other)?;
-        if let Some(password) = password.filter(|_| !server.store.is_standby()) {
+        if let Some(password) = password.filter(|_| needs_password) {
             let is_set = tokio::task::block_in_place(|| server.set_first_password(&password));
             if is_set.map_err(HostError::context("cannot set the initial password"))? {
                 tracing::info!("set the initial password of the role postgres");
             }
         }
-        let asks = settings.authentication == Authentication::ScramSha256 && !server.store.is_standby();
+        let asks = settings.authentication == Authentication::ScramSha256 && needs_password;
         if asks && server.verifier("postgres").is_ok_and(|verifier| verifier.is_none()) {
             tracing::warn!("the role postgres has no password and cannot log in: start with --initial-password-file");
         }
+        let limits = FollowedLimits::start(&self.process.node.clients, branch, compute, &server);
         let (stop, stopped) = watch::channel(None);
         let access = &settings.access;
         let secret = self.process.secret.clone();
+        // The replicas of `alluvium dev` share a port, so a cancel request may reach another one than its session has.
+        let observatory = self.process.observatory.clone();
+        let cancel: Arc<alluvium_wire::Cancel> = Arc::new(move |process, secret| observatory.cancel(process, secret));
         let wire = WireConfig {
+            cancel: compute.is_replica().then_some(cancel),
             max_connections: settings.max_connections,
+            branch_connections: settings.branch_connections,
+            connection_limit: limits.connections.clone(),
             tls: access.tls.clone(),
             rules: access.rules.clone(),
             login_limit: access.login_limit.clone(),
@@ -145,7 +158,7 @@ impl Host for PostgresHost {
             proxy_protocol: settings.proxy_protocol,
             trusted_proxies: settings.trusted_proxies.clone(),
             authentication: settings.authentication,
-            branch: branch_name.to_owned(),
+            branch: branch.name.clone(),
             other_branches: branches.clone().map(|branches| branches as Arc<dyn OtherBranches>),
             gateways: settings.gateways.as_ref().map(|gateways| gateways.config(&self.process.secret)),
             ..WireConfig::default()
@@ -162,7 +175,7 @@ impl Host for PostgresHost {
             // UNSUPERVISED: the task is the listener.
             tokio::spawn(alluvium_http::serve(listener, entrance, config, stopped))
         });
-        Ok(Front { server, stop, serving, serving_http, services, _observed, branches })
+        Ok(Front { server, stop, serving, serving_http, services, _limits: limits, _observed, branches })
     }
 
     fn listen(&self) -> Result<(), HostError> {
@@ -211,6 +224,7 @@ pub struct Front {
     serving: JoinHandle<()>,
     serving_http: Option<JoinHandle<Draining>>,
     services: Services,
+    _limits: FollowedLimits,
     /// Shows the compute in the console.
     _observed: Registration,
     /// The computes that this front end starts for other branches.

@@ -13,11 +13,12 @@ mod branches;
 mod columnar;
 pub mod disk_cache;
 mod environment;
+mod forwarding;
 pub mod fragments;
 mod host;
+mod limits;
 pub mod local_primary;
 pub mod local_replicas;
-#[cfg(feature = "columnar")]
 mod peers;
 mod probe;
 mod process;

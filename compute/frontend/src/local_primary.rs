@@ -41,7 +41,7 @@ impl Primary {
             // The HTTP port also stays open between two front ends.
             let next_listener = self.host.http_port.as_ref().map(Port::duplicate_listener).transpose();
             let next_listener = next_listener.context("cannot use the HTTP port")?;
-            let front = self.host.open(&compute, branch.id, MAIN_NAME)?;
+            let front = self.host.open(&compute, &branch)?;
             if let Some(port) = &self.host.http_port {
                 *port.listener.lock() = next_listener;
             }

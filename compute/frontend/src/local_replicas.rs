@@ -1,7 +1,7 @@
 //! Wiring of the read replicas of `alluvium dev`, which share its process and one address.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use alluvium_admin::status::Served;
@@ -118,8 +118,9 @@ impl ReplicaSettings {
         };
         let served = watch::Sender::new(Served::new(MAIN_BRANCH, self.process.node.clients.log.clone()));
         let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        let lineage = Arc::new(OnceLock::from(*self.process.node.timeline.lineage()));
         let peer_address =
-            fragments::listen(None, loopback, &self.process.secret, served.subscribe()).await?.to_string();
+            fragments::listen(None, loopback, &self.process.secret, lineage, served.subscribe()).await?.to_string();
         let record =
             Node { peer_address: peer_address.clone(), ..Node::new(shell::reachable(address), NodeState::Idle) };
         let branches = BranchSettings {

@@ -4,17 +4,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use alluvium_admin::Observatory;
+use alluvium_budgets::Scheduler;
+use alluvium_cluster::Computes;
 use alluvium_compute::Compute;
-use alluvium_failover::{Clients, HostError};
+use alluvium_failover::{Branch, Clients, HostError};
 use alluvium_node::{JoinedTimeline, Node};
+use alluvium_pageserver::cluster::terms::BranchKind;
+use alluvium_pageserver::config::WallClock;
 use alluvium_process::disk::free_bytes;
 use alluvium_session::{AccessFile, Server};
-use alluvium_storage::BranchId;
 use alluvium_storage::object::ObjectStore;
 use alluvium_transport::secret::Secret;
 use tokio::runtime::Handle;
 
 use crate::environment::System;
+use crate::forwarding::pool::Pool;
+use crate::peers::Peers;
 use crate::{ColumnarLimits, FrontSettings};
 
 /// A process that serves PostgreSQL clients. It cannot be made before the process has joined the log's timeline.
@@ -29,6 +34,8 @@ pub struct ComputeProcess {
     pub secret: Secret,
     /// The running computes, as the console sees them.
     pub observatory: Arc<Observatory>,
+    /// The scheduler that divides the process's cores among its branches and their roles.
+    pub budgets: Arc<Scheduler>,
 }
 
 impl FrontSettings {
@@ -40,10 +47,11 @@ impl FrontSettings {
 }
 
 /// The settings in which the SQL servers of one process differ.
-#[cfg_attr(not(feature = "columnar"), expect(dead_code, reason = "the last two fields are for the columnar engine"))]
+#[cfg_attr(not(feature = "columnar"), expect(dead_code, reason = "one field is only for the columnar engine"))]
 pub(crate) struct ServerSettings<'a> {
-    pub(crate) branch: BranchId,
-    pub(crate) branch_name: &'a str,
+    pub(crate) branch: &'a Branch,
+    /// Whether the process hosts the branch beside its own.
+    pub(crate) is_hosted: bool,
     /// The directory that sorts spill to.
     pub(crate) temporary: PathBuf,
     /// The memory of the hash tables of all statements together.
@@ -61,11 +69,13 @@ impl ComputeProcess {
         settings: &ServerSettings<'_>,
     ) -> Result<Arc<Server>, HostError> {
         let access = &self.settings.access;
+        // The users of a masked branch may neither read nor reload the rules of the whole process.
+        let rules = access.rules.clone().filter(|_| settings.branch.kind == BranchKind::Ordinary);
         let server = self
             .node
             .open(compute.clone(), settings.branch, settings.temporary.clone())?
-            .with_access_file(access.rules.clone().map(|rules| rules as Arc<dyn AccessFile>))
-            .with_audit_log(access.audit.as_ref().map(|files| files.of_branch(settings.branch_name)))
+            .with_access_file(rules.map(|rules| rules as Arc<dyn AccessFile>))
+            .with_audit_log(access.audit.as_ref().map(|files| files.of_branch(&settings.branch.name)))
             .with_free_bytes(free_bytes)
             .with_operator_memory(usize::try_from(settings.operator_memory_bytes).unwrap_or(usize::MAX));
         let paths = access.files.iter().cloned().chain([("data_directory", settings.temporary.clone())]);
@@ -73,8 +83,19 @@ impl ComputeProcess {
             server.with_default(setting, std::path::absolute(&path).unwrap_or(path).display().to_string())
         });
         let server = if self.settings.is_log_synced { server } else { server.with_default("fsync", "off".to_owned()) };
+        let clients = &self.node.clients;
+        let peers = Arc::new(Peers {
+            computes: Computes::new(clients.log.clone(), clients.metadata.clone(), WallClock::default()),
+            branch: settings.branch.id,
+            own_address: settings.peer_address.to_owned(),
+            secret: self.secret.clone(),
+            known: Default::default(),
+        });
         #[cfg(feature = "columnar")]
-        let server = crate::columnar::add_engine(server, self, settings)?;
-        Ok(Arc::new(server))
+        let server = crate::columnar::add_engine(server, self, settings, peers.clone())?;
+        let server = server.with_read_pool(Arc::new(Pool::new(peers, *self.node.timeline.lineage())));
+        self.budgets
+            .govern(server, &settings.branch.name, settings.is_hosted)
+            .map_err(HostError::context("cannot start the scheduler of budgets"))
     }
 }

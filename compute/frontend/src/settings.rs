@@ -39,6 +39,8 @@ pub struct FrontSettings {
     pub initial_password_file: Option<PathBuf>,
     /// The maximum number of other branches that the primary of `main` serves at once.
     pub branch_computes: usize,
+    /// The part of `max_connections` that those branches together may use. The default is a quarter.
+    pub branch_connections: Option<usize>,
     /// The memory for each additional branch that this process serves. The default is a sixteenth of the process's
     /// memory.
     pub branch_memory_bytes: Option<u64>,

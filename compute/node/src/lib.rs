@@ -15,6 +15,7 @@
 //! - The crate opens no socket and reads no wall clock. It takes both from its [`Environment`].
 //! - The columnar engine comes from the caller, so the crate builds without DataFusion.
 
+mod confined;
 mod environment;
 mod history;
 mod maintenance;
@@ -28,15 +29,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_base::store::Store;
 use alluvium_cluster::Storage;
+use alluvium_compute::Compute;
 use alluvium_compute::blocking::blocking;
-use alluvium_failover::{Clients, HostError};
+use alluvium_failover::{Branch, Clients, HostError};
 use alluvium_maintenance::AutoAnalyzeSettings;
+use alluvium_pageserver::cluster::terms::BranchKind;
 use alluvium_services::{ServiceOptions, with_services};
 use alluvium_session::Server;
-use alluvium_storage::BranchId;
 
+use self::confined::{Confined, ConfinedHistory};
 pub use self::environment::Environment;
 pub use self::services::Services;
 pub use self::slots::SlotLimits;
@@ -71,20 +73,31 @@ pub struct Node {
 }
 
 impl Node {
-    /// Opens the catalog of `branch` in `store`. Sorts spill into the directory `temporary`. The call blocks, and must be made within
+    /// Opens the catalog of `branch` in `compute`. Sorts spill into the directory `temporary`. The call blocks, and must be made within
     /// a tokio runtime.
     ///
     /// The caller may add a columnar engine, an audit log and limits to the server. It then starts the server's [`Services`].
-    pub fn open(&self, store: Arc<dyn Store>, branch: BranchId, temporary: PathBuf) -> Result<Server, HostError> {
-        let slots = slots::open(self, &*store, branch);
-        let server = blocking(|| Server::open(store, temporary, self.environment.clock()))
-            .map_err(HostError::context("cannot open the catalog"))?
-            .with_history(Arc::new(history::BranchHistory::new(self, branch)))
-            .with_stores(Arc::new(stores::ClusterStores::new(self)))
-            .with_export_directory(self.settings.export_directory.clone());
+    pub fn open(&self, compute: Arc<Compute>, branch: &Branch, temporary: PathBuf) -> Result<Server, HostError> {
+        compute
+            .hide_history_before(branch.kind.history_start())
+            .map_err(HostError::context("the replica has not caught up"))?;
+        let slots = slots::open(self, &*compute, branch.id);
+        let server = blocking(|| Server::open(compute, temporary, self.environment.clock()))
+            .map_err(HostError::context("cannot open the catalog"))?;
+        let history = history::BranchHistory::new(self, branch.id);
+        let is_trusted = branch.kind == BranchKind::Ordinary;
+        let server = if is_trusted {
+            server
+                .with_history(Arc::new(history))
+                .with_stores(Arc::new(stores::ClusterStores::new(self)))
+                .with_export_directory(self.settings.export_directory.clone())
+        } else {
+            server.with_history(Arc::new(ConfinedHistory(history))).with_stores(Arc::new(Confined))
+        };
+        let network = if is_trusted { self.environment.network() } else { Arc::new(Confined) };
         let options = ServiceOptions {
             slots: Some(slots.map_err(HostError::context("cannot open the replication slots"))?),
-            subscription_host: Some(Arc::new(subscriptions::BranchSubscriptions::new(self, branch))),
+            subscription_host: Some(Arc::new(subscriptions::BranchSubscriptions::new(self, branch.id, network))),
             auto_analyze: self.settings.auto_analyze,
         };
         let server = with_services(server, options);

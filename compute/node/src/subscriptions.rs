@@ -11,7 +11,7 @@ use alluvium_replication::client::{ConnectionString, Network};
 use alluvium_storage::BranchId;
 use tokio::runtime::Handle;
 
-use crate::{Environment, JoinedTimeline, Node};
+use crate::{JoinedTimeline, Node};
 
 /// The services that a server's subscriptions need: the identity of its store and branch, and connections to the
 /// sources.
@@ -22,12 +22,12 @@ pub struct BranchSubscriptions {
     home: OnceLock<SubscriptionHome>,
     runtime: Handle,
     timeline: JoinedTimeline,
-    environment: Arc<dyn Environment>,
+    network: Arc<dyn Network>,
 }
 
 impl BranchSubscriptions {
     /// Creates the services that the subscriptions of `branch` need. Must be called within a tokio runtime.
-    pub fn new(node: &Node, branch: BranchId) -> Self {
+    pub fn new(node: &Node, branch: BranchId, network: Arc<dyn Network>) -> Self {
         let directory = Directory::new(node.clients.metadata.clone());
         Self {
             directory,
@@ -35,7 +35,7 @@ impl BranchSubscriptions {
             home: OnceLock::new(),
             runtime: Handle::current(),
             timeline: node.timeline.clone(),
-            environment: node.environment.clone(),
+            network,
         }
     }
 }
@@ -58,6 +58,6 @@ impl SubscriptionHost for BranchSubscriptions {
     }
 
     fn network(&self) -> Arc<dyn Network> {
-        self.environment.network()
+        self.network.clone()
     }
 }

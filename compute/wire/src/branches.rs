@@ -3,6 +3,8 @@
 //! A branch has the passwords of its time. So a client of a hosted branch authenticates against the port's own branch, before any
 //! compute starts: a password that was changed or a role that was dropped there opens no branch. A relayed client authenticates at
 //! the branch's own instance, over TLS if it has come with TLS.
+//!
+//! A masked branch is the exception. Its users must not have a password of `main`, so they authenticate against the branch itself.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use tokio::time::timeout;
 use crate::proxy::{Channel, Origin, is_loopback, proxy_header};
 use crate::startup::{CANCEL_REQUEST, SSL_REQUEST, Startup};
 use crate::tls::Tls;
+use crate::{ConnectionLimit, Front};
 
 /// The start-up option that selects a branch. It is also a read-only setting.
 pub(crate) const BRANCH_SETTING: &str = "alluvium.branch";
@@ -30,11 +33,67 @@ pub trait OtherBranches: Send + Sync {
     /// The address of the instance that serves the branch `name`; none if it has none, or does not exist. Starts nothing.
     fn instance<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<str>>, SqlError>>;
 
+    /// The roles that may log in to a branch without an instance. An unknown branch has [`Logins::OfPort`]. Starts nothing.
+    fn logins<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Logins, SqlError>>;
+
     /// The server of a branch without an instance. May start a compute.
     fn host<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Arc<Hosted>, SqlError>>;
 
     /// The destinations that have connections.
     fn in_use(&self) -> Vec<Destination>;
+}
+
+/// The roles that may log in to a hosted branch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Logins {
+    /// The roles of the port's own branch, with their passwords there.
+    OfPort,
+    /// Only the superusers of the port's own branch.
+    SuperusersOfPort,
+    /// The hosted branch's own roles, with their own passwords.
+    Own,
+}
+
+/// The server against which a client authenticates. Unlike a [`Hosted`], it does not keep a compute running.
+pub(crate) struct Authority {
+    pub(crate) server: Arc<Server>,
+    pub(crate) logins: Logins,
+}
+
+impl Front {
+    /// Finds the authority for a branch. `others` is `None` for the port's own branch.
+    pub(crate) async fn authority(
+        &self,
+        others: Option<&dyn OtherBranches>,
+        branch: &str,
+    ) -> Result<Authority, SqlError> {
+        let Some(others) = others else { return Ok(Authority { server: self.server.clone(), logins: Logins::OfPort }) };
+        let logins = others.logins(branch).await?;
+        let server =
+            if logins == Logins::Own { others.host(branch).await?.server.clone() } else { self.server.clone() };
+        Ok(Authority { server, logins })
+    }
+}
+
+impl Authority {
+    /// Returns the server of a hosted branch for a client that this authority has accepted.
+    pub(crate) async fn host(
+        &self,
+        others: &dyn OtherBranches,
+        branch: &str,
+        user: &str,
+    ) -> Result<Arc<Hosted>, SqlError> {
+        if self.logins == Logins::SuperusersOfPort && !self.server.is_superuser(user)? {
+            let message = format!("must be superuser to connect to the staging branch {branch:?}");
+            return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message));
+        }
+        let hosted = others.host(branch).await?;
+        // The name may have passed to another branch while the client authenticated.
+        if hosted.logins != self.logins || (self.logins == Logins::Own && !Arc::ptr_eq(&hosted.server, &self.server)) {
+            return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the branch has been replaced: connect again"));
+        }
+        Ok(hosted)
+    }
 }
 
 /// The place where a branch is served. A connection holds its `Arc` for as long as it lasts.
@@ -50,13 +109,15 @@ pub enum Destination {
 pub struct Hosted {
     /// The branch's sessions and catalogs.
     pub server: Arc<Server>,
+    logins: Logins,
+    pub(crate) connection_limit: Arc<ConnectionLimit>,
     is_closed: AtomicBool,
 }
 
 impl Hosted {
     /// A server that takes connections.
-    pub fn new(server: Arc<Server>) -> Hosted {
-        Hosted { server, is_closed: AtomicBool::new(false) }
+    pub fn new(server: Arc<Server>, logins: Logins, connection_limit: Arc<ConnectionLimit>) -> Hosted {
+        Hosted { server, logins, connection_limit, is_closed: AtomicBool::new(false) }
     }
 
     /// Terminates the server's sessions, and refuses those that are still being opened.

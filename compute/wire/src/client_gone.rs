@@ -79,7 +79,7 @@ impl Watched {
     /// Whether one piece of work has been computing or sleeping on a worker of the runtime since the last call.
     pub(super) fn stays_on_worker(&self) -> bool {
         let (from, to) = match self.interrupt.wait() {
-            None | Some(Wait::Sleep) => (ON_WORKER, SEEN_ON_WORKER),
+            None | Some(Wait::Budget | Wait::Sleep) => (ON_WORKER, SEEN_ON_WORKER),
             // The engine waits in a blocking section, which has no worker.
             Some(_) => (SEEN_ON_WORKER, ON_WORKER),
         };

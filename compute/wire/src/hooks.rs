@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use alluvium_base::budget::Need;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Announcement;
 use alluvium_base::store::Interrupt;
@@ -64,11 +65,17 @@ impl Hooks {
             .or_else(|error| if error.state() == SqlState::OUT_OF_MEMORY { Err(error) } else { Ok(()) })
     }
 
-    /// Runs work on a thread that suits its class. Until it is done, interrupts end its waits, and the client is watched.
+    /// Runs work on a thread that suits its class, once the session's budget admits it.
+    /// Until it is done, interrupts end its waits, and the client is watched.
     #[inline]
     pub async fn run<T>(&self, class: SchedulingClass, work: impl FnOnce() -> Result<T>) -> Result<T> {
         if class != SchedulingClass::Point {
             self.interrupt.announce_output();
+        }
+        let need = if class == SchedulingClass::Point { Need::Point } else { Need::Statement };
+        if !self.interrupt.budget.admits(need)? {
+            let _running = client_gone::running(self.watched.as_ref(), false);
+            Box::pin(self.interrupt.admission(need)).await?;
         }
         self.placement.move_for(class).await?;
         let _running = client_gone::running(self.watched.as_ref(), self.placement.is_on_worker());

@@ -17,7 +17,7 @@
 //! - A large read-only query continues on a thread of low priority. A transaction that has locked or written rows keeps its
 //!   priority, because others may wait for it.
 //! - The start-up option `alluvium.branch` chooses the server. A client of a branch without an instance authenticates
-//!   against `main` before any compute starts (`compute/wire/src/branches.rs`).
+//!   against `main` before any compute starts, unless the branch is masked (`compute/wire/src/branches.rs`).
 //! - Every session and every relayed connection has passed the access rules, and a session is in the audit log before its client
 //!   hears of it (`compute/wire/src/access/mod.rs`).
 //! - A client that comes by HTTP or WebSocket always needs a password, also after a relay (`compute/wire/src/web.rs`).
@@ -45,6 +45,7 @@ mod placement;
 mod proxy;
 mod rows;
 mod scram;
+mod slots;
 mod socket;
 mod startup;
 mod tls;
@@ -57,7 +58,6 @@ mod tests;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use access::ClearPasswords;
@@ -67,7 +67,7 @@ use alluvium_catalog::POSTGRES_DATABASE_OID;
 use alluvium_monitoring::audit::AuditEvent;
 use alluvium_session::{ConnectionRequest, Server};
 use branches::{BRANCH_SETTING, Relay};
-pub use branches::{Destination, Hosted, OtherBranches};
+pub use branches::{Destination, Hosted, Logins, OtherBranches};
 use bytes::BytesMut;
 use client_gone::Watchers;
 use connection::{Connection, End};
@@ -79,6 +79,8 @@ pub use memory_listener::MemoryListener;
 pub use openings::{Opened, Openings};
 pub use proxy::proxy_header;
 use rand::Rng;
+pub use slots::ConnectionLimit;
+use slots::{Counter, Slot, Slots};
 use socket::ClientStream;
 use startup::{Opening, OpeningError, Startup};
 use tls::Stream;
@@ -102,6 +104,9 @@ pub enum Authentication {
     ScramSha256,
 }
 
+/// A receiver of cancel requests. It gets the process number and the secret.
+pub type Cancel = dyn Fn(u32, &[u8]) + Send + Sync;
+
 /// The configuration of the PostgreSQL front end.
 #[derive(Clone)]
 pub struct WireConfig {
@@ -109,6 +114,10 @@ pub struct WireConfig {
     pub max_connections: usize,
     /// The part of `max_connections` that is reserved for superusers.
     pub reserved_connections: usize,
+    /// The part of `max_connections` that all hosted branches together may use. The default is a quarter.
+    pub branch_connections: Option<usize>,
+    /// The limit of the port's own branch.
+    pub connection_limit: Arc<ConnectionLimit>,
     pub authentication: Authentication,
     /// The access rules, which replace `authentication`.
     pub rules: Option<Arc<RulesFile>>,
@@ -128,6 +137,8 @@ pub struct WireConfig {
     pub branch: String,
     /// The other branches that a client can ask for. With `None`, such requests are refused.
     pub other_branches: Option<Arc<dyn OtherBranches>>,
+    /// The receiver of cancel requests in place of the port's own server. It is needed if several servers share a listener.
+    pub cancel: Option<Arc<Cancel>>,
     /// The terms for gateways. With `None`, they are refused.
     pub gateways: Option<gateway::GatewayConfig>,
 }
@@ -137,6 +148,8 @@ impl Default for WireConfig {
         Self {
             max_connections: 500,
             reserved_connections: 3,
+            branch_connections: None,
+            connection_limit: Arc::default(),
             authentication: Authentication::ScramSha256,
             rules: None,
             login_limit: None,
@@ -147,6 +160,7 @@ impl Default for WireConfig {
             trusted_proxies: Vec::new(),
             branch: String::new(),
             other_branches: None,
+            cancel: None,
             gateways: None,
         }
     }
@@ -154,17 +168,17 @@ impl Default for WireConfig {
 
 /// The interval at which open transactions are polled while the server drains.
 const DRAIN_PAUSE: Duration = Duration::from_millis(20);
-/// The longest time for which a login waits until a session of a gateway gives up its slot.
-const SLOT_PATIENCE: Duration = Duration::from_secs(5);
 
 struct Front {
     server: Arc<Server>,
     config: WireConfig,
     /// The address of the listener, unless it is a [`MemoryListener`].
     address: Option<SocketAddr>,
-    sessions: AtomicUsize,
+    sessions: Counter,
+    /// The part of `sessions` that belongs to hosted branches.
+    hosted_sessions: Counter,
     /// Relayed connections. They have not authenticated here, so they must not use up the slots of `sessions`.
-    relays: AtomicUsize,
+    relays: Counter,
     opening: Openings,
     attachments: Attachments,
     clear_passwords: ClearPasswords,
@@ -179,32 +193,14 @@ enum Admitted<'a> {
     /// An authenticated session, with the first messages to send to its client.
     Session(Vec<u8>, alluvium_session::Session, Option<Attached>, Place<'a>),
     /// A connection for another compute.
-    Relay(Relay, Slot<'a>),
+    Relay(Relay, Slot),
 }
 
 /// The things that a session holds until it has ended. A login that waits for the registration's end finds the slot free.
 struct Place<'a> {
-    _slot: Slot<'a>,
+    _slots: Slots,
     _hosted: Option<Arc<Hosted>>,
     _registration: Option<Registration<'a>>,
-}
-
-/// A counted slot, given back when dropped.
-struct Slot<'a>(&'a AtomicUsize);
-
-impl<'a> Slot<'a> {
-    fn take(counter: &'a AtomicUsize, limit: usize) -> Result<Self, SqlError> {
-        let taken = counter.fetch_add(1, Ordering::AcqRel);
-        let slot = Slot(counter);
-        let full = || SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already");
-        (taken < limit).then_some(slot).ok_or_else(full)
-    }
-}
-
-impl Drop for Slot<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::AcqRel);
-    }
 }
 
 /// Serves connections until `stop` gives a grace period. Transactions in progress may finish within that period, and
@@ -298,8 +294,9 @@ impl Front {
             server,
             config,
             address,
-            sessions: AtomicUsize::new(0),
-            relays: AtomicUsize::new(0),
+            sessions: Counter::default(),
+            hosted_sessions: Counter::default(),
+            relays: Counter::default(),
             opening: Openings::default(),
             attachments: Attachments::default(),
             clear_passwords: ClearPasswords::default(),
@@ -447,7 +444,10 @@ impl Front {
             }
             Opening::Startup(startup) => startup,
             Opening::Cancel { process, secret } => {
-                self.server.activity.cancel(process, &secret);
+                match &self.config.cancel {
+                    Some(cancel) => cancel(process, &secret),
+                    None => self.server.activity.cancel(process, &secret),
+                }
                 if let Some(others) = &self.config.other_branches {
                     branches::cancel(others.in_use(), origin.client, process, &secret).await;
                 }
@@ -472,7 +472,7 @@ impl Front {
                 let error = SqlError::unsupported("relaying a connection that requires a client certificate");
                 return Err(error.with_hint("Connect to the address of the branch's own instance.").into());
             }
-            let slot = Slot::take(&self.relays, ordinary_limit)?;
+            let slot = self.relays.take(ordinary_limit).ok_or_else(slots::too_many_clients)?;
             let tls = self.config.tls.as_ref().filter(|_| stream.is_encrypted()).map(|tls| tls.borrow().clone());
             let relay = Relay::open(address, &origin, &branch, &startup, tls).await?;
             return Ok(Some(Admitted::Relay(relay, slot)));
@@ -484,16 +484,18 @@ impl Front {
             stream.write_all(&out).await?;
             stream.flush().await?;
         }
+        let authority = self.authority(others, &branch).await?;
         // The credential is read first, so that a change during the exchange counts as a later one.
-        let credential = if visit.is_some() { self.credential(&startup.user, &demand)? } else { String::new() };
+        let credential =
+            if visit.is_some() { demand.credential(&authority.server, &startup.user)? } else { String::new() };
         match &visit {
             Some(visit) if is_resume => visit.check_credential(&credential)?,
-            _ => self.authenticate(stream, input, &startup.user, &demand).await?,
+            _ => self.authenticate(stream, input, &authority.server, &startup.user, &demand).await?,
         }
         #[expect(clippy::disallowed_methods, reason = "a secret must not repeat, also not in tests")]
         let secret = rand::rng().random_iter().take(startup.cancel_key_bytes()).collect();
         let Startup { user, database, settings, is_replication, .. } = startup;
-        let is_checked_in_both = others.is_some() && !demand.is_unrestricted;
+        let is_checked_in_both = others.is_some() && authority.logins != Logins::Own && !demand.is_unrestricted;
         // A password shows this too, but `trust` and a certificate do not.
         if is_checked_in_both && !self.server.may_log_in(&user)? {
             let message = format!("role \"{user}\" is not permitted to log in");
@@ -502,11 +504,11 @@ impl Front {
         let is_superuser = self.server.is_superuser(&user)?;
         // The reserved connections are for superusers of the port's own branch.
         let limit = if is_superuser && others.is_none() { self.config.max_connections } else { ordinary_limit };
-        let slot = self.take_slot(limit).await?;
         let hosted = match others {
-            Some(others) => Some(others.host(&branch).await?),
+            Some(others) => Some(authority.host(others, &branch, &user).await?),
             None => None,
         };
+        let slots = self.take_slots(&branch, hosted.as_deref(), limit).await?;
         let target = hosted.as_ref().map_or(&self.server, |hosted| &hosted.server);
         // The role may have been demoted since, or be a new one with the name of a dropped superuser.
         if is_checked_in_both && target.reaches_superuser(&user)? && !self.server.reaches_superuser(&user)? {
@@ -585,19 +587,8 @@ impl Front {
             let activity = &session.context().activity;
             backend::backend_key_data(&mut out, activity.process, &activity.secret);
         }
-        let place = Place { _slot: slot, _hosted: hosted, _registration: registration };
+        let place = Place { _slots: slots, _hosted: hosted, _registration: registration };
         Ok(Some(Admitted::Session(out, session, attached, place)))
-    }
-
-    /// Takes a slot for a session. If none is free, sessions of gateways are parked to make room. Fails with 53300.
-    async fn take_slot(&self, limit: usize) -> Result<Slot<'_>, SqlError> {
-        let begun = Instant::now();
-        loop {
-            let taken = Slot::take(&self.sessions, limit);
-            if taken.is_ok() || begun.elapsed() >= SLOT_PATIENCE || !self.attachments.vacate().await {
-                return taken;
-            }
-        }
     }
 
     /// Returns the access to the branch that a connection asks for, or `None` if that is the port's own branch.

@@ -5,6 +5,7 @@
 
 mod activity;
 mod advisor;
+mod budgets;
 mod connections;
 pub mod console;
 mod flows;

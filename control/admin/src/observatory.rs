@@ -67,6 +67,11 @@ impl Observatory {
         Registration { observatory: self.clone(), observed }
     }
 
+    /// Passes a cancel request to all computes. Only the session that has both the process number and the secret reacts.
+    pub fn cancel(&self, process: u32, secret: &[u8]) {
+        self.computes().iter().for_each(|observed| observed.server.activity.cancel(process, secret));
+    }
+
     /// Returns the computes that are registered now.
     pub(crate) fn computes(&self) -> Vec<Arc<Observed>> {
         self.computes.lock().clone()

@@ -58,6 +58,7 @@ pub fn wait_name(wait: Option<Wait>) -> String {
         None => "CPU".to_owned(),
         // The console has one event for all waits for other sessions.
         Some(Wait::SafeSnapshot) => "Lock".to_owned(),
+        Some(Wait::CurrentRead) => "Log".to_owned(),
         Some(wait) => format!("{wait:?}"),
     }
 }
@@ -115,6 +116,9 @@ fn answer_now(observatory: &Observatory, question: &Question) -> Result<Value, S
             let mut sessions = Sessions { gateways: observatory.gateways.recent(), ..Sessions::default() };
             of(branch).iter().try_for_each(|observed| observed.add_sessions(&mut sessions))?;
             json!(sessions)
+        }
+        Question::Budgets { branch } => {
+            json!(of(branch).iter().flat_map(|observed| super::budgets::of(observed)).collect::<Vec<_>>())
         }
         Question::Signal { branch, session, terminate } => {
             json!(of(branch).iter().any(|observed| observed.signal(session, *terminate)))

@@ -39,6 +39,7 @@ struct Sampled {
     /// The calls, rows and milliseconds of each statement at the end of the last interval, by role, database and ID.
     /// The fields below hold the other counters at that time.
     statements: HashMap<(u32, u32, i64), (i64, i64, f64)>,
+    budget_seconds: HashMap<(String, &'static str), f64>,
     transactions: TransactionCounts,
     durable_lsn: u64,
     page_reads: [u64; 4],
@@ -182,6 +183,7 @@ impl Sampled {
         let log_bytes = durable_lsn.saturating_sub(std::mem::replace(&mut self.durable_lsn, durable_lsn));
         let reads_before = std::mem::replace(&mut self.page_reads, reads);
         let holds_transaction = |state| !matches!(state, ActivityState::Active | ActivityState::Idle);
+        self.add_budgets(observed);
         let mut interval = Interval {
             time,
             branch: observed.branch.clone(),
@@ -205,6 +207,18 @@ impl Sampled {
         metrics::counter!("alluvium_sql_transactions_total", "outcome" => "rolled_back").increment(interval.rollbacks);
         metrics::counter!("alluvium_sql_statements_total").increment(interval.calls);
         interval
+    }
+
+    /// Adds the time of each budget since the last interval to the shares.
+    fn add_budgets(&mut self, observed: &Observed) {
+        let before = std::mem::replace(&mut self.budget_seconds, crate::budgets::seconds(observed));
+        for (key @ (name, wait), total) in &self.budget_seconds {
+            // The totals of a budget begin anew when its branch's compute starts again.
+            let seconds = total - before.get(key).copied().filter(|earlier| earlier <= total).unwrap_or(0.0);
+            if seconds > 0.0 {
+                self.shares.insert((Dimension::Budget, name.clone(), (*wait).to_owned()), seconds);
+            }
+        }
     }
 
     fn take_load(&mut self) -> Vec<Load> {

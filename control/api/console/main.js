@@ -13,6 +13,7 @@ import { showConnection } from "./connect.js";
 import { editor } from "./editor/editor.js";
 import { counted, shortName } from "./format.js";
 import { advisor } from "./insights/advisor.js";
+import { budgets } from "./insights/budgets.js";
 import { insights, monitoring } from "./insights/insights.js";
 import { statement } from "./insights/statement.js";
 import { overview } from "./overview.js";
@@ -41,6 +42,7 @@ const BRANCH_PAGES = {
   replication: ["Replication", replication],
   insights: ["Query insights", insights],
   advisor: ["Index advisor", advisor],
+  budgets: ["Budgets", budgets],
   monitoring: ["Monitoring", monitoring],
 };
 /** Pages of one object, each with the page that leads to it. */

@@ -49,6 +49,7 @@ const ICONS = {
   sessions: "M7 7a3 3 0 1 0 6 0a3 3 0 1 0-6 0M4 17q1-5 6-5t6 5",
   insights: "M3 9a6 6 0 1 0 12 0A6 6 0 1 0 3 9M13.5 13.5L17 17M7 11V9M9 11V7M11 11V8",
   advisor: "M7.5 14v-1.7a5 5 0 1 1 5 0V14zM8 17h4",
+  budgets: "M3 10a7 7 0 1 0 14 0a7 7 0 1 0-14 0M10 3v7h7M10 10l-5 5",
   monitoring: "M2 10h4l2.5-6l3 12l2.5-6h4",
 };
 

@@ -11,6 +11,7 @@ use alluvium_pageserver::cluster::agent::DEAD_AFTER;
 use alluvium_pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError, Snapshot};
 use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_pageserver::cluster::terms::{BranchKind, ResourceLimits, Terms};
 use alluvium_pageserver::cluster::times::{CLOCKS_DIFFER_US, Located};
 use alluvium_pageserver::compaction::Retention;
 use alluvium_pageserver::config::WallClock;
@@ -61,6 +62,10 @@ pub struct BranchStatus {
     pub is_protected: bool,
     /// The branch's own retention, or `None` if the retention of the database applies.
     pub retention: Option<Retention>,
+    /// The branch's kind.
+    pub kind: BranchKind,
+    /// The branch's limits.
+    pub limits: ResourceLimits,
 }
 
 /// The branches and page servers of a cluster.
@@ -111,6 +116,8 @@ fn shown(found: &Snapshot, expiries: &BTreeMap<BranchId, WallTime>, record: &Bra
         expires: expiries.get(&record.branch).copied(),
         is_protected: record.is_protected,
         retention: record.retention,
+        kind: record.kind,
+        limits: record.limits,
     }
 }
 
@@ -206,7 +213,8 @@ impl Storage {
     /// Returns the earliest time to which a branch can be restored, in microseconds since 1970 UTC. Returns `None`
     /// while page servers do not report it.
     pub async fn earliest_time_us(&self, branch: &BranchStatus) -> Option<u64> {
-        self.earliest_commit_us(BranchId(branch.number)).await
+        let kept_us = self.earliest_commit_us(BranchId(branch.number)).await?;
+        Some(if let BranchKind::Masked { since_us, .. } = branch.kind { kept_us.max(since_us) } else { kept_us })
     }
 
     /// Returns the time of a branch's earliest readable commit. Listings call this for all branches, so it neither
@@ -261,8 +269,19 @@ impl Storage {
         source: &Source,
         expires: Option<WallTime>,
     ) -> Result<BranchStatus, Refusal> {
+        self.create_with(name, source, expires, Terms::default()).await
+    }
+
+    /// Makes a branch like [`Storage::create`], with a kind and limits.
+    pub async fn create_with(
+        &self,
+        name: &str,
+        source: &Source,
+        expires: Option<WallTime>,
+        terms: Terms,
+    ) -> Result<BranchStatus, Refusal> {
         self.check_expiry(expires).await?;
-        let record = self.make(name, source).await?;
+        let record = self.make(name, source, terms).await?;
         if expires.is_some() {
             self.store_expiry(record.branch, expires).await?;
         }
@@ -275,7 +294,7 @@ impl Storage {
         Ok(made)
     }
 
-    pub(crate) async fn make(&self, name: &str, source: &Source) -> Result<BranchRecord, Refusal> {
+    pub(crate) async fn make(&self, name: &str, source: &Source, terms: Terms) -> Result<BranchRecord, Refusal> {
         let (parent, point) = match source {
             Source::Branch(parent, point) => (parent.clone(), *point),
             Source::RestorePoint(point) => {
@@ -287,7 +306,8 @@ impl Storage {
         self.free_name(&found, name).await?;
         // The parent may itself be new.
         self.wait_until_served(live(&found, &parent)?.branch, Lsn::ZERO).await;
-        Ok(self.branches.create(&NewBranch { name, parent: &parent, point, now_us: self.now().to_unix_us() }).await?)
+        let wanted = NewBranch { name, parent: &parent, point, now_us: self.now().to_unix_us() };
+        Ok(self.branches.create_with(&wanted, terms).await?)
     }
 
     /// Takes a name from the deleted branches that still have it. Refused if a live branch has it.

@@ -58,6 +58,17 @@ fn error(begin: Lsn, error: LogError) -> LogError {
     }
 }
 
+type Subscribed = Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError>;
+
+fn shifted(begin: Lsn, chunks: Subscribed) -> Subscribed {
+    let chunks = chunks.map_err(|failed| error(begin, failed))?;
+    let shift = move |chunk: Result<LogChunk, LogError>| match chunk {
+        Ok(chunk) => Ok(LogChunk { start_lsn: lsn(begin, chunk.start_lsn), ..chunk }),
+        Err(failed) => Err(error(begin, failed)),
+    };
+    Ok(chunks.map(shift).boxed())
+}
+
 #[async_trait]
 impl LogClient for ShiftedLog {
     async fn acquire_epoch(&self, branch: BranchId) -> Result<EpochGrant, LogError> {
@@ -87,19 +98,14 @@ impl LogClient for ShiftedLog {
         self.inner.append_now(branch, epoch, position(self.begin(branch), start_lsn), bytes)
     }
 
-    async fn subscribe(
-        &self,
-        branch: BranchId,
-        from_lsn: Lsn,
-    ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError> {
+    async fn subscribe(&self, branch: BranchId, from_lsn: Lsn) -> Subscribed {
         let begin = self.begin(branch);
-        let chunks = self.inner.subscribe(branch, position(begin, from_lsn)).await;
-        let chunks = chunks.map_err(|failed| error(begin, failed))?;
-        let shift = move |chunk: Result<LogChunk, LogError>| match chunk {
-            Ok(chunk) => Ok(LogChunk { start_lsn: lsn(begin, chunk.start_lsn), ..chunk }),
-            Err(failed) => Err(error(begin, failed)),
-        };
-        Ok(chunks.map(shift).boxed())
+        shifted(begin, self.inner.subscribe(branch, position(begin, from_lsn)).await)
+    }
+
+    async fn subscribe_promptly(&self, branch: BranchId, from_lsn: Lsn) -> Subscribed {
+        let begin = self.begin(branch);
+        shifted(begin, self.inner.subscribe_promptly(branch, position(begin, from_lsn)).await)
     }
 
     async fn subscribe_filtered(

@@ -50,7 +50,13 @@ pub struct BranchStatus {
     pub silent_nodes: Vec<String>,
     /// Addresses of log nodes whose disks are full.
     pub full_nodes: Vec<String>,
+    /// The version of [`NAMES_KEY`], or 0 if that key is absent. `None` if this log does not report it.
+    pub names_version: Option<u64>,
 }
+
+/// The metadata key by which a name passes from one branch to another. Every status has its version, so that a replica needs no
+/// second request to know that its branch still has its name.
+pub const NAMES_KEY: &str = "pages/names";
 
 /// The bytes that were ever appended to each branch's stream.
 pub type StreamLengths = BTreeMap<BranchId, u64>;
@@ -248,6 +254,15 @@ pub trait LogClient: Send + Sync {
         branch: BranchId,
         from_lsn: Lsn,
     ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError>;
+
+    /// Like [`LogClient::subscribe`], for a reader that statements wait for. No chunk is delayed in order to save messages.
+    async fn subscribe_promptly(
+        &self,
+        branch: BranchId,
+        from_lsn: Lsn,
+    ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError> {
+        self.subscribe(branch, from_lsn).await
+    }
 
     /// Subscribes to the part of a branch's log that passes `filter`. The rest is omitted only where sending it has a
     /// cost, so each piece states whether it was filtered. `from_lsn` must be the start of a batch or of a batch part.

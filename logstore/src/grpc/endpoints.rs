@@ -120,11 +120,11 @@ impl Endpoints {
         self.known.lock().failed = Some((address.to_owned(), Instant::now()));
     }
 
-    /// Returns all nodes, starting with a different node each time. A node that has recently failed a subscription
-    /// comes last.
-    pub(super) fn readers(&self) -> Vec<(String, NodeClient)> {
+    /// Returns all nodes, starting with a different node each time, or with the leader, which learns first of a commit. A node that
+    /// has recently failed a subscription comes last.
+    pub(super) fn readers(&self, prefers_leader: bool) -> Vec<(String, NodeClient)> {
         let known = self.known.lock();
-        let first = self.next_reader.fetch_add(1, Ordering::Relaxed);
+        let first = if prefers_leader { known.current } else { self.next_reader.fetch_add(1, Ordering::Relaxed) };
         let count = known.addresses.len();
         let rotated = (0..count).map(|offset| known.addresses[(first + offset) % count].clone());
         let mut nodes: Vec<_> = rotated.map(|address| (address.clone(), known.clients[&address].clone())).collect();
@@ -143,7 +143,8 @@ mod tests {
     async fn a_node_that_has_failed_is_tried_last_for_a_while() {
         let addresses = [1, 2, 3].map(|port| format!("127.0.0.1:{port}"));
         let endpoints = Endpoints::new(addresses.to_vec(), Secret::default(), Seen::default()).expect("addresses");
-        let places = || [(); 3].map(|()| endpoints.readers().iter().position(|(address, _)| *address == addresses[1]));
+        let places =
+            || [(); 3].map(|()| endpoints.readers(false).iter().position(|(address, _)| *address == addresses[1]));
         endpoints.avoid(&addresses[1]);
         assert_eq!(places(), [Some(2); 3]);
         tokio::time::advance(AVOID_FOR).await;

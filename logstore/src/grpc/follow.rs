@@ -24,6 +24,8 @@ struct Follower {
     endpoints: Arc<Endpoints>,
     branch: BranchId,
     filter: Option<StreamFilter>,
+    /// Whether statements wait for the stream.
+    is_prompt: bool,
     position: Lsn,
     attempts: Attempts,
     stream: Option<Streaming<wire::SubscribeResponse>>,
@@ -42,12 +44,14 @@ pub(super) async fn follow(
     branch: BranchId,
     from_lsn: Lsn,
     filter: Option<StreamFilter>,
+    is_prompt: bool,
     patience: Duration,
 ) -> Result<Pieces, LogError> {
     let mut follower = Follower {
         endpoints,
         branch,
         filter,
+        is_prompt,
         position: from_lsn,
         attempts: Attempts::new(patience, FIRST_PAUSE, LAST_PAUSE),
         stream: None,
@@ -80,13 +84,14 @@ impl Follower {
                 Some(filter) => (filter.bytes.clone(), filter.base_lsn.0),
                 None => Default::default(),
             };
-            for (address, mut client) in self.endpoints.readers() {
+            for (address, mut client) in self.endpoints.readers(self.is_prompt) {
                 let branch = self.branch.0;
                 let from_lsn = self.position.0;
                 let filter = filter.clone();
                 self.named = self.endpoints.seen.get();
                 let seen = self.named.map(to_position);
-                let request = wire::SubscribeRequest { branch, from_lsn, filter, filter_base_lsn, seen };
+                let is_prompt = self.is_prompt;
+                let request = wire::SubscribeRequest { branch, from_lsn, filter, filter_base_lsn, seen, is_prompt };
                 let subscribed = tokio::time::timeout_at(deadline, async {
                     let mut stream =
                         client.subscribe(request).await.map_err(|status| unavailable(&status))?.into_inner();

@@ -18,10 +18,14 @@ const LIMIT_BYTES: usize = 256 << 10;
 
 type Chunks = BoxStream<'static, Result<LogChunk, LogError>>;
 
-/// Merges a stream of chunks into fewer, larger chunks. Each begins and ends at a boundary of the original chunks.
-pub(super) fn gather(chunks: Chunks) -> impl Stream<Item = Result<LogChunk, LogError>> + Send + 'static {
+/// Merges a stream of chunks into fewer, larger chunks. Each begins and ends at a boundary of the original chunks. If `is_prompt`,
+/// only chunks that arrive together are merged.
+pub(super) fn gather(
+    chunks: Chunks,
+    is_prompt: bool,
+) -> impl Stream<Item = Result<LogChunk, LogError>> + Send + 'static {
     let state = (Box::pin(chunks.peekable()), None::<Instant>);
-    unfold(state, |(mut chunks, not_before)| async move {
+    unfold(state, move |(mut chunks, not_before)| async move {
         if let Some(not_before) = not_before {
             tokio::time::sleep_until(not_before).await;
         }
@@ -30,7 +34,7 @@ pub(super) fn gather(chunks: Chunks) -> impl Stream<Item = Result<LogChunk, LogE
             Err(error) => Err(error),
         };
         let full = gathered.as_ref().is_ok_and(|chunk| chunk.bytes.len() >= LIMIT_BYTES / 2);
-        let not_before = (!full).then(|| Instant::now() + PAUSE);
+        let not_before = (!full && !is_prompt).then(|| Instant::now() + PAUSE);
         Some((gathered, (chunks, not_before)))
     })
 }
@@ -73,7 +77,7 @@ mod tests {
 
     /// Checks the start, epoch and length of each merged chunk, when all input is available at once.
     async fn check(chunks: Vec<Result<LogChunk, LogError>>, expected: &[(u64, u64, usize)]) {
-        let gathered: Vec<_> = gather(futures::stream::iter(chunks).boxed()).collect().await;
+        let gathered: Vec<_> = gather(futures::stream::iter(chunks).boxed(), false).collect().await;
         let shown: Vec<_> = gathered
             .into_iter()
             .filter_map(Result::ok)
@@ -99,8 +103,15 @@ mod tests {
         // An error is not lost, nor what came before it.
         let error = || Err(LogError::Unavailable { reason: "gone".to_owned() });
         check(vec![chunk(5, 1, 3), error()], &[(5, 1, 3)]).await;
-        let gathered: Vec<_> = gather(futures::stream::iter([chunk(5, 1, 3), error()]).boxed()).collect().await;
+        let gathered: Vec<_> = gather(futures::stream::iter([chunk(5, 1, 3), error()]).boxed(), false).collect().await;
         assert_eq!(gathered[1], error());
+    }
+
+    #[tokio::test]
+    async fn a_prompt_stream_has_no_pauses() {
+        let chunks = [chunk(0, 1, 10), chunk(10, 2, 10)];
+        let gathered = gather(futures::stream::iter(chunks.clone()).boxed(), true).collect::<Vec<_>>();
+        assert_eq!(gathered.now_or_never(), Some(chunks.to_vec()));
     }
 
     #[tokio::test]
@@ -108,7 +119,7 @@ mod tests {
         let (sender, receiver) = mpsc::channel(64);
         // Before the first: the pause begins with it.
         let begun = Instant::now();
-        let mut gathered = Box::pin(gather(ReceiverStream::new(receiver).boxed()));
+        let mut gathered = Box::pin(gather(ReceiverStream::new(receiver).boxed(), false));
         sender.send(chunk(0, 1, 10)).await.expect("open");
         assert_eq!(gathered.next().await.expect("one"), chunk(0, 1, 10));
         for start in [10, 20, 30] {

@@ -160,6 +160,24 @@ impl RemoteLog {
         Ok(())
     }
 
+    /// Subscribes to the whole log of a branch.
+    async fn chunks(
+        &self,
+        branch: BranchId,
+        from_lsn: Lsn,
+        is_prompt: bool,
+    ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError> {
+        let pieces =
+            follow(self.shared.endpoints.clone(), branch, from_lsn, None, is_prompt, self.shared.patience).await?;
+        let whole = |piece| match piece {
+            StreamPiece::Whole(chunk) => Ok(chunk),
+            StreamPiece::Filtered(_) => {
+                Err(LogError::Invalid { reason: "incomplete response from a log node".to_owned() })
+            }
+        };
+        Ok(pieces.map(move |piece| piece.and_then(whole)).boxed())
+    }
+
     /// Makes a call until it has an answer.
     async fn call<T, F>(
         &self,
@@ -329,14 +347,15 @@ impl LogClient for RemoteLog {
         branch: BranchId,
         from_lsn: Lsn,
     ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError> {
-        let pieces = follow(self.shared.endpoints.clone(), branch, from_lsn, None, self.shared.patience).await?;
-        let whole = |piece| match piece {
-            StreamPiece::Whole(chunk) => Ok(chunk),
-            StreamPiece::Filtered(_) => {
-                Err(LogError::Invalid { reason: "incomplete response from a log node".to_owned() })
-            }
-        };
-        Ok(pieces.map(move |piece| piece.and_then(whole)).boxed())
+        self.chunks(branch, from_lsn, false).await
+    }
+
+    async fn subscribe_promptly(
+        &self,
+        branch: BranchId,
+        from_lsn: Lsn,
+    ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError> {
+        self.chunks(branch, from_lsn, true).await
     }
 
     async fn subscribe_filtered(
@@ -346,7 +365,7 @@ impl LogClient for RemoteLog {
         filter: &StreamFilter,
     ) -> Result<Pieces, LogError> {
         let filter = Some(filter.clone());
-        follow(self.shared.endpoints.clone(), branch, from_lsn, filter, self.shared.patience).await
+        follow(self.shared.endpoints.clone(), branch, from_lsn, filter, false, self.shared.patience).await
     }
 
     async fn status(&self, branch: BranchId) -> Result<BranchStatus, LogError> {
@@ -367,6 +386,7 @@ impl LogClient for RemoteLog {
                 replicas: answer.replicas.into_iter().map(from_replica).collect(),
                 silent_nodes: answer.silent_nodes,
                 full_nodes: answer.full_nodes,
+                names_version: answer.names_version,
             };
             Ok((status, answer.failure, answer.position))
         })

@@ -84,10 +84,10 @@ fn to_response(piece: StreamPiece) -> wire::SubscribeResponse {
 
 impl LogServer {
     async fn pieces(&self, request: wire::SubscribeRequest) -> Result<Pieces, LogError> {
-        let wire::SubscribeRequest { branch, from_lsn, filter, filter_base_lsn, .. } = request;
+        let wire::SubscribeRequest { branch, from_lsn, filter, filter_base_lsn, is_prompt, .. } = request;
         let branch = BranchId(branch);
         let from_lsn = Lsn(from_lsn);
-        let chunks = gather(self.log.subscribe(branch, from_lsn).await?).boxed();
+        let chunks = gather(self.log.subscribe(branch, from_lsn).await?, is_prompt).boxed();
         match &self.filtering {
             Some(filtering) if !filter.is_empty() => {
                 let filter = StreamFilter { bytes: filter, base_lsn: Lsn(filter_base_lsn) };
@@ -162,6 +162,7 @@ impl LogService for LogServer {
                 consumers: status.consumers.into_iter().map(consumer).collect(),
                 silent_nodes: status.silent_nodes,
                 full_nodes: status.full_nodes,
+                names_version: status.names_version,
             },
             Err(error) => wire::StatusResponse { failure: Some(to_failure(error)), ..Default::default() },
         };

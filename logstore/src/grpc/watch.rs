@@ -80,7 +80,7 @@ impl Watcher {
         let stream = match &mut self.stream {
             Some(stream) => stream,
             None => {
-                let Some((_, mut client)) = self.endpoints.readers().into_iter().next() else {
+                let Some((_, mut client)) = self.endpoints.readers(false).into_iter().next() else {
                     return Err(LogError::Unavailable { reason: "no log node is known".to_owned() });
                 };
                 self.named = self.endpoints.seen.get();

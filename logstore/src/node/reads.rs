@@ -7,7 +7,9 @@ use tokio::sync::oneshot;
 
 use super::{ClusterView, Node};
 use crate::archive::LogState;
-use crate::client::{BranchStatus, LogError, MetadataChanges, MetadataSnapshot, MetadataValue, StreamLengths};
+use crate::client::{
+    BranchStatus, LogError, MetadataChanges, MetadataSnapshot, MetadataValue, NAMES_KEY, StreamLengths,
+};
 
 /// A read, linearizable unless it says otherwise, and where its answer goes.
 pub enum Read {
@@ -225,6 +227,7 @@ impl Node {
         let first_lsn = self.committed_tail.first_lsn(branch);
         let silent_nodes = self.silent_nodes();
         let full_nodes = self.full_nodes();
+        let names_version = Some(self.machine.metadata(NAMES_KEY).map_or(0, |value| value.version));
         match self.machine.branch(branch) {
             Some(state) => BranchStatus {
                 epoch: state.epoch,
@@ -233,9 +236,10 @@ impl Node {
                 consumers: state.consumers.iter().map(|(name, position)| (name.clone(), *position)).collect(),
                 silent_nodes,
                 full_nodes,
+                names_version,
                 ..BranchStatus::default()
             },
-            None => BranchStatus { first_lsn, silent_nodes, full_nodes, ..BranchStatus::default() },
+            None => BranchStatus { first_lsn, silent_nodes, full_nodes, names_version, ..BranchStatus::default() },
         }
     }
 

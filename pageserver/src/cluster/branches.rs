@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::directory::{Directory, DirectoryError, Snapshot};
 use super::handover::across_handover;
 use super::record::{BranchRecord, LeaseRecord, MAIN_NAME, MAX_TEXT_BYTES, Placement};
+use super::terms::{BranchKind, Terms};
 use super::times::{CLOCKS_DIFFER_US, Located, find_commit, state_at};
 use crate::client::{PageClient, PageError};
 use crate::compaction::Retention;
@@ -72,7 +73,21 @@ pub fn refuse_protected(record: &BranchRecord, action: &str) -> Result<(), Direc
     Ok(())
 }
 
-pub(super) fn check_name(name: &str) -> Result<(), DirectoryError> {
+/// Refuses a restore in place that would change the kind of branch behind a name, and so show unmasked rows to its users.
+pub fn refuse_other_kind(old: &BranchRecord, new: &BranchRecord) -> Result<(), DirectoryError> {
+    let reason = match (old.kind, new.kind) {
+        (BranchKind::Ordinary, BranchKind::Ordinary) | (BranchKind::Masked { .. }, BranchKind::Masked { .. }) => {
+            return Ok(());
+        }
+        (BranchKind::Masked { .. }, _) => "is masked, so it can be restored only from a masked branch",
+        (BranchKind::Ordinary, _) => "is not masked, so it cannot be restored from a masked branch",
+        (BranchKind::Staging, _) => "is a staging branch, so it cannot be restored",
+    };
+    refused(format!("branch {:?} {reason}", old.name))
+}
+
+/// Refuses a text that cannot be the name of a branch.
+pub fn check_name(name: &str) -> Result<(), DirectoryError> {
     // A number as a name could be taken for the number of another branch.
     let has_others = |character: char| character == '/' || character.is_control();
     if name.is_empty() || name.len() > MAX_TEXT_BYTES || name.parse::<u64>().is_ok() || name.contains(has_others) {
@@ -104,14 +119,20 @@ impl Branches {
         Branches { directory, log, pages }
     }
 
-    /// Returns the LSN from which the page servers keep the history of a branch.
-    async fn horizon_of(&self, branch: BranchId) -> Result<Lsn, DirectoryError> {
-        let status = across_handover(|| self.pages.status(branch)).await.map_err(unanswered)?;
-        Ok(status.horizon_lsn)
+    /// Returns the LSN from which the history of a branch is kept and may be read. Every earlier state that a user names, by LSN or by
+    /// time, is checked against it.
+    async fn horizon_of(&self, record: &BranchRecord) -> Result<Lsn, DirectoryError> {
+        let status = across_handover(|| self.pages.status(record.branch)).await.map_err(unanswered)?;
+        Ok(status.horizon_lsn.max(record.kind.history_start()))
     }
 
     /// Makes a branch. Page servers begin to serve it within a second.
     pub async fn create(&self, wanted: &NewBranch<'_>) -> Result<BranchRecord, DirectoryError> {
+        self.create_with(wanted, Terms::default()).await
+    }
+
+    /// Makes a branch like [`Branches::create`]. The terms hold from its first moment.
+    pub async fn create_with(&self, wanted: &NewBranch<'_>, terms: Terms) -> Result<BranchRecord, DirectoryError> {
         let name = wanted.name;
         check_name(name)?;
         let snapshot = self.directory.load().await?;
@@ -128,6 +149,9 @@ impl Branches {
         }
         let Located { lsn: branch_lsn, commit_us } =
             self.locate(&snapshot, parent, wanted.point, wanted.now_us).await?;
+        let Some(kind) = terms.derivation.kind(parent.kind, branch_lsn, wanted.now_us) else {
+            return refused("the only child of a staging branch is its masked branch".to_owned());
+        };
         let branch = self.directory.new_number(&snapshot).await?;
         // The parent's server has its layers at hand.
         let same = |placement: &Placement| Placement { moving_to: String::new(), ..placement.clone() };
@@ -135,6 +159,8 @@ impl Branches {
             parent: Some((parent.branch, branch_lsn)),
             created_us: wanted.now_us,
             commit_us,
+            kind,
+            limits: terms.limits,
             placements: parent.placements.iter().map(same).collect(),
             ..BranchRecord::new(branch, name, parent.layout)
         };
@@ -222,7 +248,7 @@ impl Branches {
             true => Ok(()),
             false => refused(format!("history of branch {} from before {horizon} is not kept", record.name)),
         };
-        kept_from(self.horizon_of(record.branch).await?)?;
+        kept_from(self.horizon_of(record).await?)?;
         let before = snapshot.leases.get(&(record.branch, name.to_owned())).copied();
         let lease = LeaseRecord { lsn, until };
         self.directory.change_lease(record.branch, name, &|_| Ok(Some(lease))).await?;
@@ -286,7 +312,8 @@ impl Branches {
 
     /// Swaps the names of `old` and `new`, and fences the primary of `old`.
     pub async fn replace(&self, old: &BranchRecord, new: &BranchRecord) -> Result<(), DirectoryError> {
-        let inherit = |found: BranchRecord| BranchRecord { retention: old.retention, ..found };
+        refuse_other_kind(old, new)?;
+        let inherit = |found: BranchRecord| BranchRecord { retention: old.retention, limits: old.limits, ..found };
         self.directory.change_branch(new.branch, &|found| Ok(found.map(inherit))).await?;
         if let Some(now) = self.directory.load().await?.branches.get(&old.branch) {
             refuse_protected(now, "restored in place")?;
@@ -326,7 +353,7 @@ impl Branches {
     ) -> Result<Located, DirectoryError> {
         let log = log_of(snapshot, parent.branch, self.log.clone())?;
         let end = log.status(parent.branch).await?.durable_lsn;
-        let horizon = self.horizon_of(parent.branch).await?;
+        let horizon = self.horizon_of(parent).await?;
         let lsn = match point {
             BranchPoint::Now => end,
             BranchPoint::At(lsn) => lsn,

@@ -30,7 +30,7 @@ pub(super) const HORIZONS: &str = "pages/horizons/";
 pub(super) const INHERITED: &str = "pages/inherited/";
 pub(super) const DAMAGE: &str = "pages/damage/";
 pub(super) const DORMANT: &str = "pages/dormant/";
-pub(super) const NAMES: &str = "pages/names";
+pub(super) const NAMES: &str = alluvium_logstore::client::NAMES_KEY;
 pub(super) const POLICY: &str = "pages/policy";
 /// The metadata key of the identity that the log shares with its object store.
 pub(super) const STORE: &str = "pages/store";
@@ -237,6 +237,12 @@ impl Directory {
     pub async fn change_zone(&self, id: &str, change: Change<'_, ZoneRecord>) -> Result<(), DirectoryError> {
         let decode = |bytes: &Bytes| ZoneRecord::decode(bytes);
         self.change(&format!("{ZONES}{id}"), &decode, &|record| record.encode(), change).await
+    }
+
+    /// Reads the record of one branch. Its name may be that from before a restore in place.
+    pub async fn branch_record(&self, branch: BranchId) -> Result<Option<BranchRecord>, DirectoryError> {
+        let found = self.metadata.get(&format!("{BRANCHES}{branch}")).await?;
+        Ok(found.map(|found| BranchRecord::decode(&found.bytes)).transpose()?)
     }
 
     /// Updates a branch's record. `change` may be called several times.

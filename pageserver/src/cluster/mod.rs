@@ -33,6 +33,7 @@ pub mod record;
 pub mod restored;
 pub mod routes;
 pub(crate) mod store_identity;
+pub mod terms;
 pub mod times;
 mod trash;
 mod zones;

@@ -6,7 +6,9 @@
 //! server: version (1) · 'S' · incarnation (16) · beat (8) · address · crc32 of everything before (4)
 //! branch: version (1) · 'B' · fate (1) · branch (8) · parent (8, 0: none) · branch LSN (8) · created, µs since 1970 (8) ·
 //!         shards (4) · stripe pages (4) · retention: bytes (8) · µs (8) · commit time at the branch LSN, µs (8, 0: unknown) ·
-//!         name · (owner · moving to)* · [time of deletion, µs (8) · former name] · crc32 of everything before (4)
+//!         name · (owner · moving to)* · [time of deletion, µs (8) · former name] · [terms] · crc32 of everything before (4)
+//! terms:  kind (1; 0: ordinary, 1: staging, 2: masked) · [start of the masked history: LSN (8) · µs (8)] · limits (8 each, all ones
+//!         for the default): connections · CPU weight · size · active statements · memory · statement time, ms · log per second
 //! number: version (1) · 'N' · the next branch's number (8) · crc32 of everything before (4)
 //! lease:  version (1) · 'L' · LSN (8) · end, µs since 1970 (8) · crc32 of everything before (4)
 //! names:  version (1) · 'M' · (branch (8) · name)* · crc32 of everything before (4)
@@ -21,7 +23,8 @@
 //! A retention of all ones in both numbers is that of the database.
 //! A branch's fate is 0: in use, 1: being deleted, 2: being deleted, and what it had may be gone already.
 //! To that are added 4: hidden, 8: retired, 16: an ancestor has been left out, 32: the time of deletion and the former name are
-//! present, 64: protected. The origin of a policy is 0: the default, 1: an option of a page server, 2: a command.
+//! present, 64: protected, 128: the terms are present.
+//! The origin of a policy is 0: the default, 1: an option of a page server, 2: a command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,6 +37,7 @@ use uuid::Uuid;
 
 use super::dormancy::DormantShard;
 use super::policy::{HistoryPolicy, PolicyOrigin, RetentionOptions};
+use super::terms::{BranchKind, ResourceLimits};
 use crate::compaction::Retention;
 use crate::shard::usage::ShardUsage;
 
@@ -136,6 +140,10 @@ pub struct BranchRecord {
     pub is_protected: bool,
     /// The retention of the branch's history. `None` selects the database's policy.
     pub retention: Option<Retention>,
+    /// The branch's kind.
+    pub kind: BranchKind,
+    /// The branch's limits. They stay with its name in a restore in place.
+    pub limits: ResourceLimits,
     /// The placement of each shard.
     pub placements: Vec<Placement>,
 }
@@ -464,6 +472,8 @@ impl BranchRecord {
             trashed: None,
             is_protected: false,
             retention: None,
+            kind: BranchKind::Ordinary,
+            limits: ResourceLimits::default(),
             layout,
             placements: layout.ids().map(|_| Placement::default()).collect(),
         }
@@ -512,6 +522,8 @@ impl BranchRecord {
         assert!(self.hidden || !self.retired, "branch {} is marked as retired but is in use", self.branch);
         let flags = u8::from(self.hidden) << 2 | u8::from(self.retired) << 3 | u8::from(self.spliced) << 4;
         let flags = flags | u8::from(self.trashed.is_some()) << 5 | u8::from(self.is_protected) << 6;
+        let has_terms = self.kind != BranchKind::Ordinary || self.limits != ResourceLimits::default();
+        let flags = flags | u8::from(has_terms) << 7;
         bytes.put_slice(&[BRANCH_VERSION, b'B', flags | (u8::from(self.deleting) + u8::from(self.swept))]);
         let (parent, branch_lsn) = self.parent.unwrap_or_default();
         for number in [self.branch.0, parent.0, branch_lsn.0, self.created_us] {
@@ -534,15 +546,56 @@ impl BranchRecord {
             bytes.put_u64_le(trashed.since.to_unix_us());
             put_text(&mut bytes, &trashed.name);
         }
+        if has_terms {
+            self.put_terms(&mut bytes);
+        }
         finish(bytes)
+    }
+
+    fn put_terms(&self, bytes: &mut BytesMut) {
+        match self.kind {
+            BranchKind::Ordinary => bytes.put_u8(0),
+            BranchKind::Staging => bytes.put_u8(1),
+            BranchKind::Masked { history_start, since_us } => {
+                bytes.put_u8(2);
+                bytes.put_u64_le(history_start.0);
+                bytes.put_u64_le(since_us);
+            }
+        }
+        let ResourceLimits { connections, cpu_weight, size_bytes, active, memory_bytes, time_ms, log_bytes_per_second } =
+            self.limits;
+        for limit in [connections, cpu_weight, size_bytes, active, memory_bytes, time_ms, log_bytes_per_second] {
+            bytes.put_u64_le(limit.unwrap_or(u64::MAX));
+        }
+    }
+
+    fn read_terms(&mut self, input: &mut Input<'_>) -> Result<(), RecordError> {
+        self.kind = match input.take(1)?[0] {
+            0 => BranchKind::Ordinary,
+            1 => BranchKind::Staging,
+            2 => BranchKind::Masked { history_start: Lsn(input.u64()?), since_us: input.u64()? },
+            _ => return Err(RecordError("invalid kind of branch")),
+        };
+        let mut limit = || input.u64().map(|number| (number != u64::MAX).then_some(number));
+        self.limits = ResourceLimits {
+            connections: limit()?,
+            cpu_weight: limit()?,
+            size_bytes: limit()?,
+            active: limit()?,
+            memory_bytes: limit()?,
+            time_ms: limit()?,
+            log_bytes_per_second: limit()?,
+        };
+        Ok(())
     }
 
     /// Checks and reads what [`BranchRecord::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<BranchRecord, RecordError> {
         let mut input = Input::new(bytes, b'B')?;
         let fate = input.take(1)?[0];
-        let [hidden, retired, spliced, is_trashed, is_protected] = [4, 8, 16, 32, 64].map(|flag| fate & flag != 0);
-        let (deleting, swept) = match fate & !(4 | 8 | 16 | 32 | 64) {
+        let [hidden, retired, spliced, is_trashed, is_protected, has_terms] =
+            [4, 8, 16, 32, 64, 128].map(|flag| fate & flag != 0);
+        let (deleting, swept) = match fate & 3 {
             0 => (false, false),
             1 => (true, false),
             2 => (true, true),
@@ -576,6 +629,9 @@ impl BranchRecord {
         }
         if is_trashed {
             record.trashed = Some(Trashed { since: WallTime::from_unix_us(input.u64()?), name: input.text()? });
+        }
+        if has_terms {
+            record.read_terms(&mut input)?;
         }
         input.end()?;
         Ok(record)

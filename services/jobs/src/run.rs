@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 
+use alluvium_base::budget::Need;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
@@ -248,6 +249,7 @@ fn run_command(mut session: Session, command: &str, receipt: &Receipt) -> Result
                 expect(Progress::Complete("COMMIT".to_owned()));
             }
             context.begin_activity(command);
+            context.interrupt.await_budget(Need::Statement)?;
             let has_rows = session.run_statement(parsed)?.is_some();
             let mut rows = RowCount(0);
             message = match session.fetch_simple(&mut rows)? {

@@ -6,17 +6,23 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 
+use crate::budget::{self, Budget};
 use crate::error::{Result, SqlError, SqlState};
 use crate::memory::{self, Account};
 use crate::store::SessionDependencies;
 use crate::usage::{CpuMeter, Usage};
 pub use crate::wait::Wait;
 
-/// The state of the interrupt flag that makes the next poll check the memory limit and whether the statement is
+/// The state of the interrupt flag that makes the next poll check the memory limit, the budget and whether the statement is
 /// overdue. Its value is lower than that of every interrupt reason.
 const EXAMINE: u8 = 1;
 /// The state of the interrupt flag when the statement has exceeded the memory limit.
 const OUT_OF_MEMORY: u8 = 2;
+
+/// The reasons for the state [`EXAMINE`], as bits: the memory has grown, the governor has asked for a check, or a check could not sleep.
+const DUE_MEMORY: u8 = 1;
+const DUE_BUDGET: u8 = 2;
+const DUE_SLEEP: u8 = 4;
 
 /// Why a statement must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,12 +32,14 @@ pub enum InterruptReason {
     UserCancel = 3,
     /// statement_timeout passed.
     StatementTimeout = 4,
+    /// `alluvium.budget_time` passed. No exception handler catches its error.
+    BudgetTime = 5,
     /// The server is stopping or the session was terminated.
-    Shutdown = 5,
+    Shutdown = 6,
     /// transaction_timeout passed, which ends the session.
-    TransactionTimeout = 6,
+    TransactionTimeout = 7,
     /// The client has disconnected.
-    ClientGone = 7,
+    ClientGone = 8,
 }
 
 /// The database and role of a session. A serializable transaction that keeps failing gets a turn to run alone, and the
@@ -57,12 +65,31 @@ pub enum Announcement {
     LongWork,
 }
 
+/// The work that an interrupt belongs to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Owner {
+    Session,
+    /// Work that a statement has handed to other threads.
+    Delegate,
+    /// Such work from an urgent section, which the budget does not delay.
+    UrgentDelegate,
+}
+
 /// A session's interrupt flag. Cheap to poll; a lock wait registers a waker.
 pub struct Interrupt {
     /// The session's process number, or 0 if the interrupt belongs to no session.
     process: u32,
     login: Mutex<Option<Login>>,
+    owner: Owner,
     reason: AtomicU8,
+    /// The checks that the next poll must make.
+    due: AtomicU8,
+    /// The budget of the session, which the work that it hands off shares.
+    pub budget: Arc<Budget>,
+    /// Whether the last refusal of memory was that of the budget, and not that of the server's limit.
+    is_over_budget: AtomicBool,
+    /// Whether a thread is supervised with this interrupt. It has no meaning for work that was handed off.
+    pub(crate) is_working: AtomicBool,
     /// The memory that the session holds.
     pub(crate) account: Arc<Account>,
     /// The interrupts of the work that the running statement has handed to other threads.
@@ -98,7 +125,12 @@ impl Default for Interrupt {
         Self {
             process: 0,
             login: Mutex::new(None),
+            owner: Owner::Session,
             reason: AtomicU8::new(0),
+            due: AtomicU8::new(0),
+            budget: Arc::default(),
+            is_over_budget: AtomicBool::new(false),
+            is_working: AtomicBool::new(false),
             account: Arc::default(),
             delegates: Mutex::default(),
             wait: AtomicU8::new(0),
@@ -171,7 +203,7 @@ impl Interrupt {
         let _ = self.observer.set(observer);
     }
 
-    fn announce(&self, announcement: Announcement) {
+    pub(crate) fn announce(&self, announcement: Announcement) {
         if let Some(observer) = self.observer.get() {
             // The observer locks the client's stream. A poll or an allocation of its own must not call it a second time.
             crate::supervision::unsupervised(|| observer(announcement));
@@ -216,7 +248,50 @@ impl Interrupt {
     /// which neither allocates nor locks.
     pub fn note_overdue(&self) {
         self.is_overdue.store(true, Ordering::Relaxed);
+        self.examine(DUE_MEMORY);
+    }
+
+    /// Makes the statement, and the work that it has handed off, call the governor of its budget at the next poll.
+    pub fn request_budget_check(&self) {
+        self.examine(DUE_BUDGET);
+        self.delegates.lock().iter().filter_map(Weak::upgrade).for_each(|delegate| delegate.request_budget_check());
+    }
+
+    /// Leaves a check of the budget to the next poll, because this one cannot sleep.
+    pub(crate) fn defer_budget_check(&self) {
+        self.examine(DUE_SLEEP);
+    }
+
+    fn examine(&self, due: u8) {
+        self.due.fetch_or(due, Ordering::AcqRel);
         self.replace_state(0, EXAMINE);
+    }
+
+    /// Returns whether the session's own thread is working for it, or is blocked in that work.
+    pub fn is_working(&self) -> bool {
+        self.is_working.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the statement is in a wait, with a wait event or without.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.wait.load(Ordering::Relaxed) != 0 || self.waker.try_lock().is_none_or(|waker| waker.is_some())
+    }
+
+    pub(crate) fn is_delegate(&self) -> bool {
+        self.owner != Owner::Session
+    }
+
+    /// Returns whether the budget may suspend the tasks that run with this interrupt.
+    pub(crate) fn has_deferrable_tasks(&self) -> bool {
+        self.owner == Owner::Delegate
+    }
+
+    /// The estimated memory of the session, including that of handed-off work with an account of its own.
+    pub fn total_bytes(&self) -> usize {
+        let delegates = self.delegates.lock();
+        let apart =
+            delegates.iter().filter_map(Weak::upgrade).filter(|other| !Arc::ptr_eq(&other.account, &self.account));
+        self.account.held_bytes() + apart.map(|other| other.total_bytes()).sum::<usize>()
     }
 
     /// The estimated memory of the session, without what a running statement has added.
@@ -247,7 +322,10 @@ impl Interrupt {
     /// Creates an interrupt for work on other threads, which is raised whenever `self` is raised. The new interrupt has
     /// no observer, because announcements concern the connection's thread.
     pub(crate) fn delegate(&self, account: Arc<Account>) -> Arc<Self> {
-        let delegate = Arc::new(Self { account, worker_cpu: self.worker_cpu.clone(), ..Self::default() });
+        let owner = if crate::supervision::is_urgent() { Owner::UrgentDelegate } else { Owner::Delegate };
+        let budget = self.budget.clone();
+        let delegate =
+            Arc::new(Self { owner, account, budget, worker_cpu: self.worker_cpu.clone(), ..Self::default() });
         let mut delegates = self.delegates.lock();
         delegates.retain(|known| known.strong_count() > 0);
         delegates.push(Arc::downgrade(&delegate));
@@ -275,14 +353,20 @@ impl Interrupt {
         self.reason.load(Ordering::Acquire) >= InterruptReason::Shutdown as u8
     }
 
+    /// Returns whether a routine may catch an error and continue.
+    pub fn allows_handlers(&self) -> bool {
+        self.reason.load(Ordering::Acquire) < InterruptReason::BudgetTime as u8
+    }
+
     /// The pending interrupt, if any.
     pub fn reason(&self) -> Option<InterruptReason> {
         match self.reason.load(Ordering::Acquire) {
             0..=OUT_OF_MEMORY => None,
             3 => Some(InterruptReason::UserCancel),
             4 => Some(InterruptReason::StatementTimeout),
-            5 => Some(InterruptReason::Shutdown),
-            6 => Some(InterruptReason::TransactionTimeout),
+            5 => Some(InterruptReason::BudgetTime),
+            6 => Some(InterruptReason::Shutdown),
+            7 => Some(InterruptReason::TransactionTimeout),
             _ => Some(InterruptReason::ClientGone),
         }
     }
@@ -298,7 +382,9 @@ impl Interrupt {
 
     /// Lets a statement continue after it has caught error 53200, provided that it is within the memory limit again.
     pub fn recheck_memory(&self) {
-        self.replace_state(OUT_OF_MEMORY, EXAMINE);
+        if self.replace_state(OUT_OF_MEMORY, 0) {
+            self.examine(DUE_MEMORY);
+        }
     }
 
     /// Counts memory for the session. Neither allocates nor locks.
@@ -306,8 +392,8 @@ impl Interrupt {
         if bytes >= memory::LARGE_BYTES && !self.has_run_long() {
             self.note_overdue();
         }
-        if self.account.charge(bytes) {
-            self.replace_state(0, EXAMINE);
+        if self.account.charge(bytes, self.budget.limits_memory()) {
+            self.examine(DUE_MEMORY);
         }
     }
 
@@ -337,14 +423,21 @@ impl Interrupt {
                 // An earlier announcement may have had no effect, so this one is made in any case.
                 self.announce_long_work_again();
             }
-            if self.account.examine() {
+            let due = self.due.swap(0, Ordering::AcqRel);
+            if due & DUE_MEMORY != 0 && self.is_refused_memory() {
                 self.reason.fetch_max(OUT_OF_MEMORY, Ordering::AcqRel);
+            } else if due & (DUE_BUDGET | DUE_SLEEP) != 0 {
+                self.check_budget(due & DUE_BUDGET != 0)?;
             }
         }
         let cancelled = |message| SqlError::new(SqlState::QUERY_CANCELED, message);
         Err(match self.reason() {
-            None if self.reason.load(Ordering::Acquire) == OUT_OF_MEMORY => memory::out_of_memory(),
-            None => return Ok(()),
+            None if self.reason.load(Ordering::Acquire) != OUT_OF_MEMORY => return Ok(()),
+            None if self.is_over_budget.load(Ordering::Relaxed) => budget::out_of_memory(),
+            None => memory::out_of_memory(),
+            Some(InterruptReason::BudgetTime) => {
+                cancelled("canceling statement due to the time budget of its role or its branch")
+            }
             Some(InterruptReason::UserCancel) => cancelled("canceling statement due to user request"),
             Some(InterruptReason::StatementTimeout) => cancelled("canceling statement due to statement timeout"),
             Some(InterruptReason::Shutdown) => {
@@ -355,6 +448,18 @@ impl Interrupt {
                 SqlError::new(SqlState::CONNECTION_FAILURE, "connection to client lost")
             }
         })
+    }
+
+    /// Returns whether the statement has grown beyond the server's memory limit or beyond its budget.
+    fn is_refused_memory(&self) -> bool {
+        let is_over_limit = self.account.examine();
+        let is_over_budget = !is_over_limit && self.account.statement_bytes() > 0 && self.budget.refuses_memory(0);
+        if is_over_budget {
+            // Otherwise the session could go on growing by many small statements.
+            self.account.examine_at_next_charge();
+        }
+        self.is_over_budget.store(is_over_budget, Ordering::Relaxed);
+        is_over_limit || is_over_budget
     }
 
     /// The error that ends a session whose transaction has lasted too long.

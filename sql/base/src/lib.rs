@@ -15,6 +15,8 @@
 //!   and raises the interrupt beyond the memory limit (`sql/base/src/memory/`). So one poll serves cancels, timeouts
 //!   and memory. Code whose time or memory is not linear in its input calls `supervision::poll` in its loop, and code
 //!   that allocates much in one step calls `memory::reserve`. Output functions call `memory::grow`.
+//! - A poll may sleep for the session's [`budget`]. Code that polls while other sessions wait for it, other than in the lock table,
+//!   must be `supervision::urgent` or `supervision::unsupervised`.
 //! - Work reaches another thread only through [`handoff`], which supervises it there.
 //! - A statement may begin on a thread that other connections need. Code that is about to take more than a fraction of a millisecond
 //!   calls `Interrupt::announce_long_work`. The waits of [`blocking`] and large allocations do so by themselves.
@@ -23,6 +25,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod blocking;
+pub mod budget;
 mod condition;
 pub mod error;
 pub mod handoff;

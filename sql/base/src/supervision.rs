@@ -5,7 +5,9 @@
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
+use crate::budget::{Event, Governor};
 use crate::error::Result;
 use crate::interrupt::Interrupt;
 use crate::log_writes::LogWrites;
@@ -19,6 +21,8 @@ thread_local! {
     pub(crate) static DEPTH: Depth = const { Depth::new() };
     /// The interrupt that ends waits for pages, memory and the log. It also applies to [`unsupervised`] work.
     static WAITS: RefCell<Option<Arc<Interrupt>>> = const { RefCell::new(None) };
+    /// Whether the thread is in an [`urgent`] section.
+    static IS_URGENT: Cell<bool> = const { Cell::new(false) };
     /// The page reads of this thread. Only differences have a meaning.
     pub static PAGE_READS: ThreadReads = const { ThreadReads::new() };
     /// The writes of this thread to the log. Only differences have a meaning.
@@ -41,8 +45,67 @@ pub fn supervise<T>(interrupt: &Interrupt, work: impl FnOnce() -> T) -> T {
         }
     }
     interrupt.account.open();
+    let _working = CURRENT.get().is_null().then(|| Working::begin(interrupt));
     let _restore = Restore(interrupt, CURRENT.replace(interrupt));
     work()
+}
+
+/// A guard that reports a thread's work to the session's budget. Work that is supervised within it counts for the same budget.
+struct Working<'a> {
+    interrupt: &'a Interrupt,
+    /// The governor that has been told of the beginning. It is told of the end even if it has been disabled meanwhile.
+    governor: Option<&'a dyn Governor>,
+    was_working: bool,
+}
+
+impl<'a> Working<'a> {
+    #[inline]
+    fn begin(interrupt: &'a Interrupt) -> Self {
+        let was_working = interrupt.is_working.load(Relaxed);
+        interrupt.is_working.store(true, Relaxed);
+        let governor = interrupt.budget.governor();
+        if let Some(governor) = governor {
+            governor.note(Event::WorkBegins);
+        }
+        Self { interrupt, governor, was_working }
+    }
+}
+
+impl Drop for Working<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        let interrupt = self.interrupt;
+        if let Some(governor) = self.governor.or_else(|| interrupt.budget.governor()) {
+            governor.note(if interrupt.is_delegate() { Event::DelegatedWorkEnds } else { Event::WorkEnds });
+        }
+        interrupt.is_working.store(self.was_working, Relaxed);
+    }
+}
+
+/// A guard that ends an [`urgent`] section when it is dropped.
+#[must_use]
+pub struct Urgent(bool);
+
+impl Drop for Urgent {
+    #[inline]
+    fn drop(&mut self) {
+        IS_URGENT.set(self.0);
+    }
+}
+
+/// Begins a section for which other sessions may be waiting. The session's budget is charged for it, but does not delay it.
+#[inline]
+pub fn urgent() -> Urgent {
+    Urgent(IS_URGENT.replace(true))
+}
+
+pub(crate) fn is_urgent() -> bool {
+    IS_URGENT.get()
+}
+
+/// Returns whether this thread is supervised with `interrupt`.
+pub(crate) fn is_current(interrupt: &Interrupt) -> bool {
+    std::ptr::eq(CURRENT.get(), interrupt)
 }
 
 /// Runs work whose result all sessions share. Its memory counts for no session, and [`poll`] does not stop it.
@@ -114,6 +177,8 @@ pub fn shielded() -> Scope {
 pub fn check_interrupt() -> Result<()> {
     // The check may call the session's observer, so the borrow ends before it.
     let raised = WAITS.with_borrow(|current| current.as_ref().filter(|interrupt| interrupt.is_raised()).cloned());
+    // Waits make this check under the mutex of their condition.
+    let _urgent = urgent();
     raised.map_or(Ok(()), |interrupt| interrupt.check())
 }
 

@@ -18,11 +18,27 @@ pub enum Wait {
     Sleep,
     /// A read-only serializable transaction waits for a snapshot at which it cannot fail.
     SafeSnapshot,
+    /// The budget of the role or the branch delays the statement.
+    Budget,
+    /// The statement waits for the replica to which it has been forwarded.
+    ReadPool,
+    /// A replica catches up with the log before a current read.
+    CurrentRead,
 }
 
 impl Wait {
-    const ALL: [Wait; 7] =
-        [Wait::Lock, Wait::PageRead, Wait::Log, Wait::Backpressure, Wait::Client, Wait::Sleep, Wait::SafeSnapshot];
+    const ALL: [Wait; 10] = [
+        Wait::Lock,
+        Wait::PageRead,
+        Wait::Log,
+        Wait::Backpressure,
+        Wait::Client,
+        Wait::Sleep,
+        Wait::SafeSnapshot,
+        Wait::Budget,
+        Wait::ReadPool,
+        Wait::CurrentRead,
+    ];
 
     /// The inverse of `as u8`; `None` for 0.
     pub(crate) fn of_code(code: u8) -> Option<Wait> {
@@ -47,8 +63,11 @@ impl Wait {
             Wait::Log => "The log service has not confirmed a commit or the primary yet",
             Wait::Backpressure => "Writes are delayed because a consumer of the log is behind",
             Wait::Client => "The client has not read the rows that were sent",
+            Wait::Budget => "The budget of the role or the branch delays the statement",
             Wait::Sleep => "The statement sleeps in pg_sleep",
+            Wait::CurrentRead => "The replica has not confirmed yet that it has every acknowledged commit",
             Wait::SafeSnapshot => "A read-only serializable transaction needs a snapshot at which it cannot fail",
+            Wait::ReadPool => "A read replica runs the forwarded query",
         }
     }
 
@@ -60,8 +79,11 @@ impl Wait {
             Wait::Log => ("IO", "WalSync"),
             Wait::Backpressure => ("IO", "WalWrite"),
             Wait::Client => ("Client", "ClientWrite"),
+            Wait::Budget => ("Timeout", "Budget"),
             Wait::Sleep => ("Timeout", "PgSleep"),
             Wait::SafeSnapshot => ("IPC", "SafeSnapshot"),
+            Wait::ReadPool => ("IPC", "ReadPool"),
+            Wait::CurrentRead => ("IPC", "CurrentRead"),
         }
     }
 }

@@ -111,7 +111,7 @@ pub use snapshot::Catalog;
 pub use snapshot::footprint::{Charge, catalog_bytes};
 pub use snapshot::past::PastCatalog;
 pub use snapshot::version::RelationVersion;
-pub use system::{CURSORS_VIEW, PlanPeriod, SystemContext, SystemView};
+pub use system::{CURSORS_VIEW, ListBudgets, PlanPeriod, SystemContext, SystemView};
 pub use text_search::text_search_class;
 pub use types::custom_type::{CustomType, CustomTypeKind, Domain, RangeType};
 pub use types::row_type::{Attribute, Composite};

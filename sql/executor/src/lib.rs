@@ -322,6 +322,16 @@ pub struct Finished {
 }
 
 impl Finished {
+    /// Creates the result of a query that has run on another compute. Rows beyond `work_mem_bytes` go to a temporary file.
+    pub fn without_rows(work_mem_bytes: usize, space: &Arc<SpillSpace>) -> Self {
+        Self { rows: RowBuffer::new(work_mem_bytes, space), position: RowPosition::default(), rows_affected: None }
+    }
+
+    /// Appends a row to the result.
+    pub fn push(&mut self, row: Row) -> Result<()> {
+        self.rows.push(row)
+    }
+
     /// Puts the next result row into `row`. Returns false at the end.
     pub fn next(&mut self, row: &mut Row) -> Result<bool> {
         self.position.next(&self.rows, row)

@@ -35,10 +35,10 @@ impl Interpreter<'_> {
         self.frame.enter_phase(Some(place), Some(Phase::BlockEntry));
         self.host.begin_subtransaction();
         let result = self.statements(&block.statements);
-        self.host.end_subtransaction(result.is_ok());
+        self.host.end_subtransaction(result.as_ref().err());
         let Err(error) = result else { return result };
         let catches = |handler: &&PlHandler| handler.conditions.iter().any(|set| set.matches(error.state()));
-        let Some(handler) = block.handlers.iter().find(catches).filter(|_| !self.interrupt.ends_session()) else {
+        let Some(handler) = block.handlers.iter().find(catches).filter(|_| self.interrupt.allows_handlers()) else {
             return Err(error);
         };
         if error.state() == SqlState::QUERY_CANCELED {

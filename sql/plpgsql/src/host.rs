@@ -84,8 +84,8 @@ pub trait Host {
 
     /// Marks the beginning of a block with exception handlers.
     fn begin_subtransaction(&mut self);
-    /// Ends the innermost subtransaction, and undoes its work unless it is kept.
-    fn end_subtransaction(&mut self, keep: bool);
+    /// Ends the innermost subtransaction, and undoes its work if it has met an error.
+    fn end_subtransaction(&mut self, error: Option<&SqlError>);
     /// COMMIT or ROLLBACK.
     fn end_transaction(&mut self, commit: bool, chain: bool) -> Result<()>;
     /// Whether the client or the log takes messages of a level.

@@ -62,6 +62,8 @@
 //!   SAVEPOINT cuts back the log, and the record of which events have run (`sql/session/src/runner/constraints/deferred.rs`).
 //! - Each part of a session's state either moves with it to another compute, pins it, or is declared transient. Each commit that a
 //!   gateway's client can see carries a receipt (`sql/session/src/context/mobility/mod.rs`).
+//! - A forwarded query reaches its session only through listed calls, and any other call voids its answer
+//!   (`sql/session/src/callbacks/forwarded.rs`). The primary then runs the query itself (`sql/session/src/runner/forwarding/mod.rs`).
 //! - Notifications are delivered in commit order, after their commit is durable (`sql/notifications/src/lib.rs`).
 //!   They stay in the memory and the temporary files of one primary. A listener that falls too far behind is
 //!   terminated; no commit fails because of it.
@@ -90,9 +92,10 @@ pub use client::resume::Resumption;
 pub use client::simple::Columns;
 pub use client::statement_log::Request;
 pub use context::SessionContext;
+pub use context::budget::Workload;
 pub use context::connection::ConnectionState;
 pub use context::frames::{FrameGuard, FrameKind, FrameRole};
-pub use context::host::{AccessFile, History, NamedStores};
+pub use context::host::{AccessFile, History, NamedStores, PoolCall, ReadPool};
 pub use context::lifecycle::Savepoint;
 pub use context::mobility::{CommitKind, MAX_STATE_BYTES, ReceiptWriter, StateChanges};
 pub use context::server::Server;
@@ -106,3 +109,4 @@ pub use functions::sequences::setval;
 pub use plans::kinds::dml_of;
 pub use plans::prepared::{CachedPlan, Described, Prepared, hinted_types};
 pub use runner::Runner;
+pub use runner::forwarding::messages::MAX_FORWARDED_REQUEST_BYTES;

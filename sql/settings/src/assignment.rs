@@ -5,7 +5,7 @@ use alluvium_catalog::{Catalog, Oid, Privilege};
 use alluvium_types::functions::extensions;
 use alluvium_types::text::quote_identifier;
 
-use super::{AS_OF, Context, Definition, Effect, Kind, Scope, unrecognized, values};
+use super::{AS_OF, Context, Definition, Effect, Kind, Scope, budget, unrecognized, values};
 
 /// The text of the arguments in `SET name TO a, b`. Each argument of `search_path` is one name, whatever it contains.
 pub fn join_arguments(name: &str, arguments: &[String]) -> Result<String> {
@@ -52,12 +52,13 @@ pub fn normalise(definition: &Definition, value: &str) -> Result<String> {
     values::check(definition, value).map(|(text, _)| text)
 }
 
-/// Fails with 55P02 for a setting that a session cannot change in this scope.
+/// Fails with 55P02 for a setting that a session cannot change in this scope, and with 42501 for a part of a budget.
 pub(super) fn require_changeable(definition: &Definition, scope: Scope) -> Result<()> {
     let refused = match definition.context {
         Context::User | Context::Superuser => return Ok(()),
         Context::SuperuserBackend if scope == Scope::Startup => return Ok(()),
         Context::SuperuserBackend => "set after connection start",
+        Context::Role => return Err(budget::not_settable(definition)),
         Context::Sighup => "changed now",
         Context::Postmaster => "changed without restarting the server",
         Context::Internal => "changed",
@@ -74,6 +75,9 @@ pub fn system_definition(name: &str) -> Result<&'static Definition> {
         let error = SqlError::unsupported(format!("ALTER SYSTEM of the custom parameter \"{name}\""));
         return Err(error.with_hint("Use ALTER DATABASE or ALTER ROLE."));
     };
+    if definition.context == Context::Role {
+        return Err(budget::not_settable(definition));
+    }
     // A running client would go on in its old encoding.
     let of_session = [AS_OF, "alluvium.read_after", "client_encoding", "role", "session_authorization"];
     if definition.context == Context::Internal

@@ -7,6 +7,7 @@ use alluvium_types::functions::extensions::{self, SettingDefinition, SettingValu
 use hashbrown::HashMap;
 
 use super::accepted::{ACCEPTED, accepted};
+use super::budget::{BUDGET, is_budget};
 use super::limited::LIMITED;
 use super::server::SERVER;
 use super::setting::{
@@ -52,7 +53,7 @@ fn versions() -> [Definition; 2] {
 
 /// All settings, sorted by name (compared without case).
 pub static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
-    let mut all = [OWN, SERVER, LIMITED, ACCEPTED, &versions()].concat();
+    let mut all = [OWN, SERVER, LIMITED, ACCEPTED, &BUDGET, &versions()].concat();
     all.extend(extensions::settings().map(|(setting, _)| of_extension(setting)));
     all.sort_by_cached_key(|definition| definition.name.to_ascii_lowercase());
     all
@@ -77,7 +78,8 @@ fn in_extension(name: &str) -> Option<&'static SettingDefinition> {
 
 /// Whether sessions that differ in a setting need plans of their own.
 pub(super) fn changes_plans(name: &str) -> bool {
-    in_extension(name).map_or_else(|| !UNREAD_BY_PLANNING.contains(&name), |setting| setting.changes_plans)
+    in_extension(name)
+        .map_or_else(|| !UNREAD_BY_PLANNING.contains(&name) && !is_budget(name), |setting| setting.changes_plans)
 }
 
 /// The name of the setting by which a session reads the database as of an earlier time.
@@ -137,6 +139,19 @@ const OWN: &[Definition] = &[
         "Whether columnar queries are distributed over the branch's read replicas: never, when they read millions of \
          rows, or whenever possible.",
     ),
+    user(
+        "alluvium.forward",
+        Kind::Enum(&["off", "on", "force"]),
+        "off",
+        "Whether the primary forwards read-only queries to the branch's read pool: never, from alluvium.forward_cost \
+         on, or whenever possible.",
+    ),
+    user(
+        "alluvium.forward_cost",
+        integer(0, MAX_INTEGER, Unit::None),
+        "3000",
+        "The estimated cost from which a query is forwarded to the read pool.",
+    ),
     timeout(
         "alluvium.max_lag",
         "Maximum replication lag on a read replica; transactions fail beyond it. 0 disables the limit.",
@@ -166,6 +181,12 @@ const OWN: &[Definition] = &[
         "",
         "On a read replica: transactions wait until it has applied the log up to this position, as pg_current_wal_lsn() \
          gave it on the primary.",
+    ),
+    user(
+        "alluvium.replica_reads",
+        Kind::Enum(&["any", "current"]),
+        "any",
+        "On a read replica: whether a statement reads any recent state, or waits for every commit that was acknowledged before it.",
     ),
     reported(user("application_name", Kind::Text, "", "Name of the application, shown in pg_stat_activity.")),
     of_server(user("autovacuum", Kind::Bool, "on", "Whether ANALYZE runs automatically. There is nothing to vacuum.")),
@@ -418,8 +439,11 @@ const OWN: &[Definition] = &[
 /// is assumed to affect plans.
 const UNREAD_BY_PLANNING: &[&str] = &[
     "alluvium.ddl_max_pause",
+    "alluvium.forward",
+    "alluvium.forward_cost",
     "alluvium.online_ddl",
     "alluvium.online_ddl_min_rows",
+    "alluvium.replica_reads",
     "application_name",
     "client_min_messages",
     "deadlock_timeout",

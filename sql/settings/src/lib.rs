@@ -15,11 +15,13 @@ use alluvium_base::plan_options::{EngineUse, OperatorMethods, ScanMethods};
 
 mod accepted;
 pub mod assignment;
+pub mod budget;
 mod carried;
 pub mod definitions;
 mod entries;
 mod limited;
 mod logging;
+mod mirrored;
 mod numbers;
 mod postgres;
 mod saved;
@@ -45,6 +47,7 @@ pub use carried::{CarriedSetting, CarriedValue};
 pub use definitions::{AS_OF, CHECK_CONSTRAINTS, DDL_OWNER, DEFINITIONS};
 use hashbrown::HashMap;
 pub use logging::{LogSettings, LoginSteps, StatementClass};
+pub use mirrored::MirroredSettings;
 pub use saved::SavedSetting;
 pub use setting::{Context, Definition, Effect, Kind, Unit};
 use sources::Origins;
@@ -145,8 +148,14 @@ pub struct Typed {
     pub columnar: EngineUse,
     /// Whether other computes may run fragments of columnar queries.
     pub distributed: EngineUse,
+    /// Which queries a primary forwards to its read pool.
+    pub forward: EngineUse,
+    /// The estimated cost from which a query is forwarded.
+    pub forward_cost: u64,
     /// The LSN that a read replica must have applied before a transaction begins.
     pub read_after: Lsn,
+    /// Whether statements on a read replica see every commit that was acknowledged before them.
+    pub reads_current: bool,
     /// The past time at which transactions read, as it was written. `None` means the present.
     pub as_of: Option<Arc<str>>,
     /// The maximum age of the data that a read replica may show, or 0 for no limit.

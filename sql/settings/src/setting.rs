@@ -71,6 +71,8 @@ pub enum Context {
     Sighup,
     /// Superusers may choose the value with which a session begins.
     SuperuserBackend,
+    /// The setting is part of a budget. Only ALTER ROLE sets it, and a session merely shows it.
+    Role,
     /// Superusers only.
     Superuser,
     /// Any session.
@@ -84,7 +86,7 @@ impl Context {
             Context::Internal => "internal",
             Context::Postmaster => "postmaster",
             Context::SuperuserBackend => "superuser-backend",
-            Context::Sighup => "sighup",
+            Context::Sighup | Context::Role => "sighup",
             Context::Superuser => "superuser",
             Context::User => "user",
         }

@@ -63,7 +63,10 @@ pub fn defaults() -> Typed {
         operators: Default::default(),
         columnar: EngineUse::On,
         distributed: EngineUse::Off,
+        forward: EngineUse::Off,
+        forward_cost: 0,
         read_after: Lsn::ZERO,
+        reads_current: false,
         as_of: None,
         max_lag_ms: 0,
         synchronous_commit: true,
@@ -234,6 +237,7 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
             let value = (!text.is_empty()).then(|| std::sync::Arc::from(text));
             Box::new(move |typed| typed.as_of = value)
         }
+        "alluvium.replica_reads" => field(text == "current", |typed| &mut typed.reads_current),
         "alluvium.read_after" => {
             let value = text.parse().unwrap_or(Lsn::ZERO);
             Box::new(move |typed| typed.read_after = value)
@@ -246,17 +250,10 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
             let value = isolation(text);
             Box::new(move |typed| typed.default_isolation = value)
         }
-        "alluvium.columnar" | "alluvium.distributed" => {
-            let value = match text {
-                "off" => EngineUse::Off,
-                "force" => EngineUse::Force,
-                _ => EngineUse::On,
-            };
-            let is_columnar = name == "alluvium.columnar";
-            Box::new(move |typed| {
-                *if is_columnar { &mut typed.columnar } else { &mut typed.distributed } = value;
-            })
-        }
+        "alluvium.columnar" => field(engine_use(text), |typed| &mut typed.columnar),
+        "alluvium.distributed" => field(engine_use(text), |typed| &mut typed.distributed),
+        "alluvium.forward" => field(engine_use(text), |typed| &mut typed.forward),
+        "alluvium.forward_cost" => field(unsigned(), |typed| &mut typed.forward_cost),
         "enable_bitmapscan" => {
             let value = text == "on";
             Box::new(move |typed| typed.scans.bitmap = value)
@@ -318,6 +315,14 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
 
 fn field<T: 'static>(value: T, place: fn(&mut Typed) -> &mut T) -> Apply {
     Box::new(move |typed| *place(typed) = value)
+}
+
+fn engine_use(text: &str) -> EngineUse {
+    match text {
+        "off" => EngineUse::Off,
+        "force" => EngineUse::Force,
+        _ => EngineUse::On,
+    }
 }
 
 /// The isolation level of a checked setting.

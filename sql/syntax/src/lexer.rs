@@ -41,6 +41,12 @@ pub(crate) fn tokenize_with(mut lexer: Lexer<'_>) -> (Vec<Token>, Option<SqlErro
     }
 }
 
+/// Returns the keyword with which a text begins, after any comments.
+pub fn first_keyword(source: &str) -> Option<Kw> {
+    let mut lexer = Lexer::new(source, 0);
+    matches!(lexer.token(), Ok(Tk::Word)).then(|| Kw::of(&source[lexer.start..lexer.at]))?
+}
+
 /// The outcome of scanning a token. The error is the beginning of a message.
 type Scanned<T = Tk> = Result<T, &'static str>;
 

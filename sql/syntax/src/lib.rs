@@ -32,6 +32,7 @@ mod visit;
 
 pub use grammar::{parse, parse_dml, parse_expression, parse_plpgsql, parse_query, parse_type_name};
 pub use keyword::{Category, Kw};
+pub use lexer::first_keyword;
 pub use nonconforming::{with_doubled_backslashes, with_escape_strings};
 pub use parser::MAX_STATEMENT_BYTES;
 pub use print::{Print, Printer, Style};

@@ -78,6 +78,10 @@ def branches(browser):
     browser.click("Create branch", DIALOG)
     browser.wait_for("dialog .copyable", "alluvium.branch%3Dtrial")
     browser.click("Close", DIALOG)
+    browser.click("Limits", "//tr[contains(., 'trial')]")
+    browser.type("dialog [name=connections]", "20")
+    browser.click("Save limits", DIALOG)
+    browser.wait_for("main table", "20 connections")
     browser.click("Restore", "//tr[contains(., 'trial')]")
     browser.click("Show tables", DIALOG)
     browser.wait_for("dialog .preview", f'public."{MARKUP}"\t1\t1')
@@ -109,7 +113,7 @@ def long_names(browser):
 
 
 def other_pages(browser):
-    for page, text in [("Events", "branch.created"), ("Nodes", "Durable up to"), ("Storage", "Shards of"), ("Backups", "Archive lag"), ("Monitoring", "Hit rate by cache tier")]:
+    for page, text in [("Events", "branch.created"), ("Nodes", "Durable up to"), ("Storage", "Shards of"), ("Backups", "Archive lag"), ("Budgets", "CPU cores by budget"), ("Monitoring", "Hit rate by cache tier")]:
         browser.click(page)
         browser.wait_for("main", text)
 

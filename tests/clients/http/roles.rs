@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use super::client::{request, single};
 use super::websocket::log_in_and_run;
 use super::{APP, Client, SETUP, Server, ctl, secured, wait_for_sleepers};
-use crate::harness::cluster::query;
+use crate::harness::cluster::{metric, query};
 use crate::harness::tier::{TestLog, Tier};
 use crate::harness::wait_for;
 
@@ -29,6 +29,8 @@ fn dev_serves_its_branches_and_goes_on_after_a_restore() {
     assert_eq!(server.client().run(TRIAL, "INSERT INTO t VALUES (1)"), "ok");
     assert_eq!(log_in_and_run(&mut server.client().upgrade("/v2"), TRIAL, "SELECT count(*) FROM t"), "1");
     assert_eq!(server.client().run(&TRIAL.replace("app:right", "postgres"), "SELECT 1"), "400 28P01");
+    server.ctl("branch limit trial --connections 0");
+    wait_for("the branch's limit", || server.client().run(TRIAL, "SELECT 1").ends_with("53300"));
     let mut client = server.client();
     assert_eq!(client.run(APP, "SELECT count(*) FROM t"), "0");
 
@@ -63,6 +65,10 @@ async fn a_cluster_promotes_relays_and_wakes() {
     let main = compute("b");
     ctl("instance scale primary 2 --wait");
     wait_for("the standby", || answers(&main, "SELECT pg_is_in_recovery()", "t"));
+    let current = format!("{APP}?options=-calluvium.replica_reads%3Dcurrent");
+    assert_eq!(Client::connect(first.address("http")).run(APP, "INSERT INTO t VALUES (7)"), "ok");
+    assert_eq!(Client::connect(main.address("http")).run(&current, "SELECT n FROM t"), "7");
+    wait_for("the count of current reads", || metric(&main, "alluvium_replica_current_reads_total") > 0.0);
     first.stop();
     wait_for("the promotion", || answers(&main, "SELECT pg_is_in_recovery()", "f"));
 

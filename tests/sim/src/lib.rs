@@ -47,7 +47,10 @@ pub use scenarios::log_minority::{LogMinority, lose_a_log_node};
 pub use scenarios::outage::{Outage, away_for_an_hour};
 pub use scenarios::outage_reads::read_without_the_store;
 pub use scenarios::restore::{Restores, lose_and_restore};
-pub use scenarios::sql::{GatewayEvents, SchemaChangeEvents, SqlEvents, run_gateway, run_schema_changes, run_sql};
+pub use scenarios::sql::{
+    CurrentReadEvents, GatewayEvents, SchemaChangeEvents, SqlEvents, run_current_reads, run_gateway,
+    run_schema_changes, run_sql,
+};
 pub use scenarios::takeovers::{Takeovers, break_connections};
 pub use scenarios::zones::{ZonePauses, lose_a_zone};
 pub use simulation::run;

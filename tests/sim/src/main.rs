@@ -7,7 +7,7 @@ use std::io::Read;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use alluvium_sim::{GatewayEvents, Histories, Mixture, SchemaChangeEvents, SqlEvents, Vectors};
+use alluvium_sim::{CurrentReadEvents, GatewayEvents, Histories, Mixture, SchemaChangeEvents, SqlEvents, Vectors};
 use clap::Parser;
 
 /// So many seeds of `--histories`, `--sql`, `--gateway` or `--schema-changes` must meet every situation that they count.
@@ -93,6 +93,12 @@ struct Arguments {
     #[arg(conflicts_with_all = ["restore", "ageing", "histories", "vectors", "sql", "log_minority", "gateway"])]
     schema_changes: bool,
 
+    /// Every seed checks that replicas miss no acknowledged commit, with this `alluvium.replica_reads`. Seeds must fail with `any`.
+    #[arg(long, conflicts_with_all = ["outage", "outage_reads", "failover", "zones", "takeovers", "branch_computes"])]
+    #[arg(conflicts_with_all = ["restore", "ageing", "histories", "vectors", "sql", "log_minority", "gateway"])]
+    #[arg(conflicts_with = "schema_changes", value_parser = ["current", "any"])]
+    replica_reads: Option<String>,
+
     /// With that seed: what its processes log; twice: also what happens in the world.
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -136,6 +142,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         schema_changes,
         ..
     } = *arguments;
+    let replica_reads = arguments.replica_reads.clone();
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -158,6 +165,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         false if sql => format!("{:?}", alluvium_sim::run_sql(seed)),
         false if gateway => format!("{:?}", alluvium_sim::run_gateway(seed)),
         false if schema_changes => format!("{:?}", alluvium_sim::run_schema_changes(seed)),
+        false if let Some(setting) = &replica_reads => format!("{:?}", alluvium_sim::run_current_reads(seed, setting)),
         false if restore => format!("{:?}", alluvium_sim::lose_and_restore(seed)),
         false if let Some(days) = ageing => format!("{:?}", alluvium_sim::age(seed, days)),
         false => format!("{:?}", alluvium_sim::run(seed, mixture)),
@@ -194,6 +202,7 @@ impl Running {
             .args(arguments.sql.then_some("--sql"))
             .args(arguments.gateway.then_some("--gateway"))
             .args(arguments.schema_changes.then_some("--schema-changes"))
+            .args(arguments.replica_reads.as_ref().map(|setting| format!("--replica-reads={setting}")))
             .args(arguments.restore.then_some("--restore"))
             .args(arguments.ageing.map(|days| format!("--ageing={days}")))
             // The message says what is wrong; a seed that failed can be run again for more.
@@ -306,6 +315,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         Arguments { sql: true, .. } => SqlEvents::NAMES,
         Arguments { gateway: true, .. } => GatewayEvents::NAMES,
         Arguments { schema_changes: true, .. } => SchemaChangeEvents::NAMES,
+        Arguments { replica_reads: Some(_), .. } => CurrentReadEvents::NAMES,
         _ => &of_faults,
     };
     let mut totals = vec![0; names.len()];

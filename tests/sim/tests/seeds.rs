@@ -181,6 +181,17 @@ fn sessions_of_a_gateway_outlive_their_computes() {
     assert_eq!(run(), run());
 }
 
+/// The assertions are in `scenarios/sql/current_reads.rs`. The same seeds must fail without the wait.
+#[test]
+fn current_reads_miss_no_commit() {
+    let (holds, report, failures) = simulate(&["--replica-reads", "current", "--seeds", "8", "--jobs", "2"]);
+    let lacks = |event: &&str| report.contains(&format!(" 0 {event}"));
+    assert!(holds && !["promotions", "log_elections", "refusals"].iter().any(lacks), "{report}\n{failures}");
+    println!("{report}");
+    let (holds, _, failure) = simulate(&["--replica-reads", "any", "--seed", "1"]);
+    assert!(!holds && failure.contains("a stale read"), "{failure}");
+}
+
 /// The assertions are in `scenarios/sql/schema_changes`. Six seeds in a row have every kind of statement.
 #[test]
 fn schema_changes_keep_every_write() {

@@ -8,6 +8,7 @@
 //! With the forms of [`ONLINE_FORMS`], every table counts as large, so the script's schema changes run online.
 
 mod client;
+mod forwarded;
 mod moving;
 mod notation;
 mod rotation;

@@ -254,6 +254,7 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
         objects: Some(objects),
         secret,
         observatory: Observatory::new(),
+        budgets: Arc::default(),
     });
     let branches = BranchSettings {
         compute: compute_config.clone(),

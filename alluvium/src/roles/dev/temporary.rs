@@ -60,6 +60,8 @@ pub(super) fn run(mut arguments: DevArguments, blocking_threads: usize) -> Resul
         arguments.data_dir = directory.path().to_owned();
         arguments.front.initial_password_file = Some(password_file);
         arguments.require_password = true;
+        // Tests run on branches, and leave `main` idle.
+        arguments.front.branch_connections = Some(arguments.front.max_connections);
         // The future is only borrowed below, because dropping it would wait for the tiers to stop.
         let mut serving = Box::pin(super::serve(arguments, Some(&credentials)));
         tokio::select! {

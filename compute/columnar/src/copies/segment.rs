@@ -204,6 +204,7 @@ impl<'t> SegmentWriter<'t> {
         let (lower, upper) = range.clone();
         let mut cursor = self.statement.scan(self.table.tree, KeyRange { lower, upper }, Direction::Forward)?;
         while cursor.advance()? {
+            self.statement.interrupt().check()?;
             self.push(cursor.key(), cursor.value())?;
         }
         Ok(())

@@ -58,6 +58,8 @@ pub(crate) struct Workers {
     /// Bounds what the operators of all queries take together.
     memory: Arc<OperatorMemory>,
     admission: Admission,
+    /// The admission of the queries that a budget slows, behind which no other query may have to wait.
+    slowed_admission: Admission,
     /// The local disk space that the result of one subplan may take.
     disk_bytes: usize,
     pub(crate) partitions: usize,
@@ -76,6 +78,7 @@ impl Workers {
             environment,
             memory: limits.operator_memory.clone(),
             admission: Admission::new(partitions.max(2)),
+            slowed_admission: Admission::new(partitions.max(2)),
             disk_bytes: limits.disk_bytes,
             partitions,
             peers,
@@ -228,8 +231,9 @@ impl ColumnarPart {
         let (operators, outputs) = translated?;
         let operators = push_down(operators).and_then(with_yields).map_err(failed)?;
         let interrupt = context.statement.interrupt();
+        let admission = if interrupt.budget.is_slowed() { &workers.slowed_admission } else { &workers.admission };
         // The turn ends before rows go out: neither a slow client nor the statement's next part may wait with it.
-        let turn = workers.pool.wait(interrupt, workers.admission.turn())?;
+        let turn = workers.pool.wait(interrupt, admission.turn())?;
         let mut batches = Batches::start(operators.clone(), &translator, workers, context);
         let outputs = outputs.into_iter().zip(self.plan.columns.iter().map(|column| column.data_type)).collect();
         let limits = ResultLimits::new(&context.spill_space, workers.disk_bytes, is_limited);

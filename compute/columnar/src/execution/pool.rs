@@ -76,6 +76,8 @@ impl Pool {
     /// stand still while all of its threads are busy. Threads that a library starts for the future belong to this pool.
     pub(crate) fn wait<T>(&self, interrupt: &Interrupt, future: impl Future<Output = T>) -> Result<T> {
         let _runtime = self.0.enter();
+        // The future may be granted a permit for which other queries wait. A budget delays the tasks instead of this thread.
+        let _urgent = alluvium_base::supervision::urgent();
         let waker = blocking::waker();
         let mut future = std::pin::pin!(unconstrained(future));
         loop {

@@ -33,14 +33,20 @@ const BATCHES_AT_A_TIME: usize = 64;
 /// reason.
 pub(crate) async fn follow(engine: Arc<Engine>, log: Arc<dyn LogClient>, branch: BranchId, from: Lsn) -> SqlError {
     let mut decoder = BatchDecoder::new(from);
-    if let Some(standby) = &engine.standby {
-        standby.fed.fetch_max(from.0, Ordering::AcqRel);
-    }
+    let standby = engine.standby.as_ref().expect("only a replica follows");
+    standby.note_read(from);
+    let mut is_awaited = standby.current_reads.is_in_use.subscribe();
     loop {
-        match log.subscribe(branch, decoder.resume_lsn()).await {
-            Ok(mut chunks) => {
+        // A prompt stream costs a message for each group of commits, so it is used only while current reads wait for it.
+        let is_prompt = *is_awaited.borrow_and_update();
+        let resume_lsn = decoder.resume_lsn();
+        let subscribed =
+            if is_prompt { log.subscribe_promptly(branch, resume_lsn) } else { log.subscribe(branch, resume_lsn) };
+        match subscribed.await {
+            Ok(chunks) => {
+                let mut chunks = std::pin::pin!(chunks.take_until(is_awaited.changed()));
                 // What was fed of an unfinished batch comes again.
-                decoder = BatchDecoder::new(decoder.resume_lsn());
+                decoder = BatchDecoder::new(resume_lsn);
                 while let Some(chunk) = chunks.next().await {
                     let chunk = match chunk {
                         Ok(chunk) => chunk,
@@ -55,9 +61,7 @@ pub(crate) async fn follow(engine: Arc<Engine>, log: Arc<dyn LogClient>, branch:
                     if let Err(reason) = apply_ready(&engine, &mut decoder) {
                         return reason;
                     }
-                    if let Some(standby) = &engine.standby {
-                        standby.fed.fetch_max(decoder.fed_lsn().0, Ordering::AcqRel);
-                    }
+                    standby.note_read(decoder.fed_lsn());
                 }
             }
             Err(error) => {
@@ -66,7 +70,9 @@ pub(crate) async fn follow(engine: Arc<Engine>, log: Arc<dyn LogClient>, branch:
                 }
             }
         }
-        tokio::time::sleep(RETRY).await;
+        if is_prompt == *is_awaited.borrow() {
+            tokio::time::sleep(RETRY).await;
+        }
     }
 }
 

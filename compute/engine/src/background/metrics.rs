@@ -56,6 +56,7 @@ fn publish(engine: &Engine) {
     if let Some(standby) = &engine.standby {
         gauge!("alluvium_replica_lag_bytes").set(standby.lag.bytes(engine.positions.durable()) as f64);
         gauge!("alluvium_replica_lag_seconds").set(standby.lag.age().as_secs_f64());
+        standby.current_reads.publish();
     }
     let cache = &engine.cache;
     let reads = cache.counters.reads.get();

@@ -2,6 +2,7 @@
 
 pub(crate) mod follower;
 pub(crate) mod lag_watch;
+pub(crate) mod log_end;
 pub(crate) mod metrics;
 pub(crate) mod publisher;
 pub(crate) mod reclaimer;

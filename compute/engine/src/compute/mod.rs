@@ -8,7 +8,7 @@ mod tiers;
 mod torn_tail;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -27,6 +27,7 @@ use tokio::time::timeout;
 
 use crate::background::follower;
 use crate::background::lag_watch::Watch;
+use crate::background::log_end::{IsClosed, LogEnd};
 use crate::background::metrics::Metrics;
 use crate::background::publisher::Publisher;
 use crate::background::reclaimer::Reclaimer;
@@ -147,6 +148,8 @@ fn assemble_around(
         key_updates: KeyUpdates::new(),
         write_counts: Default::default(),
         write_gate: Default::default(),
+        size_limit: Default::default(),
+        history_start: AtomicU64::new(0),
         reclaim: Arc::new(ReclaimQueue::default()),
         next_owner: AtomicU64::new(1),
         page_read_queries: AtomicU64::new(0),
@@ -281,6 +284,7 @@ impl Compute {
         config: ComputeConfig,
         log: Arc<dyn LogClient>,
         pages: Arc<dyn PageClient>,
+        is_closed: IsClosed,
     ) -> Result<Arc<Self>, StartError> {
         let branch = config.branch;
         let status = log.status(branch).await?;
@@ -301,6 +305,7 @@ impl Compute {
         let mut standby = Standby::default();
         // The first region may be gone, and then no commit will tell how old the state is.
         if let Some(age) = log.backup_age(branch) {
+            standby.is_regional = true;
             standby.lag.set_backup_age(age);
             match pages.commit_at(branch, Moment::Lsn(begins_at)).await {
                 Ok(found) => standby.last_commit_us = found.at.map_or(0, |commit| commit.time_us).into(),
@@ -311,8 +316,13 @@ impl Compute {
         let eviction = Eviction::start(engine.cache.clone())?;
         let follower = engine.clone();
         let followed = log.clone();
+        let mut asking = tokio::task::JoinSet::new();
+        // UNSUPERVISED: the task asks the log for all statements, each of which can give up its own wait.
+        asking.spawn(LogEnd::new(engine.clone(), log.clone(), is_closed).run());
         // UNSUPERVISED: the task follows the log for the whole compute.
         let driver = tokio::spawn(async move {
+            // Current reads end with the replay.
+            let _asking = asking;
             let reason = follower::follow(follower.clone(), followed, branch, begins_at).await;
             tracing::error!(%reason, "this replica is shutting down");
             follower.shipper.fail(reason);
@@ -350,6 +360,17 @@ impl Compute {
     /// Whether commits are refused until the log has room again.
     pub fn log_is_full(&self) -> bool {
         self.engine.shipper.log_is_full()
+    }
+
+    /// Sets the size beyond which the pages in use must not grow. A transaction that would exceed it fails with 53100.
+    pub fn set_size_limit(&self, limit_bytes: Option<u64>) {
+        self.engine.size_limit.set(limit_bytes);
+    }
+
+    /// Keeps all later transactions from reading a state before `start`. Fails with 72000 on a replica that has not come so far.
+    pub fn hide_history_before(&self, start: Lsn) -> Result<()> {
+        self.engine.history_start.fetch_max(start.0, Ordering::AcqRel);
+        self.engine.check_history(self.engine.positions.durable())
     }
 
     /// Whether this is a read replica.

@@ -8,10 +8,10 @@ use std::time::Duration;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::store::{
-    AdvisoryKey, CacheStatus, CatalogDelta, CatalogVersions, ChangeFeed, ChangeTracking, ChangedKeys, Durability,
-    FoundReceipts, ImmediateRows, Interrupt, LockStatus, LogLimit, OmittedIndex, OnlineDdl, Receipts, ReplayStatus,
-    ReplicaStatus, ReplicationStatus, RowLocker, SessionLocks, Store, Transaction, TransactionOptions, TreeStatus,
-    WaitPolicy,
+    AdvisoryKey, AwaitedLock, CacheStatus, CatalogDelta, CatalogVersions, ChangeFeed, ChangeTracking, ChangedKeys,
+    Durability, FoundReceipts, ImmediateRows, Interrupt, LockStatus, LogLimit, OmittedIndex, OnlineDdl, Receipts,
+    ReplayStatus, ReplicaStatus, ReplicationStatus, RowLocker, SessionLocks, Store, Transaction, TransactionOptions,
+    TreeStatus, WaitPolicy,
 };
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
@@ -204,6 +204,10 @@ impl SessionLocks for Compute {
         locks
     }
 
+    fn awaited_locks(&self) -> Vec<AwaitedLock> {
+        self.engine.locks.awaited()
+    }
+
     fn row_lockers(&self, tree: TreeId, key: &[u8], reader: &Interrupt) -> Result<Vec<RowLocker>> {
         let lockers = self.engine.locks.row_lockers(LockName::row(tree, key))?;
         // On a primary, a holder may be missing because it has committed.
@@ -221,6 +225,20 @@ impl ReplicationStatus for Compute {
 
     fn lag(&self) -> Duration {
         self.engine.standby.as_ref().map_or(Duration::ZERO, |standby| standby.lag.age())
+    }
+
+    fn wait_current(&self, limit: Duration) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
+        let engine = self.engine.clone();
+        Box::pin(async move {
+            match &engine.standby {
+                Some(standby) => standby.wait_current(limit).await,
+                None => Ok(()),
+            }
+        })
+    }
+
+    fn block_until_current(&self, limit: Duration) -> Result<()> {
+        block_on(&self.engine.runtime, self.wait_current(limit))?
     }
 
     fn replay_status(&self) -> Option<ReplayStatus> {

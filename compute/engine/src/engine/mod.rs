@@ -3,6 +3,7 @@
 mod commit_pauses;
 mod omitted_indexes;
 mod reclaim_queue;
+pub(crate) mod size_limit;
 mod write_counts;
 pub(crate) mod write_gate;
 
@@ -19,6 +20,7 @@ use tokio::runtime::Handle;
 use self::commit_pauses::CommitPauses;
 use self::omitted_indexes::OmittedIndexes;
 pub(crate) use self::reclaim_queue::ReclaimQueue;
+use self::size_limit::SizeLimit;
 use self::write_counts::WriteCounts;
 use self::write_gate::WriteGate;
 use crate::backpressure::Backpressure;
@@ -62,6 +64,9 @@ pub(crate) struct Engine {
     pub(crate) key_updates: KeyUpdates,
     pub(crate) write_counts: WriteCounts,
     pub(crate) write_gate: WriteGate,
+    pub(crate) size_limit: SizeLimit,
+    /// The oldest LSN that a transaction may read.
+    pub(crate) history_start: AtomicU64,
     pub(crate) spilling: Arc<Spilling>,
     pub(crate) temporary: TemporaryStore,
     pub(crate) reclaim: Arc<ReclaimQueue>,
@@ -77,6 +82,19 @@ impl Engine {
             0 => OwnerId::without_session(self.next_owner.fetch_add(1, Ordering::Relaxed)),
             process => OwnerId::of_process(process),
         }
+    }
+
+    /// Fails with 72000 if the state at `lsn` is [hidden](crate::Compute::hide_history_before).
+    pub(crate) fn check_history(&self, lsn: Lsn) -> Result<()> {
+        let start = self.history_start();
+        if lsn < start {
+            return Err(SqlError::new(SqlState::new("72000"), format!("the history of this branch begins at {start}")));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn history_start(&self) -> Lsn {
+        Lsn(self.history_start.load(Ordering::Acquire))
     }
 
     /// Waits for durability from synchronous code, until interrupted.

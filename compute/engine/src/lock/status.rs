@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{LockStatus, RowLocker};
+use alluvium_base::store::{AwaitedLock, LockStatus, RowLocker};
 
 use super::LockName;
 use super::table::{Lock, LockTable, Waiter};
@@ -29,6 +29,21 @@ impl LockTable {
         let mut found = Vec::new();
         shown.iter().for_each(|(name, lock)| add(*name, lock, &mut found));
         found
+    }
+
+    /// Returns the locks for which sessions wait. Only one shard is locked at a time.
+    pub(crate) fn awaited(&self) -> Vec<AwaitedLock> {
+        let mut names: Vec<LockName> = self.waits.lock().values().map(|(name, _)| *name).collect();
+        names.sort_unstable();
+        names.dedup();
+        let describe = |name: LockName| {
+            let shard = self.shard(name).lock();
+            let lock = shard.get(&name)?;
+            let holders = lock.holders.iter().filter_map(|(owner, _)| owner.process()).collect();
+            let waiters = lock.queue.as_ref()?.iter().filter_map(|waiter| waiter.owner.process()).collect();
+            Some(AwaitedLock { holders, waiters })
+        };
+        names.into_iter().filter_map(describe).collect()
     }
 
     /// Returns the holders of a row's lock, each once.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use alluvium_base::error::Result;
 use alluvium_base::interrupt::Wait;
 use alluvium_base::store::TableLockMode;
-use alluvium_base::supervision::check_interrupt;
+use alluvium_base::supervision::{check_interrupt, urgent};
 use parking_lot::{Condvar, Mutex};
 
 use crate::blocking::{INTERRUPT_POLL, blocking, waiting};
@@ -42,6 +42,7 @@ impl WriterPauses {
 
     /// Runs `work` while new writers of some tables are paused. The tables ascend.
     pub(crate) fn while_paused<T>(&self, tables: &[u64], includes_readers: bool, work: impl FnOnce() -> T) -> T {
+        let _urgent = urgent();
         let pause = WriterPause(self, Arc::new(PausedSet { tables: tables.into(), includes_readers }));
         let mut paused = self.paused.lock();
         paused.push(pause.1.clone());

@@ -356,6 +356,17 @@ impl Sequencer {
         copies: &mut [CopiedPage],
         change: impl FnOnce(&mut BatchWriter<'_>) -> Result<(), SequencerError>,
     ) -> Result<Lsn, SequencerError> {
+        // A log in the same process caches the buffer, which must not count for the session's budget of memory.
+        alluvium_base::supervision::unsupervised(|| self.run_batch(inner, commit, copies, change))
+    }
+
+    fn run_batch(
+        &self,
+        inner: &mut Inner,
+        commit: Option<&Commit>,
+        copies: &mut [CopiedPage],
+        change: impl FnOnce(&mut BatchWriter<'_>) -> Result<(), SequencerError>,
+    ) -> Result<Lsn, SequencerError> {
         let _stop_on_panic = StopOnPanic::new(&self.shipper);
         assert!(!inner.applying, "a batch begins although the previous one is half applied");
         assert!(inner.changes.is_empty(), "{} pages of the previous batch have no LSN", inner.changes.len());

@@ -358,7 +358,7 @@ impl Sequencer {
         self.unshipped_bytes.store(0, Ordering::Relaxed);
         drop(self.waiting.lock());
         self.shipped.notify_all();
-        let bytes = group_bytes(buffer, &mut inner.spare);
+        let bytes = alluvium_base::supervision::unsupervised(|| group_bytes(buffer, &mut inner.spare));
         let (versions_made, _) = self.cache.versions_made();
         Some(Group { start_lsn, end_lsn, bytes, cuts, versions_made })
     }

@@ -23,9 +23,15 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub use self::sql_store::{committed_rows, empty_store, store_on, store_without_provoked_misses};
+use crate::background::log_end::IsClosed;
 use crate::compute::Compute;
 use crate::sequencer::{Commit, CommitTree};
 use crate::writes::{TreeWrites, Write, Writes};
+
+/// Returns the check for a replica of a branch that is never restored or deleted.
+pub fn always_open() -> IsClosed {
+    Box::new(|| Box::pin(async { Ok(false) }))
+}
 
 /// One branch's log.
 #[derive(Default)]

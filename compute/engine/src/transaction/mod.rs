@@ -16,6 +16,7 @@ mod locks;
 mod own_trees;
 mod read;
 mod sink;
+mod size_limit;
 mod state;
 mod statements;
 #[cfg(test)]

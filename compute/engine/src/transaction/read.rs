@@ -38,6 +38,8 @@ pub(super) fn seek_in_memory(
 ) {
     // The guards of the pages nest in this one, which saves a memory barrier for each.
     let _guard = reclamation::pin();
+    // No frame can be reused while the guard lasts, so a poll in `found` must not sleep.
+    let _urgent = alluvium_base::supervision::urgent();
     // After an error the remaining keys are read one by one. That read fetches a missing page, and reports a damaged one.
     _ = btree::seek_many(&GuardedReader::new(cache, at), tree, keys, &mut |position, value| {
         let goes_on = match value {

@@ -7,8 +7,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use alluvium_base::budget::Need;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::Interrupt;
+use alluvium_base::supervision::wait_interrupt;
 use alluvium_storage::btree::TreeError;
 use alluvium_storage::bulk::BulkSink;
 use alluvium_storage::record::{Record, RedoOp};
@@ -164,7 +166,7 @@ pub(super) fn keep_pace(engine: &Engine, lsn: Lsn) -> Result<()> {
         engine.block_durable(Lsn(lsn.0 - limit / 2))?;
     }
     engine.backpressure.pay()?;
-    Ok(())
+    wait_interrupt().map_or(Ok(()), |interrupt| interrupt.await_budget(Need::Log))
 }
 
 /// Waits like [`keep_pace`], for work that gives way to the commits of others.
@@ -181,6 +183,10 @@ impl BulkSink for PageSink {
         let run = match self.runs.last().filter(|run| self.used < run.pages) {
             Some(run) => *run,
             None => {
+                // A sink without a tree belongs to a commit, which is checked as a whole.
+                if self.owner.is_some() {
+                    super::size_limit::admit_load(&self.engine).map_err(LoadError::Sql)?;
+                }
                 let run = self.engine.sequencer.take_run(self.next_run_pages).map_err(LoadError::Sql)?;
                 if let Some((transaction, tree)) = &self.owner {
                     transaction.add_run(*tree, run);

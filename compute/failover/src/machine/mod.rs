@@ -253,7 +253,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         if !follows {
             return Ok(Compute::start(config, log, pages).await?);
         }
-        let replica = Compute::follow(config.clone(), log.clone(), pages.clone()).await?;
+        let replica = Compute::follow(config.clone(), log.clone(), pages.clone(), branch.closure_check()).await?;
         tokio::select! {
             biased;
             initialized = self.initialized(&replica) => initialized.map(|()| replica.clone()),
@@ -307,7 +307,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
     /// Opens the front end of a compute and publishes both.
     fn open(&self, compute: Arc<Compute>, role: &Role, branch: &Branch) -> Result<Serving<H::FrontEnd>, NodeError> {
         let ComputeNode { host, clients, config, served, .. } = self.node;
-        let front_end = host.open(&compute, branch.id, &branch.name).map_err(NodeError::Host)?;
+        let front_end = host.open(&compute, branch).map_err(NodeError::Host)?;
         let mut tasks = JoinSet::new();
         if config.owns_process {
             let clients = crate::Clients { log: branch.log.clone(), ..clients.clone() };

@@ -11,15 +11,17 @@ use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::config::WallClock;
 use alluvium_pageserver::{PageServer, PageServerConfig};
+use alluvium_storage::Lsn;
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
-use alluvium_storage::{BranchId, Lsn};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::{Clients, ComputeNode, FrontEnd, Host, HostError, NodeConfig, NodeError, RoleSource, Served, Sessions};
+use crate::{
+    Branch, Clients, ComputeNode, FrontEnd, Host, HostError, NodeConfig, NodeError, RoleSource, Served, Sessions,
+};
 
 /// Limit of every wait.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -67,7 +69,7 @@ impl Host for TestHost {
         Ok(self.is_initialized.load(Ordering::Acquire))
     }
 
-    fn open(&self, compute: &Arc<Compute>, _: BranchId, _: &str) -> Result<TestHost, HostError> {
+    fn open(&self, compute: &Arc<Compute>, _: &Branch) -> Result<TestHost, HostError> {
         self.calls.lock().push(if compute.is_replica() { Call::OpenReplica } else { Call::OpenPrimary });
         self.is_initialized.fetch_or(!compute.is_replica(), Ordering::AcqRel);
         Ok(self.clone())

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_wire::gateway::acceptor::{Acceptor, AcceptorConfig, Request};
+use alluvium_wire::gateway::acceptor::{Acceptor, AcceptorConfig, DEFAULT_BRANCH, Request};
 use alluvium_wire::gateway::fatal;
 use alluvium_wire::{Opened, Openings};
 use futures::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -34,19 +34,27 @@ pub struct Gateway {
     acceptor: Acceptor,
     openings: Openings,
     slots: Semaphore,
+    /// The part of `slots` for branches other than `main`. A parked session has no slot of a compute, so only this limit binds it.
+    branch_slots: Semaphore,
     cancels: Semaphore,
     is_stopping: watch::Sender<bool>,
 }
 
 impl Gateway {
-    /// Creates a gateway that knows no compute yet.
-    pub fn new(sessions: Arc<Sessions>, ports: AcceptorConfig, max_connections: u32) -> Arc<Gateway> {
+    /// Creates a gateway that knows no compute yet. Branches other than `main` may use `branch_connections` of its connections.
+    pub fn new(
+        sessions: Arc<Sessions>,
+        ports: AcceptorConfig,
+        max_connections: u32,
+        branch_connections: u32,
+    ) -> Arc<Gateway> {
         Arc::new(Gateway {
             sessions,
             routes: Arc::default(),
             acceptor: Acceptor::new(ports),
             openings: Openings::default(),
             slots: Semaphore::new(max_connections as usize),
+            branch_slots: Semaphore::new(branch_connections as usize),
             cancels: Semaphore::new(MAX_CANCELS),
             is_stopping: watch::Sender::new(false),
         })
@@ -136,7 +144,7 @@ impl Gateway {
                 self.while_opening(&opened, || stream.shutdown()).await.unwrap_or(Ok(()))
             }
             Request::Session { client, instance, input } => {
-                let Ok(_slot) = self.slots.try_acquire() else {
+                let Some(_slots) = self.take_slots(&client.branch) else {
                     let error = SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already");
                     let refuse = || async move {
                         stream.write_all(&fatal(&error)).await?;
@@ -154,6 +162,11 @@ impl Gateway {
                 Ok(())
             }
         }
+    }
+
+    fn take_slots(&self, branch: &str) -> Option<(SemaphorePermit<'_>, Option<SemaphorePermit<'_>>)> {
+        let of_branches = if branch == DEFAULT_BRANCH { None } else { Some(self.branch_slots.try_acquire().ok()?) };
+        Some((self.slots.try_acquire().ok()?, of_branches))
     }
 
     /// Runs a step of an unauthenticated connection, unless a newer connection displaces it or the gateway stops. The step is

@@ -18,6 +18,7 @@ use std::net::IpAddr;
 
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::scram::is_md5_hash;
+use alluvium_session::Server;
 use alluvium_types::functions::system::access::Encryption;
 use bytes::BytesMut;
 pub(crate) use clear_passwords::ClearPasswords;
@@ -87,6 +88,15 @@ impl Demand {
             Proof::ClearPassword { .. } => Method::Password,
         };
         method.name()
+    }
+
+    /// Describes what a client must prove now. A session may resume as long as this description stays the same.
+    pub(crate) fn credential(&self, server: &Server, user: &str) -> Result<String, SqlError> {
+        let verifier = match self.proof {
+            Proof::Nothing | Proof::Certificate => None,
+            Proof::Scram | Proof::Md5 | Proof::ClearPassword { .. } => server.verifier(user)?,
+        };
+        Ok(format!("{} {} {}", self.method(), self.has_foreign_certificate, verifier.unwrap_or_default()))
     }
 
     /// The value of `system_user` for a client that has met the requirements.
@@ -159,20 +169,13 @@ impl Front {
         Ok(Demand { proof, has_foreign_certificate, needs_certificate, address, is_unrestricted: false })
     }
 
-    /// Describes what a client must prove now. A session may resume as long as this description stays the same.
-    pub(crate) fn credential(&self, user: &str, demand: &Demand) -> Result<String, SqlError> {
-        let verifier = match demand.proof {
-            Proof::Nothing | Proof::Certificate => None,
-            Proof::Scram | Proof::Md5 | Proof::ClearPassword { .. } => self.server.verifier(user)?,
-        };
-        Ok(format!("{} {} {}", demand.method(), demand.has_foreign_certificate, verifier.unwrap_or_default()))
-    }
-
-    /// Authenticates the client. A role that is unknown, or has no usable password, fails like a wrong password.
+    /// Authenticates the client against the roles of `server`. A role that is unknown, or has no usable password, fails like
+    /// a wrong password.
     pub(crate) async fn authenticate(
         &self,
         stream: &mut Stream,
         input: &mut BytesMut,
+        server: &Server,
         user: &str,
         demand: &Demand,
     ) -> Result<(), OpeningError> {
@@ -184,7 +187,7 @@ impl Front {
             };
         }
         let refuses_md5 = demand.proof == Proof::ClearPassword { accepts_md5: false };
-        let stored = self.server.verifier(user)?.filter(|stored| !(refuses_md5 && is_md5_hash(stored)));
+        let stored = server.verifier(user)?.filter(|stored| !(refuses_md5 && is_md5_hash(stored)));
         let challenge = passwords::Challenge { user, stored: stored.as_deref(), secret: &(self.config.secret)() };
         let confirmation = match demand.proof {
             Proof::Nothing | Proof::Certificate => unreachable!("these need no password"),

@@ -10,7 +10,8 @@ use crate::rows::Rows;
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     pub(super) async fn call_function(&mut self, call: FunctionCall<'_>) -> Result<(), End> {
-        self.forget_late_cancel();
+        // The session may wait before it knows the function's name.
+        self.begin_activity("");
         let timer = self.statement_timer();
         let called = self
             .run_with_notices(SchedulingClass::Normal, |session, output| {

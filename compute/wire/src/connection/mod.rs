@@ -11,6 +11,7 @@
 mod attached;
 mod commit;
 mod copy;
+mod current_reads;
 mod dependencies;
 mod execute;
 mod failure;
@@ -27,6 +28,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_base::budget::Event;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Interrupt, InterruptReason};
 use alluvium_monitoring::activity::ActivityState;
@@ -322,6 +324,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Waits for bytes, a timeout, or the end of the session.
     async fn read_some(&mut self) -> Result<(), End> {
+        self.session.context().forget_catch_up();
         let (limit_ms, too_long) = self.idle_limit();
         let idle = async {
             match limit_ms {
@@ -433,6 +436,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Frontend::Parse { statement, query, parameter_types } => {
                 self.begin_activity(query);
                 self.session.begin_request(Request::Parse(query));
+                self.catch_up(Request::Parse(query)).await?;
                 let query = &*self.session.conforming(query);
                 let session = &mut self.session;
                 let look_up = || session.prepare_known(statement, query, &parameter_types);
@@ -453,6 +457,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     self.begin_activity(text);
                     self.statement_timer()
                 });
+                if locking.is_some() {
+                    self.catch_up(Request::Bind(statement)).await?;
+                }
                 let class = SchedulingClass::of(Session::is_quick_to_bind(&parameters));
                 let session = &mut self.session;
                 let bind = || session.bind(portal, statement, &parameter_formats, &parameters, &result_formats);
@@ -505,6 +512,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         if self.is_replication && Box::pin(self.replication_command(text)).await? {
             return Ok(());
         }
+        if let Err(error) = self.catch_up(Request::Query(text)).await {
+            return self.after_statement(Err(error)).await;
+        }
         let text = &*self.session.conforming(text);
         // Its locks may have to be waited for.
         let timer = self.statement_timer();
@@ -550,6 +560,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Runs what is left of the script; it pauses when a COPY FROM STDIN begins.
     async fn run_script(&mut self) -> Result<(), End> {
         while let Some(statement) = self.script.pop_front() {
+            self.hooks.interrupt.budget.note(Event::StatementBegins);
             let done = self.run_scripted(Some(statement)).await;
             if !matches!(done, Ok(true)) || self.script.is_empty() {
                 return self.after_statement(done).await;
@@ -579,6 +590,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let timer = self.statement_timer();
         if self.is_output_full() {
             self.flush_rows().await?;
+        }
+        if let Some(statement) = &statement {
+            self.catch_up(Request::Query(&statement.text)).await?;
         }
         if self.script.is_empty() {
             self.expect_commit(|| LastCommit::Statement, true);
@@ -662,6 +676,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Ends the current request, and appends pending notices, changed settings and ReadyForQuery.
     fn ready(&mut self) {
+        self.hooks.interrupt.budget.note(Event::RequestEnds);
+        self.session.context().forget_catch_up();
         self.session.end_request();
         self.tell_notices();
         let context = self.session.context();

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use alluvium_base::budget::Event;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_decoding::protocol::{ReceiverFrame, SenderFrame};
 use alluvium_replication::{ReplicationReply, Sender};
@@ -157,6 +158,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     sender.produce(limits::OUTPUT_FLUSH_BYTES, &mut |frame| copy_data(output, frame))
                 })
                 .await?;
+            // For the budget, each piece of the stream is a request of its own.
+            self.hooks.interrupt.budget.note(Event::RequestEnds);
             stream.caught_up = is_caught_up.then(Instant::now);
             self.tell_notices();
         }

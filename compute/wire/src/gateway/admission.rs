@@ -286,7 +286,8 @@ impl<'a> Visit<'a> {
         let mut sealer = Sealer::new(key, &entries);
         Report::Attached(Attachment { id, epoch: store.writer_epoch(), branch: store.branch() }).encode(out);
         sealer.report(&[(HEAD_KEY.to_vec(), Some(head.encode()))], out);
-        let registration = front.attachments.register(id, head.session, context.interrupt.clone());
+        let registration =
+            front.attachments.register(id, head.session, self.client.branch.clone(), context.interrupt.clone());
         let handle = registration.handle.clone();
         (Attached { handle, sealer, resume, park_after: self.config.park_after, hosted }, registration)
     }

@@ -38,6 +38,8 @@ pub(crate) enum Standing {
 pub(crate) struct Handle {
     pub id: u64,
     pub session: u64,
+    /// The name of the session's branch.
+    pub branch: String,
     pub standing: Mutex<Standing>,
     interrupt: Arc<Interrupt>,
     /// The strongest [`Leave`] so far, or zero.
@@ -98,12 +100,12 @@ impl Drop for Registration<'_> {
 }
 
 impl Attachments {
-    pub fn register(&self, id: u64, session: u64, interrupt: Arc<Interrupt>) -> Registration<'_> {
+    pub fn register(&self, id: u64, session: u64, branch: String, interrupt: Arc<Interrupt>) -> Registration<'_> {
         let (sender, ended) = watch::channel(());
         let standing = Mutex::new(Standing::Busy);
         let leave = AtomicU8::new(0);
         let is_terminated = AtomicBool::new(false);
-        let handle = Arc::new(Handle { id, session, standing, interrupt, leave, is_terminated, ended });
+        let handle = Arc::new(Handle { id, session, branch, standing, interrupt, leave, is_terminated, ended });
         self.handles.lock().insert(id, handle.clone());
         Registration { attachments: self, handle, _ended: sender }
     }
@@ -131,17 +133,18 @@ impl Attachments {
         processes
     }
 
-    /// Asks one session for its slot, and waits briefly for its end. Returns false if no session can be parked.
-    pub async fn vacate(&self) -> bool {
-        let Some(handle) = self.ask_one() else { return false };
+    /// Asks one of the sessions that are meant for its slot, and waits briefly for its end. Returns false if none can be parked.
+    pub async fn vacate(&self, is_meant: &(dyn Fn(&Handle) -> bool + Sync)) -> bool {
+        let Some(handle) = self.ask_one(is_meant) else { return false };
         // After a timeout, the caller finds no slot and asks again.
         let _ = tokio::time::timeout(VACATE_PATIENCE, handle.ended()).await;
         true
     }
 
-    fn ask_one(&self) -> Option<Arc<Handle>> {
+    fn ask_one(&self, is_meant: &dyn Fn(&Handle) -> bool) -> Option<Arc<Handle>> {
         let handles = self.handles.lock();
-        let standings = handles.values().map(|handle| (handle, *handle.standing.lock()));
+        let standings =
+            handles.values().filter(|handle| is_meant(handle)).map(|handle| (handle, *handle.standing.lock()));
         let movable = standings.filter(|(_, standing)| *standing != Standing::Pinned);
         let (handle, _) = movable.min_by_key(|(handle, standing)| (handle.is_asked(Leave::ForSlot), *standing))?;
         handle.ask(Leave::ForSlot);

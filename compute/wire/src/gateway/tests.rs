@@ -74,7 +74,7 @@ fn only_the_latest_terminated_sessions_are_remembered() {
     let attachments = Attachments::default();
     let limit = MAX_TERMINATED as u64;
     for session in 0..10 * limit {
-        attachments.register(session, session, Default::default()).handle.forbid_resume();
+        attachments.register(session, session, String::new(), Default::default()).handle.forbid_resume();
     }
     assert!(!attachments.was_terminated(9 * limit - 1) && attachments.was_terminated(9 * limit));
 }

@@ -3,6 +3,7 @@
 import { call, context, link, post, remove } from "../api.js";
 import { showConnection } from "../connect.js";
 import { bytes, dateTime, duration, shortName, word } from "../format.js";
+import { changeLimits, limitSummary } from "./limits.js";
 import { preview } from "./preview.js";
 import { action, ask, badge, card, field, fill, h, refill, select, table } from "../widgets.js";
 
@@ -112,9 +113,10 @@ export function branches() {
   const known = { branches: [], restorePoints: [] };
   const [list, points, trash] = [h("div"), h("div"), h("div")];
   const columns = [
-    ["Branch", branch => h("div.tree", { style: { paddingLeft: `${Math.min(8, Math.max(0, branch.depth - 1)) * 18}px` } },
+    ["Branch", branch => [h("div.tree", { style: { paddingLeft: `${Math.min(8, Math.max(0, branch.depth - 1)) * 18}px` } },
       branch.depth > 0 && h("i"), h("a", { href: link("overview", { branch: shortName(branch) }) }, shortName(branch)),
-      shortName(branch) === "main" && badge("plain", "default"), branch.protected && badge("plain", "protected"), branch.state !== "READY" && badge("warn", word(branch.state)))],
+      shortName(branch) === "main" && badge("plain", "default"), branch.protected && badge("plain", "protected"), branch.masked && badge("plain", "masked"),
+      branch.state !== "READY" && badge("warn", word(branch.state))), limitSummary(branch)]],
     ["Created", branch => [h("div", h("time", dateTime(branch.createTime))), branch.lsn && h("small", `from ${reached(branch)}`)]],
     ["Restore window", restoreWindow],
     ["Expires", branch => h("time", dateTime(branch.expireTime) || "never")],
@@ -122,6 +124,7 @@ export function branches() {
       const name = shortName(branch);
       return branch.state === "READY" && h("div.actions",
         h("button", { onclick: () => showConnection(name) }, "Connect"),
+        name !== "main" && action("Limits", () => changeLimits(branch)),
         !branch.protected && action("Restore", () => restore(known, name)),
         name !== "main" && !branch.protected && deletion(`Delete branch ${name}?`, "Its sessions are ended. It can be brought back until it is purged.", path(name), name));
     }],

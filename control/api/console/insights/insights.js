@@ -6,7 +6,7 @@ import { bytes, count, dateTime, decimal, duration, percent } from "../format.js
 import { badge, bar, card, fill, h, refill, select, table, tile } from "../widgets.js";
 
 /** The colours that the chart of the load has. */
-const WAIT_COLORS = { CPU: "#14a88b", Lock: "#e5604d", PageRead: "#4c8dee", Log: "#e9a23b", Backpressure: "#a472e6", Client: "#d96aa7", Sleep: "#8b95a3" };
+const WAIT_COLORS = { CPU: "#14a88b", Lock: "#e5604d", PageRead: "#4c8dee", Log: "#e9a23b", Backpressure: "#a472e6", Client: "#d96aa7", Sleep: "#8b95a3", Budget: "#a8763e", ReadPool: "#3fb8d4" };
 
 /** A choice between the computes of the branch, and the parameters that it stands for. */
 function nodeChoice() {

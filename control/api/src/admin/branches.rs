@@ -8,6 +8,7 @@ use alluvium_cluster::branches::deleted::Kind;
 use alluvium_cluster::health::actor;
 use alluvium_cluster::{BranchStatus, Expiry, NodeState, Source};
 use alluvium_pageserver::cluster::branches::BranchPoint;
+use alluvium_pageserver::cluster::terms::{ResourceLimits, Terms};
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -140,6 +141,24 @@ pub(super) fn expiry(expire_time: Option<&str>, ttl: Option<&str>) -> Result<Exp
     }
 }
 
+/// The checked fields of a request to create a branch.
+pub(crate) struct Creation {
+    pub(crate) source: Source,
+    pub(crate) expiry: Expiry,
+    pub(crate) limits: ResourceLimits,
+}
+
+impl Creation {
+    pub(crate) fn of(given: &Branch) -> Result<Creation, ErrorBody> {
+        let point = point(given.lsn.as_deref(), given.time.as_deref())?;
+        Ok(Creation {
+            expiry: expiry(given.expire_time.as_deref(), given.ttl.as_deref())?,
+            source: source(given.parent.clone(), MAIN, point, given.restore_point.clone())?,
+            limits: given.limits.unwrap_or_default().checked()?,
+        })
+    }
+}
+
 impl Admin {
     async fn client_address(&self) -> Option<String> {
         if self.write_address.is_some() {
@@ -227,10 +246,13 @@ pub(super) async fn create_branch(
     let query = Query::parse_immediate(query.as_deref(), &["branchId"])?;
     let name = query.branch_id.ok_or_else(|| ErrorBody::invalid("branchId is missing"))?;
     let given: Branch = body(&bytes)?;
-    let point = point(given.lsn.as_deref(), given.time.as_deref())?;
-    let expires = admin.storage.time_of(expiry(given.expire_time.as_deref(), given.ttl.as_deref())?).await?;
-    let source = source(given.parent, MAIN, point, given.restore_point)?;
-    admin.answer_branch(&admin.storage.create(&name, &source, expires).await?).await
+    if given.masked {
+        return Err(ErrorBody::invalid("a masked branch is created by branches:createMasked"));
+    }
+    let Creation { source, expiry, limits } = Creation::of(&given)?;
+    let expires = admin.storage.time_of(expiry).await?;
+    let terms = Terms { limits, ..Terms::default() };
+    admin.answer_branch(&admin.storage.create_with(&name, &source, expires, terms).await?).await
 }
 
 /// Sets the time at which a branch is deleted. Without `expireTime` and `ttl`, it never expires.
@@ -247,7 +269,8 @@ pub(super) async fn update_branch(
     admin.check(&headers, Scope::Operate, &cluster)?;
     Query::parse_immediate(query.as_deref(), &[])?;
     let given: Branch = body(&bytes)?;
-    if [&given.parent, &given.lsn, &given.time, &given.restore_point].iter().any(|field| field.is_some()) {
+    let origin = [&given.parent, &given.lsn, &given.time, &given.restore_point];
+    if origin.iter().any(|field| field.is_some()) || given.limits.is_some() {
         return Err(ErrorBody::invalid("only expireTime and ttl can be changed"));
     }
     let expires = admin.storage.time_of(expiry(given.expire_time.as_deref(), given.ttl.as_deref())?).await?;

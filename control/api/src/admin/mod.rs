@@ -9,6 +9,7 @@ mod backups;
 mod branches;
 mod deleted;
 mod error;
+mod limits;
 mod memory;
 mod openapi;
 mod processes;
@@ -42,9 +43,11 @@ pub use backup_resources::{
 pub use backups::{
     Archive, ArchivedBranch, BackupRetentionRequest, DisasterRecovery, DisasterRecoveryRequest, RecoveredBranch,
 };
+pub(crate) use branches::Creation;
 pub use branches::{RestoreRequest, Restored, branch_option, percent_encoded};
 pub use deleted::{DeletedResource, DeletedResources, UndeleteRequest, Undeleted};
 pub use error::{ErrorAnswer, ErrorBody};
+pub use limits::BranchLimits;
 pub use memory::{CacheNode, CacheNodes, Resize};
 pub(crate) use openapi::Failures;
 pub use openapi::{Branches, Clusters, Instances, document};
@@ -107,6 +110,7 @@ pub fn router(admin: Admin) -> Router {
                 .post(branches::restore_branch),
         )
         .route("/v1/clusters/{cluster}/branches/{branch}/commits/{time}", get(branches::get_commit))
+        .route("/v1/clusters/{cluster}/branches/{branch}/limits", put(limits::set_limits))
         .route("/v1/clusters/{cluster}/branches/{branch}/retention", put(retention::set_retention))
         .route(
             "/v1/clusters/{cluster}/branches/{branch}/protection",

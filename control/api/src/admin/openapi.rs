@@ -92,6 +92,7 @@ impl Modify for Bearer {
         super::branches::restore_branch,
         super::restart::restart_branch,
         super::branches::delete_branch,
+        super::limits::set_limits,
         super::branches::protect_branch,
         super::branches::unprotect_branch,
         super::deleted::list_deleted,

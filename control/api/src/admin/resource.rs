@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::error::ErrorBody;
+use super::limits::BranchLimits;
 
 /// A cluster: one log service, its page servers, and the computes that use them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -118,6 +119,12 @@ pub struct Branch {
     pub former_name: Option<String>,
     /// Output. Whether the branch is protected against deletion, expiry and restore in place.
     pub protected: bool,
+    /// Output. Whether the branch or an ancestor was made by `branches:createMasked`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub masked: bool,
+    /// The limits; absent if all have their defaults.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limits: Option<BranchLimits>,
     /// Output. A URI for libpq and other drivers, without the password. Absent while no address is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connection_string: Option<String>,
@@ -140,6 +147,8 @@ impl Branch {
             commit_time: found.commit_us.map(time),
             expire_time: found.expires.map(|at| time(at.to_unix_us())),
             protected: found.is_protected,
+            masked: found.kind.is_masked(),
+            limits: BranchLimits::of(found.limits),
             retention: found.retention.map(Retention::of),
             create_time: if found.created_us == 0 { String::new() } else { time(found.created_us) },
             state: if found.deleting { "DELETING" } else { "READY" }.to_owned(),

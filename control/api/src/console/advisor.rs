@@ -5,6 +5,7 @@
 //! A temporary branch is deleted by a task of its own, whatever becomes of the request. It also has an expiry time, which that task
 //! renews: if the process ends, the next one deletes the branch.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use alluvium_cluster::branches::deleted::Kind;
 use alluvium_cluster::health::actor;
 use alluvium_cluster::{BranchStatus, Refusal, RefusalKind, Source};
 use alluvium_pageserver::cluster::branches::BranchPoint;
+use alluvium_pageserver::cluster::terms::BranchKind;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -29,7 +31,7 @@ use crate::admin::{ErrorBody, Failures, Scope, json};
 /// The name prefix of a temporary branch. The time of the request follows it, in microseconds since 1970.
 pub const TRIAL_PREFIX: &str = "alluvium-verify-";
 /// The time after which a temporary branch expires. The expiry is postponed at intervals of `RENEW_EVERY`.
-const LEASE_US: u64 = 60_000_000;
+pub(super) const LEASE_US: u64 = 60_000_000;
 const RENEW_EVERY: Duration = Duration::from_secs(10);
 /// The maximum total size of the workloads of all processes. They are sent in one request.
 const MAX_WORKLOAD_BYTES: usize = 1 << 20;
@@ -252,17 +254,19 @@ impl Console {
     ) -> Result<IndexVerification, ErrorBody> {
         let expires = self.storage.end_of(Duration::from_micros(LEASE_US)).await?;
         self.storage.create(trial, &Source::Branch(branch, BranchPoint::Now), Some(expires)).await?;
-        let renewing = async {
-            loop {
-                tokio::time::sleep(RENEW_EVERY).await;
-                // A failure is tried again. If the branch expires meanwhile, the verification fails.
-                _ = self.renew_trial(trial).await;
-            }
-        };
         tokio::select! {
             verified = self.ask_advisor(trial, asked) => verified,
             () = caller.closed() => Err(unavailable("the caller has gone".to_owned())),
-            never = renewing => never,
+            never = self.keep_trial(trial) => match never {},
+        }
+    }
+
+    /// Keeps a temporary branch from expiring.
+    pub(super) async fn keep_trial(&self, trial: &str) -> Infallible {
+        loop {
+            tokio::time::sleep(RENEW_EVERY).await;
+            // A failure is tried again. If the branch expires meanwhile, the work on it fails.
+            _ = self.renew_trial(trial).await;
         }
     }
 
@@ -280,9 +284,8 @@ impl Console {
             branches.iter().filter(|branch| branch.expires.is_none() && !branch.is_protected && !branch.deleting)
         {
             let asked_us = branch.name.strip_prefix(TRIAL_PREFIX).and_then(|time| time.parse::<u64>().ok());
-            if asked_us.is_some_and(|asked_us| asked_us.abs_diff(branch.created_us) < LEASE_US)
-                && self.renew_trial(&branch.name).await.is_err()
-            {
+            let is_trial = asked_us.is_some_and(|asked_us| asked_us.abs_diff(branch.created_us) < LEASE_US);
+            if (is_trial || branch.kind == BranchKind::Staging) && self.renew_trial(&branch.name).await.is_err() {
                 return false;
             }
         }

@@ -19,10 +19,10 @@ use crate::admin::{ErrorBody, Failures, Scope, json};
 const POINTS: u64 = 120;
 /// The number of statements that get their own series.
 const TOP_STATEMENTS: usize = 6;
-/// Colours that are distinct on a light and on a dark background. The last is for "other".
-const COLORS: [u32; 7] = [0x14a88b, 0xe5604d, 0x4c8dee, 0xe9a23b, 0xa472e6, 0xd96aa7, 0x8b95a3];
-const WAITS: [&str; 7] = ["CPU", "Lock", "PageRead", "Log", "Backpressure", "Client", "Sleep"];
-const NAMES: [&str; 15] = [
+/// Colours that are distinct on a light and on a dark background. The seventh is for "other".
+const COLORS: [u32; 9] = [0x14a88b, 0xe5604d, 0x4c8dee, 0xe9a23b, 0xa472e6, 0xd96aa7, 0x8b95a3, 0xa8763e, 0x3fb8d4];
+const WAITS: [&str; 9] = ["CPU", "Lock", "PageRead", "Log", "Backpressure", "Client", "Sleep", "Budget", "ReadPool"];
+const NAMES: [&str; 17] = [
     "load",
     "statements",
     "transactions",
@@ -38,6 +38,8 @@ const NAMES: [&str; 15] = [
     "addresses",
     "cpu",
     "memory",
+    "budgetCpu",
+    "budgetWaits",
 ];
 
 /// Charts for one time range.
@@ -96,11 +98,18 @@ fn by_statement(steps: &Steps<'_>, intervals: &[&Interval]) -> Vec<Series> {
 }
 
 fn by_share(steps: &Steps<'_>, intervals: &[&Interval], dimension: Dimension) -> Vec<Series> {
+    by_share_of(steps, intervals, dimension, None)
+}
+
+/// The time of each name with one wait event, or with all.
+fn by_share_of(steps: &Steps<'_>, intervals: &[&Interval], dimension: Dimension, wait: Option<&str>) -> Vec<Series> {
     let top: Vec<_> =
         shares(intervals, dimension).into_iter().filter_map(|one| one.name).take(TOP_STATEMENTS).collect();
     let series = |name: &str, rank: Option<usize>| {
         let counts = |share: &&Share| {
-            share.dimension == dimension && top.iter().position(|name| share.name.as_deref() == Some(name)) == rank
+            share.dimension == dimension
+                && wait.is_none_or(|wait| &*share.wait == wait)
+                && top.iter().position(|name| share.name.as_deref() == Some(name)) == rank
         };
         let seconds = |interval: &Interval| interval.shares.iter().filter(counts).map(|share| share.seconds).sum();
         steps.rate(name, rank.unwrap_or(TOP_STATEMENTS), seconds)
@@ -196,6 +205,13 @@ fn chart(name: &str, steps: &Steps<'_>, intervals: &[&Interval], parameters: &Pa
             let used = by_node(steps, intervals, |interval| Some(interval.memory_bytes? as f64));
             ("Memory in use", Unit::Bytes, false, used)
         }
+        "budgetCpu" => {
+            ("CPU cores by budget", Unit::Count, true, by_share_of(steps, intervals, Dimension::Budget, Some("CPU")))
+        }
+        "budgetWaits" => {
+            let waiting = by_share_of(steps, intervals, Dimension::Budget, Some("Budget"));
+            ("Waiting sessions by budget", Unit::Count, true, waiting)
+        }
         "statementTime" | "statementCalls" => {
             let Some((database, statement)) = parameters.text("database").zip(parameters.text("statement")) else {
                 return Err(invalid(format!("the chart {name} needs the parameters database and statement")));
@@ -217,7 +233,7 @@ fn chart(name: &str, steps: &Steps<'_>, intervals: &[&Interval], parameters: &Pa
 /// Returns the metrics history of a branch as time series, and optionally as SVG drawings.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/charts",
     params(("cluster" = String, Path), ("branch" = String, Path),
-        ("charts" = Option<String>, Query, description = "Comma-separated names: load, statements, transactions, latency, sessions, log, lag, hitRate, pageReads, workingSet, roles, applications, addresses, cpu, memory; by default all of these. statementTime and statementCalls show one statement"),
+        ("charts" = Option<String>, Query, description = "Comma-separated names: load, statements, transactions, latency, sessions, log, lag, hitRate, pageReads, workingSet, roles, applications, addresses, cpu, memory, budgetCpu, budgetWaits; by default all of these. statementTime and statementCalls show one statement"),
         ("database" = Option<String>, Query, description = "The database of that statement"),
         ("statement" = Option<String>, Query, description = "That statement, as the insights give it"),
         ("seconds" = Option<u32>, Query, description = "The time range in seconds, 60 to 2592000; by default 3600"),

@@ -6,6 +6,7 @@
 
 pub mod advisor;
 mod assets;
+mod budgets;
 mod charts;
 mod damage;
 mod drawing;
@@ -15,6 +16,7 @@ mod history;
 mod insights;
 mod keys;
 mod log;
+mod masking;
 mod node;
 mod parameters;
 mod replication;
@@ -47,6 +49,7 @@ use utoipa::OpenApi;
 use crate::admin::{Access, Admin, ErrorBody, Scope, as_caller, in_json};
 
 pub(crate) use assets::router as assets;
+pub use budgets::Budget;
 pub use charts::Charts;
 pub use damage::{Damage, Repair};
 pub use drawing::{Chart, Series, Unit};
@@ -56,6 +59,7 @@ pub use history::{Dimension, History, INTERVAL_SECONDS, Interval, Load, Share, S
 pub use insights::plans::{MAX_PLANS, Plan, Plans};
 pub use insights::{CacheTier, Insights, LoadShare, StatementInsight};
 pub use log::{LogNode, LogService, NewLogNode};
+pub use masking::MaskRequest;
 pub use node::Question;
 pub use replication::{Flow, FlowKind, Flows};
 pub use schema::Login;
@@ -167,12 +171,14 @@ impl Console {
             .route("/v1/clusters/{cluster}/log/nodes/{node}", put(log::add_log_node).delete(log::remove_log_node))
             .route("/v1/clusters/{cluster}/shards", get(shards::list_shards))
             .route("/v1/clusters/{cluster}/compactors", get(shards::list_compactors))
+            .route("/v1/clusters/{cluster}/branches:createMasked", post(masking::create_masked_branch))
             .route(&branch("shards:split"), post(shards::split_shards))
             .route(&branch("shards:move"), post(shards::move_shard))
             .route(&branch("shards:scrub"), post(shards::scrub_shards))
             .route(&branch("sessions"), get(sessions::list_sessions))
             .route(&branch("sessions:cancel"), post(sessions::cancel_statement))
             .route(&branch("sessions:terminate"), post(sessions::terminate_session))
+            .route(&branch("budgets"), get(budgets::list_budgets))
             .route(&branch("replication"), get(replication::list_flows))
             .route(&branch("tables"), get(schema::tables::list_tables))
             .route(&branch("roles"), get(schema::roles::list_roles))
@@ -274,10 +280,12 @@ pub fn time_text(time_us: u64) -> String {
     shards::move_shard,
     shards::scrub_shards,
     shards::list_compactors,
+    masking::create_masked_branch,
     sql::get_endpoints,
     sessions::list_sessions,
     sessions::cancel_statement,
     sessions::terminate_session,
+    budgets::list_budgets,
     replication::list_flows,
     schema::tables::list_tables,
     schema::roles::list_roles,

@@ -27,6 +27,8 @@ const MAX_HISTORY_PAGES: usize = 64;
 pub enum Question {
     /// Answered with [`super::Sessions`], empty if the branch is not served there.
     Sessions { branch: String },
+    /// Answered with the [`super::Budget`]s of the computes of the branch there.
+    Budgets { branch: String },
     /// Cancels a statement or ends a session. Answered with whether the session was found.
     Signal { branch: String, session: Signal, terminate: bool },
     /// Answered with [`super::Tables`], or null if the branch is not served there.

@@ -30,7 +30,7 @@ pub struct Session {
     pub client: String,
     /// The state, as in `pg_stat_activity`.
     pub state: String,
-    /// The wait event of an active session: `CPU`, `Lock`, `PageRead`, `Log`, `Backpressure`, `Client` or `Sleep`.
+    /// The wait event of an active session: `CPU`, `Lock`, `PageRead`, `Log`, `Backpressure`, `Client`, `Sleep`, `Budget` or `ReadPool`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait: Option<String>,
     /// The PIDs of the sessions that block this one.

@@ -12,7 +12,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout};
 use tokio_postgres::config::SslMode;
 use tokio_postgres::error::{ErrorPosition, SqlState};
-use tokio_postgres::{AsyncMessage, Client, Config, NoTls, SimpleQueryMessage};
+use tokio_postgres::tls::NoTlsStream;
+use tokio_postgres::{AsyncMessage, Client, Config, Connection, NoTls, SimpleQueryMessage};
 use utoipa::ToSchema;
 
 use super::Backend;
@@ -188,13 +189,46 @@ struct Limits {
     max_bytes: usize,
 }
 
-async fn session(
+/// SQL whose results are not needed.
+pub(super) struct Step<'a> {
+    pub(super) sql: &'a str,
+    /// The words that complete the sentence "The error occurred while …".
+    pub(super) purpose: &'a str,
+}
+
+/// Runs steps in one session with the login of `request`, without a time limit, until one of them fails.
+pub(super) async fn run_steps(
     backend: &dyn Backend,
     target: &SqlTarget,
     request: &SqlRequest,
-    limits: Limits,
-    answer: &mut SqlAnswer,
+    steps: &[Step<'_>],
 ) -> Result<(), SqlFailure> {
+    let (client, mut connection) = log_in(backend, target, request).await?;
+    let running = async move {
+        for Step { sql, purpose } in steps {
+            if let Err(error) = client.batch_execute(sql).await {
+                let mut failure = failure_of(&error, 0);
+                let line_of =
+                    |position: u32| 1 + sql.chars().take(position as usize - 1).filter(|one| *one == '\n').count();
+                let place = failure.position.map(|position| format!(", at line {}", line_of(position)));
+                failure.details.push(format!("The error occurred while {purpose}{}.", place.unwrap_or_default()));
+                return Err(failure);
+            }
+        }
+        Ok(())
+    };
+    // Notices may quote values, so they are dropped. A broken connection fails the running step.
+    let receiving = async move {
+        while let Some(Ok(_)) = std::future::poll_fn(|context| connection.poll_message(context)).await {}
+    };
+    tokio::join!(running, receiving).0
+}
+
+async fn log_in(
+    backend: &dyn Backend,
+    target: &SqlTarget,
+    request: &SqlRequest,
+) -> Result<(Client, Connection<Box<dyn SqlStream>, NoTlsStream>), SqlFailure> {
     let mut config = Config::new();
     config.user(&request.user).dbname(request.database.as_deref().unwrap_or("postgres"));
     // The backend has negotiated TLS already.
@@ -218,8 +252,17 @@ async fn session(
         })
     };
     let late = |_| failure("08001", "the database does not answer".to_owned());
-    let (client, mut connection) = timeout(LOGIN_TIMEOUT, login).await.map_err(late)??;
+    timeout(LOGIN_TIMEOUT, login).await.map_err(late)?
+}
 
+async fn session(
+    backend: &dyn Backend,
+    target: &SqlTarget,
+    request: &SqlRequest,
+    limits: Limits,
+    answer: &mut SqlAnswer,
+) -> Result<(), SqlFailure> {
+    let (client, mut connection) = log_in(backend, target, request).await?;
     let notices = Mutex::new(Vec::new());
     let fatal = Mutex::new(None);
     let begun = Instant::now();

@@ -4,6 +4,7 @@ pub mod deleted;
 pub(crate) mod expiry;
 pub(crate) mod in_doubt;
 pub(crate) mod leases;
+mod limits;
 pub mod policy;
 pub mod replication_slots;
 pub(crate) mod restore;

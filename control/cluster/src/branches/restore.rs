@@ -8,9 +8,10 @@
 //! and may have cleared the expiry of the branch that was to be restored. A restore that undoes another one makes no new branch for the name
 //! (`undo.rs`).
 
-use alluvium_pageserver::cluster::branches::refuse_protected;
+use alluvium_pageserver::cluster::branches::{refuse_other_kind, refuse_protected};
 use alluvium_pageserver::cluster::directory::{DirectoryError, Snapshot};
 use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_pageserver::cluster::terms::Terms;
 use alluvium_storage::{Epoch, Lsn};
 use tokio::time::{sleep, timeout};
 
@@ -43,7 +44,7 @@ impl Storage {
         let returning = self.returning(&found, old, source).await?;
         let new = match returning {
             Some(saved) => self.step_aside(saved, &saved_as).await?,
-            None => self.make(&saved_as, source).await?,
+            None => self.make(&saved_as, source, Terms::default()).await?,
         };
         let give_up = async |error: Refusal| match returning {
             // A branch that has returned is older than this restore, and must stay.
@@ -110,6 +111,8 @@ impl Storage {
         new: &BranchRecord,
         is_returning: bool,
     ) -> Result<(bool, Epoch), Refusal> {
+        // The swap checks this too, but by then `old` has lost its expiry time.
+        refuse_other_kind(old, new)?;
         // A read replica begins where page servers are, which must be in the new branch's own stream.
         let branch_lsn = new.parent.map_or(Lsn::ZERO, |(_, lsn)| lsn);
         if !self.wait_until_served(new.branch, branch_lsn).await {

@@ -14,6 +14,7 @@
 use alluvium_pageserver::cluster::branches::BranchPoint;
 use alluvium_pageserver::cluster::directory::Snapshot;
 use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_pageserver::cluster::terms::Terms;
 use alluvium_storage::BranchId;
 
 use crate::metadata::{change, decode};
@@ -55,7 +56,8 @@ impl Storage {
         self.free_name(&self.directory.load().await?, name).await?;
         let expiry = self.expiries().await?.get(&saved.branch).copied();
         let renamed = self.branches.rename(saved, name).await?;
-        let copy = match self.make(&saved.name, &Source::Branch(saved.branch.to_string(), BranchPoint::Now)).await {
+        let source = Source::Branch(saved.branch.to_string(), BranchPoint::Now);
+        let copy = match self.make(&saved.name, &source, Terms { limits: saved.limits, ..Terms::default() }).await {
             Ok(copy) => copy,
             Err(error) => {
                 if let Err(error) = self.branches.rename(&renamed, &saved.name).await {

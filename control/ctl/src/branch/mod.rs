@@ -1,12 +1,16 @@
 //! `alluvium ctl branch`: creates, lists, restores and deletes branches.
 
 mod deleted;
+mod limits;
+mod masking;
 pub mod restore_point;
 pub mod retention;
 
 use std::time::Duration;
 
-use alluvium_control::admin::{Branch, Branches, Lease, Leases, RestoreRequest, Restored, percent_encoded};
+use alluvium_control::admin::{
+    Branch, BranchLimits, Branches, Lease, Leases, RestoreRequest, Restored, percent_encoded,
+};
 use alluvium_control::console::{FlowKind, Flows};
 use alluvium_process::{CommandError, Context, size};
 use alluvium_storage::Lsn;
@@ -15,6 +19,8 @@ use clap::{Args, Subcommand};
 use jiff::Timestamp;
 
 use self::deleted::{DeleteArguments, DeletedCommand};
+use self::limits::LimitArguments;
+use self::masking::MaskArguments;
 use self::retention::{Limits, RetentionArguments};
 use crate::api::{Api, Empty, short_name, short_time};
 use crate::output::{Consent, cell, row, table};
@@ -85,6 +91,10 @@ pub enum BranchCommand {
         /// Delete the branch after this time, such as 12h.
         #[arg(long, value_parser = size::parse_duration)]
         expires_in: Option<Duration>,
+        #[command(flatten)]
+        masking: Box<MaskArguments>,
+        #[command(flatten)]
+        limits: Box<LimitArguments>,
     },
     /// Lists the branches, and the earliest time to which each can be restored.
     List,
@@ -118,6 +128,16 @@ pub enum BranchCommand {
         /// Time from now, such as 12h. Without it, the branch never expires.
         #[arg(value_parser = size::parse_duration)]
         time: Option<Duration>,
+    },
+    /// Changes the given limits of a branch, and shows all of them.
+    Limit {
+        /// Branch name or number.
+        name: String,
+        #[command(flatten)]
+        limits: LimitArguments,
+        /// Give the other limits their defaults.
+        #[arg(long)]
+        reset: bool,
     },
     /// Sets how much history a branch keeps, like `alluvium ctl retention --branch`. Without options, the retention of the database
     /// applies again.
@@ -195,25 +215,38 @@ async fn warn_of_flows(api: &Api, name: &str, is_undoing: bool) {
     eprintln!("Replication slots, subscriptions and jobs stop until this restore is undone{listed}.");
 }
 
+async fn create(name: &str, body: &Branch, masking: MaskArguments, api: &Api) -> Result<Branch, CommandError> {
+    let id = percent_encoded(name);
+    if let Some(request) = masking.request(body)? {
+        let made: Branch = api.scan(&format!("branches:createMasked?branchId={id}"), &request).await?;
+        eprintln!(
+            "branch {name} is number {}; it is masked, and accepts only the passwords of its script",
+            made.number
+        );
+        // That response has no connection string.
+        return api.get(&path(&made.number.to_string())).await;
+    }
+    let made: Branch = api.call(Method::POST, &format!("branches?branchId={id}"), body).await?;
+    eprintln!("branch {name} is number {}, from {} at {}", made.number, cell(&made.parent), reached(&made));
+    Ok(made)
+}
+
 /// Runs a subcommand of `alluvium ctl branch`. Only a connection string or a list goes to standard output, so that
 /// scripts can use it.
 pub async fn run(command: BranchCommand, api: &Api) -> Result<(), CommandError> {
     let lease_path = |of: &OfBranch, name: &str| of.path(&format!("/leases/{}", percent_encoded(name)));
     match command {
-        BranchCommand::Create { name, parent, point, restore_point, expires_in } => {
+        BranchCommand::Create { name, parent, point, restore_point, expires_in, masking, limits } => {
             let body = Branch {
                 parent,
                 lsn: point.lsn(),
                 time: point.time()?,
                 restore_point,
                 ttl: ttl(expires_in),
+                limits: Some(limits.applied_to(BranchLimits::default())).filter(|all| *all != BranchLimits::default()),
                 ..Branch::default()
             };
-            let made: Branch =
-                api.call(Method::POST, &format!("branches?branchId={}", percent_encoded(&name)), &body).await?;
-            let number = made.number;
-            let parent = cell(&made.parent);
-            eprintln!("branch {name} is number {number}, from {parent} at {}", reached(&made));
+            let made = create(&name, &body, *masking, api).await?;
             api.output.show(&made, |made| match made.connection_string.as_deref() {
                 Some(uri) => println!("{uri}"),
                 None => eprintln!("main has no primary instance: open the branch with `alluvium compute --branch`"),
@@ -253,6 +286,7 @@ pub async fn run(command: BranchCommand, api: &Api) -> Result<(), CommandError> 
             }
             api.output.finish(&changed);
         }
+        BranchCommand::Limit { name, limits, reset } => return limits::run(&name, &limits, reset, api).await,
         BranchCommand::Retention { name, limits, consent } => {
             return retention::run(RetentionArguments::of_branch(name, limits, consent), api).await;
         }
@@ -295,7 +329,8 @@ fn print_branches(found: &Branches) {
         };
         let created = short_time(&branch.create_time);
         let from = short_time(&branch.earliest_restore_time);
-        row![branch.number, short_name(&branch.name), branch.parent, branch.lsn, created, from, end]
+        let parent = branch.parent.as_deref().or(branch.masked.then_some("(masked)"));
+        row![branch.number, short_name(&branch.name), parent, branch.lsn, created, from, end]
     };
     let headings = ["number", "name", "parent", "at", "created", "restorable from", "expires"];
     table(&headings, found.branches.iter().map(row));

@@ -105,7 +105,7 @@ impl LoginArguments {
     }
 }
 
-fn read_password(file: Option<&Path>) -> Result<Option<String>, CommandError> {
+pub(crate) fn read_password(file: Option<&Path>) -> Result<Option<String>, CommandError> {
     let text = file.map(alluvium_process::tokens::read).transpose()?;
     Ok(text.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()))
 }

@@ -16,6 +16,7 @@ use crate::cluster::record::{
     BranchRecord, LeaseRecord, Placement, RecordError, ServerRecord, Trashed, ZoneRecord, decode_names, decode_number,
     encode_names, encode_number,
 };
+use crate::cluster::terms::{BranchKind, ResourceLimits};
 use crate::compaction::Retention;
 use crate::shard::usage::ShardUsage;
 
@@ -78,6 +79,20 @@ fn records_of_all_versions() {
     let trashed = Some(Trashed { since: WallTime::from_unix_us(1_700_000_200_000_000), name: "trial".to_owned() });
     let deleted = BranchRecord { trashed, is_protected: true, ..third.clone() };
     check("branch_3_deleted", &deleted, &deleted.encode(), BranchRecord::decode);
+    let limits = ResourceLimits {
+        connections: Some(0),
+        cpu_weight: Some(2),
+        size_bytes: Some(3),
+        active: None,
+        memory_bytes: Some(5),
+        time_ms: Some(6),
+        log_bytes_per_second: Some(7),
+    };
+    let kind = BranchKind::Masked { history_start: Lsn(123_000), since_us: 8 };
+    let masked = BranchRecord { kind, limits, ..third.clone() };
+    check("branch_3_masked", &masked, &masked.encode(), BranchRecord::decode);
+    let staging = BranchRecord { kind: BranchKind::Staging, ..deleted };
+    assert_eq!(BranchRecord::decode(&staging.encode()), Ok(staging));
     let retired = BranchRecord { hidden: true, retired: true, spliced: true, deleting: true, ..third };
     assert_eq!(BranchRecord::decode(&retired.encode()), Ok(retired));
 

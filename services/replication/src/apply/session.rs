@@ -70,6 +70,7 @@ impl WorkerSession {
             session.context().settings().set(alluvium_settings::CHECK_CONSTRAINTS, "off", Scope::Startup)?;
         }
         session.context().settings_changed();
+        session.context().enter_budget(alluvium_session::Workload::Continuous)?;
         server.activity.enter(session.context().activity.clone(), owner, database)?;
         let monitor = ReplicationService::of(server).monitors.of(subscription.oid);
         let mut worker = Self {

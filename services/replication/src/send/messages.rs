@@ -1,5 +1,6 @@
 //! `pg_logical_emit_message`: messages to the consumers of the change feed.
 
+use alluvium_base::budget::Need;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::NewChange;
 use alluvium_catalog::changes::{MessageSizes, encode_message};
@@ -38,6 +39,7 @@ pub(crate) fn emit_message(
     let message_bytes = MessageSizes::of_message(&bytes);
     let change = NewChange { database: context.database, xid: 0, descriptions: &[], bytes: &bytes, message_bytes };
     if !is_transactional {
+        context.interrupt.await_budget(Need::Log)?;
         // After a failover, an undurable position would belong to another change.
         let position = store.change_feed().append(change)?;
         return store.block_until_durable(position).map(|()| Datum::PgLsn(position.0));

@@ -19,7 +19,9 @@ mod tests;
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 
+use crate::budget::Need;
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::{Interrupt, InterruptReason};
 use crate::stack::STACK_BYTES;
@@ -70,6 +72,11 @@ impl Supervisor {
         Self(Arc::default())
     }
 
+    /// Creates a supervisor for a session that has no connection, and runs on a thread of its own.
+    pub fn of(session: Arc<Interrupt>) -> Self {
+        Self(session)
+    }
+
     /// The interrupt that the work polls.
     pub fn interrupt(&self) -> &Arc<Interrupt> {
         &self.0
@@ -107,7 +114,17 @@ impl Supervisor {
         let supervisor = self.clone();
         async move {
             let mut task = pin!(task);
-            std::future::poll_fn(|context| supervisor.run(|| task.as_mut().poll(context))).await
+            let interrupt = supervisor.interrupt();
+            std::future::poll_fn(|context| {
+                // A thread of the pool must not sleep for one session. An interrupted task runs, and meets the error at its next poll.
+                if interrupt.has_deferrable_tasks()
+                    && interrupt.poll_admission(Need::Task, context.waker()).is_pending()
+                {
+                    return Poll::Pending;
+                }
+                supervisor.run(|| task.as_mut().poll(context))
+            })
+            .await
         }
     }
 }

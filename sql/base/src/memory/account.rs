@@ -118,11 +118,18 @@ impl Account {
     }
 
     /// Adds memory to an open account, in whole granules of 64 KiB. Returns true if the memory limit should be checked.
-    pub fn charge(&self, bytes: usize) -> bool {
+    /// `has_budget` says that the session has a limit besides that of the server.
+    pub fn charge(&self, bytes: usize, has_budget: bool) -> bool {
         TOTAL.fetch_add(bytes >> GRANULE_BITS, Relaxed);
         self.largest_bytes.fetch_max(bytes, Relaxed);
         self.key().slot().fetch_add((bytes >> GRANULE_BITS) as u64, Relaxed);
-        super::is_beyond_guarantee() && self.unexamined_bytes.fetch_add(bytes, Relaxed) + bytes >= LARGE_BYTES
+        (has_budget || super::is_beyond_guarantee())
+            && self.unexamined_bytes.fetch_add(bytes, Relaxed) + bytes >= LARGE_BYTES
+    }
+
+    /// Makes the next charge ask for a check, however small it is.
+    pub fn examine_at_next_charge(&self) {
+        self.unexamined_bytes.fetch_max(LARGE_BYTES, Relaxed);
     }
 
     /// Subtracts memory that [`Account::charge`] has added to the account.

@@ -149,6 +149,9 @@ fn reserve_large(bytes: usize) -> Result<Reserved> {
     {
         return Err(out_of_memory());
     }
+    if supervision::with_current(|interrupt| interrupt.budget.refuses_memory(bytes)) == Some(true) {
+        return Err(crate::budget::out_of_memory());
+    }
     RESERVED_BYTES.fetch_add(bytes, Relaxed);
     let reserved = Reserved(bytes);
     match supervision::with_current(|interrupt| is_refused(&interrupt.account, bytes, 0)) {

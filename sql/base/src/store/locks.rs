@@ -69,8 +69,19 @@ pub trait SessionLocks {
     /// `reader` is the session whose client gets the list, if there is one. A lock may be missing because its holder has committed, so
     /// that session's later snapshots include all commits so far.
     fn locks(&self, reader: Option<&Interrupt>) -> Vec<LockStatus>;
+    /// Returns the locks for which sessions wait. The time is linear in their holders and waiters.
+    fn awaited_locks(&self) -> Vec<AwaitedLock>;
     /// Returns the holders of a row's lock, including those whose locks are on disk. `reader` is as for [`SessionLocks::locks`].
     fn row_lockers(&self, tree: TreeId, key: &[u8], reader: &Interrupt) -> Result<Vec<RowLocker>>;
+}
+
+/// A lock that has waiters. Sessions are given by their process numbers.
+#[derive(Clone, Debug)]
+pub struct AwaitedLock {
+    /// The sessions that hold the lock in any mode.
+    pub holders: Vec<u32>,
+    /// The sessions that wait for it.
+    pub waiters: Vec<u32>,
 }
 
 /// Postgres' eight table lock modes, weakest first.

@@ -66,7 +66,8 @@ pub use self::durability::Durability;
 pub use self::immediate_rows::ImmediateRows;
 pub use self::key_batch::KeyBatch;
 pub use self::locks::{
-    AdvisoryKey, LockStatus, LockStep, LockTarget, ObjectLocks, Patience, SessionLocks, TableLockMode, WaitPolicy,
+    AdvisoryKey, AwaitedLock, LockStatus, LockStep, LockTarget, ObjectLocks, Patience, SessionLocks, TableLockMode,
+    WaitPolicy,
 };
 pub use self::lookups::{Answer, Answers, Lookups};
 pub use self::online_ddl::{OmittedIndex, OnlineDdl};

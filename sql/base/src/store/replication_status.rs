@@ -1,5 +1,6 @@
 //! [`ReplicationStatus`]: the progress of replicas and of other followers of the log.
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use alluvium_storage::Lsn;
@@ -12,6 +13,11 @@ pub trait ReplicationStatus {
     fn is_standby(&self) -> bool;
     /// Returns an upper bound on the age of the data that a read replica shows. Returns zero on a primary.
     fn lag(&self) -> Duration;
+    /// Resolves when new snapshots include every synchronous commit that was acknowledged before the call, which is at once on a
+    /// primary. Fails with 55000 if that is not certain within `limit`, and with 0A000 on a regional standby.
+    fn wait_current(&self, limit: Duration) -> Pin<Box<dyn Future<Output = Result<()>> + Send>>;
+    /// Like [`ReplicationStatus::wait_current`], for synchronous code. An interrupt ends the wait.
+    fn block_until_current(&self, limit: Duration) -> Result<()>;
     /// The progress of a read replica; `None` on a primary.
     fn replay_status(&self) -> Option<ReplayStatus>;
     /// The read replicas of a primary.

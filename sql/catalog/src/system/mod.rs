@@ -45,6 +45,7 @@ pub(super) use routines::{
     builtin_operator, extension_function, function_argument_types, functions_with_extensions, signatures_of,
 };
 pub(super) use rows::text_array_or_null;
+pub use statistics::budgets::ListBudgets;
 pub use statistics::plans::PlanPeriod;
 pub use types::LANGUAGES;
 pub(super) use types::{PSEUDO_TYPES, cast_types, function_called_by_cast};

@@ -1,7 +1,7 @@
 //! The SET and RESET clauses of ALTER ROLE and ALTER DATABASE: defaults of new sessions.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_settings::{AS_OF, Definition, Scope, Settings, assignment};
+use alluvium_settings::{AS_OF, Definition, Scope, Settings, assignment, budget};
 use alluvium_syntax::ast::{OptionValue, SettingClause, SettingValue};
 
 use crate::transaction::DdlTransaction;
@@ -18,12 +18,26 @@ pub(crate) fn change(
     stored: &mut Vec<(String, String)>,
     clause: &SettingClause,
 ) -> Result<()> {
+    change_with_budget(work, stored, clause, None)
+}
+
+/// Like [`change`]. If the list can hold a budget, `budget_right` is the outcome of the check whether the statement may change it.
+pub(crate) fn change_with_budget(
+    work: &DdlTransaction<'_>,
+    stored: &mut Vec<(String, String)>,
+    clause: &SettingClause,
+    budget_right: Option<Result<()>>,
+) -> Result<()> {
     alluvium_base::supervision::poll()?;
     let role = work.current_role()?.oid;
     let (name, value) = match clause.clone() {
         SettingClause::ResetAll => {
-            // A role must not shed the logging that a superuser has imposed on it.
-            stored.retain(|(name, _)| assignment::require_privilege(name, &work.catalog, role).is_err());
+            // A role must not shed the logging or the budget that has been imposed on it.
+            let keeps_budget = matches!(budget_right, Some(Err(_)));
+            stored.retain(|(name, _)| {
+                keeps_budget && budget::is_budget(name)
+                    || assignment::require_privilege(name, &work.catalog, role).is_err()
+            });
             return Ok(());
         }
         SettingClause::Reset(name) | SettingClause::Set { name, value: SettingValue::Default } => (name, None),
@@ -37,6 +51,7 @@ pub(crate) fn change(
         }
     };
     assignment::require_privilege(&name, &work.catalog, role)?;
+    let changes_budget = budget_right.filter(|_| budget::is_budget(&name)).transpose()?.is_some();
     let Some(value) = value else {
         stored.retain(|(known, _)| !known.eq_ignore_ascii_case(&name));
         return Ok(());
@@ -45,7 +60,10 @@ pub(crate) fn change(
     if name.eq_ignore_ascii_case(AS_OF) {
         return Err(SqlError::unsupported(format!("storing {AS_OF} with a database, role or function")));
     }
-    Settings::default().set(&name, &value, Scope::Startup)?;
+    match Definition::find(&name).filter(|_| changes_budget) {
+        Some(definition) => _ = budget::parse(definition, &value)?,
+        None => Settings::default().set(&name, &value, Scope::Startup)?,
+    }
     let name = Definition::find(&name).map_or(name, |definition| definition.name.to_owned());
     match stored.iter_mut().find(|(known, _)| known.eq_ignore_ascii_case(&name)) {
         Some(entry) => *entry = (name, value),

@@ -1,5 +1,6 @@
 //! DDL of roles, privileges, ownership and policies.
 
+mod budget;
 mod built_in;
 pub(crate) mod default_privileges;
 pub(crate) mod large_object;

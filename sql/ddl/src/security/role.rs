@@ -26,9 +26,11 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRole) -> R
     if work.catalog.role_by_name(&name).is_some() {
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists")));
     }
-    let plain = Role { login: statement.is_user, ..Role::plain(work.allocate_unique_oid()?, name) };
+    let settings = work.inherited_budget();
+    let plain = Role { login: statement.is_user, settings, ..Role::plain(work.allocate_unique_oid()?, name) };
     let (role, members) = options(work, &statement.options, plain)?;
     work.require_attributes_of(&role)?;
+    work.require_no_further_login(None, &role)?;
     let oid = role.oid;
     work.put(Object::Role(role))?;
     for group in members.of.iter().copied() {
@@ -246,6 +248,7 @@ fn alter_options(work: &mut DdlTransaction<'_>, role: &Role, given: &[RoleOption
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "permission denied to alter role")
             .with_detail("The bootstrap superuser must have the SUPERUSER attribute."));
     }
+    work.require_no_further_login(Some(role), &changed)?;
     work.put(Object::Role(changed))?;
     work.add_listed_members(role.oid, &memberships)
 }

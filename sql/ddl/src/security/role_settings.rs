@@ -26,11 +26,12 @@ pub(super) fn alter(
     if role.oid != work.context.role {
         work.require_manager_of(&role, "alter")?;
     }
+    let budget_right = within.is_none().then(|| work.require_may_change_budget(&role));
     let stored = match within {
         Some(oid) => role.database_settings.entry(oid).or_default(),
         None => &mut role.settings,
     };
-    stored_settings::change(work, stored, clause)?;
+    stored_settings::change_with_budget(work, stored, clause, budget_right)?;
     role.database_settings.retain(|_, stored| !stored.is_empty());
     work.put(Object::Role(role))
 }
@@ -48,7 +49,7 @@ fn alter_all(work: &mut DdlTransaction<'_>, within: Option<&Ident>, clause: &Set
         ));
     }
     let mut settings = system::lock(work)?;
-    stored_settings::change(work, &mut settings.of_all_roles, clause)?;
+    stored_settings::change_with_budget(work, &mut settings.of_all_roles, clause, Some(Ok(())))?;
     work.put(Object::SystemSettings(settings))
 }
 

@@ -50,6 +50,8 @@ pub struct Measurements {
     pub serialization_us: i64,
     /// The size of the converted rows, as bodies of DataRow messages.
     pub serialized_bytes: u64,
+    /// The compute on which the statement runs, and the reason, unless `alluvium.forward` is off.
+    pub forwarding: Option<String>,
 }
 
 fn milliseconds(us: i64) -> f64 {
@@ -62,6 +64,7 @@ impl Measurements {
         let time = |label: &str, us: Option<i64>| {
             us.filter(|_| options.summary).map(|us| format!("{label}: {:.3} ms", milliseconds(us)))
         };
+        lines.extend(self.forwarding.iter().map(|place| format!("Forwarding: {place}")));
         lines.extend(time("Planning Time", self.planning_us));
         if let Some(format) = options.serialize {
             let time = options.timing.then(|| format!("time={:.3} ms  ", milliseconds(self.serialization_us)));
@@ -78,6 +81,7 @@ impl Measurements {
     /// Adds the last fields of JSON, XML and YAML.
     pub(super) fn add_fields(&self, options: &ExplainOptions, top: &mut Map<String, Value>) {
         let time = |label: &str, us: i64| (label.to_owned(), json!(milliseconds(us)));
+        top.extend(self.forwarding.iter().map(|place| ("Forwarding".to_owned(), json!(place))));
         top.extend(self.planning_us.filter(|_| options.summary).map(|us| time("Planning Time", us)));
         if let Some(format) = options.serialize {
             let mut fields = Map::from_iter(options.timing.then(|| time("Time", self.serialization_us)));

@@ -4,6 +4,7 @@
 //! for what it needs from above, and this module implements all of these traits. No other module imports it.
 
 mod client_session;
+mod forwarded;
 mod session_functions;
 mod statement_runner;
 mod system_information;

@@ -124,13 +124,14 @@ impl Session {
     #[inline]
     pub fn runner(&mut self) -> Result<&Runner> {
         self.check_not_failed()?;
+        self.context.catch_up()?;
         self.begin_implicit()?;
         if self.context.uses_past() {
             let is_started = self.block.open().is_some_and(|open| open.started);
             self.follow_as_of(is_started)?;
         }
         let open = self.block.open().expect("neither idle nor failed");
-        if open.is_serializable && !open.started {
+        if open.is_serializable && (!open.started || self.context.current_read_limit().is_some()) {
             self.context.identify_transaction();
             defer_snapshot(&self.context, &*open.runner.transaction, self.deferrable)?;
         }
@@ -190,7 +191,9 @@ impl Session {
                 settings.overwrite("transaction_deferrable", shown);
             }
             let typed = settings.typed();
-            (TransactionOptions { isolation, read_only }, typed.read_after, typed.max_lag_ms)
+            // A current read has no lag, and the setting limits its wait instead.
+            let max_lag_ms = if typed.reads_current { 0 } else { typed.max_lag_ms };
+            (TransactionOptions { isolation, read_only }, typed.read_after, max_lag_ms)
         };
         if self.context.server.store.is_standby() && read_after > self.context.server.store.durable_lsn() {
             self.context.server.store.block_until_durable(read_after)?;
@@ -482,6 +485,7 @@ impl Session {
         self.count_without_commit();
         self.copy_in = None;
         self.context.statement_failed();
+        self.context.forget_catch_up();
         match std::mem::take(&mut self.block) {
             Block::Idle => self.context.end_settings(false),
             Block::Implicit(open) => self.roll_back_open(Some(open)),
@@ -566,6 +570,7 @@ impl Session {
         // As in PostgreSQL, the procedure goes on only when its commit is durable.
         let durable = self.commit_lsn.map_or(Ok(()), |lsn| self.context.server.store.block_until_durable(lsn));
         self.context.server.pass_on_notifications();
+        self.context.forget_catch_up();
         // An exception handler may go on after a failed commit.
         let next = self.start_transaction(modes)?;
         let delayed = next.runner.transaction.delay_handover();
@@ -598,8 +603,8 @@ fn missing_savepoint(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_SAVEPOINT_SPECIFICATION, format!("savepoint \"{name}\" does not exist"))
 }
 
-/// Waits for the safe snapshot that DEFERRABLE or `alluvium.read_after` asks of a serializable transaction. It precedes the first
-/// table lock, for which the awaited transactions might wait in turn.
+/// Waits for the safe snapshot that DEFERRABLE, `alluvium.read_after` or a current read asks of a serializable transaction. It precedes
+/// the first table lock, for which the awaited transactions might wait in turn.
 #[cold]
 fn defer_snapshot(context: &SessionContext, transaction: &dyn Transaction, deferrable: Option<bool>) -> Result<()> {
     if !transaction.options().read_only {
@@ -610,9 +615,15 @@ fn defer_snapshot(context: &SessionContext, transaction: &dyn Transaction, defer
     let is_deferrable = deferrable.unwrap_or_else(|| settings.raw("default_transaction_deferrable") == "on");
     let read_after = if store.is_standby() { settings.typed().read_after } else { Lsn::ZERO };
     drop(settings);
-    let must_be_current = is_deferrable || store.is_standby() && has_outdated_guards(context, transaction)?;
+    let limit = context.current_read_limit();
+    let must_be_current =
+        is_deferrable || limit.is_some() || store.is_standby() && has_outdated_guards(context, transaction)?;
     let at_least = if must_be_current { read_after.max(store.durable_lsn()) } else { read_after };
-    if at_least == Lsn::ZERO { Ok(()) } else { transaction.take_safe_snapshot(at_least) }
+    if at_least == Lsn::ZERO {
+        Ok(())
+    } else {
+        transaction.take_safe_snapshot(at_least, limit.filter(|_| !is_deferrable))
+    }
 }
 
 /// Whether a row policy, view or routine has changed since a replica's safe snapshot, which any role can hold back. A new

@@ -7,12 +7,13 @@ use alluvium_base::interrupt::Interrupt;
 use alluvium_base::supervision::supervise;
 use alluvium_catalog::{Catalog, Database, Oid, POSTGRES_DATABASE_OID, Privilege, Role, denied};
 use alluvium_monitoring::activity::{ActivityState, Now, SessionActivity, TransactionCounts};
-use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment};
+use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment, budget};
 use alluvium_types::functions::system::access::Encryption;
 use parking_lot::Mutex;
 
 use super::Session;
 use crate::context::SessionContext;
+use crate::context::budget::Workload;
 use crate::context::identity::set_role;
 use crate::context::server::Server;
 use crate::format::Severity;
@@ -93,7 +94,7 @@ impl Server {
         // A stored default that is not valid must not keep a client out. The client's own settings come last and win.
         let set_all = || {
             for (stored, source) in stored_defaults(&own, database, role) {
-                for (name, value) in stored {
+                for (name, value) in stored.iter().filter(|(name, _)| !budget::is_budget(name)) {
                     match set(&mut settings, name, value) {
                         Ok(()) => settings.note_source(name, source),
                         Err(error) => invalid.push(error),
@@ -154,12 +155,26 @@ impl Server {
         let request =
             ConnectionRequest { user: role.name.clone(), database: database.name.clone(), ..Default::default() };
         let beginning = Beginning { interrupt, started_us: (self.clock)(), is_client: false };
-        let session = self.new_session(request, settings, login_role, database, beginning)?;
+        let session = self.session_without_budget(request, settings, login_role, database, beginning)?;
         self.usage.enter(&session.context.connection.usage, &self.catalogs);
         Ok(Some(session))
     }
 
+    /// Creates a session that is subject to the budget of its login role.
     pub(super) fn new_session(
+        self: &Arc<Self>,
+        request: ConnectionRequest,
+        settings: Settings,
+        login_role: SettingRole,
+        database: &Database,
+        beginning: Beginning,
+    ) -> Result<Session> {
+        let session = self.session_without_budget(request, settings, login_role, database, beginning)?;
+        session.context.enter_budget(Workload::Statements)?;
+        Ok(session)
+    }
+
+    fn session_without_budget(
         self: &Arc<Self>,
         request: ConnectionRequest,
         settings: Settings,

@@ -23,6 +23,7 @@ impl Session {
         sink: &mut dyn RowSink,
     ) -> Result<()> {
         self.check_not_failed()?;
+        self.context.catch_up()?;
         let call = DirectCall::new(&*self.context.catalog()?, oid)?;
         let given = arguments.len();
         let wanted = call.parameters.len();

@@ -30,6 +30,7 @@ use crate::plans::prepared::{CachedPlan, NamedStatement, PlanRuns, Prepared, tag
 use crate::plans::templates::Instance;
 use crate::routines::nested::Nested;
 use crate::runner::cursors::Fetching;
+use crate::runner::forwarding::Query;
 
 /// A statement bound to its parameters.
 pub struct Portal {
@@ -404,6 +405,9 @@ impl Session {
         let begun_us = (self.context.server.clock)();
         self.context.interrupt.begin_work();
         let fetched = self.advance(name, limit, sink).map_err(|error| self.with_schema_name(error))?;
+        if !matches!(fetched, Fetched::Paused) {
+            self.context.forget_catch_up();
+        }
         let Some((prepared, before_us, earlier_io, suspended_rows)) = prepared else { return Ok(fetched) };
         if self.context.interrupt.has_run_long() {
             // The statement may have been taken for point work. Its next executions and its commit are not.
@@ -559,7 +563,11 @@ impl Session {
             record_plan(&self.context, sent, prepared, &plan);
         }
         let execution = self.open_portal(name, &plan, parameters)?;
-        let started = self.run_opened(&plan, execution);
+        let runner = self.block.runner().expect("an execution has a transaction");
+        let started = match runner.wants_to_forward(&plan) {
+            Ok(()) => self.forward_opened(name, &plan, execution, *limit),
+            Err(_) => self.run_opened(&plan, execution),
+        };
         let fetched = started.and_then(|state| {
             self.set_started(name, state).is_bulk = plan.bulk;
             if plan.bulk && sink.pauses_before_bulk() { Ok(Fetched::Paused) } else { self.pull(name, limit, sink) }
@@ -633,6 +641,32 @@ impl Session {
         let source = runner.run_opened(plan, execution)?;
         let tables = (!plan.point && matches!(source, Source::Execution(_))).then(|| runner.use_tables_of(plan));
         Ok(State::Running(Box::new(Running { source, eval, planned: plan.planned.clone(), tables })))
+    }
+
+    /// Lets a read replica run the query of a new portal. If none does, the execution runs here, at the same snapshot.
+    #[cold]
+    fn forward_opened(&self, name: &str, plan: &CachedPlan, execution: Execution, limit: u64) -> Result<State> {
+        let runner = self.block.runner().expect("an execution has a transaction");
+        let portal = self.portals.get(name).expect("still there");
+        let (text, prepared, values) = match (portal.executed.as_deref(), &portal.instance) {
+            (Some((prepared, values)), _) => (prepared.text(), prepared, values.clone()),
+            (None, Some(instance)) => (instance.text(), &portal.prepared, instance.client_values()),
+            (None, None) => (portal.text(), &portal.prepared, portal.parameters.clone()),
+        };
+        let eval = execution.eval();
+        let query = Query {
+            text,
+            explain: None,
+            parameters: &prepared.parameters,
+            values: &values,
+            plan,
+            statement: execution.statement(),
+            eval: &eval,
+            is_fetched_in_parts: u32::try_from(limit).is_ok(),
+        };
+        let Ok(rows) = runner.forward(&query)?.rows() else { return self.run_opened(plan, execution) };
+        let source = Source::Finished(rows);
+        Ok(State::Running(Box::new(Running { source, eval, planned: plan.planned.clone(), tables: None })))
     }
 
     pub(crate) fn pull(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {

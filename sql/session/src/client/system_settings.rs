@@ -31,6 +31,7 @@ impl Session {
         context.require_database(&catalog)?;
         let invalid = context.settings().follow_system(&catalog.system_settings().values);
         invalid.into_iter().for_each(|error| context.notify(Severity::Log, error));
+        context.follow_budget(&catalog);
         context.settings_changed();
         self.settings_version = version;
         Ok(())

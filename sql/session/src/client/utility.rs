@@ -119,7 +119,7 @@ impl Session {
             }
             Statement::Explain(explain) => {
                 let executed = explained_execute(explain).map(|execute| self.executed(execute, parsed)).transpose()?;
-                let rows = self.runner()?.explain(explain, parsed, given, executed)?;
+                let rows = self.runner()?.explain(explain, parsed, given, executed, true)?;
                 Ok(Utility::Rows { rows, tag: "EXPLAIN".to_owned() })
             }
             Statement::Copy(copy) => self.start_copy(copy, parsed),

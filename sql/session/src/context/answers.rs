@@ -66,6 +66,7 @@ impl SessionContext {
             return;
         }
         if !self.statement.discards_notices.load(Ordering::Relaxed) {
+            self.decline("the query raises a notice");
             // The exception for the next holder of a lock does not cover notices.
             self.interrupt.dependencies.require_all();
             self.connection.notices.push(severity, &notice);

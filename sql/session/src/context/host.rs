@@ -21,6 +21,7 @@ pub(crate) struct Host {
     pub export_directory: Option<PathBuf>,
     pub access_file: Option<Arc<dyn AccessFile>>,
     pub audit_log: Option<Arc<dyn AuditLog>>,
+    pub read_pool: Option<Arc<dyn ReadPool>>,
 }
 
 impl Default for Host {
@@ -32,6 +33,7 @@ impl Default for Host {
             export_directory: None,
             access_file: None,
             audit_log: None,
+            read_pool: None,
         }
     }
 }
@@ -63,4 +65,31 @@ pub trait AccessFile: Send + Sync {
 
     /// Puts the file's rules in force. After an error, the earlier rules remain.
     fn reload(&self) -> Result<()>;
+}
+
+/// The read replicas to which a primary forwards queries. Calls may block, and end when the thread's statement is interrupted.
+pub trait ReadPool: Send + Sync {
+    /// Starts a query on a replica, and returns the parts of its answer. After a failure, they end early. Dropping them cancels the
+    /// query. The error is the reason why no replica has accepted it. `gives_up` is called regularly during the query, and ends the
+    /// parts early by returning true.
+    fn start<'a>(
+        &'a self,
+        call: PoolCall,
+        gives_up: &'a dyn Fn() -> bool,
+    ) -> Result<Box<dyn Iterator<Item = Vec<u8>> + 'a>, String>;
+
+    /// Counts the outcome of an attempt to forward a query.
+    fn count(&self, outcome: &'static str);
+}
+
+/// A query for the [`ReadPool`].
+pub struct PoolCall {
+    /// The request for `Server::run_forwarded`.
+    pub request: Vec<u8>,
+    /// The LSN that the replica must have applied.
+    pub snapshot: Lsn,
+    /// A number for the query's largest table. Queries with the same number prefer the same replica, which has its columnar copy.
+    pub affinity: u64,
+    /// Whether `alluvium.forward` is `force`.
+    pub is_forced: bool,
 }

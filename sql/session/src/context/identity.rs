@@ -87,6 +87,7 @@ impl SessionContext {
         match value {
             None => self.settings().reset(name, scope),
             Some(value) if names_role => {
+                self.catch_up()?;
                 let catalog = self.catalog()?;
                 set_role(&mut self.settings(), &catalog, self.login_role, name, value, scope)
             }
@@ -95,6 +96,7 @@ impl SessionContext {
                 self.settings().set(name, &time, scope)
             }
             Some(value) if name.eq_ignore_ascii_case(DEFAULT_SETTING) => {
+                self.catch_up()?;
                 let catalog = self.catalog()?;
                 catalog.require_usage_of_name(self.role(), value)?;
                 let qualified = catalog.configuration_setting(value, &self.search_path())?;

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use alluvium_base::budget::Event;
 use alluvium_base::error::Result;
 use alluvium_base::store::{SavepointId, Transaction};
 use alluvium_catalog::CatalogChanges;
@@ -379,5 +380,6 @@ impl SessionContext {
         drop(self.activity.enter_state(alluvium_monitoring::activity::ActivityState::Idle, (self.server.clock)()));
         self.server.usage.leave(usage, &self.server.catalogs);
         self.server.activity.leave(&self.activity);
+        self.interrupt.budget.note(Event::SessionEnds);
     }
 }

@@ -11,8 +11,11 @@
 
 mod answers;
 mod auto_traits;
+pub(crate) mod budget;
 pub(crate) mod connection;
+mod current_reads;
 mod environment;
+pub(crate) mod forwarding;
 pub(crate) mod frames;
 mod history;
 pub(crate) mod host;
@@ -29,6 +32,7 @@ mod transaction;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 
+use alluvium_base::budget::Event;
 use alluvium_base::error::Result;
 use alluvium_base::interrupt::{Interrupt, Login};
 use alluvium_catalog::{Catalog, Oid};
@@ -62,6 +66,8 @@ pub struct SessionContext {
     pub database: Oid,
     /// The bits that make the OID of a relation the key of its lock: see [`alluvium_catalog::Database::lock_space`].
     pub lock_space: u64,
+    /// Whether the compute is a replica. No session outlives a promotion.
+    is_on_replica: bool,
     /// The state that outlasts transactions.
     pub connection: ConnectionState,
     pub(crate) caches: Caches,
@@ -97,6 +103,7 @@ impl SessionContext {
             interrupt: activity.interrupt.clone(),
             database: database.oid,
             lock_space: database.lock_space(),
+            is_on_replica: server.store.is_standby(),
             server,
             activity,
             login_role,
@@ -220,7 +227,7 @@ impl SessionContext {
         let (started, now) = self.timestamps_us();
         let settings = self.settings();
         let typed = settings.typed();
-        Arc::new(EvalContext {
+        let mut eval = Arc::new(EvalContext {
             transaction_timestamp_us: started,
             statement_timestamp_us: now,
             clock: self.server.clock.clone(),
@@ -230,7 +237,11 @@ impl SessionContext {
             scratch: Default::default(),
             statement: None,
             session: self.clone(),
-        })
+        });
+        if let Some(forwarded) = self.statement.forwarded.get() {
+            forwarded.confine(self, Arc::make_mut(&mut eval));
+        }
+        eval
     }
 
     /// Records the query that the session is starting, for `pg_stat_activity`.
@@ -244,6 +255,7 @@ impl SessionContext {
         let is_nonconforming = self.has_nonconforming_escapes(shown);
         let now_us = (self.server.clock)();
         self.interrupt.usage.begin_statement(now_us);
+        self.interrupt.budget.note(Event::StatementBegins);
         let mut now = self.activity.enter_state(ActivityState::Active, now_us);
         now.query_started_us = now_us;
         if is_nonconforming {

@@ -19,7 +19,7 @@ use alluvium_notifications::Channels;
 use alluvium_storage::spill::{FreeBytes, SpillSpace};
 use alluvium_types::functions::system::information::EngineTable;
 
-use super::host::{AccessFile, History, Host, NamedStores};
+use super::host::{AccessFile, History, Host, NamedStores, ReadPool};
 use super::service::{Service, Services};
 use crate::features::exported_snapshots::{ExportedSnapshots, SnapshotExports};
 use crate::plans::cache::PlanCache;
@@ -179,6 +179,11 @@ impl Server {
     /// files.
     pub fn with_export_directory(self, export_directory: Option<PathBuf>) -> Self {
         Self { host: Host { export_directory, ..self.host }, ..self }
+    }
+
+    /// Sets the replicas to which the server may forward queries.
+    pub fn with_read_pool(self, read_pool: Arc<dyn ReadPool>) -> Self {
+        Self { host: Host { read_pool: Some(read_pool), ..self.host }, ..self }
     }
 
     /// Sets the audit log of the server.

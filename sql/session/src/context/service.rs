@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::Result;
-use alluvium_catalog::Oid;
+use alluvium_catalog::{Catalog, Oid};
 use alluvium_monitoring::activity::SessionActivity;
 use alluvium_planner::ExplainOptions;
 use alluvium_syntax::ast::Ddl;
@@ -27,6 +27,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::SessionContext;
+use super::budget::Workload;
 use crate::plans::prepared::Prepared;
 
 /// A part of the server that another crate implements. The value holds the state that all sessions share.
@@ -38,6 +39,12 @@ pub trait Service: Any + Send + Sync {
     fn workers(&self) -> Vec<ServiceWorker> {
         Vec::new()
     }
+
+    /// Runs when a session becomes subject to budgets, with a committed catalog. It must not wait.
+    fn enter_budget(&self, _context: &SessionContext, _catalog: &Catalog, _workload: Workload) {}
+
+    /// Receives a committed catalog in which budgets may have changed. It must not wait.
+    fn follow_budgets(&self, _catalog: &Catalog) {}
 
     /// Receives one of the first few executions of a client's statement, after it has been counted.
     fn observe_execution(&self, _context: &SessionContext, _execution: &EarlyExecution<'_>) {}

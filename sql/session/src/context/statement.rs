@@ -1,13 +1,14 @@
 //! [`StatementState`]: the state of a session that matters only while a statement runs.
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use alluvium_catalog::Oid;
 use alluvium_planner::dependencies::PlanningReads;
 use alluvium_types::functions::system::information::CursorEntry;
 use parking_lot::Mutex;
 
+use super::forwarding::Forwarded;
 use super::frames::Frames;
 
 /// The state of the running statements. Statements nest, and open queries overlap, so no single moment ends this state. Instead each
@@ -16,6 +17,8 @@ use super::frames::Frames;
 pub(crate) struct StatementState {
     /// The routines, triggers and security-restricted operations that are running.
     pub frames: Frames,
+    /// The query for which the session exists, if the primary has forwarded one.
+    pub forwarded: OnceLock<Box<Forwarded>>,
     /// The running calls of PL/pgSQL.
     pub call_stack: alluvium_plpgsql::CallStack,
     /// The portals that `pg_cursors` shows. Each statement that reads them replaces them when it starts.
@@ -24,6 +27,8 @@ pub(crate) struct StatementState {
     pub clock_reads: AtomicU64,
     /// Whether DDL is running, so that definitions may be half changed.
     pub is_in_ddl: AtomicBool,
+    /// Whether the replica has caught up with the log for the client's statement.
+    pub(super) has_caught_up: AtomicBool,
     /// Whether work is running whose notices the client does not get.
     pub(super) discards_notices: AtomicBool,
     /// The number of notices that have been raised, whether or not they were sent.

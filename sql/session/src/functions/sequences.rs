@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alluvium_base::budget::Need;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::temporary::is_temporary_oid;
@@ -72,6 +73,8 @@ pub fn setval(context: &SessionContext, oid: u32, position: SequencePosition) ->
         );
     }
     context.require_writable("setval()")?;
+    // Each call writes to the log, outside the transaction.
+    context.interrupt.await_budget(Need::Log)?;
     let server = &context.server;
     let mut session = context.connection.sequences.lock();
     server.catalogs.sequences().setval(&*server.store, catalog.counters(), &sequence, position, &mut session)

@@ -95,7 +95,7 @@ fn read_column(input: &mut Input<'_>) -> Decoded<OutputColumn> {
     })
 }
 
-fn put_type(out: &mut Vec<u8>, DataType { base, array, modifier, custom, underlying, scope }: DataType) {
+pub(crate) fn put_type(out: &mut Vec<u8>, DataType { base, array, modifier, custom, underlying, scope }: DataType) {
     let scope = match scope {
         DomainScope::Value => 0,
         DomainScope::Elements => 1,
@@ -106,7 +106,7 @@ fn put_type(out: &mut Vec<u8>, DataType { base, array, modifier, custom, underly
     }
 }
 
-fn read_type(input: &mut Input<'_>) -> Decoded<DataType> {
+pub(crate) fn read_type(input: &mut Input<'_>) -> Decoded<DataType> {
     const UNKNOWN: DecodeError = DecodeError("a prepared statement has an unknown type");
     let oid = read_u32(input)?;
     let defined = [BaseType::Enum, BaseType::Range, BaseType::Multirange].into_iter().find(|base| *base as u32 == oid);

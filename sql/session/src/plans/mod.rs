@@ -2,6 +2,7 @@
 
 pub(crate) mod cache;
 pub(crate) mod carried;
+pub(crate) mod forwarding;
 pub(crate) mod kinds;
 pub(crate) mod named;
 pub(crate) mod nested_statement;

@@ -18,6 +18,7 @@ use alluvium_types::functions::{EvalContext, Routine, RoutineBody};
 use alluvium_types::{DataType, Datum};
 use parking_lot::Mutex;
 
+use super::forwarding::Forwardability;
 use super::kinds::is_plannable;
 use super::nested_statement::NestedStatement;
 use super::templates::Instance;
@@ -91,6 +92,7 @@ pub struct CachedPlan {
     pub(crate) bytes: usize,
     /// The plan's entry in the plan history. It is set when a client first runs the plan.
     pub(crate) recorded: OnceLock<RecordedPlan>,
+    pub(super) forwardability: OnceLock<Forwardability>,
 }
 
 impl CachedPlan {
@@ -122,6 +124,7 @@ impl CachedPlan {
             uses: AtomicU32::new(1),
             bytes: 0,
             recorded: OnceLock::new(),
+            forwardability: OnceLock::new(),
         })
     }
 

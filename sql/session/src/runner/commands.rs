@@ -181,6 +181,8 @@ impl Runner {
     /// to permanent objects.
     #[inline]
     pub(crate) fn repaired_catalog(&self) -> Result<Arc<Catalog>> {
+        // A routine may have turned current reads on since its caller got the runner.
+        self.context.catch_up()?;
         let catalog = self.context.catalog()?;
         if catalog.needs_repair && !self.context.statement.is_in_ddl.load(Ordering::Relaxed) {
             self.repair()

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_executor::Finished;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_planner::{ExplainFormat, ExplainOptions, Measurements, Serialization};
 use alluvium_settings::Definition;
@@ -11,29 +12,28 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum, Row, binary, text};
 
 use super::Runner;
+use super::forwarding::Query;
 use crate::plans::kinds::{catalog_update, is_plannable};
 use crate::plans::nested_statement::Parameters;
-use crate::plans::prepared::{Prepared, text_column};
+use crate::plans::prepared::{CachedPlan, Prepared, text_column};
 
 impl Runner {
     /// Returns the rows of EXPLAIN. For EXPLAIN EXECUTE, `executed` holds the prepared statement and its parameter
-    /// values.
+    /// values. `may_forward` says that the client has sent the statement, because the queries of routines are never forwarded.
     pub(crate) fn explain(
         &self,
         explain: &Explain,
         parsed: &ParsedStatement,
         parameters: Parameters<'_>,
         executed: Option<(Arc<Prepared>, Arc<[Datum]>)>,
+        may_forward: bool,
     ) -> Result<Vec<Row>> {
         let options = ExplainOptions::of(&explain.options)?;
-        let value = if options.format == ExplainFormat::Json { Datum::Json } else { Datum::Text };
-        let rows_of = |lines: Vec<String>| lines.into_iter().map(|line| vec![value(line.into())]).collect();
         if let Statement::Ddl(change) = &explain.statement
             && matches!(**change, Ddl::AlterTable(_) | Ddl::CreateIndex(_) | Ddl::Reindex(_) | Ddl::Cluster(_))
         {
-            return self.explain_change(change, &parsed.source, &options).map(rows_of);
+            return self.explain_change(change, &parsed.source, &options).map(|lines| rows_of(lines, &options));
         }
-        let eval = self.context.eval_context();
         let no_values = Arc::from([]);
         let parameters = if options.generic_plan {
             // If a routine passes no variables, `$1` is a parameter whose type is inferred, as in a client's statement.
@@ -78,11 +78,49 @@ impl Runner {
         {
             named.runs.note(&plan);
         }
+        let planning_us = Some(clock() - begun_us);
+        let reason = match self.wants_to_forward(&plan) {
+            _ if !may_forward => None,
+            Err(reason) => reason.map(str::to_owned),
+            Ok(()) if kept.is_some() => Some("the statement writes rows".to_owned()),
+            Ok(()) => {
+                let statement = self.transaction.begin_query()?;
+                let query = Query {
+                    text: prepared.text(),
+                    explain: Some(&parsed.text),
+                    parameters: &prepared.parameters,
+                    values: &parameters,
+                    plan: &plan,
+                    statement: &statement,
+                    eval: &self.context.eval_context(),
+                    is_fetched_in_parts: matches!(explain.statement, Statement::Declare(_)),
+                };
+                match self.forward(&query)?.rows() {
+                    Ok(lines) => return all_rows(lines),
+                    Err(reason) => Some(reason),
+                }
+            }
+        };
+        let forwarding = reason.map(|reason| format!("runs on the primary, because {reason}"));
+        let measurements = Measurements { planning_us, forwarding, ..Measurements::default() };
+        self.explain_plan(&prepared, &plan, &parameters, &options, measurements)
+    }
+
+    /// Returns the rows of EXPLAIN for a plan whose tables are locked. With ANALYZE, the plan runs on this compute.
+    pub(crate) fn explain_plan(
+        &self,
+        prepared: &Prepared,
+        plan: &CachedPlan,
+        parameters: &Arc<[Datum]>,
+        options: &ExplainOptions,
+        mut measurements: Measurements,
+    ) -> Result<Vec<Row>> {
+        let eval = self.context.eval_context();
+        let clock = &self.context.server.clock;
         let planned_us = clock();
-        let mut measurements = Measurements { planning_us: Some(planned_us - begun_us), ..Measurements::default() };
         if options.analyze {
             self.context.note_work(true, plan.locks_rows);
-            let _tables = self.use_tables_of(&plan);
+            let _tables = self.use_tables_of(plan);
             let statement = self.transaction.begin_statement()?;
             let context = self.exec_context(statement.handle(), parameters.clone(), eval.clone())?;
             let mut buffer = Vec::new();
@@ -103,12 +141,26 @@ impl Runner {
         let extensions = self.context.connection.extensions.list();
         let replaced = extensions
             .iter()
-            .find_map(|extension| extension.explain(&self.context, &prepared, &parameters, &options).transpose());
+            .find_map(|extension| extension.explain(&self.context, prepared, parameters, options).transpose());
         let lines = replaced.transpose()?.unwrap_or_else(|| {
-            alluvium_planner::explain(&plan.planned, &options, &measurements, &self.context.eval_context())
+            alluvium_planner::explain(&plan.planned, options, &measurements, &self.context.eval_context())
         });
-        Ok(rows_of(lines))
+        Ok(rows_of(lines, options))
     }
+}
+
+fn rows_of(lines: Vec<String>, options: &ExplainOptions) -> Vec<Row> {
+    let value = if options.format == ExplainFormat::Json { Datum::Json } else { Datum::Text };
+    lines.into_iter().map(|line| vec![value(line.into())]).collect()
+}
+
+fn all_rows(mut finished: Finished) -> Result<Vec<Row>> {
+    let mut rows = Vec::new();
+    let mut row = Row::new();
+    while finished.next(&mut row)? {
+        rows.push(std::mem::take(&mut row));
+    }
+    Ok(rows)
 }
 
 /// Converts a row as for the client, one value at a time in `buffer`. Returns the size of the body of its DataRow message.

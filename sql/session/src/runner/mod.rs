@@ -15,6 +15,7 @@ mod current_of;
 pub(crate) mod cursors;
 pub(crate) mod explain;
 mod explain_change;
+pub(crate) mod forwarding;
 pub(crate) mod planning;
 pub(crate) mod templates;
 pub(crate) mod timing;

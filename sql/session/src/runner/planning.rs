@@ -283,6 +283,7 @@ impl Runner {
             let version = self.context.server.store.catalog_version();
             let catalog = self.repaired_catalog()?;
             let Some(plan) = choose(&catalog)? else { return Ok(None) };
+            self.context.admit_plan(&plan, values)?;
             if read_only && plan.planned.writes && !writes_only_temporary(&plan.planned, &catalog) {
                 let message = format!("cannot execute {} in a read-only transaction", plan.tag());
                 return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));

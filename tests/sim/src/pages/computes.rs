@@ -275,7 +275,7 @@ fn live(life: &Arc<Life>, is_replica: bool) {
     let pages = life.plane.pages_of(process, &log);
     let config = life.plane.compute_config(process);
     let started = match is_replica {
-        true => block_on(Compute::follow(config, log, pages)),
+        true => block_on(Compute::follow(config, log, pages, alluvium_compute::testing::always_open())),
         false => block_on(Compute::start(config, log, pages)),
     };
     let compute = match started {

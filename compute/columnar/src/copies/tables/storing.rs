@@ -84,6 +84,7 @@ impl Tables {
     ) -> Result<Option<Version>> {
         let tree = source.table.tree;
         let Some(storing) = self.storing.as_ref().filter(|storing| storing.has(tree, columns)) else { return Ok(None) };
+        let _urgent = alluvium_base::supervision::urgent();
         let _loading = loop {
             if let Some(loading) = storing.loading.try_lock_for(INTERRUPT_POLL) {
                 break loading;

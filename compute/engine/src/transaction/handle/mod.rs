@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use alluvium_base::budget::Need;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
     AdvisoryKey, BulkLoader, ChangeCapture, CursorMark, Interrupt, IsolationLevel, KeyClaim, LockStep, Lookups,
@@ -35,7 +36,7 @@ use super::locks::Locks;
 use super::own_trees::{OwnTree, Trees, TreesMark};
 use super::state::{SavepointMark, Shared, State};
 use super::statements::OpenStatements;
-use super::{large, read};
+use super::{large, read, size_limit};
 use crate::dependency::{Dependencies, Handover, Observed};
 use crate::engine::Engine;
 use crate::feed::Captured;
@@ -150,6 +151,11 @@ impl EngineTransaction {
     #[inline]
     fn pass_write_gate(&self, state: &mut State) -> Result<()> {
         if !state.has_pass && !state.finished {
+            // The transaction has locked no row yet, so this is where a role pays for the log that it has written.
+            // A serializable transaction has paid before its snapshot.
+            if self.serializable.is_none() {
+                self.shared.interrupt.await_budget(Need::Log)?;
+            }
             self.engine.write_gate.enter()?;
             state.has_pass = true;
         }
@@ -336,6 +342,7 @@ impl EngineTransaction {
             let text = format!("the receipt of the commit exceeds {MAX_RECEIPT_BYTES} bytes");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
+        let _room = size_limit::admit(&self.engine, commit)?;
         if let Some(participant) = &self.serializable {
             self.begin_serializable_commit(participant, commit)?;
         }
@@ -396,6 +403,7 @@ impl SnapshotControl for EngineTransaction {
     }
 
     fn read_at(&self, lsn: Lsn) -> Result<()> {
+        self.engine.check_history(lsn)?;
         let mut state = self.shared.state.lock();
         if state.finished {
             return Err(over());
@@ -408,14 +416,20 @@ impl SnapshotControl for EngineTransaction {
         Ok(())
     }
 
-    fn take_safe_snapshot(&self, at_least: Lsn) -> Result<()> {
-        self.serializable.as_ref().map_or(Ok(()), |participant| self.wait_for_safe_snapshot(participant, at_least))
+    fn take_safe_snapshot(&self, at_least: Lsn, limit: Option<Duration>) -> Result<()> {
+        self.serializable
+            .as_ref()
+            .map_or(Ok(()), |participant| self.wait_for_safe_snapshot(participant, at_least, limit))
     }
 
     fn read_history(&self, lsn: Lsn) -> Result<()> {
         self.set_read_only(true);
         self.reads_history.store(true, Ordering::Relaxed);
         self.read_at(lsn)
+    }
+
+    fn tracks_reads(&self) -> bool {
+        self.serializable.as_ref().is_some_and(|participant| participant.is_tracked())
     }
 
     fn reads_history(&self) -> bool {
@@ -807,6 +821,7 @@ impl Transaction for EngineTransaction {
     }
 
     fn commit(&self) -> Result<Option<Lsn>> {
+        let _urgent = alluvium_base::supervision::urgent();
         let omitted = self.omitted_trees()?;
         let mut state = self.shared.state.lock();
         if state.finished {

@@ -1,18 +1,22 @@
 //! The snapshot, reads, writes and commit of a serializable transaction, for [`crate::serializable`].
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use alluvium_base::budget::Need;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Wait;
 use alluvium_base::store::{SnapshotControl, StatementId, Transaction, TreeLifecycle};
 use alluvium_storage::page::safe_snapshot;
 use alluvium_storage::{Lsn, TreeId};
+use tokio::time::Instant;
 
 use super::{EngineTransaction, State, over};
 use crate::blocking::{INTERRUPT_POLL, blocking, waiting};
 use crate::engine::write_gate::handed_over;
 use crate::sequencer::Commit;
 use crate::serializable::{MemberId, Participant, Role, Span, Target};
+use crate::standby::not_current;
 use crate::threads;
 use crate::transaction::read;
 
@@ -39,11 +43,14 @@ impl EngineTransaction {
     #[cold]
     pub(super) fn join_serializable(&self, participant: &Participant) -> Result<()> {
         if self.engine.standby.is_some() {
-            return self.wait_for_safe_snapshot(participant, Lsn::ZERO);
+            return self.wait_for_safe_snapshot(participant, Lsn::ZERO, None);
         }
-        if let Some(role) = self.role_before_snapshot()?
-            && participant.join(role, &self.shared.interrupt)?
-        {
+        let Some(role) = self.role_before_snapshot()? else { return Ok(()) };
+        if role == Role::Writer {
+            // Once a writer has joined, it holds back the safe snapshots of all sessions.
+            self.shared.interrupt.await_budget(Need::Log)?;
+        }
+        if participant.join(role, &self.shared.interrupt)? {
             self.engine.block_durable(self.engine.positions.applied())?;
         }
         Ok(())
@@ -51,7 +58,12 @@ impl EngineTransaction {
 
     /// Waits for a snapshot at which a read-only serializable transaction cannot fail. Implements
     /// [`SnapshotControl::take_safe_snapshot`].
-    pub(super) fn wait_for_safe_snapshot(&self, participant: &Participant, at_least: Lsn) -> Result<()> {
+    pub(super) fn wait_for_safe_snapshot(
+        &self,
+        participant: &Participant,
+        at_least: Lsn,
+        limit: Option<Duration>,
+    ) -> Result<()> {
         if self.role_before_snapshot()? != Some(Role::Reader) {
             return Ok(());
         }
@@ -62,7 +74,11 @@ impl EngineTransaction {
         let at_least = if is_primary { self.engine.positions.applied() } else { at_least };
         self.engine.block_durable(at_least)?;
         let mut snapshot = self.safe_snapshot()?;
+        let deadline = limit.map(|limit| Instant::now() + limit);
         while snapshot < at_least {
+            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                return Err(not_current("The primary has not published a safe snapshot that has the newest commits."));
+            }
             let _wait = waiting(Wait::SafeSnapshot);
             blocking(|| threads::sleep(INTERRUPT_POLL));
             self.shared.interrupt.check()?;
@@ -88,7 +104,8 @@ impl EngineTransaction {
         let newest = engine.positions.durable();
         self.snapshot.set(newest);
         let row = read::get_at(&engine.cache, engine.sequencer.pending_frees_tree, safe_snapshot::KEY, newest)?;
-        row.map_or(Ok(newest), |value| safe_snapshot::decode(&value))
+        // The row may be inherited. The start of the history is a branch point, which no transaction spans, so it is safe.
+        row.map_or(Ok(newest), |value| safe_snapshot::decode(&value).map(|safe| safe.max(engine.history_start())))
             .map_err(|error| SqlError::new(SqlState::DATA_CORRUPTED, format!("cannot read the safe snapshot: {error}")))
     }
 

@@ -531,7 +531,8 @@ fn a_commit_records_its_lsn_where_other_sessions_can_read_it() {
 #[test]
 fn statistics_fail_no_statement_on_a_replica_even_if_spilled() {
     let world = World::spilling(1024, 64 << 10);
-    let following = crate::Compute::follow(config(1024), world.log.clone(), world.pages.clone());
+    let following =
+        crate::Compute::follow(config(1024), world.log.clone(), world.pages.clone(), crate::testing::always_open());
     let replica = world.runtime.block_on(following).expect("follow");
     let value = "x".repeat(100);
     for (count, last, keeps_schema) in [(1, "\x05last", true), (3000, "\x05last", true), (1, "\x06table", false)] {

@@ -4,6 +4,7 @@ mod basics;
 mod check;
 mod claims;
 mod concurrent;
+mod current_reads;
 mod descents;
 mod feed;
 mod hinted_reads;

@@ -135,14 +135,15 @@ fn open_pivot(world: &World, process: u32, first_reads: &[u8]) -> (TreeId, Seque
 }
 
 fn follow(world: &World) -> Arc<Compute> {
-    let replica = Compute::follow(world.config.clone(), world.log.clone(), world.pages.clone());
+    let replica =
+        Compute::follow(world.config.clone(), world.log.clone(), world.pages.clone(), crate::testing::always_open());
     world.runtime.block_on(replica).expect("a replica")
 }
 
 /// The number of rows at a safe snapshot.
 fn count_safely(compute: &Compute, tree: TreeId, at_least: Lsn) -> usize {
     let reader = begin_as(compute, 0, true);
-    reader.take_safe_snapshot(at_least).expect("a safe snapshot");
+    reader.take_safe_snapshot(at_least, None).expect("a safe snapshot");
     rows(&reader, tree).len()
 }
 

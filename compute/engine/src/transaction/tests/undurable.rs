@@ -184,7 +184,7 @@ fn the_wait_for_a_safe_snapshot_ends_when_the_primary_is_fenced() {
     world.commit(&writer).expect("commit");
     world.compute.engine().shipper.fenced();
     reader.set_read_only(true);
-    assert!(reader.take_safe_snapshot(Lsn::ZERO).is_err());
+    assert!(reader.take_safe_snapshot(Lsn::ZERO, None).is_err());
 }
 
 #[test]

@@ -71,7 +71,7 @@ pub struct Load {
     pub database: Arc<str>,
     /// The statement, normalized by [`statement_text`]. It is empty in the entry that sums up all other statements.
     pub statement: Arc<str>,
-    /// `CPU`, `Lock`, `PageRead`, `Log`, `Backpressure`, `Client` or `Sleep`.
+    /// `CPU`, `Lock`, `PageRead`, `Log`, `Backpressure`, `Client`, `Sleep`, `Budget` or `ReadPool`.
     pub wait: Arc<str>,
     /// The time.
     pub seconds: f64,
@@ -84,6 +84,8 @@ pub enum Dimension {
     Role,
     Application,
     Address,
+    /// The times of a budget are measured and not sampled. Its wait events are `CPU` and `Budget`.
+    Budget,
 }
 
 /// Time that the sessions of one role, application or address spent with one wait event.

@@ -46,7 +46,7 @@ fn sum(end: u64, group: &[&Interval]) -> Interval {
         cache_bytes: greatest(|interval| interval.cache_bytes),
         cpu_cores: (!cores.is_empty()).then(|| cores.iter().sum::<f64>() / cores.len() as f64),
         memory_bytes: group.iter().filter_map(|interval| interval.memory_bytes).max(),
-        shares: [Dimension::Role, Dimension::Application, Dimension::Address]
+        shares: [Dimension::Role, Dimension::Application, Dimension::Address, Dimension::Budget]
             .into_iter()
             .flat_map(|dimension| by_name(group, dimension))
             .collect(),

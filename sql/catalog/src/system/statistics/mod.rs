@@ -3,6 +3,7 @@
 //! The counters are those of [`alluvium_base::usage`]. The pages of long values and of sequences are not counted for each relation,
 //! so those columns are NULL.
 
+pub(super) mod budgets;
 pub(super) mod plans;
 mod statements;
 

@@ -144,6 +144,7 @@ impl SessionContext {
             server: _,
             interrupt: _,
             lock_space: _,
+            is_on_replica: _,
             caches: _,
             transaction: _,
             statement: _,

@@ -118,6 +118,7 @@ impl Host for Nested<'_> {
         if !plan.holds(environment, &catalog) {
             return Ok(false);
         }
+        self.runner.context.admit_plan(plan, &[])?;
         self.require_access(plan, &catalog).map(|()| true)
     }
 
@@ -155,6 +156,7 @@ impl Host for Nested<'_> {
         statement: &Handle,
         values: Arc<[Datum]>,
     ) -> Result<String> {
+        self.runner.context.decline("a routine opens a cursor");
         Ok(self.open_named(name, scroll, statement_of(statement), values)?.name.clone())
     }
 
@@ -180,8 +182,9 @@ impl Host for Nested<'_> {
         Nested::begin_subtransaction(self);
     }
 
-    fn end_subtransaction(&mut self, keep: bool) {
-        Nested::end_subtransaction(self, keep);
+    fn end_subtransaction(&mut self, error: Option<&SqlError>) {
+        error.into_iter().for_each(|error| self.runner.context.note_catchable(error));
+        Nested::end_subtransaction(self, error.is_none());
     }
 
     fn end_transaction(&mut self, commit: bool, chain: bool) -> Result<()> {

@@ -221,6 +221,8 @@ impl<'s> Nested<'s> {
         loop {
             let prepared = self.prepare(statement, again)?;
             if let Some(plan) = context.generic_plan(&prepared, &context.catalog()?) {
+                // PL/pgSQL evaluates a simple expression without locking its plan.
+                context.admit_plan(&plan, &[])?;
                 return Ok(plan);
             }
             context.interrupt.check()?;

@@ -110,7 +110,7 @@ impl Nested<'_> {
             Statement::Explain(explain) => {
                 let executed = explained_execute(explain).map(|execute| self.executed(execute, parsed)).transpose()?;
                 let executed = executed.map(|(named, values)| (named.prepared, values));
-                let rows = runner.explain(explain, parsed, parameters, executed)?;
+                let rows = runner.explain(explain, parsed, parameters, executed, false)?;
                 return Ok(NestedRows::listed(result_columns(parsed)?, rows));
             }
             Statement::Declare(declare) => runner.declare_cursor(declare, parsed, parameters)?,

@@ -5,8 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_compute::Compute;
-use alluvium_failover::{FrontEnd, Host, HostError, Sessions};
-use alluvium_storage::BranchId;
+use alluvium_failover::{Branch, FrontEnd, Host, HostError, Sessions};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
@@ -61,7 +60,7 @@ impl Host for SimHost {
         })
     }
 
-    fn open(&self, compute: &Arc<Compute>, _: BranchId, _: &str) -> Result<SimFrontEnd, HostError> {
+    fn open(&self, compute: &Arc<Compute>, _: &Branch) -> Result<SimFrontEnd, HostError> {
         let mut state = self.state.lock();
         state.served = Arc::downgrade(compute);
         let origin = if compute.is_replica() {

@@ -260,7 +260,7 @@ impl Node {
         let pages = link.clone();
         let started = on_thread(&link, move || match start {
             Start::Primary => block_on(Compute::start(config, log, pages)),
-            Start::Standby => block_on(Compute::follow(config, log, pages)),
+            Start::Standby => block_on(Compute::follow(config, log, pages, alluvium_compute::testing::always_open())),
             Start::Promotion(standby) => block_on(standby.compute.promote(config, log, pages)),
         });
         let compute = started.await.expect("the process runs").expect("its link works");

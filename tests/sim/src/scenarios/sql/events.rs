@@ -116,6 +116,24 @@ events! {
 }
 
 events! {
+    CurrentReadEvents:
+    /// Commits that were acknowledged.
+    commits,
+    /// Reads that a replica or a standby has answered.
+    replica_reads,
+    /// Reads that a primary has answered.
+    primary_reads,
+    /// Reads that failed with 55000.
+    refusals,
+    /// Standbys that became a primary.
+    promotions,
+    /// Leaders of the log that were killed or cut off.
+    log_elections,
+    /// Restores in place of which the replica could not hear.
+    restores,
+}
+
+events! {
     SchemaChangeEvents:
     /// Rewrites that have committed.
     rewrites,

@@ -8,11 +8,12 @@
 //!
 //! A node runs the program's own role machine, engine, SQL server, services and wire protocol ([`node`]). Clients speak that
 //! protocol over a simulated [`network`]. They record each outcome in the [`ledger`], against which every snapshot is checked. The
-//! [`operator`] leads a seed through its phases, and ends each with an [`audit`]. The scenarios [`gateway`] and
-//! [`schema_changes`] have the same nodes and faults, but other clients.
+//! [`operator`] leads a seed through its phases, and ends each with an [`audit`]. The scenarios [`gateway`],
+//! [`schema_changes`] and [`current_reads`] have the same nodes and faults, but other clients.
 
 mod audit;
 mod consumer;
+mod current_reads;
 mod events;
 mod faults;
 mod gateway;
@@ -32,7 +33,8 @@ use alluvium_wire::gateway::GatewayConfig;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard, RwLock};
 use tokio::sync::oneshot;
 
-pub use self::events::{GatewayEvents, SchemaChangeEvents, SqlEvents};
+pub use self::current_reads::run_current_reads;
+pub use self::events::{CurrentReadEvents, GatewayEvents, SchemaChangeEvents, SqlEvents};
 pub use self::gateway::run_gateway;
 use self::ledger::Ledger;
 pub use self::schema_changes::run_schema_changes;
@@ -122,17 +124,27 @@ fn run_seed<T: Send + 'static>(
     gateways: Option<GatewayConfig>,
     operate: impl FnOnce(&Arc<Run>) -> T + Send + 'static,
 ) -> (T, SqlEvents) {
+    run_seed_on(seed, None, gateways, operate)
+}
+
+/// Like [`run_seed`]. The seed chooses the number of log nodes unless `log_nodes` does.
+fn run_seed_on<T: Send + 'static>(
+    seed: u64,
+    log_nodes: Option<u64>,
+    gateways: Option<GatewayConfig>,
+    operate: impl FnOnce(&Arc<Run>) -> T + Send + 'static,
+) -> (T, SqlEvents) {
     let temporary = tempfile::tempdir().expect("a temporary directory can be made");
     system_calls::begin();
     let runtime = simulation::runtime();
-    let events = runtime.block_on(simulate(seed, temporary.path(), gateways, operate));
+    let events = runtime.block_on(simulate(seed, log_nodes, temporary.path(), gateways, operate));
     // The threads stand still with all that they hold, so the destructor of a task could wait for them without end.
     std::mem::forget(runtime);
     events
 }
 
 /// The storage tiers have few faults of their own here, so that the time of a seed goes to SQL.
-fn options(random: &mut Random) -> Options {
+fn options(random: &mut Random, log_nodes: Option<u64>) -> Options {
     let base = super::zones::options();
     let pages = base.pages.map(|pages| PageOptions {
         servers: 1,
@@ -143,7 +155,7 @@ fn options(random: &mut Random) -> Options {
         ..pages
     });
     Options {
-        nodes: if random.percent(30) { 3 } else { 1 },
+        nodes: log_nodes.unwrap_or_else(|| if random.percent(30) { 3 } else { 1 }),
         delay_ms: (0, random.between(1, 6)),
         pages,
         failover: None,
@@ -157,12 +169,13 @@ fn options(random: &mut Random) -> Options {
 
 async fn simulate<T: Send + 'static>(
     seed: u64,
+    log_nodes: Option<u64>,
     temporary: &std::path::Path,
     gateways: Option<GatewayConfig>,
     operate: impl FnOnce(&Arc<Run>) -> T + Send + 'static,
 ) -> (T, SqlEvents) {
     let mut random = Random::new(seed);
-    let sim = Sim::new(World::with(options(&mut random), random));
+    let sim = Sim::new(World::with(options(&mut random, log_nodes), random));
     // No reader compares pages, so the world need not replay the log.
     sim.with(|world| world.oracles.clear());
     let store = SimStore::of(&sim).expect("the options have a store");

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use alluvium_cluster::NodeState;
 use alluvium_compute::{Compute, ComputeConfig};
-use alluvium_failover::{Clients, ComputeNode, FrontEnd, Host, HostError, NodeConfig, RoleSource, Served, Sessions};
+use alluvium_failover::{
+    Branch, Clients, ComputeNode, FrontEnd, Host, HostError, NodeConfig, RoleSource, Served, Sessions,
+};
 use alluvium_node::{Environment, JoinedTimeline, Node, Services, SlotLimits, SqlSettings};
 use alluvium_replication::client::Network;
 use alluvium_session::Server;
-use alluvium_storage::BranchId;
 use alluvium_storage::object::RetryPolicy;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_wire::{Authentication, MemoryListener, WireConfig};
@@ -51,6 +52,11 @@ impl Running {
 impl Run {
     pub fn node(&self, id: u64) -> Arc<Running> {
         self.nodes.lock()[&id].clone()
+    }
+
+    /// Returns the port of a node, if that has started and its port is open.
+    pub fn node_port(&self, id: u64) -> Option<Port> {
+        self.nodes.lock().get(&id)?.port()
     }
 
     /// Returns the open ports of the nodes that serve a branch, including those of primaries that have been replaced.
@@ -184,8 +190,9 @@ impl Host for SqlHost {
         alluvium_catalog::is_initialized(replica).map_err(HostError::context("cannot read the catalog"))
     }
 
-    fn open(&self, compute: &Arc<Compute>, branch: BranchId, branch_name: &str) -> Result<SqlFrontEnd, HostError> {
-        let server = Arc::new(self.node.open(compute.clone(), branch, self.run.temporary.clone())?);
+    fn open(&self, compute: &Arc<Compute>, found: &Branch) -> Result<SqlFrontEnd, HostError> {
+        let branch = found.id;
+        let server = Arc::new(self.node.open(compute.clone(), found, self.run.temporary.clone())?);
         let services = Services::start(&self.node, &server)?;
         let process = self.running.process.clone();
         let (streams, accepted) = mpsc::channel(BACKLOG);
@@ -200,7 +207,7 @@ impl Host for SqlHost {
         let listener = MemoryListener { streams: accepted, run_on_thread: Box::new(on_thread.clone()) };
         let config = WireConfig {
             authentication: Authentication::TrustLoopback,
-            branch: branch_name.to_owned(),
+            branch: found.name.clone(),
             gateways: self.run.gateways.clone(),
             ..WireConfig::default()
         };

@@ -18,7 +18,8 @@ use crate::world::MAIN;
 
 /// The nodes of the primary instance of `main`.
 const PRIMARY_NODES: [u64; 2] = [201, 202];
-const REPLICA_NODE: u64 = 203;
+/// The node of the read replica of `main`.
+pub const REPLICA_NODE: u64 = 203;
 const SUBSCRIBER_NODES: [u64; 2] = [211, 212];
 const WRITERS: usize = 3;
 
@@ -89,11 +90,13 @@ pub fn start_primary_instance(run: &Arc<Run>) -> Storage {
     storage
 }
 
-fn fixed(kind: RoleKind, branch_name: &str) -> RoleSource {
+/// Returns a role that a node keeps.
+pub fn fixed(kind: RoleKind, branch_name: &str) -> RoleSource {
     RoleSource::Fixed(Role::fixed(kind, branch_name.to_owned()))
 }
 
-fn present_state(branch_name: &str) -> Source {
+/// Returns the newest state of a branch as the source of another.
+pub fn present_state(branch_name: &str) -> Source {
     Source::Branch(branch_name.to_owned(), BranchPoint::Now)
 }
 

@@ -40,7 +40,7 @@ impl Running<'_, '_> {
         let durable = self.node.compute.durable_lsn();
         // DEFERRABLE, which has an effect only under SERIALIZABLE.
         if self.percent(15) {
-            self.transaction.take_safe_snapshot(Lsn::ZERO)?;
+            self.transaction.take_safe_snapshot(Lsn::ZERO, None)?;
         }
         self.statement_since(begun, Self::read_some)?;
         let is_older = self.transaction.transaction_snapshot()?.is_some_and(|snapshot| snapshot < durable);
