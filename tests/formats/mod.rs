@@ -1,16 +1,43 @@
-//! The promise that stored formats upgrade: this program opens the data directories and backups that each version has written.
+//! The promise that stored formats upgrade: this program opens the data directories, logs, buckets and backups that each version has written.
 //!
 //! `tests/formats/write` makes them, and `docs/internals/formats.md` says when. If a test here fails, mend the program: users have such data.
 
+mod cluster;
 mod refused;
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::harness::tools::{psql_text, repository, succeeded};
 use crate::harness::{Program, binary};
+
+/// A running database: `alluvium dev`, or a cluster.
+trait Server {
+    /// The address of the primary.
+    fn address(&self) -> SocketAddr;
+    /// Runs `alluvium ctl`, and returns its output.
+    fn ctl(&self, line: &str) -> String;
+    /// Shuts it down in good order.
+    fn stop(self);
+}
+
+impl Server for Program {
+    fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    fn ctl(&self, line: &str) -> String {
+        ctl(&Vec::from_iter(format!("{line} --api http://{}", self.address_of("watch")).split(' ')))
+    }
+
+    fn stop(self) {
+        Program::stop(self);
+    }
+}
 
 /// The folder of a version, and a fresh copy of its archive's contents.
 struct Stored {
@@ -51,23 +78,41 @@ impl Stored {
     }
 
     /// The output of one of the version's SQL files.
-    fn run(&self, program: &Program, file: &str) -> String {
-        psql_text(program.address, &["-Atq"], &read(&self.folder.join(file)))
+    fn run(&self, server: &impl Server, file: &str) -> String {
+        psql_text(server.address(), &["-Atq"], &read(&self.folder.join(file)))
+    }
+
+    /// Checks the contents of a server that `start` opens, writes to it, and checks the writes after a restart.
+    fn read_and_write<S: Server>(&self, start: impl Fn() -> S) {
+        let server = start();
+        self.assert_as_written(&server);
+        server.ctl("branch create past --restore-point first");
+        assert_eq!(query(&server, "past", "TABLE note"), "at the restore point\n");
+
+        self.run(&server, "writes.sql");
+        let changed = self.run(&server, "questions.sql");
+        server.stop();
+        let server = start();
+        assert_eq!(self.run(&server, "questions.sql"), changed);
+        assert_sound(&server);
     }
 
     /// Asserts that the answers are those of the version itself, and that the database is sound.
-    fn assert_as_written(&self, program: &Program) {
-        let given = self.run(program, "questions.sql");
+    fn assert_as_written(&self, server: &impl Server) {
+        let given = self.run(server, "questions.sql");
         let expected = read(&self.folder.join("answers.txt"));
         for (number, (given, expected)) in given.lines().zip(expected.lines()).enumerate() {
             assert_eq!(given, expected, "line {} of answers.txt in {}", number + 1, self.folder.display());
         }
         assert_eq!(given.len(), expected.len(), "the length of answers.txt in {}", self.folder.display());
-        assert_sound(program);
+        let branches: Value = serde_json::from_str(&server.ctl("branch list --json")).expect("JSON");
+        let expected = serde_json::from_str(&read(&self.folder.join("branches.json"))).expect("JSON");
+        assert!(includes(&branches, &expected), "{branches:#} lacks a part of {expected:#}");
+        assert_sound(server);
     }
 }
 
-/// The one version whose directories are refused. Until 0.4.0, a format may change without an upgrade path.
+/// The one version whose directories are refused. Formats upgrade only from 0.4.0 on.
 const REFUSED_VERSION: &str = "0.3.0";
 
 /// The versions whose stored directories can be opened, oldest first.
@@ -90,39 +135,34 @@ fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-fn ctl(arguments: &[&str]) {
+fn ctl(arguments: &[&str]) -> String {
     let output = Command::new(binary()).arg("ctl").args(arguments).stdin(Stdio::null()).output();
-    succeeded(&format!("ctl {arguments:?}"), output.expect("it starts"));
+    succeeded(&format!("ctl {arguments:?}"), output.expect("it starts"))
 }
 
-fn ctl_of(program: &Program, arguments: &[&str]) {
-    ctl(&[arguments, &["--api", &format!("http://{}", program.address_of("watch"))]].concat());
+/// Whether a document has all fields and elements of another. Later versions may show more.
+fn includes(whole: &Value, part: &Value) -> bool {
+    match (whole, part) {
+        (Value::Object(_), Value::Object(fields)) => fields.iter().all(|(name, field)| includes(&whole[name], field)),
+        (Value::Array(all), Value::Array(some)) => some.iter().all(|one| all.iter().any(|other| includes(other, one))),
+        _ => whole == part,
+    }
 }
 
-fn query(program: &Program, branch: &str, text: &str) -> String {
-    psql_text(program.address, &["-At", "-d", &format!("dbname=postgres options='-c alluvium.branch={branch}'")], text)
+fn query(server: &impl Server, branch: &str, text: &str) -> String {
+    psql_text(server.address(), &["-At", "-d", &format!("dbname=postgres options='-c alluvium.branch={branch}'")], text)
 }
 
 /// Checks every layer and page, and every table against its indexes.
-fn assert_sound(program: &Program) {
-    assert_eq!(program.check(), "");
-    ctl_of(program, &["shard", "scrub"]);
+fn assert_sound(server: &impl Server) {
+    assert_eq!(query(server, "main", "SELECT * FROM alluvium_check()"), "");
+    server.ctl("shard scrub");
 }
 
 #[test]
 fn directories_of_every_version_are_read_and_written() {
     for stored in versions().iter().map(|version| Stored::of(version)) {
-        let program = stored.start("plain", &[]);
-        stored.assert_as_written(&program);
-        ctl_of(&program, &["branch", "create", "past", "--restore-point", "first"]);
-        assert_eq!(query(&program, "past", "TABLE note"), "at the restore point\n");
-
-        stored.run(&program, "writes.sql");
-        let changed = stored.run(&program, "questions.sql");
-        program.stop();
-        let program = stored.start("plain", &[]);
-        assert_eq!(stored.run(&program, "questions.sql"), changed);
-        assert_sound(&program);
+        stored.read_and_write(|| stored.start("plain", &[]));
     }
 }
 

@@ -118,6 +118,16 @@ ALTER TABLE long DROP gone, ADD later text DEFAULT 'before';
 CREATE TABLE dropped AS SELECT generate_series(1, 1000) AS n;
 DROP TABLE dropped;
 
+-- Tables whose rows are not stored by their primary key: it was dropped, or added USING INDEX.
+CREATE TABLE unkeyed (secret int PRIMARY KEY, n int UNIQUE);
+INSERT INTO unkeyed SELECT 1000 - n, n FROM generate_series(1, 50) n;
+ALTER TABLE unkeyed DROP secret;
+INSERT INTO unkeyed VALUES (51);
+CREATE TABLE unkeyed_sample AS SELECT n FROM unkeyed TABLESAMPLE BERNOULLI (50) REPEATABLE (1);
+CREATE TABLE rekeyed AS SELECT generate_series(1, 50) AS n;
+CREATE UNIQUE INDEX rekeyed_key ON rekeyed (n);
+ALTER TABLE rekeyed ADD PRIMARY KEY USING INDEX rekeyed_key;
+
 -- Constraints, sequences and triggers.
 CREATE SEQUENCE down START 100 INCREMENT -5 MINVALUE -100000 MAXVALUE 1000 CYCLE;
 CREATE TABLE sale (
@@ -162,7 +172,8 @@ CREATE UNIQUE INDEX ON prices (word);
 
 -- Roles, privileges and settings.
 CREATE ROLE staff;
-CREATE ROLE clerk LOGIN CONNECTION LIMIT 5 VALID UNTIL 'infinity' PASSWORD 'pencil' IN ROLE staff;
+CREATE ROLE clerk LOGIN CONNECTION LIMIT 5 VALID UNTIL 'infinity' IN ROLE staff
+    PASSWORD 'SCRAM-SHA-256$4096:YSBzdG9yZWQgY2x1c3Rlcg==$aqos8PcKbev/K/qN3EdIv5CW5EDvkI+N+2dYZ0cS1Xk=:PKs3U+SW2Xj9QCHv1PgzSS24LjotoqBSJ3tSN1HkS48=';
 GRANT pg_monitor TO clerk WITH INHERIT FALSE;
 GRANT SELECT, MAINTAIN ON sale TO staff WITH GRANT OPTION;
 GRANT UPDATE (remark) ON sale TO clerk;
@@ -173,6 +184,8 @@ ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO staff;
 ALTER TABLE sale ENABLE ROW LEVEL SECURITY;
 CREATE POLICY small ON sale TO staff USING (quantity < 10);
 ALTER ROLE clerk SET statement_timeout = '1h';
+ALTER ROLE clerk SET alluvium.budget_cpu_weight = 10;
+ALTER ROLE clerk SET alluvium.replica_reads = current;
 ALTER SYSTEM SET work_mem = '5MB';
 COMMENT ON COLUMN sale.remark IS 'set by a trigger';
 CREATE DATABASE second TEMPLATE template0 LOCALE 'sv_SE.UTF-8';

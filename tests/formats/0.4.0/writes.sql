@@ -9,6 +9,8 @@ END $$;
 SELECT pg_temp.refused(statement, state) FROM (VALUES
     ($$INSERT INTO item (id, code) VALUES (500, 'CODE1')$$, '23505'),
     ($$INSERT INTO long (key) VALUES (repeat('k', 4000))$$, '23505'),
+    ($$INSERT INTO unkeyed VALUES (7)$$, '23505'),
+    ($$INSERT INTO rekeyed VALUES (7)$$, '23505'),
     ($$INSERT INTO event VALUES ('2026-05-01', 'c')$$, '23505'),
     ($$INSERT INTO sale (item) VALUES (500)$$, '23503'),
     ($$INSERT INTO sale (quantity) VALUES (0)$$, '23514'),
@@ -32,6 +34,8 @@ BEGIN
     PERFORM lo_put(4711, 0, 'new');
 END $$;
 UPDATE item SET id = id + 1000, name = name || ' moved', tags = '{t2}', embedding = ARRAY[id * 10, 1, 2] WHERE id BETWEEN 50 AND 55;
+INSERT INTO unkeyed VALUES (52);
+UPDATE unkeyed SET n = n + 100 WHERE n > 45;
 UPDATE long SET body = 'short now';
 REFRESH MATERIALIZED VIEW CONCURRENTLY prices;
 DROP TABLE loaded;
@@ -46,3 +50,7 @@ BEGIN
         'INSERT: id[integer]:2 body[text]:null', 'DELETE: id[integer]:1', 'INSERT: id[integer]:3 body[text]:''after the upgrade'''], changes::text;
 END $$;
 CREATE TABLE loaded AS SELECT 1 AS n;
+\connect -reuse-previous=on "dbname=postgres options='-c alluvium.branch=trial'"
+UPDATE counter SET n = n + 1;
+\connect -reuse-previous=on "dbname=postgres options='-c alluvium.branch=masked'"
+UPDATE note SET body = body || ', and changed';

@@ -36,6 +36,10 @@ SELECT attname, null_frac, n_distinct, most_common_vals FROM pg_stats WHERE tabl
 SELECT pg_get_statisticsobjdef(oid) FROM pg_statistic_ext;
 
 SELECT length(key), length(body), md5(body), later FROM long WHERE key IN ('short', repeat('k', 4000)) ORDER BY key;
+SELECT count(*), sum(n) FROM unkeyed WHERE n > 0;
+SELECT n FROM unkeyed WHERE ctid = (SELECT ctid FROM unkeyed WHERE n = 7);
+TABLE unkeyed_sample EXCEPT SELECT n FROM unkeyed TABLESAMPLE BERNOULLI (50) REPEATABLE (1) ORDER BY 1;
+SELECT n FROM rekeyed WHERE n = 7;
 SELECT * FROM sale ORDER BY id;
 TABLE booking;
 TABLE ddl;
@@ -73,3 +77,5 @@ SELECT subname, subenabled, subconninfo, subpublications FROM pg_subscription;
 SELECT word FROM word ORDER BY word;
 \connect -reuse-previous=on "dbname=postgres options='-c alluvium.branch=trial'"
 SELECT body, n FROM note, counter;
+\connect -reuse-previous=on "dbname=postgres options='-c alluvium.branch=masked'"
+TABLE note;
