@@ -232,3 +232,24 @@ async fn a_runaway_statement_pauses_beside_other_work() {
         assert_eq!(statement.await.unwrap(), "57014");
     }
 }
+
+#[tokio::test]
+async fn a_columnar_join_that_finds_no_match_pauses_too() {
+    let site = Site::start("cpu_weight = 1").await;
+    run(&site.admin, "INSERT INTO t SELECT generate_series(1, 100000); ANALYZE t").await;
+    run(&site.admin, "ALTER ROLE ALL SET alluvium.columnar = force; SET alluvium.columnar = off").await;
+    run(&site.analyst().await, "SELECT sum(id) FROM t").await;
+    let join = spawn(site.analyst().await, "SELECT count(*) FROM t a, t b WHERE a.id + b.id = -1");
+    let cpu_ms = async || {
+        let query = "SELECT cpu_time FROM alluvium_budgets WHERE rolname = 'analyst'";
+        site.admin.query_one(query, &[]).await.unwrap().get::<_, f64>(0)
+    };
+    site.until_budget(&format!("cpu_time > {}", cpu_ms().await + 300.0)).await;
+    for _ in 0..std::thread::available_parallelism().map_or(1, usize::from).min(256) {
+        spawn(site.program.connect().await, ENDLESS);
+    }
+    // The join is in the middle of a batch, which has nearly a billion pairs.
+    site.until_budget("slowed AND waiting = 1").await;
+    site.cancel("pid <> pg_backend_pid()").await;
+    assert_eq!(join.await.unwrap(), "57014");
+}

@@ -5,6 +5,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use alluvium_base::blocking;
+use alluvium_base::budget::Need;
 use alluvium_base::error::Result;
 use alluvium_base::handoff::Supervisor;
 use alluvium_base::handoff::priority::lower_priority;
@@ -88,6 +89,20 @@ impl Pool {
             blocking::park(INTERRUPT_POLL);
         }
     }
+}
+
+/// Waits while the budget of the running task's session defers its work. It is for an operator that runs long without yielding.
+/// Another thread takes over the worker meanwhile, so the tasks of other sessions go on.
+pub(crate) fn await_budget() -> Result<()> {
+    let waited = SUPERVISOR.try_with(|supervisor| {
+        let interrupt = supervisor.interrupt();
+        if interrupt.budget.admits(Need::Task)? {
+            return Ok(());
+        }
+        tokio::task::block_in_place(|| Pool(Handle::current()).wait(interrupt, interrupt.admission(Need::Task)))?
+    });
+    // Outside a task, the statement's own thread runs the expression, and its polls wait for the budget.
+    waited.unwrap_or(Ok(()))
 }
 
 fn supervised<F: Future>(supervisor: &Supervisor, task: F) -> impl Future<Output = F::Output> + use<F> {

@@ -1,5 +1,5 @@
 //! A condition or key of a join that fails once its query has ended. DataFusion's expressions do not poll, and a join whose condition rejects every pair
-//! makes no batches, so it does not yield and its task cannot be aborted.
+//! makes no batches, so it does not yield and its task cannot be aborted. For the same reason, it waits here for its budget.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -11,7 +11,8 @@ use datafusion_common::Result;
 use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
 
-use crate::execution::supervised::{poll, viewed_bytes};
+use crate::execution::pool::await_budget;
+use crate::execution::supervised::{external, poll, viewed_bytes};
 use crate::expressions::function::{Physical, no_result};
 
 /// The most text that one evaluation may have to read, which bounds its time. The row engine takes over beyond it.
@@ -81,6 +82,7 @@ impl PhysicalExpr for Stoppable {
             let keys = self.inner.evaluate(batch)?.into_array(batch.num_rows())?;
             return if has_out_of_line_value(&keys) { Err(no_result().into()) } else { Ok(ColumnarValue::Array(keys)) };
         }
+        await_budget().map_err(external)?;
         if batch.columns().iter().map(viewed_bytes).sum::<usize>() > MAX_VIEWED_BYTES {
             return Err(no_result().into());
         }
