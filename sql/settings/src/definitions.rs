@@ -149,7 +149,7 @@ const OWN: &[Definition] = &[
     user(
         "alluvium.forward_cost",
         integer(0, MAX_INTEGER, Unit::None),
-        "3000",
+        "1000",
         "The estimated cost from which a query is forwarded to the read pool.",
     ),
     timeout(
