@@ -151,6 +151,7 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
         "branch expire-in trial 1h",
         "branch retention trial --bytes 1GB --time 1h --yes",
         "branch restore trial --from main --save-as former --yes",
+        "branch limit trial --connections 20",
         "branch protect trial",
         "branch unprotect trial",
         "branch delete trial",

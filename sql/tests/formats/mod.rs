@@ -102,6 +102,21 @@ fn path(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/formats").join(format!("{name}.txt"))
 }
 
+/// Replaces the digits of each table's random secret, and corrects the length of its catalog row.
+fn with_fixed_secrets(mut dump: Dump) -> Dump {
+    const FIELD: &str = "\"key_secret\":[";
+    let catalog_tree = dump.catalog_tree();
+    for row in dump.rows.iter_mut().filter(|row| row.tree == catalog_tree) {
+        let body = String::from_utf8_lossy(&row.value[5..]);
+        let Some((before, rest)) = body.split_once(FIELD) else { continue };
+        let (secret, after) = rest.split_once(']').expect("the list ends");
+        let fixed = vec!["7"; secret.split(',').count()].join(",");
+        let body = format!("{before}{FIELD}{fixed}]{after}");
+        row.value = [&row.value[..1], &(body.len() as u32).to_be_bytes(), body.as_bytes()].concat();
+    }
+    dump
+}
+
 /// The newest golden file, which is what is written today.
 fn golden(written: &Dump) -> Dump {
     if std::env::var_os("BLESS").is_some() && !path(NEWEST).exists() {
@@ -123,7 +138,7 @@ fn a_database_of_every_type_and_object() {
     let store = empty_store();
     let mut session = connect(&open(&store));
     script().iter().for_each(|statement| drop(query(&mut session, statement)));
-    read(NEWEST, &golden(&Dump::of(&*store)), &mut session);
+    read(NEWEST, &golden(&with_fixed_secrets(Dump::of(&*store))), &mut session);
 }
 
 /// A new server on golden rows finds what `session`, which made such rows just now, finds.
@@ -155,7 +170,7 @@ fn catalog_rows_that_are_cut_or_newer_are_refused() {
     let store = empty_store();
     let mut session = connect(&open(&store));
     script().iter().for_each(|statement| drop(query(&mut session, statement)));
-    let golden = golden(&Dump::of(&*store));
+    let golden = golden(&with_fixed_secrets(Dump::of(&*store)));
     let catalog_tree = golden.catalog_tree();
     let rows = golden.rows;
     let scratch = empty_store();
