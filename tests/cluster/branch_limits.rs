@@ -45,7 +45,15 @@ async fn branches_leave_connections_to_main() {
     wait_for("the end of the limit", || try_at(&small, "SELECT 1").is_ok());
 
     ctl.refuses("branch limit main --connections 1", "cannot have limits");
-    for option in ["cpu-weight 0", "cpu-weight 10000", "memory 1MiB", "active 0", "size 0", "connections 99999999999"] {
+    for option in [
+        "cpu-weight 0",
+        "cpu-weight 10000",
+        "memory 1MiB",
+        "active 0",
+        "size 0",
+        "size 81920TiB",
+        "connections 99999999999",
+    ] {
         ctl.refuses(&format!("branch limit small --{option}"), "must be from");
     }
 }

@@ -71,7 +71,7 @@ pub struct ResourceLimits {
     pub size_bytes: Option<u64>,
     /// The maximum number of statements that run at once.
     pub active: Option<u64>,
-    /// The maximum memory of all sessions together.
+    /// The maximum memory of all open transactions.
     pub memory_bytes: Option<u64>,
     /// The maximum time of one statement.
     pub time_ms: Option<u64>,

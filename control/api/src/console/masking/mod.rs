@@ -53,7 +53,7 @@ pub struct MaskRequest {
     /// The parent, the branch point, the expiry and the limits, as for any new branch.
     #[serde(default)]
     pub branch: Branch,
-    /// A superuser of `main`, who runs the scripts.
+    /// The role that runs the scripts. It must be a superuser of `main`.
     pub user: String,
     /// That role's password. It is optional only in `alluvium dev` without tokens.
     pub password: Option<String>,

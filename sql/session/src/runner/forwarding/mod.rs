@@ -132,7 +132,8 @@ impl Runner {
         };
         let affinity = (u64::from(context.database) << 32) | u64::from(query.plan.forwardability().largest_table);
         let mut tables = Row::new();
-        // The replica cannot see who waits for the session's locks, and would go on delaying the query. The primary lifts such delays.
+        // Priority inheritance works only on the primary, which has the lock table. So a query with a budget returns to the primary
+        // when another session waits for one of its locks.
         let has_budget = context.has_budget()?;
         let gives_up = || has_budget && context.holds_awaited_lock();
         let waiting = context.interrupt.waiting(Wait::ReadPool);
