@@ -2,10 +2,13 @@
 //!
 //! The processor's trap flag stops the thread before each instruction. A mutex is locked by `lock cmpxchg` on one byte
 //! (`parking_lot`) or on four (`std`, glibc), so the addresses of those instructions' operands include all mutexes of all crates.
+//! The mutexes of the allocator are left out.
 
+use std::alloc::{GlobalAlloc, Layout, System};
 use std::arch::asm;
+use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering, compiler_fence};
 
 use futures::FutureExt;
 use libc::{REG_R8, REG_RAX, REG_RBP, REG_RBX, REG_RCX, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP};
@@ -16,6 +19,46 @@ use super::client::{Client, start};
 /// The operands that the traced thread has locked, and their number. The signal handler must not allocate.
 static LOCKED: [AtomicUsize; 4096] = [const { AtomicUsize::new(0) }; 4096];
 static LOCKS: AtomicUsize = AtomicUsize::new(0);
+
+thread_local! {
+    /// Whether the thread is in the allocator. The flag has no destructor, so the signal handler may read it.
+    static IS_ALLOCATING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// The C library's allocator, hidden from the trace. The program does not use it. It locks the arena from which a freed block came,
+/// so the layout of the heap would decide whether all threads lock one arena.
+struct Untraced;
+
+#[global_allocator]
+static ALLOCATOR: Untraced = Untraced;
+
+fn untraced<T>(call: impl FnOnce() -> T) -> T {
+    // Without the fences, the compiler could omit a store that only the signal handler reads.
+    IS_ALLOCATING.set(true);
+    compiler_fence(Ordering::SeqCst);
+    let result = call();
+    compiler_fence(Ordering::SeqCst);
+    IS_ALLOCATING.set(false);
+    result
+}
+
+// SAFETY: every call is passed on unchanged.
+unsafe impl GlobalAlloc for Untraced {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the same contract.
+        untraced(|| unsafe { System.alloc(layout) })
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the same contract.
+        untraced(|| unsafe { System.alloc_zeroed(layout) })
+    }
+
+    unsafe fn dealloc(&self, address: *mut u8, layout: Layout) {
+        // SAFETY: the same contract.
+        untraced(|| unsafe { System.dealloc(address, layout) })
+    }
+}
 
 /// The address that an instruction locks, if it is such a `lock cmpxchg`. `code` reads the instruction's bytes.
 fn locked_address(code: impl Fn(usize) -> u8, registers: &[i64]) -> Option<i64> {
@@ -60,6 +103,7 @@ extern "C" fn on_step(_: i32, _: *mut libc::siginfo_t, context: *mut libc::ucont
         unsafe { *(registers[REG_RIP as usize] as *const u8).add(at) }
     };
     if let Some(address) = locked_address(code, &registers)
+        && !IS_ALLOCATING.get()
         && let Some(place) = LOCKED.get(LOCKS.fetch_add(1, Ordering::Relaxed))
     {
         place.store(address as usize, Ordering::Relaxed);
