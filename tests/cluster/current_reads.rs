@@ -170,6 +170,25 @@ fn every_way_to_read_waits() {
 }
 
 #[test]
+fn lock_leaves_the_snapshot_to_the_first_query() {
+    let mut scene = Scene::start();
+    for level in ["REPEATABLE READ", "SERIALIZABLE"] {
+        for statement in ["LOCK t IN ACCESS SHARE MODE", "SET CONSTRAINTS ALL DEFERRED", "UNLISTEN *"] {
+            for messages in [query(statement), synced(&[parse("", statement), execute("", &[])])] {
+                scene.reader.text(&format!("BEGIN ISOLATION LEVEL {level}"));
+                scene.reader.send(&messages);
+                assert_eq!(scene.reader.reply().error, None);
+                let written = scene.writer.text(WRITE);
+                assert_eq!(scene.reader.text(READ), written, "{level}: {statement}");
+                scene.writer.text(WRITE);
+                assert_eq!(scene.reader.text(READ), written, "the snapshot stays");
+                scene.reader.text("COMMIT");
+            }
+        }
+    }
+}
+
+#[test]
 fn each_statement_of_a_request_waits_once() {
     let mut scene = Scene::start();
     let read = [parse("", READ), frame(b'D', b"S\0"), execute("", &[])].concat();

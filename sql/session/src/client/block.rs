@@ -139,6 +139,18 @@ impl Session {
         Ok(&open.runner)
     }
 
+    /// Like [`Session::runner`], for a statement that takes no snapshot on the primary. With current reads it must not fix the safe
+    /// snapshot of a serializable transaction, because the first query would then miss the commits in between.
+    pub(crate) fn runner_without_snapshot(&mut self) -> Result<&Runner> {
+        if self.context.current_read_limit().is_none() {
+            return self.runner();
+        }
+        self.check_not_failed()?;
+        self.context.catch_up()?;
+        self.begin_implicit()?;
+        Ok(&self.block.open().expect("neither idle nor failed").runner)
+    }
+
     /// Whether a statement runs in a transaction block, explicit or implicit.
     pub(crate) fn is_in_block(&self, parsed: &ParsedStatement) -> bool {
         parsed.in_implicit_block || self.in_pipeline || self.block.status() != TransactionStatus::Idle

@@ -78,7 +78,7 @@ impl Session {
                     let message = "SET CONSTRAINTS can only be used in transaction blocks";
                     self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
                 }
-                done(&self.runner()?.run_command(parsed)?)
+                done(&self.runner_without_snapshot()?.run_command(parsed)?)
             }
             Statement::Prepare(prepare) => {
                 self.runner()?.prepare_by_sql(prepare, parsed).and_then(|()| done("PREPARE"))
@@ -113,9 +113,9 @@ impl Session {
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "LOCK TABLE can only be used in transaction blocks",
             )),
-            Statement::Lock(_) => done(&self.runner()?.run_command(parsed)?),
+            Statement::Lock(_) => done(&self.runner_without_snapshot()?.run_command(parsed)?),
             Statement::Listen(_) | Statement::Unlisten(_) | Statement::Notify { .. } => {
-                done(&self.runner()?.run_command(parsed)?)
+                done(&self.runner_without_snapshot()?.run_command(parsed)?)
             }
             Statement::Explain(explain) => {
                 let executed = explained_execute(explain).map(|execute| self.executed(execute, parsed)).transpose()?;

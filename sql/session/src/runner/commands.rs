@@ -97,8 +97,11 @@ impl Runner {
     fn lock_tables(&self, lock: &LockTable) -> Result<()> {
         let transaction = &self.transaction;
         let mode = lock.mode;
-        // A replica cannot hold up the primary's DDL: the snapshot keeps the table readable instead.
-        self.context.pin_catalog(transaction)?;
+        // A replica cannot hold up the primary's DDL: the snapshot keeps the table readable instead. With current reads the snapshot
+        // is left to the first query, which must see the commits that follow this statement.
+        if self.context.current_read_limit().is_none() {
+            self.context.pin_catalog(transaction)?;
+        }
         let wait = if lock.nowait { WaitPolicy::Error } else { WaitPolicy::Block };
         let catalog = self.context.catalog()?;
         let search_path = self.context.search_path();
