@@ -20,6 +20,9 @@ use tokio::time::{Instant, timeout};
 
 use super::Standby;
 
+/// The number of times that a request can give way to arriving statements.
+const GATHERING_ROUNDS: usize = 8;
+
 /// The outcome of a request for the end of the log.
 #[derive(Clone)]
 pub(crate) enum Answer {
@@ -71,7 +74,21 @@ impl CurrentReads {
         while self.wanted.load(Ordering::SeqCst) <= self.requests() {
             self.is_wanted.notified().await;
         }
+        self.gather().await;
         self.begun.fetch_add(1, Ordering::SeqCst) + 1
+    }
+
+    /// Lets the tasks that are ready run first, so that more statements share a request. A request takes as much CPU time as about
+    /// nine point selects. No timer is used, so an idle replica sends its request at once.
+    async fn gather(&self) {
+        // A lone statement has nobody to wait for.
+        let mut waiters = 1;
+        for _ in 0..GATHERING_ROUNDS {
+            if std::mem::replace(&mut waiters, self.answered.receiver_count()) == waiters {
+                return;
+            }
+            tokio::task::yield_now().await;
+        }
     }
 
     /// Wakes the statements that wait for a request.

@@ -3,7 +3,6 @@
 use std::pin::pin;
 
 use alluvium_base::error::Result;
-use alluvium_session::Request;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
@@ -11,9 +10,10 @@ use crate::client_gone;
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Waits until the replica has every commit that a request must see. After an error, the statement must fail.
-    #[inline]
-    pub(super) async fn catch_up(&mut self, request: Request<'_>) -> Result<()> {
-        if self.session.should_catch_up(request) { Box::pin(self.await_catch_up()).await } else { Ok(()) }
+    /// Callers first ask `Session::should_catch_up`, so that other requests create no future.
+    #[cold]
+    pub(super) fn catch_up(&mut self) -> impl Future<Output = Result<()>> {
+        Box::pin(self.await_catch_up())
     }
 
     async fn await_catch_up(&mut self) -> Result<()> {

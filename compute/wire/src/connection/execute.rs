@@ -17,7 +17,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.session.begin_request(Request::Execute(portal));
         let mut limit = u64::try_from(max_rows).ok().filter(|rows| *rows > 0).unwrap_or(u64::MAX);
         let timer = self.statement_timer();
-        self.catch_up(Request::Execute(portal)).await?;
+        if self.session.should_catch_up(Request::Execute(portal)) {
+            self.catch_up().await?;
+        }
         if self.is_output_full() {
             self.flush_rows().await?;
         }

@@ -436,7 +436,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Frontend::Parse { statement, query, parameter_types } => {
                 self.begin_activity(query);
                 self.session.begin_request(Request::Parse(query));
-                self.catch_up(Request::Parse(query)).await?;
+                if self.session.should_catch_up(Request::Parse(query)) {
+                    self.catch_up().await?;
+                }
                 let query = &*self.session.conforming(query);
                 let session = &mut self.session;
                 let look_up = || session.prepare_known(statement, query, &parameter_types);
@@ -457,8 +459,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     self.begin_activity(text);
                     self.statement_timer()
                 });
-                if locking.is_some() {
-                    self.catch_up(Request::Bind(statement)).await?;
+                if locking.is_some() && self.session.should_catch_up(Request::Bind(statement)) {
+                    self.catch_up().await?;
                 }
                 let class = SchedulingClass::of(Session::is_quick_to_bind(&parameters));
                 let session = &mut self.session;
@@ -512,7 +514,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         if self.is_replication && Box::pin(self.replication_command(text)).await? {
             return Ok(());
         }
-        if let Err(error) = self.catch_up(Request::Query(text)).await {
+        if self.session.should_catch_up(Request::Query(text))
+            && let Err(error) = self.catch_up().await
+        {
             return self.after_statement(Err(error)).await;
         }
         let text = &*self.session.conforming(text);
@@ -591,8 +595,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         if self.is_output_full() {
             self.flush_rows().await?;
         }
-        if let Some(statement) = &statement {
-            self.catch_up(Request::Query(&statement.text)).await?;
+        if let Some(statement) = &statement
+            && self.session.should_catch_up(Request::Query(&statement.text))
+        {
+            self.catch_up().await?;
         }
         if self.script.is_empty() {
             self.expect_commit(|| LastCommit::Statement, true);

@@ -22,6 +22,7 @@ impl SessionContext {
         if self.is_on_replica { self.limit_on_replica() } else { None }
     }
 
+    #[inline(never)]
     fn limit_on_replica(&self) -> Option<Duration> {
         let limit_ms = {
             let settings = self.settings();
@@ -42,7 +43,11 @@ impl SessionContext {
     /// Blocks until the replica has every commit that the statement must see. Fails with 55000 or 0A000 if that is not certain.
     #[inline]
     pub(crate) fn catch_up(&self) -> Result<()> {
-        let Some(limit) = self.due_catch_up() else { return Ok(()) };
+        self.due_catch_up().map_or(Ok(()), |limit| self.block_until_current(limit))
+    }
+
+    #[cold]
+    fn block_until_current(&self, limit: Duration) -> Result<()> {
         let _wait = self.interrupt.waiting(Wait::CurrentRead);
         self.server.store.block_until_current(limit)?;
         self.statement.has_caught_up.store(true, Ordering::Relaxed);
