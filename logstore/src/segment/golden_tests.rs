@@ -102,12 +102,12 @@ fn machine() -> StateMachine {
 #[test]
 fn state_machines_of_other_versions_are_refused() {
     let machine = machine();
-    let bytes = golden("state_machine_10", &machine.encode());
+    let bytes = golden("state_machine_11", &machine.encode());
     assert_eq!(StateMachine::decode(bytes.clone().into()).expect("it decodes").encode(), bytes);
     for length in 0..bytes.len() {
         assert!(StateMachine::decode(Bytes::copy_from_slice(&bytes[..length])).is_err(), "cut to {length} bytes");
     }
-    for version in [9, 11] {
+    for version in [10, 12] {
         assert!(StateMachine::decode([&[version], &bytes[1..]].concat().into()).is_err(), "version {version}");
     }
 }

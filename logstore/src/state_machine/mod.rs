@@ -28,7 +28,7 @@ pub const MAX_CONSUMERS: usize = 16_384;
 pub const MAX_METADATA_BYTES: usize = 4 << 20;
 
 /// The first byte of the encoding. No other version is read.
-pub(crate) const VERSION: u8 = 10;
+pub(crate) const VERSION: u8 = 11;
 
 /// One branch's stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
