@@ -189,6 +189,83 @@ async fn the_sessions_of_a_role_share_its_memory() {
 }
 
 #[tokio::test]
+async fn memory_that_outlives_a_transaction_counts() {
+    let site = Site::start("memory = '16MB'").await;
+    for keep in [
+        "SELECT length(set_config('kept.value#', repeat('x', 1000000), false))".to_owned(),
+        "DECLARE kept# CURSOR WITH HOLD FOR SELECT repeat('x', 1000) || n FROM generate_series(1, 500) n".to_owned(),
+        format!("PREPARE kept# AS SELECT '{}'", "x".repeat(500_000)),
+        format!("PREPARE kept# AS SELECT 1; SELECT /* {} */", "x".repeat(1_000_000)),
+        format!("PREPARE kept# AS WITH unused AS (SELECT ARRAY[{}1]) SELECT", "1,".repeat(10_000)),
+        "SELECT count(pg_advisory_lock(#, n)) FROM generate_series(1, 10000) n".to_owned(),
+    ] {
+        let analyst = site.analyst().await;
+        let mut kept = 0;
+        let refusal = loop {
+            match outcome(&analyst, &keep.replace('#', &kept.to_string())).await {
+                success if success == "00000" => kept += 1,
+                error => break error,
+            }
+            assert!(kept < 50, "{keep:.20} is not refused");
+        };
+        assert_eq!(refusal, "53200");
+        assert!(kept >= 2, "{keep:.20} is refused too early");
+        run(&analyst, "DISCARD ALL").await;
+        site.until_budget("memory_bytes < 2000000").await;
+    }
+}
+
+#[tokio::test]
+async fn a_role_cannot_leave_work_to_another_role() {
+    let site = Site::start("time = '1h'").await;
+    let definitions = "CREATE USER free IN ROLE pg_create_subscription; GRANT free TO analyst; CREATE EXTENSION pg_cron;
+        GRANT CREATE ON DATABASE postgres TO free; GRANT USAGE ON SCHEMA cron TO free; GRANT ALL ON FUNCTION cron.alter_job TO free";
+    run(&site.admin, definitions).await;
+    let schedule = "SELECT cron.schedule('0 0 1 1 *', 'SELECT')";
+    let subscribe = |name: &str| {
+        format!(
+            "CREATE SUBSCRIPTION {name} CONNECTION 'host=127.0.0.1 password=x' PUBLICATION p WITH (connect = false)"
+        )
+    };
+    run(&site.admin, &format!("SET ROLE free; {schedule}; RESET ROLE")).await;
+    let analyst = site.analyst().await;
+    run(&analyst, &format!("{schedule}; {}", subscribe("own"))).await;
+    let attempts = [
+        (format!("SET LOCAL ROLE free; {schedule}"), "42501"),
+        ("SET LOCAL ROLE free; SELECT cron.alter_job(1, command => 'SELECT 1')".to_owned(), "42704"),
+        (format!("SET LOCAL ROLE free; {}", subscribe("other")), "42501"),
+        ("ALTER SUBSCRIPTION own OWNER TO free".to_owned(), "42501"),
+        ("REASSIGN OWNED BY analyst TO free".to_owned(), "42501"),
+    ];
+    for change in
+        ["ALTER ROLE analyst RESET ALL; ALTER ROLE ALL SET alluvium.budget_active = 9", "ALTER ROLE ALL RESET ALL"]
+    {
+        for (attempt, refusal) in &attempts {
+            assert_eq!(outcome(&analyst, attempt).await, *refusal, "{attempt}");
+        }
+        run(&site.admin, change).await;
+    }
+    for (attempt, _) in &attempts {
+        run(&analyst, attempt).await;
+    }
+}
+
+#[tokio::test]
+async fn a_queued_writer_runs_when_another_role_needs_a_safe_snapshot() {
+    let site = Site::start("active = 1").await;
+    let writer = site.analyst().await;
+    run(&writer, "BEGIN ISOLATION LEVEL SERIALIZABLE; INSERT INTO t VALUES (1)").await;
+    let sleeping = spawn(site.analyst().await, "DO 'BEGIN PERFORM pg_sleep(600); END'");
+    site.until("pg_stat_activity WHERE wait_event = 'PgSleep'").await;
+    let committing = spawn(writer, "DO 'BEGIN END'; COMMIT");
+    site.until_budget("waiting = 1 AND queue_wait_time > 0").await;
+    run(&site.admin, "BEGIN ISOLATION LEVEL SERIALIZABLE; INSERT INTO t VALUES (2); COMMIT").await;
+    run(&site.admin, "BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY DEFERRABLE; TABLE t; COMMIT").await;
+    site.cancel("wait_event = 'PgSleep'").await;
+    assert_eq!([committing.await, sleeping.await].map(Result::unwrap), ["00000", "57014"]);
+}
+
+#[tokio::test]
 async fn writers_wait_for_the_log_rate() {
     let site = Site::start("log_rate = '1kB'").await;
     run(&site.analyst().await, "INSERT INTO t SELECT n, md5(n::text) FROM generate_series(1, 10000) n").await;

@@ -21,7 +21,7 @@
 //! - A session of the process's own branch is never delayed unless its role or that branch has a limit.
 //!   Its statements lock no mutex of this crate.
 //! - While no session has a budget, nothing is measured.
-//! - A session that blocks another group's session in the lock table does not queue, and runs on that group's share if its weight is
+//! - A session that blocks another group's session does not queue, and runs on that group's share if its weight is
 //!   no lower (`inheritance.rs`). So a role gains nothing by waiting for itself.
 //! - Turns and slots are taken back from a session that waits for a lock or for its client, so budgets cause no deadlock.
 //! - The decisions take the time as an argument. Only `clocks.rs` reads a clock.

@@ -1,4 +1,5 @@
-//! [`Memory`]: the part of a session's memory that counts for its budget, which is what its present transaction has added.
+//! [`Memory`]: the part of a session's memory that counts for its budget. That is what its present transaction has added, and what
+//! the session reports as kept between transactions.
 //!
 //! A session's account also has what it has left in shared caches, such as plans and columnar copies. The role cannot free that
 //! memory, so counting it would make all statements of a long session fail in the end.
@@ -9,7 +10,7 @@ use std::sync::{OnceLock, Weak};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_monitoring::activity::SessionActivity;
 
-/// The memory that a session held before its transaction.
+/// The memory of a session that does not count.
 #[derive(Default)]
 pub(crate) struct Memory {
     /// Whether the session has a memory limit.
@@ -41,7 +42,8 @@ impl Memory {
         if let Some(activity) = self.activity.get().and_then(Weak::upgrade)
             && activity.now.try_lock().is_some_and(|now| now.transaction_started_us.is_none())
         {
-            self.earlier_bytes.store(activity.interrupt.total_bytes(), Relaxed);
+            let interrupt = &activity.interrupt;
+            self.earlier_bytes.store(interrupt.total_bytes().saturating_sub(interrupt.budget.kept_bytes()), Relaxed);
         }
     }
 }

@@ -14,7 +14,7 @@
 //! [`urgent`](crate::supervision::urgent) section.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -108,6 +108,7 @@ pub struct Budget {
     /// Whether the governor is called. A server that uses no budgets pays only for the test of this flag.
     is_enabled: AtomicBool,
     limits_memory: AtomicBool,
+    kept_bytes: AtomicUsize,
 }
 
 impl Budget {
@@ -126,6 +127,19 @@ impl Budget {
         self.limits_memory.store(limits_memory, Relaxed);
     }
 
+    /// Records the memory that the session keeps between transactions. `count` is called only if the session has a memory limit.
+    #[inline]
+    pub fn report_kept_bytes(&self, count: impl FnOnce() -> usize) {
+        if self.limits_memory() {
+            self.kept_bytes.store(count(), Relaxed);
+        }
+    }
+
+    /// Returns the last count of [`Budget::report_kept_bytes`].
+    pub fn kept_bytes(&self) -> usize {
+        self.kept_bytes.load(Relaxed)
+    }
+
     #[inline]
     pub(crate) fn limits_memory(&self) -> bool {
         self.limits_memory.load(Relaxed)
@@ -133,14 +147,20 @@ impl Budget {
 
     #[inline]
     pub(crate) fn governor(&self) -> Option<&dyn Governor> {
-        if self.is_enabled.load(Relaxed) { self.governor.get().map(|governor| &**governor) } else { None }
+        if self.is_enabled.load(Relaxed) { self.attached() } else { None }
+    }
+
+    /// Returns the governor even if it is disabled. The call is cold, to keep the callers' code for budgets out of their usual path.
+    #[cold]
+    fn attached(&self) -> Option<&dyn Governor> {
+        self.governor.get().map(|governor| &**governor)
     }
 
     /// Reports an event to the governor.
     #[inline]
     pub fn note(&self, event: Event) {
         if (self.is_enabled.load(Relaxed) || matches!(event, Event::SessionEnds))
-            && let Some(governor) = self.governor.get()
+            && let Some(governor) = self.attached()
         {
             governor.note(event);
         }

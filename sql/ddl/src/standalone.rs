@@ -150,6 +150,9 @@ impl DdlTransaction<'_> {
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
                 .with_hint(format!("The owner of this {} must be a superuser.", T::NOUN)));
         }
+        if T::CLASS == class::SUBSCRIPTION {
+            self.require_subscription_within_budget(owner)?;
+        }
         self.put(found.changed(found.name(), owner))
     }
 

@@ -83,6 +83,11 @@ impl CursorRows {
         Ok(walked == Walked::Paused)
     }
 
+    /// Returns the estimated memory of the rows that are kept.
+    pub fn memory_bytes(&self) -> usize {
+        self.scroll.buffered_bytes()
+    }
+
     /// Returns the key of the table row on which the cursor is positioned.
     pub fn key(&self) -> Option<Vec<Datum>> {
         self.key.clone()

@@ -140,6 +140,10 @@ impl Reservation {
         true
     }
 
+    pub(crate) fn used_bytes(&self) -> usize {
+        self.used_bytes
+    }
+
     /// Raises `taken_bytes` to at least `needed_bytes`.
     fn try_take(&mut self, needed_bytes: usize) -> bool {
         let least_bytes = LEAST_BYTES.min(self.work_mem_bytes);

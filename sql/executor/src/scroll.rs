@@ -57,6 +57,11 @@ impl Scroll {
         Self { execution: Some(execution), keep, passed, rows, memory_bytes: 0, cursor: RowCursor::default() }
     }
 
+    /// Returns the estimated memory of the kept rows that are not in a temporary file.
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.rows.memory_bytes()
+    }
+
     /// Fetches row `number`, counted from 1, into `out`.
     pub fn row(&mut self, number: u64, out: &mut Row) -> Result<Scrolled> {
         loop {

@@ -36,7 +36,7 @@ pub(super) const BUDGET: [Definition; 5] = [
     limit(
         MEMORY,
         Unit::Kilobytes,
-        "Memory of all transactions of the login role (53200), at least 16MB. 0 disables the limit. Only ALTER ROLE sets it.",
+        "Memory of all sessions of the login role (53200), at least 16MB. 0 disables the limit. Only ALTER ROLE sets it.",
     ),
     limit(
         "alluvium.budget_time",
@@ -95,6 +95,15 @@ pub(super) fn not_settable(definition: &Definition) -> SqlError {
 }
 
 impl Settings {
+    /// Returns the estimated memory of the values that differ from the defaults.
+    pub fn memory_bytes(&self) -> usize {
+        /// The memory of a custom setting besides its name and its value.
+        const ENTRY_BYTES: usize = 96;
+        let defined = self.current.texts.changed().map(|(_, text)| text.len());
+        let custom = self.current.custom.iter().map(|(name, text)| ENTRY_BYTES + name.len() + text.len());
+        defined.chain(custom).sum()
+    }
+
     /// Makes SHOW and `pg_settings` display the budget of the login role.
     pub fn show_budget(&mut self, catalog: &Catalog, role: &Role) {
         for (definition, value) in BUDGET.iter().zip(stored_values(catalog, role)) {

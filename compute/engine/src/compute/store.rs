@@ -205,7 +205,9 @@ impl SessionLocks for Compute {
     }
 
     fn awaited_locks(&self) -> Vec<AwaitedLock> {
-        self.engine.locks.awaited()
+        let mut locks = self.engine.locks.awaited();
+        locks.extend(self.engine.sequencer.serializable.awaited());
+        locks
     }
 
     fn row_lockers(&self, tree: TreeId, key: &[u8], reader: &Interrupt) -> Result<Vec<RowLocker>> {

@@ -51,6 +51,8 @@ struct Member {
     phase: Phase,
     /// The transaction's database. With `None` it counts as a member of every database.
     database: Option<u32>,
+    /// The process number of the transaction's session, or 0.
+    process: u32,
     /// The transaction's snapshot. It is only a lower bound until [`Conflicts::set_snapshot`] is called.
     snapshot: Lsn,
     /// Whether the transaction can no longer commit, so that its reads do not count.
@@ -90,12 +92,31 @@ impl Conflicts {
     pub(super) fn join(&mut self, id: MemberId, role: Role, snapshot: Lsn) {
         let reads = Footprint::default();
         let writes = Footprint::default();
-        let member = Member { role, phase: Phase::Running, database: None, snapshot, is_doomed: false, reads, writes };
+        let member = Member {
+            role,
+            phase: Phase::Running,
+            database: None,
+            process: 0,
+            snapshot,
+            is_doomed: false,
+            reads,
+            writes,
+        };
         self.members.insert(id, member);
     }
 
     pub(super) fn set_database(&mut self, id: MemberId, database: u32) {
         self.member(id).database = Some(database);
+    }
+
+    pub(super) fn set_process(&mut self, id: MemberId, process: u32) {
+        self.member(id).process = process;
+    }
+
+    /// Returns the process numbers of the sessions whose transactions may still write.
+    pub(super) fn writing_processes(&self) -> Vec<u32> {
+        let writers = self.members.values().filter(|member| member.may_write() && member.process != 0);
+        writers.map(|member| member.process).collect()
     }
 
     /// Returns the role of a transaction that imports a snapshot. Returns `None` if no running transaction has kept the

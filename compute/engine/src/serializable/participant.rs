@@ -102,6 +102,7 @@ impl Participant {
             // Read under the mutex, so that no horizon has been above it.
             state.conflicts.join(self.id, role, tracker.positions.durable());
             state.conflicts.set_database(self.id, database);
+            state.conflicts.set_process(self.id, self.process);
             self.joined_at.get_or_init(|| now);
             Some(admission.is_retry(self.process))
         });
@@ -124,6 +125,7 @@ impl Participant {
                 .with_detail("The source transaction is not running anymore.")
         })?;
         conflicts.join(self.id, role, snapshot);
+        conflicts.set_process(self.id, self.process);
         self.joined_at.get_or_init(Instant::now);
         Ok(())
     }

@@ -2,13 +2,14 @@
 //!
 //! Its mutex is taken after a transaction's and after the sequencer's. Transactions at lower levels take it only to drop a tree.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Wait;
-use alluvium_base::store::Interrupt;
+use alluvium_base::store::{AwaitedLock, Interrupt};
 use alluvium_storage::{Lsn, TreeId};
 use parking_lot::{Condvar, Mutex};
 use tokio::time::Instant;
@@ -42,6 +43,20 @@ pub(super) struct State {
     /// The long periods of exclusive execution of ordinary roles, by database and role.
     pub(super) roles: Scopes<(u32, u32)>,
     pub(super) publication: Publication,
+    /// The process numbers of the sessions that wait for writers to end.
+    waiters: BTreeSet<u32>,
+}
+
+/// A guard during whose life a session counts as waiting for the serializable writers.
+pub(crate) struct Waiter<'a> {
+    tracker: &'a Tracker,
+    process: u32,
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.tracker.state.lock().waiters.remove(&self.process);
+    }
 }
 
 impl Tracker {
@@ -81,6 +96,20 @@ impl Tracker {
         conflicts.safe.newest(horizon).unwrap_or(durable)
     }
 
+    /// Records that a session waits for a safe snapshot or for admission.
+    pub(crate) fn begin_wait(&self, interrupt: &Interrupt) -> Waiter<'_> {
+        let process = interrupt.process();
+        self.state.lock().waiters.insert(process);
+        Waiter { tracker: self, process }
+    }
+
+    /// Describes those waits as one lock that all writers hold, so that a budget does not slow down a writer for which others wait.
+    pub(crate) fn awaited(&self) -> Option<AwaitedLock> {
+        let state = self.state.lock();
+        let waiters: Vec<u32> = state.waiters.iter().copied().collect();
+        (!waiters.is_empty()).then(|| AwaitedLock { holders: state.conflicts.writing_processes(), waiters })
+    }
+
     /// Waits until `attempt` has a result, or the statement is interrupted. 55P03 after lock_timeout.
     pub(super) fn wait_until<T>(
         &self,
@@ -91,6 +120,7 @@ impl Tracker {
             return Ok(result);
         }
         let _wait = waiting(Wait::Lock);
+        let _waiter = self.begin_wait(interrupt);
         let began = Instant::now();
         let timeout = Duration::from_millis(interrupt.lock_timeout_ms());
         blocking(|| {

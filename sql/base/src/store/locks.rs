@@ -69,7 +69,8 @@ pub trait SessionLocks {
     /// `reader` is the session whose client gets the list, if there is one. A lock may be missing because its holder has committed, so
     /// that session's later snapshots include all commits so far.
     fn locks(&self, reader: Option<&Interrupt>) -> Vec<LockStatus>;
-    /// Returns the locks for which sessions wait. The time is linear in their holders and waiters.
+    /// Returns the locks for which sessions wait. The time is linear in their holders and waiters. The waits for serializable
+    /// writers, such as those for a safe snapshot, appear as one more lock.
     fn awaited_locks(&self) -> Vec<AwaitedLock>;
     /// Returns the holders of a row's lock, including those whose locks are on disk. `reader` is as for [`SessionLocks::locks`].
     fn row_lockers(&self, tree: TreeId, key: &[u8], reader: &Interrupt) -> Result<Vec<RowLocker>>;

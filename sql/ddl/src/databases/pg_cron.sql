@@ -83,14 +83,25 @@ CREATE TRIGGER restart_schedule AFTER UPDATE ON cron.job FOR EACH ROW EXECUTE FU
 
 -- The functions whose names begin with an underscore rely on the rights and the search path of their callers below.
 
+CREATE FUNCTION cron._session_has_budget() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM pg_roles r JOIN pg_db_role_setting s ON s.setrole IN (r.oid, 0), unnest(s.setconfig) setting
+        WHERE r.rolname = session_user AND NOT r.rolsuper AND starts_with(setting, 'alluvium.budget_'));
+END $$;
+
+-- A job uses the budget of its owner. A session with a budget could therefore leave it by SET ROLE and a job of the other role.
 CREATE FUNCTION cron._may_act_for(role_name text) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN role_name = alluvium_invoker()::text OR EXISTS (SELECT FROM pg_roles WHERE rolname = alluvium_invoker() AND rolsuper);
+    RETURN role_name = alluvium_invoker()::text AND (role_name = session_user::text OR NOT cron._session_has_budget())
+        OR EXISTS (SELECT FROM pg_roles WHERE rolname = alluvium_invoker() AND rolsuper);
 END $$;
 
 CREATE FUNCTION cron._check_login(role_name text, database_name text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    IF NOT cron._may_act_for(role_name) THEN
+    IF role_name = alluvium_invoker()::text AND NOT cron._may_act_for(role_name) THEN
+        RAISE insufficient_privilege USING MESSAGE = 'a role that has a budget may not create a job for another role';
+    ELSIF NOT cron._may_act_for(role_name) THEN
         RAISE insufficient_privilege USING MESSAGE = 'must be superuser to create a job for another role';
     ELSIF NOT has_database_privilege(role_name::name, database_name, 'CONNECT') THEN
         RAISE insufficient_privilege USING MESSAGE = format('role "%s" does not have CONNECT privilege on %s', role_name, database_name);
@@ -158,7 +169,7 @@ END $$;
 CREATE FUNCTION cron.unschedule(job_name text) RETURNS boolean
 LANGUAGE plpgsql STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    DELETE FROM cron.job WHERE jobname = job_name AND username = alluvium_invoker()::text;
+    DELETE FROM cron.job WHERE jobname = job_name AND username = alluvium_invoker()::text AND cron._may_act_for(username);
     IF NOT FOUND THEN
         RAISE undefined_object USING MESSAGE = format('could not find valid entry for job %L', job_name);
     END IF;

@@ -175,6 +175,7 @@ pub(crate) fn require_may_change(work: &DdlTransaction<'_>, subscription: &Subsc
     if !subscription.password_required {
         work.require_superuser_or(|_| false, "password_required=false is superuser-only")?;
     }
+    work.require_subscription_within_budget(subscription.owner)?;
     // The worker runs as the owner, and its attributes are not among the privileges that a member inherits.
     if work.catalog.is_superuser(subscription.owner) {
         work.require_superuser_or(|_| false, "must be superuser to alter a subscription of a superuser")?;

@@ -1,7 +1,7 @@
 //! The rights to budgets. A role with a budget can change no budget, and cannot get itself another login.
 
 use alluvium_base::error::Result;
-use alluvium_catalog::{Role, denied_action};
+use alluvium_catalog::{Oid, Role, denied_action};
 use alluvium_settings::budget;
 
 use crate::transaction::DdlTransaction;
@@ -34,6 +34,15 @@ impl DdlTransaction<'_> {
             let action = if before.is_some() { "alter role" } else { "create role" };
             let detail = "A role that has a budget may not give another role the LOGIN attribute or a password.";
             return Err(denied_action(action, detail));
+        }
+        Ok(())
+    }
+
+    /// Fails with 42501 if a session with a budget defines a subscription of another role, whose worker would not use that budget.
+    pub(crate) fn require_subscription_within_budget(&self, owner: Oid) -> Result<()> {
+        if self.budgeted_actor().is_some_and(|actor| actor.oid != owner) {
+            let detail = "A role that has a budget may define only the subscriptions that it owns itself.";
+            return Err(denied_action("define subscription", detail));
         }
         Ok(())
     }

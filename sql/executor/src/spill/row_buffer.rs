@@ -41,6 +41,11 @@ impl RowBuffer {
         self.rows.len() + self.file.as_ref().map_or(0, |file| file.len())
     }
 
+    /// Returns the estimated memory of the rows that are not in the file.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.memory.used_bytes()
+    }
+
     /// Forgets all rows.
     pub(crate) fn clear(&mut self) {
         self.rows.clear();

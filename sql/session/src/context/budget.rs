@@ -24,6 +24,17 @@ impl SessionContext {
         Ok(())
     }
 
+    /// Tells the budget how much memory outlives the transaction, in settings, prepared statements, cursors and advisory locks.
+    #[inline]
+    pub(super) fn report_kept_memory(&self) {
+        self.interrupt.budget.report_kept_bytes(|| {
+            let settings_bytes = self.settings().memory_bytes();
+            let statements_bytes = self.connection.named_statements.lock().memory_bytes();
+            let locks_bytes = self.connection.advisory_locks.memory_bytes();
+            settings_bytes + statements_bytes + locks_bytes + self.connection.cursors.memory_bytes()
+        });
+    }
+
     /// Returns whether the login role has a budget.
     pub(crate) fn has_budget(&self) -> Result<bool> {
         let catalog = self.catalog()?;

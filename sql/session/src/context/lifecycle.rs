@@ -180,6 +180,7 @@ impl SessionContext {
             self.settings_changed();
         }
         self.server.usage.end_transaction(usage, &self.server.catalogs);
+        self.report_kept_memory();
         let mut now = self.activity.now.lock();
         now.transaction_started_us = None;
         now.transaction_number = None;
@@ -194,6 +195,7 @@ impl SessionContext {
         if changed {
             self.settings_changed();
         }
+        self.report_kept_memory();
     }
 
     /// Marks a point in the running transaction to return to.

@@ -54,6 +54,12 @@ impl AdvisoryLocks {
         !self.counts.lock().is_empty()
     }
 
+    /// Returns the estimated memory of the locks, here and in the engine.
+    pub fn memory_bytes(&self) -> usize {
+        const LOCK_BYTES: usize = 128;
+        self.counts.lock().len() * LOCK_BYTES
+    }
+
     /// Releases every lock, however often it has been taken.
     pub fn unlock_all(&self) {
         for (key, exclusive) in std::mem::take(&mut *self.counts.lock()).into_keys() {

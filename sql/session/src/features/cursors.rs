@@ -157,6 +157,14 @@ impl Cursors {
         self.is_used.load(Ordering::Relaxed) && self.open.lock().values().any(|cursor| cursor.hold && cursor.is_held())
     }
 
+    /// Returns the estimated memory of the open cursors. The rows of a cursor that is being read are left out.
+    pub fn memory_bytes(&self) -> usize {
+        let bytes = |cursor: &Arc<Cursor>| {
+            cursor.prepared.memory_bytes() + cursor.rows.try_lock().map_or(0, |rows| rows.memory_bytes())
+        };
+        self.open.lock().values().map(bytes).sum()
+    }
+
     /// The rows of `pg_cursors`.
     pub fn entries(&self) -> Vec<CursorEntry> {
         let entry = |cursor: &Arc<Cursor>| CursorEntry {

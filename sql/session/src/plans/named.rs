@@ -9,7 +9,10 @@ use super::prepared::NamedStatement;
 /// The named statements that PREPARE and Parse messages have made.
 #[derive(Default)]
 pub(crate) struct NamedStatements {
-    all: HashMap<String, NamedStatement>,
+    /// Each statement, with its estimated memory at the time when it was added.
+    all: HashMap<String, (NamedStatement, usize)>,
+    /// The sum of those estimates.
+    memory_bytes: usize,
     /// The record of changes, which only the sessions of gateways keep.
     changes: Option<Changes>,
 }
@@ -45,7 +48,7 @@ fn entry_bytes(name: &str, statement: &NamedStatement) -> usize {
 impl NamedStatements {
     #[inline]
     pub fn get(&self, name: &str) -> Option<&NamedStatement> {
-        self.all.get(name)
+        self.all.get(name).map(|(statement, _)| statement)
     }
 
     pub fn contains_key(&self, name: &str) -> bool {
@@ -53,7 +56,7 @@ impl NamedStatements {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&String, &NamedStatement)> {
-        self.all.iter()
+        self.all.iter().map(|(name, (statement, _))| (name, statement))
     }
 
     /// Adds a statement, in place of any other of its name.
@@ -62,18 +65,23 @@ impl NamedStatements {
         if let Some(changes) = &mut self.changes {
             changes.add(&name, &statement);
         }
-        self.all.insert(name, statement);
+        let bytes = name.len() + statement.prepared.memory_bytes();
+        self.memory_bytes += bytes;
+        self.all.insert(name, (statement, bytes));
     }
 
     pub fn remove(&mut self, name: &str) {
-        if let Some((statement, changes)) = self.all.remove(name).zip(self.changes.as_mut()) {
+        let Some((statement, bytes)) = self.all.remove(name) else { return };
+        self.memory_bytes -= bytes;
+        if let Some(changes) = &mut self.changes {
             changes.remove(name, &statement);
         }
     }
 
     /// Removes the statements for which `keep` is false.
     pub fn retain(&mut self, keep: impl Fn(&NamedStatement) -> bool) {
-        for (name, statement) in self.all.extract_if(|_, statement| !keep(statement)) {
+        for (name, (statement, bytes)) in self.all.extract_if(|_, (statement, _)| !keep(statement)) {
+            self.memory_bytes -= bytes;
             if let Some(changes) = &mut self.changes {
                 changes.remove(&name, &statement);
             }
@@ -84,16 +92,21 @@ impl NamedStatements {
         self.retain(|_| false);
     }
 
+    /// Returns the estimated memory of all statements.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
     /// Begins to record changes. All present statements count as added.
     pub fn track_changes(&mut self) {
         let changes = self.changes.insert(Changes::default());
-        self.all.iter().for_each(|(name, statement)| changes.add(name, statement));
+        self.all.iter().for_each(|(name, (statement, _))| changes.add(name, statement));
     }
 
     /// Returns the names whose meaning has changed, each with its statement unless that has been removed.
     pub fn changes(&self) -> impl Iterator<Item = (&str, Option<&NamedStatement>)> {
         let names = self.changes.iter().flat_map(|changes| changes.added.union(&changes.removed));
-        names.map(|name| (name.as_str(), self.all.get(name)))
+        names.map(|name| (name.as_str(), self.get(name)))
     }
 
     /// Forgets the recorded changes.

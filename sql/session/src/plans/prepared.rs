@@ -292,6 +292,18 @@ impl Prepared {
         self.plans.lock().iter().map(|plan| plan.bytes + plan.variants.as_ref().map_or(0, Variants::bytes)).sum()
     }
 
+    /// Returns the estimated memory of the statement: its texts, its syntax tree and its plans. The estimate is too high if
+    /// statements share a query string.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        /// The memory of the syntax tree for each name or number.
+        const WORD_BYTES: usize = 128;
+        let text = self.text();
+        let words = text.split(|character: char| !character.is_alphanumeric()).filter(|word| !word.is_empty()).count();
+        let tree_bytes = text.len() + words * WORD_BYTES;
+        let source_bytes = self.parsed.as_ref().map_or(0, |parsed| parsed.source.len());
+        size_of::<Self>() + text.len() + source_bytes + tree_bytes + self.plan_bytes()
+    }
+
     /// Returns the command tag without the number of rows, if the statement has a plan.
     pub(crate) fn tag(&self) -> Option<&'static str> {
         self.plans.lock().first().map(|plan| plan.tag())

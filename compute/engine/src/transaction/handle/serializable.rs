@@ -80,6 +80,7 @@ impl EngineTransaction {
                 return Err(not_current("The primary has not published a safe snapshot that has the newest commits."));
             }
             let _wait = waiting(Wait::SafeSnapshot);
+            let _waiter = self.engine.sequencer.serializable.begin_wait(&self.shared.interrupt);
             blocking(|| threads::sleep(INTERRUPT_POLL));
             self.shared.interrupt.check()?;
             // The next safe snapshot may follow a commit that will never be durable.
