@@ -126,7 +126,7 @@ fn a_term_id_in_a_command_and_in_the_state_machine() {
     machine.apply(45, Some(&command)).expect("it is accepted");
     let bytes = machine.encode();
     let history = [&[0, 0, 0, 0, 1, 0, 0, 0][..], &9_u64.to_le_bytes(), &45_u64.to_le_bytes()].concat();
-    assert!(bytes[0] == 10 && bytes.ends_with(&history), "{bytes:?}");
+    assert!(bytes[0] == 11 && bytes.ends_with(&history), "{bytes:?}");
     assert_eq!(StateMachine::decode(bytes.into()), Ok(machine));
 }
 
