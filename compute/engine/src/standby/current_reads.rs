@@ -81,7 +81,7 @@ impl CurrentReads {
     /// Lets the tasks that are ready run first, so that more statements share a request. A request takes as much CPU time as about
     /// nine point selects. No timer is used, so an idle replica sends its request at once.
     async fn gather(&self) {
-        // A lone statement has nobody to wait for.
+        // The count starts at 1, so that the request is sent at once if only one statement is waiting.
         let mut waiters = 1;
         for _ in 0..GATHERING_ROUNDS {
             if std::mem::replace(&mut waiters, self.answered.receiver_count()) == waiters {
