@@ -1,6 +1,5 @@
 //! [`Scheduler`]: the thread that runs the ticks and the rounds of all branches of a process.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use crate::branch::Branch;
 use crate::clocks;
 use crate::cpu::{Load, averaged};
 use crate::groups::Groups;
+use crate::publisher::LabelledGroups;
 use crate::shares::divide;
 
 /// The time between two ticks while a group is slowed. Such a group keeps a core from other groups for about this long at a time.
@@ -29,7 +29,7 @@ pub struct Scheduler {
     /// The thread, which starts with the first branch and ends with the scheduler.
     thread: Mutex<Option<Thread>>,
     /// The pairs of branch and role that have metrics of their own.
-    pub(crate) labels: Mutex<BTreeSet<(String, String)>>,
+    pub(crate) labelled: Arc<LabelledGroups>,
 }
 
 impl Scheduler {

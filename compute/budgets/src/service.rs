@@ -91,7 +91,7 @@ impl Scheduler {
         self.add(&branch)?;
         let server = Arc::new(server.with_service(BudgetService { scheduler: self.clone(), branch }));
         // UNSUPERVISED: the task serves all sessions of the server, and ends with it.
-        tokio::spawn(follow(Arc::downgrade(&server), Publisher::new(self.clone())));
+        tokio::spawn(follow(Arc::downgrade(&server), Publisher::new(self.labelled.clone())));
         Ok(server)
     }
 }
@@ -100,7 +100,7 @@ impl Scheduler {
 async fn follow(server: Weak<Server>, mut publisher: Publisher) {
     loop {
         tokio::time::sleep(FOLLOW_INTERVAL).await;
-        let Some(server) = server.upgrade() else { return publisher.publish(Vec::new()) };
+        let Some(server) = server.upgrade() else { return };
         let branch = &BudgetService::of(&server).branch;
         let version = server.store.schema_version();
         let (status, is_behind) = branch.update(clocks::now_us(), |groups| {

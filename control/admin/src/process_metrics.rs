@@ -11,7 +11,8 @@ const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
 /// Publishes the metrics until it is dropped.
 pub async fn publish(source: Arc<dyn StatusSource>, directory: Option<PathBuf>) {
-    let mut shown: Option<(String, &'static str)> = None;
+    // The series of a role ends when this handle is replaced by that of another role.
+    let mut role_gauge;
     loop {
         let (role, assignment) = source.role();
         let name = match role {
@@ -22,15 +23,10 @@ pub async fn publish(source: Arc<dyn StatusSource>, directory: Option<PathBuf>) 
             Role::Suspended => Some("suspended"),
             Role::None => None,
         };
-        let labels = name.map(|name| (assignment.branch, name));
-        if labels != shown {
-            // NaN ends a series.
-            for (labels, value) in [(&labels, 1.0), (&shown, f64::NAN)] {
-                if let Some((branch, role)) = labels {
-                    metrics::gauge!("alluvium_compute_role", "branch" => branch.clone(), "role" => *role).set(value);
-                }
-            }
-            shown = labels;
+        role_gauge =
+            name.map(|name| metrics::gauge!("alluvium_compute_role", "branch" => assignment.branch, "role" => name));
+        if let Some(gauge) = &role_gauge {
+            gauge.set(1.0);
         }
         metrics::gauge!("alluvium_session_memory_bytes").set(alluvium_base::memory::session_bytes() as f64);
         metrics::gauge!("alluvium_catalog_memory_bytes").set(alluvium_catalog::catalog_bytes() as f64);

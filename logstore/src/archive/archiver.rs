@@ -124,8 +124,8 @@ struct Work {
     is_fence_checked: bool,
     /// The number of conditional PUT probes started.
     probes: u64,
-    /// The positions that this process has reported as a consumer.
-    reported: Mutex<BTreeMap<BranchId, Lsn>>,
+    /// The positions that this process has reported as a consumer, each with the handle that keeps its series.
+    reported: Mutex<BTreeMap<BranchId, (Lsn, Gauge)>>,
     recorder: Recorder,
     rest: Rest,
     metrics: Metrics,
@@ -443,15 +443,18 @@ impl Work {
 
     /// Reports the archive's progress as a consumer, so that the log can be trimmed.
     async fn report(&self, branch: BranchId, end: Lsn) -> Result<(), ArchiveRoundError> {
-        if self.reported.lock().get(&branch) == Some(&end) {
+        if self.reported.lock().get(&branch).is_some_and(|(reported, _)| *reported == end) {
             return Ok(());
         }
         self.log.report_consumer(branch, ARCHIVE_CONSUMER, end).await?;
-        // The node ends the series when the stream is dropped, if it was ever written.
-        if end > Lsn::ZERO {
-            gauge!("alluvium_log_archived_lsn", "branch" => branch.to_string()).set(end.0 as f64);
-        }
-        self.reported.lock().insert(branch, end);
+        // Many branches are never written to, and they get no series.
+        let archived_lsn = if end > Lsn::ZERO {
+            gauge!("alluvium_log_archived_lsn", "branch" => branch.to_string())
+        } else {
+            Gauge::noop()
+        };
+        archived_lsn.set(end.0 as f64);
+        self.reported.lock().insert(branch, (end, archived_lsn));
         Ok(())
     }
 }

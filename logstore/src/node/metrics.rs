@@ -65,10 +65,7 @@ impl NodeMetrics {
 
     /// Ends the series of the branches that `is_dropped` names.
     pub(crate) fn forget(&mut self, is_dropped: impl Fn(BranchId) -> bool) {
-        for (branch, gauge) in self.durable.extract_if(.., |(branch, _)| is_dropped(*branch)) {
-            gauge.set(f64::NAN);
-            gauge!("alluvium_log_archived_lsn", "branch" => branch.to_string()).set(f64::NAN);
-        }
+        self.durable.retain(|(branch, _)| !is_dropped(*branch));
     }
 
     /// Sets the metric that shows whether the disk is full.

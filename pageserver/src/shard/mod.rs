@@ -3,6 +3,7 @@
 pub mod backup_pages;
 pub mod branch_history;
 pub mod error;
+mod gauges;
 pub(crate) mod local_manifests;
 pub mod owner;
 pub(crate) mod secondary;
@@ -28,6 +29,7 @@ use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use self::error::OwnerError;
+use self::gauges::ShardGauges;
 use self::owner::{ManifestOwner, WriterIdentity};
 use self::usage::{ShardUsage, size_for_split};
 use self::version::ShardVersion;
@@ -69,7 +71,7 @@ pub(crate) struct Shard {
     pub stream_lengths: crate::ingest::stream_lengths::SharedLengths,
     pub meters: ReadMetrics,
     prefix: String,
-    labels: Vec<metrics::Label>,
+    pub(crate) gauges: ShardGauges,
     /// Whether this shard and its siblings are registered as consumers of the log, and the ancestors' logs have been
     /// released.
     pub registered: AtomicBool,
@@ -150,13 +152,7 @@ impl Shard {
         if let Some(disk) = &caches.disk {
             reader = reader.with_disk_cache(disk.clone());
         }
-        let mut labels = vec![
-            metrics::Label::new("branch", config.branch.to_string()),
-            metrics::Label::new("shard", config.shard.to_string()),
-        ];
-        if let Role::Secondary = role {
-            labels.push(metrics::Label::new("role", "secondary"));
-        }
+        let gauges = ShardGauges::new(&config, matches!(role, Role::Secondary).then_some("secondary"));
         Shard {
             pages: caches.pages.clone(),
             disk: caches.disk.clone(),
@@ -175,7 +171,7 @@ impl Shard {
             config,
             store,
             reader,
-            labels,
+            gauges,
             registered: AtomicBool::new(false),
             log_wanted: AtomicBool::new(false),
             awaited: watch::Sender::new(Lsn::ZERO),
@@ -303,16 +299,14 @@ impl Shard {
         self.manifest().await.layers.iter().any(|named| named.id() == layer)
     }
 
-    /// Labels of the shard's metrics.
-    pub fn labels(&self) -> Vec<metrics::Label> {
-        self.labels.clone()
-    }
-
     /// Updates the shard's gauges.
     pub fn publish(&self) {
         let view = self.view();
         let held_bytes = view.open().bytes() + view.frozen_bytes();
-        self.set_gauges(held_bytes as f64, view.layers().all().len() as f64, |lsn| lsn.0 as f64);
+        self.gauges.get(names::BUFFER_BYTES).set(held_bytes as f64);
+        self.gauges.get(names::LAYERS).set(view.layers().all().len() as f64);
+        self.gauges.get(names::DURABLE_LSN).set(view.layers().durable_lsn().0 as f64);
+        self.gauges.get(names::INGESTED_LSN).set(self.ingested().0 as f64);
         self.set_spill_gauges(&view);
     }
 
@@ -322,7 +316,9 @@ impl Shard {
         let map = self.view().layers().updated(&manifest);
         self.split_size_bytes.store(size_for_split(&map), Ordering::Relaxed);
         let usage = ShardUsage::of(&manifest, &map);
-        self.set_usage_gauges(usage, |bytes| bytes as f64);
+        self.gauges.of_kind(names::STORED_BYTES, "present").set(usage.present_bytes as f64);
+        self.gauges.of_kind(names::STORED_BYTES, "history").set(usage.history_bytes as f64);
+        self.gauges.of_kind(names::STORED_BYTES, "own").set(usage.own_bytes as f64);
         usage
     }
 
@@ -331,19 +327,10 @@ impl Shard {
         self.split_size_bytes.load(Ordering::Relaxed) > self.config.split_bytes
     }
 
-    fn set_usage_gauges(&self, usage: ShardUsage, shown: impl Fn(u64) -> f64) {
-        for (kind, bytes) in
-            [("present", usage.present_bytes), ("history", usage.history_bytes), ("own", usage.own_bytes)]
-        {
-            let labels = [self.labels(), vec![metrics::Label::new("kind", kind)]].concat();
-            metrics::gauge!(names::STORED_BYTES, labels).set(shown(bytes));
-        }
-    }
-
     fn set_spill_gauges(&self, view: &ShardVersion) {
         let spilled_bytes: u64 = view.spilled().iter().map(|buffer| buffer.bytes()).sum();
-        metrics::gauge!(names::SPILLED_BUFFERS, self.labels()).set(view.spilled().len() as f64);
-        metrics::gauge!(names::SPILLED_BYTES, self.labels()).set(spilled_bytes as f64);
+        self.gauges.get(names::SPILLED_BUFFERS).set(view.spilled().len() as f64);
+        self.gauges.get(names::SPILLED_BYTES).set(spilled_bytes as f64);
     }
 
     /// Returns whether the last write to the object store failed.
@@ -371,7 +358,7 @@ impl Shard {
     /// Records the number of layers without a copy on local disk.
     pub fn set_layers_not_local(&self, layers: usize) {
         self.layers_not_local.store(layers, Ordering::Relaxed);
-        metrics::gauge!(names::LAYERS_NOT_LOCAL, self.labels()).set(layers as f64);
+        self.gauges.get(names::LAYERS_NOT_LOCAL).set(layers as f64);
     }
 
     /// Returns the last known number of layers without a copy on local disk.
@@ -422,13 +409,6 @@ impl Shard {
         self.lost.store(true, Ordering::Release);
         self.spill_due.notify_one();
         self.announce_change();
-    }
-
-    fn set_gauges(&self, held_bytes: f64, layers: f64, shown: impl Fn(Lsn) -> f64) {
-        metrics::gauge!(names::BUFFER_BYTES, self.labels()).set(held_bytes);
-        metrics::gauge!(names::LAYERS, self.labels()).set(layers);
-        metrics::gauge!(names::DURABLE_LSN, self.labels()).set(shown(self.view().layers().durable_lsn()));
-        metrics::gauge!(names::INGESTED_LSN, self.labels()).set(shown(self.ingested()));
     }
 
     /// Compares the stored manifest with the one in memory, and writes it again if it is damaged. Must not be cancelled.
@@ -742,19 +722,6 @@ struct Strays {
     /// The ranges of layer sequence numbers of this generation's abandoned jobs, oldest first.
     names: VecDeque<Range<u64>>,
     sweeps_due: u32,
-}
-
-impl Drop for Shard {
-    /// Clears the shard's gauges, so that a shard that has moved does not appear stalled here. If it is served here
-    /// again, they are set again within half a second.
-    fn drop(&mut self) {
-        // NaN ends a series.
-        self.set_gauges(f64::NAN, f64::NAN, |_| f64::NAN);
-        self.set_usage_gauges(ShardUsage::default(), |_| f64::NAN);
-        for name in [names::SPILLED_BUFFERS, names::SPILLED_BYTES, names::LAYERS_NOT_LOCAL] {
-            metrics::gauge!(name, self.labels()).set(f64::NAN);
-        }
-    }
 }
 
 /// Layers that jobs read.

@@ -15,6 +15,7 @@ use alluvium_storage::object::ObjectStore;
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use parking_lot::RwLock;
 
+use super::gauges::ShardGauges;
 use super::{LayersInUse, Shard};
 use crate::cluster::plan::ShardKey;
 use crate::config::PageServerConfig;
@@ -96,8 +97,7 @@ impl StandIns {
         // The real store may not have been checked yet, and that of another database has layers with the same names.
         let store = ObjectStore::unavailable("the object store is unavailable, and local disk has no copy");
         let mut shard = Shard::follow(config, caches, store, manifest);
-        shard.labels.retain(|label| label.key() != "role");
-        shard.labels.push(metrics::Label::new("role", "stand-in"));
+        shard.gauges = ShardGauges::new(&shard.config, Some("stand-in"));
         // Spilled buffers share the cache of blocks with all layers, so they need names that nothing else has had.
         shard.next_sequence = (FIRST_SEQUENCE + self.started.fetch_add(1, Ordering::Relaxed) * SEQUENCES).into();
         shard.note_store_failure();

@@ -150,7 +150,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                     shard.advance(until);
                     return Ok(());
                 }
-                let gauge = ingested_lsn.get_or_insert_with(|| metrics::gauge!(names::INGESTED_LSN, shard.labels()));
+                let gauge = ingested_lsn.get_or_insert_with(|| shard.gauges.get(names::INGESTED_LSN));
                 gauge.set(shard.ingested().0 as f64);
             }
             _ = age_check.tick() => {

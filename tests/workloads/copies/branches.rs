@@ -49,13 +49,27 @@ async fn purged_branches_leave_no_directory_series_key_or_stream() {
     let program = start(directory.path()).await;
     // There are more simultaneous creations than a change of the metadata has attempts.
     let names: Vec<String> = (0..40).map(|number| format!("copy-{number}")).collect();
+    // The first copy is created alone, so that it has the number 3.
+    create(&program, &names[0]);
     std::thread::scope(|scope| {
-        let creators: Vec<_> = names.iter().map(|name| scope.spawn(|| create(&program, name))).collect();
+        let creators: Vec<_> = names[1..].iter().map(|name| scope.spawn(|| create(&program, name))).collect();
         creators.into_iter().for_each(|creator| creator.join().unwrap());
     });
     for name in &names[..3] {
         run(&program, name, "CREATE TABLE own (id serial); INSERT INTO own DEFAULT VALUES").await;
     }
+    // Most series appear only at the next round of a timer. Their end is tested only if they have existed.
+    let session = connect(program.config().options("-c alluvium.branch=copy-0")).await;
+    for series in [
+        r#"alluvium_budget_cpu_microseconds_total{branch="copy-0""#,
+        r#"alluvium_budget_memory_bytes{branch="copy-0""#,
+        r#"alluvium_log_durable_lsn{branch="3""#,
+        r#"alluvium_pageserver_layers{branch="3""#,
+        r#"alluvium_compute_role{branch="main""#,
+    ] {
+        wait_for(series, || program.admin_get("/metrics").contains(series));
+    }
+    drop(session);
     names.iter().for_each(|name| call(&program, "DELETE", &format!("/{name}?purge=true"), ""));
 
     wait_for("the removal of the records", || !program.admin_get(BRANCHES).contains("copy-"));

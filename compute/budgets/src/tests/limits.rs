@@ -115,6 +115,14 @@ fn the_series_of_the_metrics_are_bounded() {
     let scheduler = Arc::new(Scheduler::default());
     let group = branch(false).groups.lock().status("", None).remove(0);
     let named = |number: usize| BudgetStatus { role: Some(number.to_string()), ..group.clone() };
-    Publisher::new(scheduler.clone()).publish((0..10 * MAX_LABELLED_GROUPS).map(named).collect());
-    assert_eq!(scheduler.labels.lock().len(), MAX_LABELLED_GROUPS);
+    let mut publisher = Publisher::new(scheduler.labelled.clone());
+    publisher.publish((0..10 * MAX_LABELLED_GROUPS).map(named).collect());
+    // The further groups share one more pair of labels.
+    assert_eq!(scheduler.labelled.names().len(), MAX_LABELLED_GROUPS + 1);
+
+    // A branch that has ended leaves its places to later ones.
+    drop(publisher);
+    let mut later = Publisher::new(scheduler.labelled.clone());
+    later.publish(vec![BudgetStatus { branch: "later".to_owned(), ..named(1) }]);
+    assert_eq!(scheduler.labelled.names(), [("later".to_owned(), "1".to_owned())]);
 }

@@ -115,6 +115,8 @@ pub struct Console {
     damage: Mutex<damage::Lookups>,
     /// The subscriptions, slots, jobs and imports of all branches, once they have been read.
     flows: Mutex<Option<Vec<Flow>>>,
+    /// The handles that keep the series of those flows.
+    flow_gauges: Mutex<Vec<metrics::Gauge>>,
     /// The time since which the write address has accepted no connection.
     unreachable_since: Mutex<Option<Instant>>,
     history: Mutex<History>,
@@ -148,6 +150,7 @@ impl Console {
             health: Mutex::default(),
             damage: Mutex::default(),
             flows: Mutex::default(),
+            flow_gauges: Mutex::default(),
             unreachable_since: Mutex::default(),
             history: Mutex::new(History::new(HISTORY_SECONDS, HISTORY_BYTES)),
             stored: history::StoredHistory::new(admin.backups.history_store()),

@@ -9,6 +9,7 @@ use alluvium_cluster::health::{Problem, ProblemKind};
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use futures::future::join_all;
+use metrics::Gauge;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use utoipa::ToSchema;
@@ -144,21 +145,28 @@ impl Flow {
         }
     }
 
-    /// Sets the flow's gauges if it `exists`, and otherwise ends their series.
-    fn publish(&self, exists: bool) {
+    /// Sets the flow's gauges, and returns the handles that keep their series.
+    fn publish(&self) -> Vec<Gauge> {
         let [branch, kind, database, name] = self.subject().map(str::to_owned);
         let labels = [("branch", branch), ("kind", kind), ("database", database), ("name", name)];
-        for (gauge, value) in [
+        let mut handles = Vec::new();
+        for (metric, value) in [
             ("alluvium_replication_failed", Some(f64::from(u8::from(self.error.is_some())))),
             ("alluvium_replication_stopped", Some(f64::from(u8::from(self.stopped.is_some())))),
             ("alluvium_replication_lag_seconds", self.lag_seconds),
             ("alluvium_replication_retained_bytes", self.retained_bytes.map(|bytes| bytes as f64)),
             ("alluvium_replication_safe_bytes", self.safe_bytes.map(|bytes| bytes as f64)),
         ] {
-            metrics::gauge!(gauge, &labels).set(value.filter(|_| exists).unwrap_or(f64::NAN));
+            let Some(value) = value else { continue };
+            let gauge = metrics::gauge!(metric, &labels);
+            gauge.set(value);
+            handles.push(gauge);
         }
         let labels = [&labels[..], &[("state", self.state.clone())][..]].concat();
-        metrics::gauge!("alluvium_replication_state", &labels).set(if exists { 1.0 } else { f64::NAN });
+        let state = metrics::gauge!("alluvium_replication_state", &labels);
+        state.set(1.0);
+        handles.push(state);
+        handles
     }
 }
 
@@ -195,12 +203,10 @@ impl Console {
             // A compute that does not answer has not solved its problems.
             if !unreachable.is_empty() && !flows.iter().any(|new| new.branch == old.branch) {
                 kept.push(old);
-            } else if !flows.iter().any(|new| new.subject() == old.subject() && new.state == old.state) {
-                old.publish(false);
             }
         }
         flows.append(&mut kept);
-        flows.iter().for_each(|flow| flow.publish(true));
+        *self.flow_gauges.lock() = flows.iter().flat_map(Flow::publish).collect();
         *known = Some(flows);
     }
 

@@ -1,11 +1,11 @@
 //! The process's metrics: one recorder, rendered for Prometheus.
 
-mod branch_gauges;
+mod branch_series;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use branch_gauges::BranchGauges;
+use branch_series::BranchSeries;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 
@@ -13,7 +13,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, 
 #[derive(Clone, Debug)]
 pub struct Metrics {
     prometheus: PrometheusHandle,
-    of_branches: Arc<BranchGauges>,
+    of_branches: Arc<BranchSeries>,
 }
 
 impl Metrics {
@@ -29,7 +29,7 @@ impl Metrics {
     }
 }
 
-struct ProcessRecorder(PrometheusRecorder, Arc<BranchGauges>);
+struct ProcessRecorder(PrometheusRecorder, Arc<BranchSeries>);
 
 impl Recorder for ProcessRecorder {
     fn describe_counter(&self, name: KeyName, unit: Option<Unit>, description: SharedString) {
@@ -45,11 +45,11 @@ impl Recorder for ProcessRecorder {
     }
 
     fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
-        self.0.register_counter(key, metadata)
+        self.1.counter(key).unwrap_or_else(|| self.0.register_counter(key, metadata))
     }
 
     fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
-        self.1.register(key).unwrap_or_else(|| self.0.register_gauge(key, metadata))
+        self.1.gauge(key).unwrap_or_else(|| self.0.register_gauge(key, metadata))
     }
 
     fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
