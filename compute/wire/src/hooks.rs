@@ -65,6 +65,19 @@ impl Hooks {
             .or_else(|error| if error.state() == SqlState::OUT_OF_MEMORY { Err(error) } else { Ok(()) })
     }
 
+    /// Waits until the budget admits the work that it has `deferred`, and then moves to a thread that suits the class.
+    /// The future is boxed, so that it does not enlarge the futures of point work, which usually needs neither step.
+    #[inline(never)]
+    fn await_turn(&self, class: SchedulingClass, deferred: Option<Need>) -> impl Future<Output = Result<()>> {
+        Box::pin(async move {
+            if let Some(need) = deferred {
+                let _running = client_gone::running(self.watched.as_ref(), false);
+                self.interrupt.admission(need).await?;
+            }
+            self.placement.move_for(class).await
+        })
+    }
+
     /// Runs work on a thread that suits its class, once the session's budget admits it.
     /// Until it is done, interrupts end its waits, and the client is watched.
     #[inline]
@@ -73,11 +86,10 @@ impl Hooks {
             self.interrupt.announce_output();
         }
         let need = if class == SchedulingClass::Point { Need::Point } else { Need::Statement };
-        if !self.interrupt.budget.admits(need)? {
-            let _running = client_gone::running(self.watched.as_ref(), false);
-            Box::pin(self.interrupt.admission(need)).await?;
+        let is_admitted = self.interrupt.budget.admits(need)?;
+        if !(is_admitted && self.placement.try_stay_for(class)) {
+            self.await_turn(class, (!is_admitted).then_some(need)).await?;
         }
-        self.placement.move_for(class).await?;
         let _running = client_gone::running(self.watched.as_ref(), self.placement.is_on_worker());
         let _scope = alluvium_base::supervision::interruptible(&self.interrupt);
         self.interrupt.begin_work();

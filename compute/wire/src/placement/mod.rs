@@ -106,19 +106,30 @@ impl Placement {
         self.current.get() == Place::Worker
     }
 
+    /// Accepts point work in the present place if it may run there. After `false`, the caller must await [`Placement::move_for`].
+    #[inline]
+    pub fn try_stay_for(&self, class: SchedulingClass) -> bool {
+        match (class, self.current.get()) {
+            (SchedulingClass::Point, Place::Worker) => true,
+            (SchedulingClass::Point, Place::OwnThread) => {
+                self.count_point_work();
+                true
+            }
+            _ => false,
+        }
+    }
+
     /// Resolves in a place where work of this class may run. Only the future of [`Placement::drive`] may await it.
     ///
     /// Errors: 53000 if the system refuses a thread of low priority.
     #[inline]
     pub async fn move_for(&self, class: SchedulingClass) -> Result<()> {
-        let place = match (class, self.current.get()) {
-            (SchedulingClass::Point, Place::Worker) => return Ok(()),
-            (SchedulingClass::Point, Place::OwnThread) => {
-                self.count_point_work();
-                return Ok(());
-            }
-            (SchedulingClass::Point, Place::LowPriorityThread) | (SchedulingClass::Normal, _) => Place::OwnThread,
-            (SchedulingClass::Bulk, _) => Place::LowPriorityThread,
+        if self.try_stay_for(class) {
+            return Ok(());
+        }
+        let place = match class {
+            SchedulingClass::Point | SchedulingClass::Normal => Place::OwnThread,
+            SchedulingClass::Bulk => Place::LowPriorityThread,
         };
         self.keep_thread();
         if self.current.get() == place {
