@@ -204,7 +204,7 @@ pub async fn wait_for_answer(tier: &Tier, path: &str, text: &str) -> String {
 pub fn metric(tier: &Tier, name: &str) -> f64 {
     let text = admin_get(tier, "/metrics");
     let lines = text.lines().filter(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with([' ', '{'])));
-    lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).filter(|value| !value.is_nan()).sum()
+    lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
 }
 
 /// Sends a signal to a process of the test's own.
@@ -212,4 +212,16 @@ pub fn signal(process: u32, signal: libc::c_int) {
     // SAFETY: the caller names a process that it started and has not waited for.
     let sent = unsafe { libc::kill(process as libc::pid_t, signal) };
     assert_eq!(sent, 0, "signal {signal} is delivered to {process}");
+    // The threads of a process go on answering requests until one of them has been scheduled to handle the signal.
+    if signal == libc::SIGSTOP {
+        super::wait_for("the stop of the process", || has_stopped(process));
+    }
+}
+
+/// Returns whether every thread of a process has stopped or ended.
+fn has_stopped(process: u32) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{process}/task")).expect("the process exists");
+    let mut statuses =
+        threads.flatten().filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
+    statuses.all(|status| status.contains("State:\tT") || status.contains("State:\tZ"))
 }

@@ -53,7 +53,8 @@ async fn a_cluster_promotes_relays_and_wakes() {
     let start = |line: String| Tier::start(&format!("{line} {common}").split(' ').collect::<Vec<_>>());
     let compute = |name: &str| {
         start(format!(
-            "compute --pool --http-listen 127.0.0.1:0 --trusted-proxies 127.0.0.1 --temp-dir {root}/{name} {options}"
+            "compute --pool --http-listen 127.0.0.1:0 --trusted-proxies 127.0.0.1 --takeover-after 3s \
+             --temp-dir {root}/{name} {options}"
         ))
     };
     let ctl = |line: &str| ctl(&format!("{line} --log {}", log.address));

@@ -29,7 +29,10 @@ async fn start(directory: &Path, wires: &Wires, log: SocketAddr, name: &str) -> 
     let data = directory.join(name).display().to_string();
     let fixed = ["compute", "--pool", "--admin-listen", "127.0.0.1:0", "--memory", "128MiB", "--node-name", name];
     let listen = address.to_string();
-    let tier = Tier::start(&[&fixed[..], &["--log", &proxy, "--listen", &listen, "--temp-dir", &data]].concat());
+    // With the default, a short stall of the machine would promote the standby before the test cuts the primary off.
+    let takeover = ["--takeover-after", "5s"];
+    let tier =
+        Tier::start(&[&fixed[..], &takeover, &["--log", &proxy, "--listen", &listen, "--temp-dir", &data]].concat());
     Node { tier, address }
 }
 

@@ -238,8 +238,9 @@ async fn a_cancel_or_a_timeout_ends_the_query_on_the_replica() {
         bed.client.cancel_token().cancel_query(NoTls).await.unwrap();
     };
     assert_eq!(tokio::join!(answer(&bed.client, "SELECT spin()"), cancel).0, "57014");
-    bed.run("SET statement_timeout = 200").await;
-    assert_eq!(answer(&bed.client, "SELECT spin()").await, "57014");
+    let impatient = bed.program.connect().await;
+    run(&impatient, "SET alluvium.forward = force; SET statement_timeout = 200").await;
+    assert_eq!(answer(&impatient, "SELECT spin()").await, "57014");
     until(&replica, RUNNING, |count| count == "0").await;
 
     // While all slots of the replica are taken, any number of further queries run on the primary.
@@ -250,7 +251,6 @@ async fn a_cancel_or_a_timeout_ends_the_query_on_the_replica() {
         tokio::spawn(async move { answer(&client, "SELECT spin()").await });
     }
     until(&replica, RUNNING, |count| count == slots.to_string()).await;
-    bed.run("RESET statement_timeout").await;
     bed.check(&"SELECT 1 WHERE false;".repeat(10 * slots), "", 0.0).await;
     bed.explains("TABLE t", "is busy").await;
 }

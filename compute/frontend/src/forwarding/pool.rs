@@ -20,7 +20,7 @@ use crate::peers::{Peers, Replica};
 /// The time within which a replica must have applied the snapshot.
 const LONGEST_LAG: Duration = Duration::from_millis(100);
 /// The value of [`LONGEST_LAG`] under `alluvium.forward = force`.
-const LONGEST_FORCED_LAG: Duration = Duration::from_secs(2);
+const LONGEST_FORCED_LAG: Duration = Duration::from_secs(10);
 /// The further time within which a replica must have accepted or refused a query.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 /// The time without a part of the answer after which the session is asked whether it gives up.
