@@ -216,6 +216,29 @@ async fn memory_that_outlives_a_transaction_counts() {
 }
 
 #[tokio::test]
+async fn short_statements_keep_nothing_beyond_the_budget() {
+    let site = Site::start("memory = '64MB'").await;
+    let analyst = site.analyst().await;
+    for number in 0..30 {
+        run(&analyst, &format!("SELECT length(set_config('kept.value{number}', repeat('x', 1000000), false))")).await;
+    }
+    run(&site.admin, "ALTER ROLE analyst SET alluvium.budget_memory = '16MB'").await;
+    // A login brings the new budget to all sessions of the role.
+    site.analyst().await;
+    for keep in [
+        "SET kept.small = 'x'",
+        "SELECT set_config('kept.small', 'x', false)",
+        "RESET kept.unknown",
+        "PREPARE small AS SELECT 1",
+        "DECLARE small CURSOR WITH HOLD FOR SELECT 1",
+        "SELECT pg_advisory_lock(1)",
+    ] {
+        assert_eq!(outcome(&analyst, keep).await, "53200", "{keep}");
+    }
+    assert_eq!(crate::harness::state(analyst.prepare("SELECT 1").await), "53200");
+}
+
+#[tokio::test]
 async fn a_role_cannot_leave_work_to_another_role() {
     let site = Site::start("time = '1h'").await;
     let definitions = "CREATE USER free IN ROLE pg_create_subscription; GRANT free TO analyst; CREATE EXTENSION pg_cron;

@@ -77,7 +77,7 @@ impl Session {
         } else {
             return Ok(false);
         };
-        self.keep_statement(name, named);
+        self.keep_statement(name, named)?;
         Ok(true)
     }
 
@@ -90,8 +90,7 @@ impl Session {
             self.close_statement(name);
         }
         if let Some(prepared) = self.known(text, hints, false)? {
-            self.keep_statement(name, name_statement(&self.context, prepared, false));
-            return Ok(());
+            return self.keep_statement(name, name_statement(&self.context, prepared, false));
         }
         let mut parsed = self.parse_script(text)?;
         if parsed.len() > 1 {
@@ -112,18 +111,21 @@ impl Session {
                 named.example_hints = Some(hints.into());
             }
         }
-        self.keep_statement(name, named);
-        Ok(())
+        self.keep_statement(name, named)
     }
 
-    fn keep_statement(&mut self, name: &str, statement: NamedStatement) {
+    fn keep_statement(&mut self, name: &str, statement: NamedStatement) -> Result<()> {
         match name {
             "" => {
                 self.unnamed_statement = Some(statement);
                 self.unplanned_unnamed = None;
             }
-            name => self.context.connection.named_statements.lock().insert(name.to_owned(), statement),
+            name => {
+                self.context.check_room_to_keep()?;
+                self.context.connection.named_statements.lock().insert(name.to_owned(), statement);
+            }
         }
+        Ok(())
     }
 
     /// Whether a statement other than the unnamed one has this name.

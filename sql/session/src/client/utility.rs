@@ -249,6 +249,12 @@ impl Session {
             SetAction::Snapshot(identifier) => self.import_snapshot(identifier)?,
         }
         self.context.settings_changed();
+        // No later poll would examine the memory of the new value. A timeout is ignored, so that SET can lift a very short one.
+        if let Err(error) = self.context.interrupt.check()
+            && error.state() == SqlState::OUT_OF_MEMORY
+        {
+            return Err(error);
+        }
         done("SET")
     }
 

@@ -1,6 +1,7 @@
 //! The entry of a session into the budget of its login role. A service enforces the budget.
 
 use alluvium_base::error::Result;
+use alluvium_base::memory::{self, LARGE_BYTES};
 use alluvium_catalog::Catalog;
 
 use super::SessionContext;
@@ -33,6 +34,18 @@ impl SessionContext {
             let locks_bytes = self.connection.advisory_locks.memory_bytes();
             settings_bytes + statements_bytes + locks_bytes + self.connection.cursors.memory_bytes()
         });
+    }
+
+    /// Fails with 53200 if the budget has no room for a further setting, prepared statement, cursor or advisory lock.
+    ///
+    /// Other memory is examined at a poll of the interrupt, but a short statement may end without another poll.
+    pub(crate) fn check_room_to_keep(&self) -> Result<()> {
+        // Only a session with a memory budget counts what it keeps.
+        if self.interrupt.budget.kept_bytes() < LARGE_BYTES {
+            return Ok(());
+        }
+        // This is the smallest reservation that is compared with the budget.
+        memory::reserve(LARGE_BYTES).map(drop)
     }
 
     /// Returns whether the login role has a budget.

@@ -85,6 +85,11 @@ impl SessionContext {
             })?;
         }
         match value {
+            // RESET of an unknown custom setting creates it.
+            None if definition.is_none() && self.show_setting(name).is_err() => {
+                self.check_room_to_keep()?;
+                self.settings().reset(name, scope)
+            }
             None => self.settings().reset(name, scope),
             Some(value) if names_role => {
                 self.catch_up()?;
@@ -101,6 +106,11 @@ impl SessionContext {
                 catalog.require_usage_of_name(self.role(), value)?;
                 let qualified = catalog.configuration_setting(value, &self.search_path())?;
                 self.settings().set(name, &qualified, scope)
+            }
+            // A session can have any number of custom settings.
+            Some(value) if definition.is_none() => {
+                self.check_room_to_keep()?;
+                self.settings().set(name, value, scope)
             }
             Some(value) => self.settings().set(name, value, scope),
         }

@@ -36,6 +36,7 @@ pub(crate) fn call_advisory_function(context: &SessionContext, function: F, args
             context.transaction().ok_or_else(|| SqlError::internal("a statement runs outside a transaction"))?;
         transaction.lock_advisory(key, exclusive, wait)?
     } else {
+        context.check_room_to_keep()?;
         context.connection.advisory_locks.lock(key, exclusive, wait)?
     };
     Ok(Some(if wait == WaitPolicy::Skip { Datum::Bool(taken) } else { Datum::text("") }))

@@ -37,6 +37,7 @@ impl Runner {
             return Err(duplicate_statement(name));
         }
         let statement = name_statement(context, Arc::new(self.prepare(body, &hints)?), true);
+        context.check_room_to_keep()?;
         context.connection.named_statements.lock().insert(name.clone(), statement);
         Ok(())
     }

@@ -146,6 +146,9 @@ impl Runner {
             table,
             statement,
         });
+        if cursor.hold {
+            context.check_room_to_keep()?;
+        }
         context.connection.cursors.insert(cursor.clone());
         Ok(cursor)
     }
