@@ -68,7 +68,7 @@ impl LabelledGroups {
     }
 }
 
-/// What one group has added to its series. Several groups can share a series, so each publishes differences.
+/// The values last published for one group. Several groups can share a series, so it is updated by differences.
 struct Contribution {
     series: Arc<Series>,
     waiting_sessions: u32,
