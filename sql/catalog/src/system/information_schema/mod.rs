@@ -333,13 +333,14 @@ fn table_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
             let deferral = deferral(&name);
             let not_enforced = table.checks.iter().any(|check| check.not_enforced && check.name == name)
                 || table.foreign_keys.iter().any(|key| key.not_enforced && key.name == name);
+            let nulls_not_distinct = table.indexes.iter().any(|index| index.nulls_not_distinct && index.name == name);
             row!(rows,
                 constraint_catalog: context.database_name(), constraint_schema: schema(context, table.schema),
                 constraint_name: name, table_catalog: context.database_name(),
                 table_schema: schema(context, table.schema), table_name: &table.name, constraint_type: kind,
                 is_deferrable: yes(deferral.is_deferrable()),
                 initially_deferred: yes(deferral == Deferral::Deferred), enforced: yes(!not_enforced),
-                nulls_distinct: (kind == "UNIQUE").then_some("YES"));
+                nulls_distinct: (kind == "UNIQUE").then_some(yes(!nulls_not_distinct)));
         }
     }
     Ok(())
