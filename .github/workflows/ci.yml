@@ -1,4 +1,4 @@
-# Runs the three parts of the gate, `.ci/run`, side by side, and lints the Helm chart, for every pull request and every commit on main.
+# Runs the gate, `.ci/run`, and lints the Helm chart, for every pull request and every commit on main.
 name: CI
 
 on:
@@ -15,11 +15,6 @@ concurrency:
 
 jobs:
   gate:
-    name: ${{ matrix.part }}
-    strategy:
-      fail-fast: false
-      matrix:
-        part: [lints, sql, program]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     container:
@@ -28,7 +23,8 @@ jobs:
       # Fault tests mount file systems and create network namespaces. `--init` reaps the processes that they kill.
       options: --privileged --init
     env:
-      CARGO_TARGET_DIR: /var/cache/alluvium
+      XDG_CACHE_HOME: /var/cache
+      # The incremental state does not fit on the disk of a hosted runner.
       CARGO_INCREMENTAL: "0"
     steps:
       - uses: actions/checkout@v4
@@ -41,9 +37,9 @@ jobs:
           path: |
             /usr/local/cargo/registry
             /var/cache/alluvium
-          key: gate-${{ matrix.part }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
-          restore-keys: gate-${{ matrix.part }}-
-      - run: .ci/run ${{ matrix.part }}
+          key: gate-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
+          restore-keys: gate-
+      - run: .ci/run
 
   chart:
     runs-on: ubuntu-24.04

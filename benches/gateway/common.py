@@ -24,7 +24,7 @@ def output(*command):
 
 def installed(clients):
     """Installs the tests' `drivers` or `node` clients once. Returns the Python interpreter, or the folder of Node's packages."""
-    return output("bash", "-c", f'cd "$0" && . tests/environment && tests/clients/{clients}/setup', harness.ROOT)
+    return output(f"{harness.ROOT}/tests/clients/{clients}/setup")
 
 
 def wait_for(goal, holds):
