@@ -3,6 +3,9 @@
 //! Each name of PostgreSQL exists here, or is listed with the reason for its absence. A test also fails for an entry of a list that is no
 //! longer needed.
 
+mod columns;
+#[path = "../../../sql/catalog/build/description.rs"]
+mod description;
 mod functions;
 mod relations;
 mod settings;

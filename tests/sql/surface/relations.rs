@@ -1,14 +1,11 @@
 //! The description of the system relations agrees with PostgreSQL, and the server agrees with the description.
 
-#[path = "../../../sql/catalog/build/description.rs"]
-mod description;
-
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use tokio_postgres::Client;
 
-use self::description::{Content, Relation};
+use super::description::{self, Content, Relation};
 use crate::harness::postgres::Postgres;
 use crate::harness::{Program, config, connect};
 
@@ -104,34 +101,4 @@ async fn the_server_has_the_described_relations_and_values() {
         }
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
-}
-
-/// Returns the text of a file, or of all files below a folder.
-fn source_text(path: &Path) -> String {
-    match std::fs::read_dir(path) {
-        Ok(entries) => entries.map(|entry| source_text(&entry.expect("the folder can be read").path())).collect(),
-        Err(_) => std::fs::read_to_string(path).expect("the file can be read"),
-    }
-}
-
-/// This finds the columns that a new version of PostgreSQL adds. It misses a column whose name another producer sets.
-#[test]
-fn every_column_is_produced_or_has_a_reason() {
-    let source = source_text(&in_catalog_crate("src/system"));
-    // A column's name is followed by a colon in `row!`, and by a quote elsewhere.
-    let words = source.split_inclusive(|character: char| !character.is_alphanumeric() && character != '_');
-    let named: BTreeSet<&str> = words.filter_map(|word| word.strip_suffix([':', '"'])).collect();
-    let mut unexplained = Vec::new();
-    for relation in description::read() {
-        // The rows of large objects are streamed with all their columns, by position.
-        if relation.is_empty || relation.name.starts_with("pg_largeobject") || relation.name.starts_with("alluvium_") {
-            continue;
-        }
-        for column in relation.columns {
-            if column.content == Content::Computed && !named.contains(column.name) {
-                unexplained.push(format!("{}.{}", relation.name, column.name));
-            }
-        }
-    }
-    assert!(unexplained.is_empty(), "these columns need a value, or a note in differences.txt: {unexplained:?}");
 }
