@@ -4,23 +4,23 @@
 //! Rows are compared in order if the query has an ORDER BY, and errors by their SQLSTATE. `query_forms/exemptions.txt` lists the
 //! exceptions with their reasons. `ALLUVIUM_SCRIPT=joins` runs only the scripts with that in their name.
 //!
-//! A script runs in one of the forms, which `rotation.rs` chooses. With `ALLUVIUM_SCRIPT` or `ALLUVIUM_FORMS=all` it runs in all of them.
+//! A script runs in one of the forms, which `choice.rs` chooses. With `ALLUVIUM_SCRIPT` or `ALLUVIUM_FORMS=all` it runs in all of them.
 //! With the forms of [`ONLINE_FORMS`], every table counts as large, so the script's schema changes run online.
 
+mod choice;
 mod client;
 mod forwarded;
 mod moving;
 mod notation;
-mod rotation;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use choice::{FORMS, Forms};
 use client::{Answer, Client};
 use notation::Notation;
-use rotation::{FORMS, Forms};
 
 use crate::harness::Program;
 use crate::harness::tools::{repository, setting};
@@ -279,14 +279,13 @@ fn check(notation: Notation, queries: usize, by_columns: usize) {
     let forms = Forms::from_environment(!only.is_empty());
     let mut scripts = crate::harness::scripts::find(&repository().join("sql/tests").join(folder), "slt");
     scripts.retain(|path| path.file_name().is_some_and(|name| name.to_string_lossy().contains(&only)));
-    let mut scripts: Vec<_> = scripts.into_iter().enumerate().collect();
     // The longest script starts first.
-    scripts.sort_by_key(|(_, path)| Reverse(path.metadata().expect("a readable script").len()));
+    scripts.sort_by_key(|path| Reverse(path.metadata().expect("a readable script").len()));
     let next = AtomicUsize::new(0);
     let work = || {
         let mut report = Report::default();
-        while let Some((position, path)) = scripts.get(next.fetch_add(1, Ordering::Relaxed)) {
-            run_script(path, notation, forms.of_script(*position), &exemptions, &mut report);
+        while let Some(path) = scripts.get(next.fetch_add(1, Ordering::Relaxed)) {
+            run_script(path, notation, forms.of_script(path), &exemptions, &mut report);
         }
         report
     };
@@ -313,25 +312,25 @@ fn check(notation: Notation, queries: usize, by_columns: usize) {
 /// Fails if too few queries were compared, as happens when an exemption is too wide or a form stops applying.
 fn assert_coverage(forms: Forms, counts: &BTreeMap<&str, usize>, queries: usize, by_columns: usize) {
     let count = |form: &str| counts.get(form).copied().unwrap_or(0);
-    if let Forms::Rotating(_) = forms {
+    if forms == Forms::ByName {
         // The share of one form depends on the scripts that fall to it.
         assert!(FORMS.into_iter().all(|form| count(form) > 0), "{counts:?}");
         assert!(FORMS.into_iter().map(count).sum::<usize>() >= queries, "{counts:?}");
         assert!(count("with a columnar part") > 0, "{counts:?}");
         return;
     }
-    for &form in forms.of_script(0) {
+    for &form in forms.names() {
         assert!(count(form) >= queries, "{form}: {counts:?}");
         assert!(form != "columns" || count("with a columnar part") >= by_columns, "{counts:?}");
     }
 }
 
 #[test]
-fn golden_scripts_have_one_answer_in_every_form() {
+fn golden_scripts_have_one_answer_in_their_forms() {
     check(Notation::Golden, 330, 65);
 }
 
 #[test]
-fn session_scripts_have_one_answer_in_every_form() {
+fn session_scripts_have_one_answer_in_their_forms() {
     check(Notation::Sessions, 450, 100);
 }

@@ -1,7 +1,6 @@
 //! The choice of the forms in which a script runs. All forms take several times as long as one, so the gate runs each script in one.
 
-use crate::harness::scripts::find;
-use crate::harness::tools::repository;
+use std::path::Path;
 
 /// The names of the forms.
 pub const FORMS: [&str; 6] = ["view", "cte", "prepared", "unindexed", "columns", "replica"];
@@ -13,8 +12,8 @@ pub enum Forms {
     All,
     /// Every script runs in the form with this index in [`FORMS`].
     One(usize),
-    /// The scripts take the forms in turn, beginning with this index.
-    Rotating(usize),
+    /// Each script runs in the one form that its file name selects, so no change to another file alters the choice.
+    ByName,
 }
 
 impl Forms {
@@ -27,27 +26,24 @@ impl Forms {
                 Forms::One(index.unwrap_or_else(|| panic!("ALLUVIUM_FORMS must be `all` or one of {FORMS:?}")))
             }
             None if are_scripts_selected => Forms::All,
-            None => Forms::Rotating(checksum_of_sources() as usize % FORMS.len()),
+            None => Forms::ByName,
         }
     }
 
-    /// The forms of the script at a position in the order of names.
-    pub fn of_script(self, position: usize) -> &'static [&'static str] {
+    /// The forms that occur in a run of all scripts.
+    pub fn names(self) -> &'static [&'static str] {
         match self {
-            Forms::All => &FORMS,
+            Forms::All | Forms::ByName => &FORMS,
             Forms::One(index) => &FORMS[index..=index],
-            Forms::Rotating(first) => Forms::One((first + position) % FORMS.len()).of_script(position),
         }
     }
-}
 
-/// A checksum of the code that runs SQL. Unlike the hash of the commit, it stays the same when a tested change is committed or reworded.
-fn checksum_of_sources() -> u32 {
-    let mut checksum = crc32fast::Hasher::new();
-    for folder in ["sql", "services", "compute"] {
-        for path in find(&repository().join(folder), "rs") {
-            checksum.update(&std::fs::read(path).expect("a readable source file"));
+    /// The forms in which one script runs.
+    pub fn of_script(self, path: &Path) -> &'static [&'static str] {
+        if self != Forms::ByName {
+            return self.names();
         }
+        let name = path.file_name().expect("a script has a name");
+        Forms::One(crc32fast::hash(name.as_encoded_bytes()) as usize % FORMS.len()).names()
     }
-    checksum.finalize()
 }
