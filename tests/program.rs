@@ -1,7 +1,7 @@
 //! The tests of the whole program: each starts the real binary, in processes of its own. They are one binary, because each
 //! more is linked anew with every change.
 //!
-//! `tests/run crash::` runs those of one file.
+//! `tests/run program crash::` runs those of one file.
 
 #![allow(clippy::disallowed_methods)]
 

@@ -118,7 +118,9 @@ fn groups<'a>(commands: &'a [(String, &'a Command)]) -> Vec<Group<'a>> {
     let mut groups = Vec::<Group<'a>>::new();
     let mut seen = BTreeSet::new();
     for arg in commands.iter().flat_map(|(_, command)| options(command)).filter(|arg| seen.insert(option(arg))) {
-        let users = commands.iter().filter(|(_, command)| options(command).any(|other| option(other) == option(arg)));
+        // The names are compared first, because rendering every pair of options takes many seconds.
+        let is_same = |other: &Arg| other.get_long() == arg.get_long() && option(other) == option(arg);
+        let users = commands.iter().filter(|(_, command)| options(command).any(is_same));
         let users: Vec<&str> = users.map(|(path, _)| path.as_str()).collect();
         match groups.iter_mut().find(|group| group.commands == users) {
             Some(group) => group.options.push(arg),

@@ -11,6 +11,7 @@ use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
 
+use crate::harness::limits::time_limit;
 use crate::harness::log_nodes::LogNodes;
 
 const BRANCH: BranchId = BranchId(1);
@@ -125,7 +126,7 @@ async fn the_leader_is_killed_under_appends_and_nothing_is_lost() {
         check_node(&nodes, node, acknowledged).await;
     }
     // On a machine that runs other tests as well, a debug build may be late.
-    assert!(slowest < Duration::from_secs(if cfg!(debug_assertions) { 6 } else { 3 }), "{slowest:?}");
+    assert!(slowest < time_limit(Duration::from_secs(3), Duration::from_secs(6)), "{slowest:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,7 @@
 //! The disk cache, cache nodes, resizing, warm-up and zones, with processes and under the history checker.
 //!
-//! The simulator holds the pauses to their targets (`tests/sim/src/scenarios/zones.rs`). Here they are printed, and held to the targets only in
-//! an optimised build.
+//! The simulator holds the pauses to their targets (`tests/sim/src/scenarios/zones.rs`). Here they are printed, and held to the targets when
+//! the server is a release build.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::FileExt;
@@ -18,15 +18,18 @@ use sha2::{Digest, Sha256};
 use crate::harness::api::Api;
 use crate::harness::ballast::Ballast;
 use crate::harness::cluster::{Cluster, admin_get, metric, signal};
+use crate::harness::limits::time_limit;
 use crate::harness::lists::{self, Appenders};
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::tier::Tier;
 
 const PATIENCE: Duration = Duration::from_secs(60);
+/// The longest pause of a debug build.
+const LOOSE_PAUSE: Duration = Duration::from_secs(15);
 
-fn assert_pause(what: &str, pause: Duration, target: Duration) {
+fn assert_pause(what: &str, pause: Duration, limit: Duration) {
     println!("{what}: {pause:?}");
-    assert!(pause <= if cfg!(debug_assertions) { Duration::from_secs(15) } else { target }, "{what}: {pause:?}");
+    assert!(pause <= limit, "{what}: {pause:?}");
 }
 
 async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
@@ -86,6 +89,7 @@ async fn memory_follows_the_load_and_the_excess_is_borrowed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fault_of_a_cache_is_only_a_miss() {
+    let limit = time_limit(Duration::from_secs(2), LOOSE_PAUSE);
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
     let log = cluster.log.addresses().join(",");
@@ -127,7 +131,7 @@ async fn a_fault_of_a_cache_is_only_a_miss() {
 
     let compute = cluster.compute.as_ref().expect("it runs");
     signal(first.id(), libc::SIGSTOP);
-    assert_pause("a cache node stands still", ballast.change(60).await, Duration::from_secs(2));
+    assert_pause("a cache node stands still", ballast.change(60).await, limit);
     first.kill();
     let tokens = directory.path().join("tokens").display().to_string();
     let hash: String = Sha256::digest("work").iter().map(|byte| format!("{byte:02x}")).collect();
@@ -141,7 +145,7 @@ async fn a_fault_of_a_cache_is_only_a_miss() {
     assert_eq!((api.call("DELETE", &node("second"), "").0, api.call("DELETE", &node("third"), "").0), (400, 404));
     wait_until("the dead node can be removed", || api.call("DELETE", &node("first"), "").0 == 200).await;
     assert!(cluster.ctl(&["cache", "resize", "second", "0"]).contains(" 0 of 0 MiB"));
-    assert_pause("cache nodes end and shrink", ballast.change(40).await, Duration::from_secs(2));
+    assert_pause("cache nodes end and shrink", ballast.change(40).await, limit);
 
     let capacity = || metric(compute, "alluvium_cache_capacity_pages");
     let small = capacity();
@@ -190,6 +194,8 @@ fn has_role(compute: &Tier, role: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_go_on_without_a_page_server_and_writes_without_a_zone() {
+    let read_limit = time_limit(Duration::from_millis(300), LOOSE_PAUSE);
+    let write_limit = time_limit(Duration::from_secs(2), LOOSE_PAUSE);
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 3)).await;
     for zone in ["a", "b", "c"] {
@@ -226,7 +232,7 @@ async fn reads_go_on_without_a_page_server_and_writes_without_a_zone() {
         longest = longest.max(ballast.change(20).await);
         assert!(began.elapsed() < PATIENCE, "no read was hedged");
     }
-    assert_pause("a page server stands still", longest, Duration::from_millis(300));
+    assert_pause("a page server stands still", longest, read_limit);
     signal(cluster.pages["a"].id(), libc::SIGCONT);
     wait_until("the standby is warm", || metric(&standby, "alluvium_cache_warmed_pages_total") > 0.0).await;
 
@@ -240,7 +246,7 @@ async fn reads_go_on_without_a_page_server_and_writes_without_a_zone() {
     appenders.moved_to(new);
     ballast.reconnect(new).await;
     ballast.change(10).await;
-    assert_pause("a zone is lost", began.elapsed(), Duration::from_secs(2));
+    assert_pause("a zone is lost", began.elapsed(), write_limit);
     ballast.check().await;
     appenders.wait_for_more(5, PATIENCE).await;
     let (history, seen) = appenders.stop(new).await;

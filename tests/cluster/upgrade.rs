@@ -1,6 +1,7 @@
 //! A rolling upgrade and a rotation of all tokens under load, by the procedures of `docs/deployment/`.
 //!
-//! `ALLUVIUM_OLD_BINARY` names the build that the cluster begins with; without it, this build replaces itself.
+//! `ALLUVIUM_OLD_BINARY` names the build that the cluster begins with. `tests/long` sets it to a build of version 0.4.0. In the gate,
+//! this build replaces itself, which tests only the procedure.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,6 +15,7 @@ use tokio_postgres::{Config, NoTls};
 
 use crate::harness::api::Api;
 use crate::harness::cluster::metric;
+use crate::harness::limits::time_limit;
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::ports::free_port;
 use crate::harness::tier::Tier;
@@ -77,7 +79,9 @@ async fn a_cluster_is_upgraded_and_gets_new_tokens_under_load() {
     };
     let ctl = |line: &str| succeeded(line, command(&binary(), &format!("ctl {line}")).output().expect("it starts"));
     let secret = |name: &str| std::fs::read_to_string(format!("{root}/secrets/{name}")).expect("a secret");
-    ctl(&format!("secrets {root}/secrets"));
+    let old = setting("ALLUVIUM_OLD_BINARY", binary());
+    let run_old = |line: &str| succeeded(line, command(&old, line).output().expect("it starts"));
+    run_old(&format!("ctl secrets {root}/secrets"));
 
     // In the order of an upgrade, each with the route that says when to go on.
     let peers = format!("1={},2={},3={}", logs[0], logs[1], logs[2]);
@@ -101,12 +105,17 @@ async fn a_cluster_is_upgraded_and_gets_new_tokens_under_load() {
     let start = |program: &str, line: &str| {
         Tier::of(command(program, line).stdout(Stdio::piped()).spawn().expect("it starts"), line)
     };
-    let old = setting("ALLUVIUM_OLD_BINARY", binary());
     let mut running: BTreeMap<&str, Tier> = lines.iter().map(|(line, _)| (line.as_str(), start(&old, line))).collect();
     let old_token = secret("operator-token");
     let old_cluster_token = secret("cluster-token");
     let primary = |token: &str| Api { address: control, token }.call("GET", "/v1/clusters/main/instances/primary", "");
     wait_for("a primary and its standby", || primary(&old_token).1["state"] == "READY");
+    let all_report =
+        |version: &str| ctl("processes").lines().filter(|line| line.contains(version)).count() == lines.len();
+    let printed = run_old("--version");
+    let old_version = printed.split_whitespace().nth(1).expect("the version follows the program's name");
+    wait_for("all processes to report the old version", || all_report(old_version));
+    println!("upgrading from {old_version} to {}", env!("CARGO_PKG_VERSION"));
 
     let mut config = crate::harness::config(postgres[0]);
     config.host("127.0.0.1").port(postgres[1].port()).target_session_attrs(TargetSessionAttrs::ReadWrite);
@@ -119,8 +128,7 @@ async fn a_cluster_is_upgraded_and_gets_new_tokens_under_load() {
         wait_for(line, || Api { address: tier.address("watch"), token: "" }.call("GET", route, "").0 == 200);
         running.insert(line.as_str(), tier);
     }
-    let listed = || ctl("processes").lines().filter(|line| line.contains(env!("CARGO_PKG_VERSION"))).count();
-    wait_for("all processes to report", || listed() == lines.len());
+    wait_for("all processes to report the new version", || all_report(env!("CARGO_PKG_VERSION")));
 
     let rotated = ctl(&format!("rotate-tokens {root}/secrets"));
     assert!(rotated.contains(&format!("drop: all {} processes", lines.len())), "{rotated}");
@@ -144,6 +152,5 @@ async fn a_cluster_is_upgraded_and_gets_new_tokens_under_load() {
     let stored = client.query_one("SELECT count(*) FROM written WHERE key = ANY ($1)", &[&acknowledged]).await;
     assert_eq!(stored.expect("it is read").get::<_, i64>(0), acknowledged.len() as i64);
     assert!(client.query("SELECT * FROM alluvium_check()", &[]).await.expect("it runs").is_empty());
-    // Generous, for a debug build beside other tests. `tests/deployment upgrade` holds the real limit.
-    assert!(longest < Duration::from_secs(setting("ALLUVIUM_MAX_PAUSE_S", 15)), "{longest:?}");
+    assert!(longest < time_limit(Duration::from_secs(2), Duration::from_secs(15)), "{longest:?}");
 }

@@ -4,6 +4,7 @@
 //! `ALLUVIUM_COPY_LINES` sets at which line a COPY breaks (100,000; 1,000,000 in a release build).
 
 use crate::harness::raw::{Raw, startup};
+use crate::harness::sizes::size;
 use crate::harness::tools::{forget_peak, peak_bytes, resident_bytes, setting};
 use crate::harness::{Program, state};
 
@@ -190,7 +191,7 @@ async fn a_copy_that_breaks_late_leaves_nothing() {
     client.batch_execute("CREATE TABLE t (a int PRIMARY KEY, b text)").await.expect("the table is made");
     let sink = client.copy_in("COPY t FROM STDIN").await.expect("COPY begins");
     let mut sink = std::pin::pin!(sink);
-    let last: u32 = setting("ALLUVIUM_COPY_LINES", if cfg!(debug_assertions) { 100_000 } else { 1_000_000 });
+    let last: u32 = setting("ALLUVIUM_COPY_LINES", size(100_000, 1_000_000));
     for chunk in 0..last / 1000 {
         let lines: String = (0..1000).map(|line| format!("{}\trow\n", chunk * 1000 + line)).collect();
         sink.send(bytes::Bytes::from(lines)).await.expect("it is taken");

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use alluvium_storage::testing::Random;
 use tokio_postgres::Client;
 
+use crate::harness::limits::time_limit;
 use crate::harness::pgbench::{self, Running};
 use crate::harness::tools::setting;
 use crate::harness::{Program, tools};
@@ -23,7 +24,9 @@ const WRITERS: usize = 2;
 const PGBENCH_CLIENTS: u32 = 8;
 
 /// From the start of the process to the first answer. A program that was not optimised opens three times as slowly.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(if cfg!(debug_assertions) { 6 } else { 2 });
+fn answer_limit() -> Duration {
+    time_limit(Duration::from_secs(2), Duration::from_secs(6))
+}
 
 /// Inserts numbered rows until the server goes away; notes each acknowledged one.
 async fn record(client: Client, writer: i32, next: Arc<AtomicU64>, stop: Arc<AtomicBool>) {
@@ -77,6 +80,7 @@ fn log_bytes(address: std::net::SocketAddr) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
+    let limit = answer_limit();
     let rounds: u64 = setting("ALLUVIUM_CRASH_ROUNDS", 4);
     let age: u64 = setting("ALLUVIUM_CRASH_AGE_SECONDS", 3);
     let seed: u64 = setting("ALLUVIUM_SEED", 20_261_120);
@@ -135,6 +139,6 @@ async fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
         log >> 20
     );
     assert!(total > 0 && transactions > 0, "the clients wrote");
-    assert!(slowest.iter().all(|slowest| *slowest < ANSWERS_WITHIN), "slowest answers {slowest:?}");
+    assert!(slowest.iter().all(|slowest| *slowest < limit), "slowest answers {slowest:?}");
     program.stop();
 }

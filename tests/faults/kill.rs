@@ -8,15 +8,19 @@ use std::time::{Duration, Instant};
 use alluvium_storage::testing::Random;
 
 use crate::harness::cluster::Cluster;
+use crate::harness::limits::time_limit;
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::pgbench::{self, Running};
 use crate::harness::s3::S3Server;
+use crate::harness::sizes::size;
 use crate::harness::tools::setting;
 use crate::harness::writers::{self, Writers};
 
 /// From a tier's restart until writes are acknowledged again. The target is 10 s; a program that was not optimised, on a
 /// busy machine, gets three times as long.
-const RECOVERS_WITHIN: Duration = Duration::from_secs(if cfg!(debug_assertions) { 30 } else { 10 });
+fn recovery_limit() -> Duration {
+    time_limit(Duration::from_secs(10), Duration::from_secs(30))
+}
 
 /// All is there, told by processes that have nothing in memory and nothing on disk.
 async fn check_from_nothing(cluster: &mut Cluster<'_>) {
@@ -33,7 +37,8 @@ async fn check_from_nothing(cluster: &mut Cluster<'_>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_acknowledged_is_lost_whichever_tier_is_killed() {
-    let seconds: u64 = setting("ALLUVIUM_FAULT_SECONDS", 20);
+    let limit = recovery_limit();
+    let seconds: u64 = setting("ALLUVIUM_FAULT_SECONDS", size(10, 20));
     let seed: u64 = setting("ALLUVIUM_SEED", 20_261_120);
     let mut random = Random(seed);
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -82,7 +87,7 @@ async fn nothing_acknowledged_is_lost_whichever_tier_is_killed() {
                 "the compute".to_owned()
             }
         };
-        let recovered = writers.wait_for_more(10, RECOVERS_WITHIN).await;
+        let recovered = writers.wait_for_more(10, limit).await;
         println!("{what} killed, away for {away:?}: writes go on {recovered:?} after its start");
         slowest = slowest.max(recovered);
     }
@@ -103,19 +108,20 @@ async fn nothing_acknowledged_is_lost_whichever_tier_is_killed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_node_that_lost_its_disk_comes_back_under_load() {
+    let limit = recovery_limit();
     let seconds: u64 = setting("ALLUVIUM_FAULT_SECONDS", 20) / 5;
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = Cluster::start(directory.path(), &["one"]).await;
     let address = cluster.address();
     writers::prepare(address).await;
     let writers = Writers::start(address, 4);
-    writers.wait_for_more(50, RECOVERS_WITHIN).await;
+    writers.wait_for_more(50, limit).await;
     let status = cluster.log.wait_for("a leader", |status| status.nodes.len() == 3).await;
     let node = status.leader;
     cluster.log.kill(node);
     cluster.log.wipe(node);
     tokio::time::sleep(Duration::from_secs(seconds.min(30))).await;
-    let gone_on = writers.wait_for_more(10, RECOVERS_WITHIN).await;
+    let gone_on = writers.wait_for_more(10, limit).await;
     let begun = Instant::now();
     cluster.log.start_node(node);
     cluster.log.wait_in_sync(&[1, 2, 3]).await;
@@ -123,7 +129,7 @@ async fn a_log_node_that_lost_its_disk_comes_back_under_load() {
         "leader {node} lost its disk; ten writes within {gone_on:?} while it was away; in sync {:?} after its start",
         begun.elapsed()
     );
-    writers.wait_for_more(20, RECOVERS_WITHIN).await;
+    writers.wait_for_more(20, limit).await;
     let seen = writers.check(address).await;
     println!("{seen:?}");
     assert!(seen.errors.iter().all(|(_, times)| *times <= 1), "one error a session, at most: {seen:?}");

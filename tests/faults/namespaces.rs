@@ -5,15 +5,19 @@
 use std::time::Duration;
 
 use crate::harness::cluster::Cluster;
+use crate::harness::limits::time_limit;
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::namespaces::Network;
 use crate::harness::writers::{self, Writers};
 
 /// From a partition until the majority acknowledges. The target is 10 s.
-const MAJORITY_WITHIN: Duration = Duration::from_secs(if cfg!(debug_assertions) { 25 } else { 10 });
+fn majority_limit() -> Duration {
+    time_limit(Duration::from_secs(10), Duration::from_secs(25))
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_lose_packets_or_their_cable() {
+    let limit = majority_limit();
     let network = Network::new(3).expect("this test needs the privilege to create network namespaces");
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut nodes = LogNodes::new(directory.path(), 3);
@@ -33,7 +37,7 @@ async fn nodes_that_lose_packets_or_their_cable() {
     writers::prepare(address).await;
     let writers = Writers::start(address, 4);
     for case in ["leader unplugged", "leader cannot send"] {
-        writers.wait_for_more(20, MAJORITY_WITHIN).await;
+        writers.wait_for_more(20, limit).await;
         let leader = cluster.log.wait_in_sync(&[1, 2, 3]).await.leader;
         let change = |cut: bool| {
             for other in (1..=3).filter(|node| *node != leader) {
@@ -44,7 +48,7 @@ async fn nodes_that_lose_packets_or_their_cable() {
             }
         };
         change(true);
-        let gone_on = writers.wait_for_more(10, MAJORITY_WITHIN).await;
+        let gone_on = writers.wait_for_more(10, limit).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
         change(false);
         cluster.log.wait_in_sync(&[1, 2, 3]).await;

@@ -10,12 +10,15 @@ use alluvium_logstore::client::LogClient;
 use alluvium_storage::BranchId;
 
 use crate::harness::cluster::{Cluster, admin_get, query, signal};
+use crate::harness::limits::time_limit;
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::tools::setting;
 use crate::harness::writers::{self, Writers};
 
 /// From a partition until the majority acknowledges. The target is 10 s.
-const MAJORITY_WITHIN: Duration = Duration::from_secs(if cfg!(debug_assertions) { 25 } else { 10 });
+fn majority_limit() -> Duration {
+    time_limit(Duration::from_secs(10), Duration::from_secs(25))
+}
 
 fn pause() -> Duration {
     Duration::from_secs(setting("ALLUVIUM_PAUSE_SECONDS", 5))
@@ -29,6 +32,7 @@ fn term(cluster: &Cluster<'_>) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_minority_never_acknowledges_and_the_majority_goes_on() {
+    let limit = majority_limit();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let log = LogNodes::start_wired(directory.path(), 3).await;
     let wires = log.wires.clone().expect("it is wired");
@@ -41,7 +45,7 @@ async fn a_minority_never_acknowledges_and_the_majority_goes_on() {
     // The clients of the log get a refusal in the first case, and no answer in the second. The simulator's `--log-minority` cuts
     // single directions and followers.
     for case in ["leader from the log", "leader from all"] {
-        writers.wait_for_more(20, MAJORITY_WITHIN).await;
+        writers.wait_for_more(20, limit).await;
         let leader = cluster.log.wait_in_sync(&[1, 2, 3]).await.leader;
         let before = term(&cluster);
         let me = format!("log-{leader}");
@@ -51,7 +55,7 @@ async fn a_minority_never_acknowledges_and_the_majority_goes_on() {
         if case == "leader from all" {
             ["compute", "one"].iter().for_each(|other| wires.part(&me, other));
         }
-        let gone_on = writers.wait_for_more(10, MAJORITY_WITHIN).await;
+        let gone_on = writers.wait_for_more(10, limit).await;
         if case == "leader from the log" {
             // A node without its majority takes no write from any client.
             let minority = cluster.log.client_of(leader);
@@ -59,7 +63,7 @@ async fn a_minority_never_acknowledges_and_the_majority_goes_on() {
             assert!(!matches!(taken, Ok(Ok(_))), "the minority has granted an epoch");
         }
         tokio::time::sleep(pause() / 2).await;
-        writers.wait_for_more(10, MAJORITY_WITHIN).await;
+        writers.wait_for_more(10, limit).await;
         wires.mend();
         let mended = Instant::now();
         cluster.log.wait_in_sync(&[1, 2, 3]).await;
@@ -78,13 +82,14 @@ async fn a_minority_never_acknowledges_and_the_majority_goes_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_process_may_be_stopped_for_a_while() {
+    let limit = majority_limit();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let cluster = Cluster::start(directory.path(), &["one", "two"]).await;
     let address = cluster.address();
     writers::prepare(address).await;
     let writers = Writers::start(address, 4);
     for case in ["leader", "follower", "page server", "compute"] {
-        writers.wait_for_more(20, MAJORITY_WITHIN).await;
+        writers.wait_for_more(20, limit).await;
         let leader = cluster.log.wait_for("a leader", |status| status.nodes.len() == 3).await.leader;
         let process = match case {
             "leader" => cluster.log.process(leader),
@@ -96,12 +101,12 @@ async fn any_process_may_be_stopped_for_a_while() {
         if case == "compute" {
             tokio::time::sleep(pause()).await;
         } else {
-            let gone_on = writers.wait_for_more(10, MAJORITY_WITHIN).await;
+            let gone_on = writers.wait_for_more(10, limit).await;
             println!("{case} stopped: ten writes within {gone_on:?}");
             tokio::time::sleep(pause().saturating_sub(gone_on)).await;
         }
         signal(process, libc::SIGCONT);
-        let gone_on = writers.wait_for_more(20, MAJORITY_WITHIN).await;
+        let gone_on = writers.wait_for_more(20, limit).await;
         println!("{case} goes on: twenty writes within {gone_on:?}");
     }
     let seen = writers.check(address).await;
@@ -113,7 +118,7 @@ async fn any_process_may_be_stopped_for_a_while() {
 /// Sessions of a compute that another has replaced: one idle, one within a transaction, one that commits without end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_primary_that_was_replaced_while_it_was_stopped_acknowledges_nothing() {
-    let ends_within = Duration::from_secs(if cfg!(debug_assertions) { 10 } else { 5 });
+    let ends_within = time_limit(Duration::from_secs(5), Duration::from_secs(10));
     let directory = tempfile::tempdir().expect("a temporary directory");
     let cluster = Cluster::start(directory.path(), &["one"]).await;
     let old = cluster.address();
@@ -177,6 +182,7 @@ async fn a_primary_that_was_replaced_while_it_was_stopped_acknowledges_nothing()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_page_server_that_lost_its_shards_while_it_was_stopped_does_no_harm() {
+    let limit = majority_limit();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
     // Layers, garbage and deletions within the test.
@@ -197,7 +203,7 @@ async fn a_page_server_that_lost_its_shards_while_it_was_stopped_does_no_harm() 
     tokio::time::sleep(pause()).await;
     signal(stopped, libc::SIGCONT);
     // Both believe in it for a moment; then the shards are shared evenly again.
-    let gone_on = writers.wait_for_more(20, MAJORITY_WITHIN).await;
+    let gone_on = writers.wait_for_more(20, limit).await;
     let shared = cluster.wait_for_shards(&["one", "two"], &[2, 2], Duration::from_secs(60)).await;
     println!(
         "shards taken over after {away:?}; twenty writes within {gone_on:?} of waking; shared again after {shared:?}"

@@ -11,6 +11,7 @@ use crate::harness::cluster::{Cluster, metric};
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::pgbench;
 use crate::harness::s3::{Fault, Honesty, S3Server};
+use crate::harness::sizes::size;
 use crate::harness::tools::{peak_bytes, setting};
 use crate::harness::writers::{self, Writers};
 
@@ -18,7 +19,7 @@ const MIB: u64 = 1 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commits_go_on_while_the_object_store_is_away() {
-    let seconds: u64 = setting("ALLUVIUM_OUTAGE_SECONDS", 15);
+    let seconds: u64 = setting("ALLUVIUM_OUTAGE_SECONDS", size(5, 15));
     let directory = tempfile::tempdir().expect("a temporary directory");
     let away = Arc::new(AtomicBool::new(false));
     let is_away = away.clone();

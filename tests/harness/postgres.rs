@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::tools::{POSTGRES_PROGRAMS, psql, succeeded};
 
@@ -31,6 +32,11 @@ fn hand_over(path: &Path) {
     }
 }
 
+/// Copies a directory with its owner and its permissions.
+fn copy_directory(from: &Path, to: &Path) {
+    succeeded("cp", Command::new("cp").arg("--archive").args([from, to]).output().expect("cp starts"));
+}
+
 impl Postgres {
     /// Starts version 18. Panics where it is not installed.
     pub fn start() -> Postgres {
@@ -47,13 +53,38 @@ impl Postgres {
         let fixed = ["fsync=off", "jit=off", "listen_addresses=127.0.0.1", "timezone=UTC", "log_min_messages=fatal"];
         let settings = fixed.iter().chain(settings).map(|setting| (*setting).to_owned()).collect();
         let mut postgres = Postgres { server: None, address, programs: programs.to_owned(), settings, directory };
-        let mut initdb = postgres.command("initdb");
-        initdb.args(["-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync"]);
-        succeeded("initdb", initdb.output().expect("initdb starts"));
+        postgres.create_data_directory();
         let access = format!("host all {PASSWORD_ROLE} 127.0.0.1/32 scram-sha-256\nhost all all 127.0.0.1/32 trust\n");
         postgres.write_file("pg_hba.conf", &access);
         postgres.restart();
         postgres
+    }
+
+    /// Creates the data directory. Under `tests/run`, one test runs `initdb`, and the other tests copy its result.
+    fn create_data_directory(&self) {
+        // Copies have the same system identifier, which two servers of one test must not share.
+        static HAS_COPIED: AtomicBool = AtomicBool::new(false);
+        let may_copy = self.programs == Path::new(POSTGRES_PROGRAMS) && !HAS_COPIED.swap(true, Ordering::Relaxed);
+        let Some(scratch) = std::env::var_os("ALLUVIUM_TEST_SCRATCH").filter(|_| may_copy) else {
+            return self.run_initdb();
+        };
+        let template = Path::new(&scratch).join("initdb");
+        let data = self.directory.path().join("data");
+        if template.exists() {
+            return copy_directory(&template, &data);
+        }
+        self.run_initdb();
+        // The rename makes the template appear complete. It fails if another test was first.
+        let draft = template.with_extension(std::process::id().to_string());
+        copy_directory(&data, &draft);
+        let renamed = std::fs::rename(&draft, &template);
+        assert!(template.exists(), "the template cannot be stored: {renamed:?}");
+    }
+
+    fn run_initdb(&self) {
+        let mut initdb = self.command("initdb");
+        initdb.args(["-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync"]);
+        succeeded("initdb", initdb.output().expect("initdb starts"));
     }
 
     /// Writes a file of the data directory, which only the server can read.

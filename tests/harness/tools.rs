@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::sync::LazyLock;
 
 /// The programs of PostgreSQL 18, the oracle, where `tests/setup` installs them.
 pub const POSTGRES_PROGRAMS: &str = "/opt/alluvium-tests/postgresql/bin";
@@ -11,8 +12,11 @@ pub const POSTGRES_PROGRAMS: &str = "/opt/alluvium-tests/postgresql/bin";
 /// The programs of Debian's PostgreSQL 15, which stands for the older versions. Unlike the oracle, it has `wal2json`.
 pub const OLDER_POSTGRES_PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
 
+/// The root of the sources. The test runner names it at run time, because `tests/long` runs this binary on another copy of them.
 pub fn repository() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is a folder of the workspace")
+    static CRATE: LazyLock<String> =
+        LazyLock::new(|| setting("CARGO_MANIFEST_DIR", env!("CARGO_MANIFEST_DIR").to_owned()));
+    Path::new(&*CRATE).parent().expect("the crate is a folder of the workspace")
 }
 
 /// Returns the path of a program of PostgreSQL 18.

@@ -7,6 +7,7 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 use crate::harness::Program;
 use crate::harness::postgres::Postgres;
+use crate::harness::sizes::size;
 use crate::harness::tools::setting;
 
 /// Every type that columns hold, NULLs everywhere, values that come often and seldom.
@@ -196,7 +197,7 @@ async fn random_queries_have_the_same_answers_by_rows_by_columns_and_on_postgres
     by_rows.batch_execute("SET alluvium.columnar = off").await.expect("a setting");
     by_columns.batch_execute("SET alluvium.columnar = force").await.expect("a setting");
     let mut generator = Generator(Random(setting("ALLUVIUM_ANALYTIC_SEED", 1)));
-    let count = setting("ALLUVIUM_ANALYTIC_QUERIES", 250u64);
+    let count = setting("ALLUVIUM_ANALYTIC_QUERIES", size(100_u64, 250));
     let mut columnar = 0;
     let mut errors = 0;
     let mut failures = Vec::new();

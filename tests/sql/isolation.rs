@@ -10,6 +10,7 @@ use alluvium_storage::testing::Random;
 
 use crate::harness::cluster::{Cluster, signal};
 use crate::harness::lists::{self, Appenders};
+use crate::harness::sizes::size;
 use crate::harness::tools::setting;
 use crate::harness::{Program, tools};
 
@@ -17,7 +18,7 @@ use crate::harness::{Program, tools};
 const GOES_ON_WITHIN: Duration = Duration::from_secs(60);
 
 fn lasts() -> Duration {
-    Duration::from_secs(setting("ALLUVIUM_FAULT_SECONDS", 20))
+    Duration::from_secs(setting("ALLUVIUM_FAULT_SECONDS", size(8, 20)))
 }
 
 fn seed() -> u64 {
@@ -31,7 +32,7 @@ async fn histories_of_a_healthy_program_are_right() {
     lists::prepare(program.address).await;
     let appenders = Appenders::start(program.address, 6, seed());
     appenders.read_from(program.address_of("reads"), 4);
-    tokio::time::sleep(lasts() / 2).await;
+    tokio::time::sleep((lasts() / 2).max(Duration::from_secs(10))).await;
     let (history, seen) = appenders.stop(program.address).await;
     println!("{seen:?}");
     lists::check(&history);

@@ -1,12 +1,14 @@
 //! A transaction that reads for a long time while pgbench writes: it sees its snapshot and nothing else,
 //! the server's memory stays under its limit, and the writers do not notice.
 //!
-//! `ALLUVIUM_READER_SECONDS` sets how long it reads (10).
+//! `ALLUVIUM_READER_SECONDS` sets how long it reads.
 
 use std::time::{Duration, Instant};
 
 use tokio_postgres::{GenericClient, IsolationLevel};
 
+use crate::harness::limits::are_limits_strict;
+use crate::harness::sizes::size;
 use crate::harness::tools::{resident_bytes, setting};
 use crate::harness::{Program, pgbench};
 
@@ -40,7 +42,7 @@ async fn write(program: &Program, seconds: u64) -> pgbench::Report {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_reader_sees_its_snapshot_and_hinders_nobody() {
-    let seconds: u64 = setting("ALLUVIUM_READER_SECONDS", 10);
+    let seconds: u64 = setting("ALLUVIUM_READER_SECONDS", size(3, 10));
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
     pgbench::initialise(program.address, 1);
@@ -84,14 +86,17 @@ async fn a_long_reader_sees_its_snapshot_and_hinders_nobody() {
         beside.rate,
         most_resident >> 20
     );
-    assert!(reads >= 3, "the reader read only {reads} times");
     assert_eq!(alone.failed + beside.failed, 0);
     assert!(most_resident < MEMORY_BYTES + SLACK_BYTES, "{} MiB resident", most_resident >> 20);
-    assert!(
-        beside.rate >= LEAST_SHARE * alone.rate,
-        "{:.0}/s with the reader, {:.0}/s without",
-        beside.rate,
-        alone.rate
-    );
+    // Rates can be compared only while no other test runs.
+    if are_limits_strict() {
+        assert!(reads >= 3, "the reader read only {reads} times");
+        assert!(
+            beside.rate >= LEAST_SHARE * alone.rate,
+            "{:.0}/s with the reader, {:.0}/s without",
+            beside.rate,
+            alone.rate
+        );
+    }
     program.stop();
 }

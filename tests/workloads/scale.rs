@@ -7,13 +7,16 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use crate::harness::cluster::{Cluster, admin_get, query};
+use crate::harness::limits::time_limit;
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::tier::Tier;
 use crate::harness::tools::{peak_bytes, setting};
 
 const MIB: u64 = 1 << 20;
 /// The target is less than a second; starting a program that was not optimised, on a busy machine, takes that already.
-const BRANCHES_WITHIN: Duration = Duration::from_millis(if cfg!(debug_assertions) { 6_000 } else { 1_000 });
+fn branch_limit() -> Duration {
+    time_limit(Duration::from_millis(1_000), Duration::from_millis(6_000))
+}
 
 fn digest(address: SocketAddr) -> String {
     // Of every row, whatever its place: what it holds, weighted by which it is.
@@ -40,6 +43,7 @@ fn reads(servers: &[&Tier]) -> (f64, f64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_database_stays_quick_to_read_and_to_branch() {
+    let limit = branch_limit();
     let megabytes: u64 = setting("ALLUVIUM_SCALE_MB", 16);
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
@@ -97,7 +101,7 @@ async fn a_large_database_stays_quick_to_read_and_to_branch() {
         let compute = cluster.compute_of(name, "127.0.0.1:0", name);
         assert_eq!(&digest(compute.address("psql")), expected, "branch {name}");
         println!("branch {name}: made and served within {took:?}, equal by digest");
-        assert!(took < BRANCHES_WITHIN, "branch {name} took {took:?}");
+        assert!(took < limit, "branch {name} took {took:?}");
         compute.stop();
     }
     assert_eq!(digest(address), now, "the parent is what it was");

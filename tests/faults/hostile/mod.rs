@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use alluvium_attacks::hostile::{Bounds, Family, Search, Stop, Target, usage};
 
+use crate::harness::limits::are_limits_strict;
 use crate::harness::seeds::Seeds;
 use crate::harness::tools::setting;
 use crate::harness::{Program, binary};
@@ -16,8 +17,7 @@ use crate::harness::{Program, binary};
 /// The limits of the server under test. The one that was built with the tests is unoptimised, and gets more time and more stack.
 fn bounds() -> Bounds {
     let memory_mib = setting("ALLUVIUM_HOSTILE_MEMORY_MIB", 512);
-    let is_unoptimised = cfg!(debug_assertions) && std::env::var_os("ALLUVIUM_BINARY").is_none();
-    let bounds = if is_unoptimised { Bounds::unoptimised(memory_mib) } else { Bounds::strict(memory_mib) };
+    let bounds = if are_limits_strict() { Bounds::strict(memory_mib) } else { Bounds::unoptimised(memory_mib) };
     let late = Duration::from_millis(setting("ALLUVIUM_HOSTILE_LATE_MS", bounds.late.as_millis() as u64));
     Bounds { late, ..bounds }
 }

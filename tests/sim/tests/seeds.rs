@@ -1,10 +1,20 @@
 //! Seeds of the gate.
 
+#[path = "../../harness/sizes.rs"]
+mod sizes;
+
 use std::collections::BTreeMap;
 use std::process::Command;
 
+use sizes::size;
+
 fn simulate(arguments: &[&str]) -> (bool, String, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_alluvium-sim")).args(arguments).output().expect("it starts");
+    // The runner names the program at run time, because `tests/long` runs a copy of the build.
+    let program = std::env::var("NEXTEST_BIN_EXE_alluvium_sim");
+    let output = Command::new(program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_alluvium-sim")))
+        .args(arguments)
+        .output()
+        .expect("it starts");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (output.status.success(), text(&output.stdout), text(&output.stderr))
 }
@@ -13,7 +23,7 @@ fn simulate(arguments: &[&str]) -> (bool, String, String) {
 #[test]
 fn a_seed_repeats_itself_event_by_event() {
     let mut reports = Vec::new();
-    for seed in 1..=8u64 {
+    for seed in 1..=size(3, 8) {
         let seed = seed.to_string();
         let first = simulate(&["--seed", &seed]);
         let second = simulate(&["--seed", &seed]);
@@ -57,7 +67,7 @@ fn reads_go_on_through_faults_of_page_servers_while_the_store_is_away() {
 /// The limits of the pauses are checked in `zones.rs`.
 #[test]
 fn lost_caches_page_servers_and_zones_cause_short_pauses() {
-    let (holds, report, failure) = simulate(&["--zones", "--seeds", "6", "--jobs", "2"]);
+    let (holds, report, failure) = simulate(&["--zones", "--seeds", size("2", "6"), "--jobs", "2"]);
     assert!(holds, "{report}\n{failure}");
     assert!(!report.contains(" 0 "), "{report}");
     println!("{report}");
@@ -66,7 +76,7 @@ fn lost_caches_page_servers_and_zones_cause_short_pauses() {
 /// The assertions are in `takeovers.rs`.
 #[test]
 fn a_dead_primary_is_replaced_at_once_and_a_disconnected_one_is_not() {
-    let (holds, report, failure) = simulate(&["--takeovers", "--seeds", "4", "--jobs", "2"]);
+    let (holds, report, failure) = simulate(&["--takeovers", "--seeds", size("2", "4"), "--jobs", "2"]);
     assert!(holds, "{report}\n{failure}");
     assert!(!report.contains(" 0 "), "{report}");
     println!("{report}");
@@ -92,7 +102,8 @@ fn branch_computes_start_take_over_and_stop() {
 /// `ALLUVIUM_SIM_SEEDS` sets how many. A fifth of them run with `--failover`, because few ordinary seeds promote a standby.
 #[test]
 fn seeds_hold() {
-    let seeds: u64 = std::env::var("ALLUVIUM_SIM_SEEDS").map_or(40, |text| text.parse().expect("a number of seeds"));
+    let seeds: u64 =
+        std::env::var("ALLUVIUM_SIM_SEEDS").map_or(size(15, 40), |text| text.parse().expect("a number of seeds"));
     let failover_seeds = seeds / 5;
     let mut totals = BTreeMap::<String, u64>::new();
     for (count, mixture) in [(seeds - failover_seeds, &[][..]), (failover_seeds, &["--failover"])] {
@@ -130,7 +141,7 @@ fn an_ageing_database_resolves_times_and_stays_flat() {
 /// The assertions are in `histories/`. The run also fails if a situation has occurred in no seed.
 #[test]
 fn histories_hold_through_failovers() {
-    let (holds, report, failures) = simulate(&["--histories", "--seeds", "50", "--jobs", "2"]);
+    let (holds, report, failures) = simulate(&["--histories", "--seeds", size("30", "50"), "--jobs", "2"]);
     assert!(holds, "{report}\n{failures}");
     println!("{report}");
 }
@@ -154,10 +165,10 @@ fn a_vector_index_holds_through_failovers() {
     assert_eq!(run(), run());
 }
 
-/// The assertions are in `scenarios/sql`. The run also fails if a kind of event has occurred in no seed.
+/// The assertions are in `scenarios/sql`. At the full size, the run also fails if a kind of event has occurred in no seed.
 #[test]
 fn sql_holds_through_failovers_restores_and_wrong_clocks() {
-    let (holds, report, failures) = simulate(&["--sql", "--seeds", "30", "--jobs", "2", "--limit-s", "300"]);
+    let (holds, report, failures) = simulate(&["--sql", "--seeds", size("6", "30"), "--jobs", "2", "--limit-s", "300"]);
     assert!(holds, "{report}\n{failures}");
     println!("{report}");
 }
@@ -171,10 +182,10 @@ fn a_seed_with_sql_repeats_itself() {
     assert_ne!(first[0], first[1]);
 }
 
-/// The assertions are in `tests/harness/teller.rs`. The run also fails if a kind of event has occurred in no seed.
+/// The assertions are in `tests/harness/teller.rs`. At the full size, the run also fails if a kind of event has occurred in no seed.
 #[test]
 fn sessions_of_a_gateway_outlive_their_computes() {
-    let (holds, report, failures) = simulate(&["--gateway", "--seeds", "30", "--jobs", "2"]);
+    let (holds, report, failures) = simulate(&["--gateway", "--seeds", size("12", "30"), "--jobs", "2"]);
     assert!(holds, "{report}\n{failures}");
     println!("{report}");
     let run = || simulate(&["--gateway", "--seed", "1"]);

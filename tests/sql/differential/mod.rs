@@ -21,12 +21,11 @@ use step::Step;
 use crate::harness::Program;
 use crate::harness::postgres::Postgres;
 use crate::harness::seeds::Seeds;
+use crate::harness::sizes::size;
 use crate::harness::tools::{repository, setting};
 
 /// All but the first are `.grammar` files.
 const GENERATORS: &str = "sessions,towers,values,concurrent,features,analytics,types";
-/// Runs of each generator in the gate.
-const GATE_SEEDS: u64 = 4;
 
 struct Generator {
     name: String,
@@ -71,7 +70,7 @@ async fn statements_have_the_same_outcome_as_on_postgresql() {
     let servers = Servers { alluvium: program.address, postgres: postgres.address };
     let names = setting("ALLUVIUM_DIFFERENTIAL_GENERATORS", GENERATORS.to_owned());
     let mut generators: Vec<_> = names.split(',').map(Generator::named).collect();
-    let seeds = Seeds::from_environment("ALLUVIUM_DIFFERENTIAL", GATE_SEEDS);
+    let seeds = Seeds::from_environment("ALLUVIUM_DIFFERENTIAL", size(2, 4));
     let begun = Instant::now();
     let mut last = seeds.first;
     let mut failed = Vec::new();
