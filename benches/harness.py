@@ -17,8 +17,12 @@ import urllib.request
 
 TICKS = os.sysconf("SC_CLK_TCK")
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+POSTGRES = "/opt/alluvium-tests/postgresql/bin"
 # Of Alluvium. PostgreSQL has the page cache of the whole machine besides its buffers.
 MEMORY = "8GiB"
+# `benches/smallest` only tries the scripts. A trial enforces no performance target, and hardly waits for background work.
+IS_TRIAL = os.environ.get("BENCH_TRIAL") == "1"
+TRIAL_PAUSE_SECONDS = 0.1
 
 
 def record(name, **values):
@@ -26,6 +30,13 @@ def record(name, **values):
     if path := os.environ.get("BENCH_RESULTS"):
         with open(path, "a") as file:
             print(json.dumps({"name": name, **values}), file=file)
+
+
+def miss_target(message):
+    """Reports a missed performance target. The benchmark then fails, unless it is a trial."""
+    if not IS_TRIAL:
+        sys.exit(message)
+    print(message, file=sys.stderr)
 
 
 def free_port():
@@ -95,6 +106,9 @@ class Server:
 
     def wait_until_idle(self, quiet_seconds=3):
         """Waits for background work to end, ten minutes at most, so that its CPU is not counted for a query."""
+        if IS_TRIAL:
+            time.sleep(TRIAL_PAUSE_SECONDS)
+            return
         for _ in range(int(600 / quiet_seconds)):
             before = self.cpu()
             time.sleep(quiet_seconds)
@@ -179,7 +193,7 @@ def arguments(description):
     """A parser with the options that name the programs."""
     parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", default=os.path.join(ROOT, "target/release/alluvium"))
-    parser.add_argument("--postgres", default="/opt/alluvium-tests/postgresql/bin", help="directory of PostgreSQL's programs")
+    parser.add_argument("--postgres", default=POSTGRES, help="directory of PostgreSQL's programs")
     return parser
 
 
@@ -305,6 +319,9 @@ class Cluster:
 
     def wait_until_warm(self):
         """Waits until the computes have warmed their caches up and the page server is idle, ten minutes at most."""
+        if IS_TRIAL:
+            time.sleep(TRIAL_PAUSE_SECONDS)
+            return
         for _ in range(300):
             before = sum(cpu_seconds(process.pid, False) for process in self.running.values())
             time.sleep(2)
@@ -330,7 +347,11 @@ class Cluster:
         sys.exit(f"there is no {role[1:]} after {seconds} s: see {self.directory}")
 
     def stop(self):
-        for process in reversed(self.running.values()):
-            process.send_signal(signal.SIGTERM)
-        for process in self.running.values():
-            process.wait(60)
+        """Stops the log nodes last. Without them, a page server retries its last requests for 20 seconds."""
+        log_nodes = [process for name, process in self.running.items() if name.startswith("log-")]
+        others = [process for process in reversed(self.running.values()) if process not in log_nodes]
+        for processes in (others, log_nodes):
+            for process in processes:
+                process.send_signal(signal.SIGTERM)
+            for process in processes:
+                process.wait(60)
