@@ -22,6 +22,12 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The age of a long suite is counted in commits.
+          fetch-depth: 0
+      - name: Check the record of the long suites
+        run: tests/long --status
+      - name: Check the dependencies against the advisory database
+        run: cargo install --locked cargo-deny && cargo deny check
       - name: Check the version
         run: |
           version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)

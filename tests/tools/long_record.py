@@ -1,0 +1,76 @@
+"""The record of the long suites, which has one line for each run of a suite, and the rules that follow from it."""
+
+import math
+import subprocess
+import sys
+from typing import NamedTuple
+
+# A suite is overdue when more commits than this have followed the one on which it last passed.
+MAX_AGE_COMMITS = 150
+# New seeds follow the clock, so that two clones do not search the same ones. No suite tries this many in a second.
+SEEDS_PER_SECOND = 1_000_000
+# The first second of 2027.
+SEED_EPOCH = 1_798_761_600
+
+
+class Run(NamedTuple):
+    """One line of the record. A suite without seeds has 0 for `first_seed` and `seeds`."""
+
+    date: str
+    suite: str
+    commit: str
+    first_seed: int
+    seeds: int
+    seconds: int
+    result: str
+
+
+class Record:
+    """The file `tests/long-record.tsv` of a checkout."""
+
+    def __init__(self, checkout):
+        self.checkout = checkout
+        self.path = checkout / "tests/long-record.tsv"
+        self.runs = []
+        for number, line in enumerate(self.path.read_text().splitlines()[1:], start=2):
+            try:
+                date, suite, commit, first_seed, seeds, seconds, result = line.split("\t")
+                self.runs.append(Run(date, suite, commit, int(first_seed), int(seeds), int(seconds), result))
+            except ValueError:
+                sys.exit(f"{self.path}:{number}: expected the fields {', '.join(Run._fields)}")
+
+    def append(self, run):
+        self.runs.append(run)
+        with self.path.open("a") as file:
+            print(*run, sep="\t", file=file)
+
+    def latest(self, suite):
+        """Returns the last run of a suite, or None."""
+        return next((run for run in reversed(self.runs) if run.suite == suite), None)
+
+    def age(self, suite):
+        """Returns the number of commits since a suite's last run. It is infinite unless that run passed, on an ancestor of HEAD."""
+        run = self.latest(suite)
+        if run is None or run.result != "passed":
+            return math.inf
+        git = ["git", "-C", self.checkout]
+        if subprocess.run([*git, "merge-base", "--is-ancestor", run.commit, "HEAD"], capture_output=True).returncode:
+            return math.inf
+        return int(subprocess.check_output([*git, "rev-list", "--count", f"{run.commit}..HEAD"]))
+
+    def longest_waiting_first(self, suites):
+        """Sorts the names of suites by their age, and those of equal age by the position of their last run."""
+        positions = {run.suite: position for position, run in enumerate(self.runs)}
+        return sorted(suites, key=lambda suite: (-self.age(suite), positions.get(suite, -1)))
+
+    def next_seeds(self, suite, count, now):
+        """Returns the range of seeds for a run at the Unix time `now`. After a failure, the same seeds must pass before others count."""
+        run = self.latest(suite)
+        if count == 0:
+            return range(0)
+        if run and run.result != "passed" and run.seeds:
+            return range(run.first_seed, run.first_seed + run.seeds)
+        # The other two bounds matter if the clock is behind. The gate's seeds are far below the second one.
+        used = [run.first_seed + run.seeds for run in self.runs]
+        first = max((int(now) - SEED_EPOCH) * SEEDS_PER_SECOND, 1_000_000_000, *used)
+        return range(first, first + count)

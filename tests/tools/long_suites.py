@@ -1,0 +1,155 @@
+"""The suites of `tests/long`. A new suite needs one entry in `SUITES`."""
+
+import re
+import shutil
+import tempfile
+from typing import Callable, NamedTuple
+
+from .long_builds import FOLDER
+
+
+class Suite(NamedTuple):
+    """One unit of the record."""
+
+    # A function of the `Builds` and a range of seeds, which raises `SubprocessError` if the suite fails.
+    run: Callable
+    # The properties of `Builds` that the suite uses. They are built before its time is taken.
+    needs: tuple = ("debug",)
+    # The number of new seeds in one run.
+    seeds: int = 0
+
+
+def simulation(count, *options):
+    """A scenario of the simulator."""
+
+    def run(builds, seeds):
+        simulator = builds.tests / "debug/alluvium-sim"
+        builds.run(simulator, *options, f"--from={seeds.start}", f"--seeds={len(seeds)}", "--jobs=2", "--limit-s=900")
+
+    return Suite(run, seeds=count)
+
+
+def single_simulations(count, option):
+    """A scenario of the simulator that accepts only one seed at a time."""
+
+    def run(builds, seeds):
+        for seed in seeds:
+            builds.run("timeout", "900", builds.tests / "debug/alluvium-sim", option, f"--seed={seed}")
+
+    return Suite(run, seeds=count)
+
+
+def search(count, selection, first_variable, count_variable=None, build="debug"):
+    """A generated test, which reads its first seed and its number of inputs from two environment variables."""
+
+    def run(builds, seeds):
+        variables = {first_variable: seeds.start, count_variable or f"{first_variable}S": len(seeds)}
+        builds.run_tests(getattr(builds, build), selection, **variables)
+
+    return Suite(run, ("tests", build), count)
+
+
+def exhaustive(selection, variable):
+    """A test of which the gate runs a sample, unless a variable is `all`."""
+    return Suite(lambda builds, _: builds.run_tests(builds.debug, selection, **{variable: "all"}))
+
+
+def callers(source, module, functions):
+    """Returns a filter for the tests that call functions of a module of the harness. A call outside a test selects its whole module."""
+    filters = set()
+    for path in (source / "tests").rglob("*.rs"):
+        text = path.read_text()
+        if not re.search(rf"\b{module}::\{{?({functions})\b", text):
+            continue
+        for item in text.split("\n}\n"):
+            if not re.search(rf"(?<![.\w])({functions})\(", item):
+                continue
+            test = re.search(r"^#\[(?:tokio::)?test.*?fn (\w+)", item, re.M | re.S)
+            parts = [part for part in path.relative_to(source / "tests").with_suffix("").parts if part != "mod"]
+            filters.add(f"test(/(^|::){test[1]}$/)" if test else f"test(/^{'::'.join(parts)}::/)")
+    return " | ".join(sorted(filters))
+
+
+def full_sizes(builds, _):
+    builds.run_tests(builds.debug, callers(builds.source, "sizes", "size"), ALLUVIUM_FULL_SIZE=1)
+
+
+def strict_limits(builds, seeds):
+    selection = callers(builds.source, "limits", "time_limit|are_limits_strict")
+    for seed in seeds:
+        builds.run_tests(builds.shipped, selection, "strict", ALLUVIUM_FULL_SIZE=1, ALLUVIUM_SEED=seed)
+
+
+def upgrade(builds, _):
+    """Upgrades a cluster from version 0.4.0, and from the build with which this suite last passed on this machine."""
+    last_round = FOLDER / "alluvium-last-round"
+    for old in [builds.oldest, last_round] if last_round.exists() else [builds.oldest]:
+        builds.run_tests(builds.shipped, "test(upgrade::a_cluster_is_upgraded)", "strict", ALLUVIUM_OLD_BINARY=old)
+    shutil.copy(builds.shipped, last_round)
+
+
+def packages(builds, _):
+    with tempfile.TemporaryDirectory() as output:
+        with_npm = 'PATH=/opt/alluvium-tests/nodejs/bin:$PATH exec "$@"'
+        builds.run("bash", "-c", with_npm, "-", "deploy/packages/build", builds.shipped, "--output", output)
+    builds.run_tests(builds.shipped, "test(/^clients::packages::/)")
+
+
+def benchmarks(builds, _):
+    builds.run("benches/smallest", "--binary", builds.shipped)
+
+
+def rustdoc(builds, _):
+    # Rustdoc needs the checked metadata of all crates. With the two variables that `cargo clippy` sets, Cargo reuses the gate's.
+    document = 'RUSTC_WORKSPACE_WRAPPER="$(rustc --print sysroot)/bin/clippy-driver" exec cargo doc --workspace --no-deps --locked'
+    clippy_arguments = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__"
+    builds.run("tests/cached", "bash", "-c", document, CLIPPY_ARGS=clippy_arguments, RUSTDOCFLAGS="-D warnings")
+
+
+def no_default_features(builds, _):
+    selection = ["-p", "alluvium", "--all-targets", "--no-default-features"]
+    builds.run("tests/cached", "cargo", "clippy", "--locked", *selection, "--", "-D", "warnings")
+
+
+SLOW_FUZZ_TARGETS = "test(/^fuzz::(copy|wire|xml|pgp|parquet)$/)"
+
+SUITES = {
+    "sim": simulation(40),
+    "sim-failover": simulation(10, "--failover"),
+    "sim-restore": simulation(30, "--restore"),
+    "sim-histories": simulation(100, "--histories"),
+    "sim-ageing": simulation(2, "--ageing"),
+    "sim-sql": simulation(25, "--sql"),
+    "sim-gateway": simulation(60, "--gateway"),
+    "sim-schema-changes": simulation(24, "--schema-changes"),
+    "sim-current-reads": simulation(20, "--replica-reads=current"),
+    "sim-vectors": simulation(10, "--vectors"),
+    "sim-zones": simulation(6, "--zones"),
+    "sim-takeovers": simulation(4, "--takeovers"),
+    "sim-log-minority": simulation(6, "--log-minority"),
+    "sim-outage-reads": simulation(4, "--outage-reads"),
+    "sim-outage": single_simulations(1, "--outage"),
+    "sim-branch-computes": single_simulations(6, "--branch-computes"),
+    "differential": search(4, "test(differential::statements)", "ALLUVIUM_DIFFERENTIAL_SEED"),
+    "lock-oracle": search(400, "test(lock_oracle::)", "ALLUVIUM_SCHEDULES_SEED"),
+    "analytic": search(300, "test(analytic::random_queries)", "ALLUVIUM_ANALYTIC_SEED", "ALLUVIUM_ANALYTIC_QUERIES"),
+    "patterns": search(2000, "test(patterns::patterns_match)", "ALLUVIUM_SEED", "ALLUVIUM_PATTERNS"),
+    "any-statement": search(300, "test(any_statement::)", "ALLUVIUM_SEED", "ALLUVIUM_STATEMENTS"),
+    "decoding": search(400, "test(plugins::generated_transactions)", "ALLUVIUM_DECODING_SEED"),
+    "fuzz": search(60_000, f"test(/^fuzz::/) - {SLOW_FUZZ_TARGETS}", "ALLUVIUM_FUZZ_SEED"),
+    "fuzz-slow": search(600, SLOW_FUZZ_TARGETS, "ALLUVIUM_FUZZ_SEED"),
+    "plan-oracle": exhaustive("test(plan_oracle::)", "ALLUVIUM_PLAN_ORACLE"),
+    "scripts-all-forms": exhaustive("test(in_their_forms)", "ALLUVIUM_FORMS"),
+    "scripts-gateway": exhaustive("test(query_forms::moving::)", "ALLUVIUM_GATEWAY_SCRIPTS"),
+    "scripts-forwarded": exhaustive("test(query_forms::forwarded::)", "ALLUVIUM_FORWARDED_SCRIPTS"),
+    "full-sizes": Suite(full_sizes),
+    "rustdoc": Suite(rustdoc, needs=()),
+    "no-default-features": Suite(no_default_features, needs=()),
+    "packages": Suite(packages, ("tests", "shipped")),
+    "strict-limits": Suite(strict_limits, ("tests", "shipped"), seeds=1),
+    "upgrade": Suite(upgrade, ("tests", "shipped", "oldest")),
+    "hostile": search(100, "test(hostile::no_generated)", "ALLUVIUM_HOSTILE_SEED", build="shipped"),
+    "tripwires": search(5, "test(tripwires::no_generated)", "ALLUVIUM_TRIPWIRES_SEED", build="shipped"),
+    "work-oracle": search(500, "test(work_oracle::queries)", "ALLUVIUM_WORK_SEED", build="shipped"),
+    "benchmarks": Suite(benchmarks, ("tests", "shipped")),
+}
