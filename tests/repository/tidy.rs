@@ -1,8 +1,10 @@
-//! Repository style checks. Reads the repository's files and nothing else.
+//! Repository style checks. They read the repository's files and Cargo's dependency graph.
 //!
 //! Each test lists *all* offenders, with the file and the rule, so that one run is enough to mend them.
 
+mod dependencies;
 mod imports;
+mod scripts;
 mod style;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,79 +64,6 @@ const CRATES: &[&str] = &[
     "tests/history",
     "tests/sql/schedules",
     "tests/sim",
-];
-
-/// Dependencies that the crates in a folder must not have: the absences that ARCHITECTURE.md promises. (Crates of our own that
-/// stand above are covered by their order.) The path of a manifest names one crate, without those nested in it.
-const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
-    // `sql/syntax` is the only parser.
-    ("", &["sqlparser", "pg_query"]),
-    ("proto/Cargo.toml", &["tokio"]),
-    ("proto", &["storage", "serde", "datafusion", "arrow"]),
-    ("storage", &["tonic", "axum", "hyper", "raft", "proto", "transport", "rand", "datafusion", "arrow"]),
-    ("logstore", &["axum", "object_store", "rand", "datafusion", "arrow"]),
-    ("compute/pagecache", &["logstore", "axum", "object_store", "raft", "rand", "datafusion", "arrow"]),
-    ("control/backup", &["axum", "raft", "rand", "tonic"]),
-    ("pageserver", &["axum", "raft", "rand", "datafusion", "arrow"]),
-    (
-        "sql",
-        &[
-            "proto",
-            "transport",
-            "logstore",
-            "pageserver",
-            "compute",
-            "tokio",
-            "tokio-util",
-            "tokio-stream",
-            "tonic",
-            "axum",
-            "raft",
-            "object_store",
-        ],
-    ),
-    ("compute/columnar", &["compute"]),
-    ("sql/settings", &["planner", "executor"]),
-    ("services/advisor", &["tokio", "tonic", "axum"]),
-    ("services/inspection", &["tokio", "tonic", "axum"]),
-    ("services/maintenance", &["tokio", "tonic", "axum"]),
-    ("services", &["proto", "transport", "logstore", "pageserver", "raft", "object_store"]),
-    (
-        "compute/engine",
-        &[
-            "syntax",
-            "types",
-            "catalog",
-            "planner",
-            "executor",
-            "session",
-            "object_store",
-            "raft",
-            "axum",
-            "datafusion",
-            "arrow",
-        ],
-    ),
-    (
-        "compute/failover",
-        &["base", "syntax", "types", "catalog", "planner", "executor", "settings", "ddl", "plpgsql", "session", "rand"],
-    ),
-    ("compute/wire", &["compute", "storage", "logstore", "pageserver", "datafusion", "arrow"]),
-    ("compute/http", &["session", "catalog", "compute", "storage", "logstore", "pageserver", "reqwest"]),
-    ("compute/gateway", &["syntax", "session", "catalog", "compute", "storage", "logstore", "pageserver", "cluster"]),
-    ("control/api", &["logstore", "transport", "tonic", "base", "session", "compute", "raft", "datafusion", "arrow"]),
-    ("compute/node", &["columnar", "wire", "clap", "rand", "tonic", "axum"]),
-    ("compute/frontend", &["clap"]),
-    ("control/admin", &["clap"]),
-    ("control/process", &["clap", "session", "compute"]),
-    ("services", &["raft", "datafusion", "arrow"]),
-    ("compute/node", &["raft", "datafusion", "arrow"]),
-    ("compute/frontend", &["raft", "datafusion", "arrow"]),
-    ("control/process", &["raft", "datafusion", "arrow"]),
-    ("control/options", &["raft", "datafusion", "arrow"]),
-    ("control/admin", &["raft", "datafusion", "arrow"]),
-    ("control/ctl", &["raft", "datafusion", "arrow"]),
-    ("alluvium", &["raft", "datafusion", "arrow"]),
 ];
 
 /// Text that must not stand in a crate's own code (its tests aside), with the reason.
@@ -346,23 +275,8 @@ fn all_tests_build_with_the_same_features() {
 }
 
 #[test]
-fn crates_lack_what_they_promise_to_lack() {
+fn sources_lack_what_they_promise_to_lack() {
     let mut offenders = Vec::new();
-    let rules = CRATES.iter().flat_map(|name| {
-        let applies = move |folder: &str| Path::new(name).join("Cargo.toml").starts_with(folder);
-        FORBIDDEN_DEPENDENCIES.iter().filter(move |(folder, _)| applies(folder)).map(move |(_, rule)| (name, rule))
-    });
-    for (name, forbidden) in rules {
-        // Tests may bring what they like: they are not linked into the program.
-        let found = dependencies(&read(&format!("{name}/Cargo.toml")));
-        for dependency in found.get("dependencies").into_iter().flatten() {
-            let matches =
-                |forbidden: &&str| dependency == forbidden || dependency.starts_with(&format!("{forbidden}-"));
-            if forbidden.iter().any(matches) {
-                offenders.push(format!("{name}: depends on {dependency}"));
-            }
-        }
-    }
     let missing = FORBIDDEN_TEXT.iter().filter(|(folder, ..)| !root().join(folder).exists());
     offenders.extend(missing.map(|(folder, ..)| format!("{folder}: has a rule and does not exist")));
     for (path, text) in texts(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path)) {

@@ -1,0 +1,121 @@
+"""Tests of `tests/cached` and `tests/long`. They run the real scripts, Git and Cargo on a tiny project with a cache of its own."""
+
+import os
+import shutil
+import subprocess
+import tempfile
+import time
+import unittest
+from pathlib import Path
+
+TESTS = Path(__file__).resolve().parent.parent
+PROJECT = {
+    ".gitignore": "ignored\n",
+    "Cargo.toml": '[package]\nname = "tiny"\nedition = "2024"\n',
+    "Cargo.lock": 'version = 4\n\n[[package]]\nname = "tiny"\nversion = "0.0.0"\n',
+    "src/main.rs": 'fn main() { print!("{}", include_str!("word")); }\n',
+    "src/word": "one",
+    "tests/long-record.tsv": "heading\n",
+    "tests/tools/long_suites.py": """
+from types import SimpleNamespace
+suite = SimpleNamespace(seeds=10, needs=(), run=lambda builds, seeds: builds.run("grep", "one", "src/word"))
+SUITES = {"first": suite, "second": suite}
+""",
+}
+
+
+class Project(unittest.TestCase):
+    def setUp(self):
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
+        self.environment |= {"XDG_CACHE_HOME": str(self.folder / "cache"), "GIT_CONFIG_GLOBAL": os.devnull, "CARGO_TERM_COLOR": "never"}
+        self.clone = self.folder / "clone"
+        shutil.copytree(TESTS / "tools", self.clone / "tests/tools")
+        for script in ("cached", "long"):
+            shutil.copy(TESTS / script, self.clone / "tests")
+        (self.clone / "src").mkdir()
+        for name, text in PROJECT.items():
+            (self.clone / name).write_text(text)
+        self.shell("git init && git config user.name test && git config user.email test@localhost && git add . && git commit -m first")
+
+    def shell(self, line, clone=None, succeeds=True):
+        result = subprocess.run(line, shell=True, cwd=clone or self.clone, env=self.environment, capture_output=True, text=True, timeout=300)
+        self.assertEqual(result.returncode == 0, succeeds, result)
+        return result
+
+
+class BuildCache(Project):
+    def assert_prints(self, clone, word, compiles):
+        result = self.shell("tests/cached cargo run --locked", clone)
+        self.assertEqual((result.stdout, "Compiling" in result.stderr), (word, compiles))
+
+    def test_two_clones_change_restore_and_delete_a_file_in_turn(self):
+        self.assert_prints(self.clone, "one", compiles=True)
+        other = self.folder / "other"
+        self.shell("git clone . ../other")
+        self.assert_prints(other, "one", compiles=False)
+        # The change keeps the file's size, and has a time before the build.
+        self.shell("printf two >src/word && touch -d 2000-01-01 src/word", other)
+        self.assert_prints(other, "two", compiles=True)
+        self.assert_prints(self.clone, "one", compiles=True)
+        self.shell("printf one >src/word", other)
+        self.assert_prints(other, "one", compiles=False)
+        self.assertIn("src/word", self.shell("rm src/word && tests/cached cargo run", other, succeeds=False).stderr)
+        self.assert_prints(self.clone, "one", compiles=True)
+        # A link can lead to a file that is older than the build.
+        self.shell("ln -s ../.gitignore src/word", other)
+        self.assert_prints(other, "ignored\n", compiles=True)
+
+    def test_the_copy_follows_the_kind_of_a_file_and_needs_no_history(self):
+        self.shell("touch ignored new && tests/cached test -f new -a ! -e ignored")
+        self.shell("rm new && mkdir new && touch new/inner && tests/cached test -f new/inner")
+        self.shell("rm -rf new .git && touch new && tests/cached test -f new -a ! -x new -a ! -e ignored")
+        self.shell("chmod +x new && tests/cached test -x new")
+
+    def test_written_files_come_back_but_overwrite_no_edit(self):
+        self.shell("tests/cached sh -c 'printf blessed | tee src/word new ignored'")
+        self.assertEqual(self.shell("test ! -e ignored && cat src/word new").stdout, "blessedblessed")
+        self.shell('tests/cached sh -c "printf again >new; printf edited >$PWD/new"', succeeds=False)
+        self.assertEqual((self.clone / "new").read_text(), "edited")
+
+    def test_the_lock_is_held_while_the_command_runs(self):
+        probe = "flock --nonblock $XDG_CACHE_HOME/alluvium/lock true"
+        self.shell(f"tests/cached tests/cached sh -c '! {probe}' && {probe}")
+
+    def test_a_clock_that_has_gone_back_is_refused(self):
+        self.shell("tests/cached true")
+        later = time.time() + 3600
+        os.utime(self.folder / "cache/alluvium/lock", (later, later))
+        self.assertIn("clock", self.shell("tests/cached true", succeeds=False).stderr)
+
+
+class LongSuites(Project):
+    def column(self, index):
+        return [line.split("\t")[index] for line in (self.clone / "tests/long-record.tsv").read_text().splitlines()[1:]]
+
+    def assert_overdue(self, names):
+        self.assertIn(f"overdue: {names}\n", self.shell("tests/long --status", succeeds=False).stdout)
+
+    def test_suites_take_turns_with_new_seeds_and_become_overdue(self):
+        self.shell("tests/long first")
+        self.assert_overdue("second")
+        self.shell("tests/long")
+        self.assertEqual(self.column(1), ["first", "second", "first"])
+        seeds = [int(first) + offset for first in self.column(3) for offset in range(10)]
+        self.assertEqual(len(set(seeds)), 30)
+        self.shell("for n in $(seq 150); do git -c maintenance.auto=false commit --allow-empty -m $n; done; tests/long --status")
+        self.shell("git commit --allow-empty -m last")
+        self.assert_overdue("first second")
+
+    def test_a_failure_stands_until_its_seeds_pass_on_a_commit(self):
+        self.shell("tests/long && printf two >src/word && git commit -am break")
+        self.shell("printf one >src/word && tests/long first", succeeds=False)
+        self.assert_overdue("first")
+        self.shell("git commit -am mend && tests/long first && tests/long --status")
+        self.assertEqual(self.column(3)[-1], self.column(3)[-2])
+        self.shell("git commit --amend -m rewritten")
+        self.assert_overdue("first")
+
+
+if __name__ == "__main__":
+    unittest.main()
