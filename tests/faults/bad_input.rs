@@ -1,7 +1,7 @@
 //! Bad input of every kind, sent to the real program: a clear error each; the session or at worst the
 //! connection ends; the server goes on, and its memory does not notice.
 //!
-//! `ALLUVIUM_COPY_LINES` sets at which line a COPY breaks (100,000; 1,000,000 in a release build).
+//! `ALLUVIUM_COPY_LINES` sets at which line a COPY breaks (100,000; 1,000,000 at the full size).
 
 use crate::harness::raw::{Raw, startup};
 use crate::harness::sizes::size;

@@ -1,7 +1,7 @@
 //! Kill -9 of any tier at any point, under pgbench and under clients that record what they were told: three log nodes, two
 //! page servers and a compute on an S3 server (fault 1 of `faults.md`), a log node that loses its disk (8).
 //!
-//! `ALLUVIUM_FAULT_SECONDS` sets how long processes are killed (20), `ALLUVIUM_SEED` the seed.
+//! `ALLUVIUM_FAULT_SECONDS` sets how long processes are killed (20 at the full size), `ALLUVIUM_SEED` the seed.
 
 use std::time::{Duration, Instant};
 
@@ -55,7 +55,8 @@ async fn nothing_acknowledged_is_lost_whichever_tier_is_killed() {
     let begun = Instant::now();
     let mut slowest = Duration::ZERO;
     let mut kills = [0; 4];
-    while begun.elapsed() < Duration::from_secs(seconds) {
+    // Each kind of victim is killed at least once, however slow the machine is.
+    while begun.elapsed() < Duration::from_secs(seconds) || kills.contains(&0) {
         tokio::time::sleep(Duration::from_millis(100 + random.below(1_200))).await;
         let victim = random.below(4) as usize;
         kills[victim] += 1;

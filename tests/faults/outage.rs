@@ -1,7 +1,7 @@
 //! The object store is away: commits go on within the log's budget, reading goes on, and afterwards everything catches up by
 //! itself in at most twice the time (fault 14 of `faults.md`, in small).
 //!
-//! `ALLUVIUM_OUTAGE_SECONDS` sets how long it is away (15).
+//! `ALLUVIUM_OUTAGE_SECONDS` sets how long it is away (15 at the full size).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -62,6 +62,9 @@ class BuildCache(Project):
         self.assert_prints(other, "one", compiles=False)
         self.assertIn("src/word", self.shell("rm src/word && tests/cached cargo run", other, succeeds=False).stderr)
         self.assert_prints(self.clone, "one", compiles=True)
+        self.shell("echo >>tests/tools/rustc-wrapper")
+        self.assert_prints(self.clone, "one", compiles=True)
+        self.shell("echo >>tests/tools/rustc-wrapper", other)
         # A link can lead to a file that is older than the build.
         self.shell("ln -s ../.gitignore src/word", other)
         self.assert_prints(other, "ignored\n", compiles=True)
@@ -81,6 +84,10 @@ class BuildCache(Project):
     def test_the_lock_is_held_while_the_command_runs(self):
         probe = "flock --nonblock $XDG_CACHE_HOME/alluvium/lock true"
         self.shell(f"tests/cached tests/cached sh -c '! {probe}' && {probe}")
+
+    def test_a_terminated_command_leaves_no_process(self):
+        start = "tests/cached sh -c 'flock $0 sh -c \"touch $0.begun; sleep 200\"; true' $PWD/../held >/dev/null 2>&1 &"
+        self.shell(f"{start} until test -e ../held.begun; do sleep 0.1; done; sleep 0.2; kill $!; ! wait $! && flock --nonblock ../held true")
 
     def test_a_clock_that_has_gone_back_is_refused(self):
         self.shell("tests/cached true")
@@ -111,10 +118,17 @@ class LongSuites(Project):
         self.shell("tests/long && printf two >src/word && git commit -am break")
         self.shell("printf one >src/word && tests/long first", succeeds=False)
         self.assert_overdue("first")
+        # The merged record of another clone has a later pass with other seeds.
+        self.shell("sed -n 2p tests/long-record.tsv >>tests/long-record.tsv")
+        self.assert_overdue("first")
         self.shell("git commit -am mend && tests/long first && tests/long --status")
-        self.assertEqual(self.column(3)[-1], self.column(3)[-2])
+        self.assertEqual(self.column(3)[-1], self.column(3)[-3])
         self.shell("git commit --amend -m rewritten")
         self.assert_overdue("first")
+
+    def test_uncommitted_suites_are_refused(self):
+        self.shell("echo >>tests/tools/long_suites.py && tests/long", succeeds=False)
+        self.assertEqual(self.column(1), [])
 
 
 if __name__ == "__main__":

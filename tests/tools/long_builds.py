@@ -60,7 +60,8 @@ class Builds:
         """A copy of the gate's build of the simulator, the program and its tests, in the layout of Cargo's target folder."""
         archive = FOLDER / "tests.tar.zst"
         copy = FOLDER / "tests"
-        self.run("tests/cached", "tests/setup")
+        # This command keeps the terminal, because `sudo` may ask for a password.
+        subprocess.run([self.source / "tests/cached", "tests/setup"], check=True)
         selection = ["-p", "alluvium", "-p", "alluvium-sim", "--test", "program", "--test", "seeds"]
         self.run("tests/cached", "cargo", "nextest", "archive", "--locked", *selection, "--zstd-level=-7", "--archive-file", archive)
         shutil.rmtree(copy, ignore_errors=True)
@@ -68,6 +69,11 @@ class Builds:
         self.run("cargo", "nextest", "list", "-E", "none()", "--archive-file", archive, "--extract-to", copy, "--workspace-remap", self.source)
         archive.unlink()
         return copy / "target"
+
+    @property
+    def namespaces(self):
+        """Fails without the privilege to create network namespaces."""
+        self.run("unshare", "--net", "true")
 
     @property
     def debug(self):

@@ -45,8 +45,14 @@ class Record:
             print(*run, sep="\t", file=file)
 
     def latest(self, suite):
-        """Returns the last run of a suite, or None."""
-        return next((run for run in reversed(self.runs) if run.suite == suite), None)
+        """Returns the run that decides a suite's state, or None: a failure whose seeds have not passed since, or else the last run."""
+        last = None
+        failures = []
+        for last in (run for run in self.runs if run.suite == suite):
+            failures = [failure for failure in failures if failure.first_seed != last.first_seed or failure.seeds > last.seeds]
+            if last.result != "passed":
+                failures.append(last)
+        return failures[0] if failures else last
 
     def age(self, suite):
         """Returns the number of commits since a suite's last run. It is infinite unless that run passed, on an ancestor of HEAD."""
@@ -66,10 +72,10 @@ class Record:
     def next_seeds(self, suite, count, now):
         """Returns the range of seeds for a run at the Unix time `now`. After a failure, the same seeds must pass before others count."""
         run = self.latest(suite)
+        if run and run.result != "passed":
+            return range(run.first_seed, run.first_seed + max(run.seeds, count))
         if count == 0:
             return range(0)
-        if run and run.result != "passed" and run.seeds:
-            return range(run.first_seed, run.first_seed + run.seeds)
         # The other two bounds matter if the clock is behind. The gate's seeds are far below the second one.
         used = [run.first_seed + run.seeds for run in self.runs]
         first = max((int(now) - SEED_EPOCH) * SEEDS_PER_SECOND, 1_000_000_000, *used)

@@ -49,6 +49,16 @@ def search(count, selection, first_variable, count_variable=None, build="debug")
     return Suite(run, ("tests", build), count)
 
 
+def streams(selection, seed_variable, **variables):
+    """A generated test that draws all its inputs from one seed."""
+
+    def run(builds, seeds):
+        for seed in seeds:
+            builds.run_tests(builds.debug, selection, **{seed_variable: seed}, **variables)
+
+    return Suite(run, seeds=1)
+
+
 def exhaustive(selection, variable):
     """A test of which the gate runs a sample, unless a variable is `all`."""
     return Suite(lambda builds, _: builds.run_tests(builds.debug, selection, **{variable: "all"}))
@@ -119,9 +129,9 @@ SUITES = {
     "sim-restore": simulation(30, "--restore"),
     "sim-histories": simulation(100, "--histories"),
     "sim-ageing": simulation(2, "--ageing"),
-    "sim-sql": simulation(25, "--sql"),
+    "sim-sql": simulation(30, "--sql"),
     "sim-gateway": simulation(60, "--gateway"),
-    "sim-schema-changes": simulation(24, "--schema-changes"),
+    "sim-schema-changes": simulation(40, "--schema-changes"),
     "sim-current-reads": simulation(20, "--replica-reads=current"),
     "sim-vectors": simulation(10, "--vectors"),
     "sim-zones": simulation(6, "--zones"),
@@ -132,8 +142,8 @@ SUITES = {
     "sim-branch-computes": single_simulations(6, "--branch-computes"),
     "differential": search(4, "test(differential::statements)", "ALLUVIUM_DIFFERENTIAL_SEED"),
     "lock-oracle": search(400, "test(lock_oracle::)", "ALLUVIUM_SCHEDULES_SEED"),
-    "analytic": search(300, "test(analytic::random_queries)", "ALLUVIUM_ANALYTIC_SEED", "ALLUVIUM_ANALYTIC_QUERIES"),
-    "patterns": search(2000, "test(patterns::patterns_match)", "ALLUVIUM_SEED", "ALLUVIUM_PATTERNS"),
+    "analytic": streams("test(analytic::random_queries)", "ALLUVIUM_ANALYTIC_SEED", ALLUVIUM_ANALYTIC_QUERIES=300),
+    "patterns": streams("test(patterns::patterns_match)", "ALLUVIUM_SEED", ALLUVIUM_PATTERNS=2000),
     "any-statement": search(300, "test(any_statement::)", "ALLUVIUM_SEED", "ALLUVIUM_STATEMENTS"),
     "decoding": search(400, "test(plugins::generated_transactions)", "ALLUVIUM_DECODING_SEED"),
     "fuzz": search(60_000, f"test(/^fuzz::/) - {SLOW_FUZZ_TARGETS}", "ALLUVIUM_FUZZ_SEED"),
@@ -146,7 +156,7 @@ SUITES = {
     "rustdoc": Suite(rustdoc, needs=()),
     "no-default-features": Suite(no_default_features, needs=()),
     "packages": Suite(packages, ("tests", "shipped")),
-    "strict-limits": Suite(strict_limits, ("tests", "shipped"), seeds=1),
+    "strict-limits": Suite(strict_limits, ("namespaces", "tests", "shipped"), seeds=1),
     "upgrade": Suite(upgrade, ("tests", "shipped", "oldest")),
     "hostile": search(100, "test(hostile::no_generated)", "ALLUVIUM_HOSTILE_SEED", build="shipped"),
     "tripwires": search(5, "test(tripwires::no_generated)", "ALLUVIUM_TRIPWIRES_SEED", build="shipped"),

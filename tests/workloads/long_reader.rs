@@ -88,6 +88,7 @@ async fn a_long_reader_sees_its_snapshot_and_hinders_nobody() {
     );
     assert_eq!(alone.failed + beside.failed, 0);
     assert!(most_resident < MEMORY_BYTES + SLACK_BYTES, "{} MiB resident", most_resident >> 20);
+    assert!(reads > 0, "the reader has not read beside the writers");
     // Rates can be compared only while no other test runs.
     if are_limits_strict() {
         assert!(reads >= 3, "the reader read only {reads} times");
