@@ -23,7 +23,7 @@ fn simulate(arguments: &[&str]) -> (bool, String, String) {
 #[test]
 fn a_seed_repeats_itself_event_by_event() {
     let mut reports = Vec::new();
-    for seed in 1..=size(3, 8) {
+    for seed in 1..=8u64 {
         let seed = seed.to_string();
         let first = simulate(&["--seed", &seed]);
         let second = simulate(&["--seed", &seed]);
