@@ -56,7 +56,7 @@ def streams(selection, seed_variable, **variables):
         for seed in seeds:
             builds.run_tests(builds.debug, selection, **{seed_variable: seed}, **variables)
 
-    return Suite(run, seeds=1)
+    return Suite(run, seeds=5)
 
 
 def exhaustive(selection, variable):
@@ -124,30 +124,30 @@ def no_default_features(builds, _):
 SLOW_FUZZ_TARGETS = "test(/^fuzz::(copy|wire|xml|pgp|parquet)$/)"
 
 SUITES = {
-    "sim": simulation(40),
-    "sim-failover": simulation(10, "--failover"),
-    "sim-restore": simulation(30, "--restore"),
-    "sim-histories": simulation(100, "--histories"),
-    "sim-ageing": simulation(2, "--ageing"),
-    "sim-sql": simulation(30, "--sql"),
-    "sim-gateway": simulation(60, "--gateway"),
-    "sim-schema-changes": simulation(40, "--schema-changes"),
-    "sim-current-reads": simulation(20, "--replica-reads=current"),
-    "sim-vectors": simulation(10, "--vectors"),
-    "sim-zones": simulation(6, "--zones"),
-    "sim-takeovers": simulation(4, "--takeovers"),
-    "sim-log-minority": simulation(6, "--log-minority"),
-    "sim-outage-reads": simulation(4, "--outage-reads"),
-    "sim-outage": single_simulations(1, "--outage"),
-    "sim-branch-computes": single_simulations(6, "--branch-computes"),
-    "differential": search(4, "test(differential::statements)", "ALLUVIUM_DIFFERENTIAL_SEED"),
-    "lock-oracle": search(400, "test(lock_oracle::)", "ALLUVIUM_SCHEDULES_SEED"),
+    "sim": simulation(400),
+    "sim-failover": simulation(100, "--failover"),
+    "sim-restore": simulation(300, "--restore"),
+    "sim-histories": simulation(1000, "--histories"),
+    "sim-ageing": simulation(20, "--ageing"),
+    "sim-sql": simulation(300, "--sql"),
+    "sim-gateway": simulation(600, "--gateway"),
+    "sim-schema-changes": simulation(400, "--schema-changes"),
+    "sim-current-reads": simulation(200, "--replica-reads=current"),
+    "sim-vectors": simulation(100, "--vectors"),
+    "sim-zones": simulation(60, "--zones"),
+    "sim-takeovers": simulation(40, "--takeovers"),
+    "sim-log-minority": simulation(60, "--log-minority"),
+    "sim-outage-reads": simulation(40, "--outage-reads"),
+    "sim-outage": single_simulations(10, "--outage"),
+    "sim-branch-computes": single_simulations(60, "--branch-computes"),
+    "differential": search(20, "test(differential::statements)", "ALLUVIUM_DIFFERENTIAL_SEED"),
+    "lock-oracle": search(2_000, "test(lock_oracle::)", "ALLUVIUM_SCHEDULES_SEED"),
     "analytic": streams("test(analytic::random_queries)", "ALLUVIUM_ANALYTIC_SEED", ALLUVIUM_ANALYTIC_QUERIES=300),
     "patterns": streams("test(patterns::patterns_match)", "ALLUVIUM_SEED", ALLUVIUM_PATTERNS=2000),
-    "any-statement": search(300, "test(any_statement::)", "ALLUVIUM_SEED", "ALLUVIUM_STATEMENTS"),
-    "decoding": search(400, "test(plugins::generated_transactions)", "ALLUVIUM_DECODING_SEED"),
-    "fuzz": search(60_000, f"test(/^fuzz::/) - {SLOW_FUZZ_TARGETS}", "ALLUVIUM_FUZZ_SEED"),
-    "fuzz-slow": search(600, SLOW_FUZZ_TARGETS, "ALLUVIUM_FUZZ_SEED"),
+    "any-statement": search(1_500, "test(any_statement::)", "ALLUVIUM_SEED", "ALLUVIUM_STATEMENTS"),
+    "decoding": search(2_000, "test(plugins::generated_transactions)", "ALLUVIUM_DECODING_SEED"),
+    "fuzz": search(300_000, f"test(/^fuzz::/) - {SLOW_FUZZ_TARGETS}", "ALLUVIUM_FUZZ_SEED"),
+    "fuzz-slow": search(3_000, SLOW_FUZZ_TARGETS, "ALLUVIUM_FUZZ_SEED"),
     "plan-oracle": exhaustive("test(plan_oracle::)", "ALLUVIUM_PLAN_ORACLE"),
     "scripts-all-forms": exhaustive("test(in_their_forms)", "ALLUVIUM_FORMS"),
     "scripts-gateway": exhaustive("test(query_forms::moving::)", "ALLUVIUM_GATEWAY_SCRIPTS"),
