@@ -24,7 +24,7 @@ jobs:
       options: --privileged --init
     env:
       XDG_CACHE_HOME: /var/cache
-      # The incremental state does not fit on the disk of a hosted runner.
+      # The incremental state takes 12 GB, and a runner builds only once.
       CARGO_INCREMENTAL: "0"
     steps:
       - uses: actions/checkout@v4

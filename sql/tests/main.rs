@@ -1,6 +1,6 @@
 //! The tests of the SQL engine on a store in memory. They are one binary, because each further binary links the whole engine again.
 //!
-//! `tests/run sessions::` runs those of one folder.
+//! `tests/run sql sessions::` runs those of one folder.
 
 #[path = "../../tests/harness/scripts.rs"]
 mod scripts;
