@@ -240,6 +240,7 @@ fn list_hypothetical(runner: &Runner, catalog: &Catalog, eval: &EvalContext) -> 
         store: &*runner.context.server.store,
         statement: None,
         eval,
+        session: &*runner.context,
         wanted: None,
         statement_plans: &Vec::new,
     };

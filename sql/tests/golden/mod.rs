@@ -23,8 +23,8 @@ use alluvium_planner::{PlanContext, StatementKind, plan};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
 use alluvium_syntax::parse;
-use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::testing::superuser_context;
 use alluvium_types::{Row, text};
 use parking_lot::Mutex;
 
@@ -98,7 +98,7 @@ impl Client {
 
     fn run_in(&self, open: &Open, statement: &ParsedStatement) -> Result<String> {
         let catalog = self.manager.catalog(POSTGRES_DATABASE_OID, &mut open.changes.lock())?;
-        let eval = Arc::new(EvalContext::detached_with(Some(catalog.clone())));
+        let eval = Arc::new(superuser_context(Some(catalog.clone())));
         let search_path = ["public".to_owned()];
         if let Statement::Ddl(definition) = &statement.ast {
             let context = DdlContext {
@@ -156,7 +156,7 @@ impl Client {
             spread: EngineUse::Off,
         };
         let result = (|| {
-            let prepared = Arc::new(Prepared::new(Arc::clone(&planned.plan), &Arc::new(EvalContext::detached()))?);
+            let prepared = Arc::new(Prepared::new(Arc::clone(&planned.plan), &Arc::new(superuser_context(None)))?);
             let mut execution = Execution::open(prepared, context)?;
             let mut lines = String::new();
             let mut row = Row::new();

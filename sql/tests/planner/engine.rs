@@ -15,6 +15,7 @@ use alluvium_syntax::ast::{ParsedStatement, Statement};
 use alluvium_syntax::parse;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::testing::superuser_context;
 use alluvium_types::{Row, text};
 use parking_lot::Mutex;
 
@@ -31,7 +32,7 @@ impl Engine {
     pub fn new() -> Self {
         let store = empty_store();
         let manager = CatalogManager::open(Arc::clone(&store)).unwrap();
-        let eval = Arc::new(EvalContext::detached());
+        let eval = Arc::new(superuser_context(None));
         Self { store, manager, row_ids: Arc::default(), eval, search_path: vec!["public".to_owned()] }
     }
 
@@ -103,7 +104,7 @@ impl Engine {
         }
         let (planned, catalog) = self.plan_statement(statement)?;
         let types: Vec<_> = planned.plan.columns.iter().map(|column| column.data_type).collect();
-        let prepared = Arc::new(Prepared::new(planned.plan, &Arc::new(EvalContext::detached()))?);
+        let prepared = Arc::new(Prepared::new(planned.plan, &Arc::new(superuser_context(None)))?);
         let statement = transaction.begin_statement()?;
         let context = ExecContext {
             statement: statement.handle(),

@@ -12,8 +12,8 @@ use alluvium_planner::{ExplainFormat, ExplainOptions, PlanContext, PlannedStatem
 use alluvium_syntax::ast::Statement;
 use alluvium_syntax::parse;
 use alluvium_types::DataType;
-use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::testing::superuser_context;
 use parking_lot::Mutex;
 
 /// A database to plan against.
@@ -42,7 +42,7 @@ impl Database {
                 search_path: &["public".to_owned()],
                 path_names_temporary: false,
                 temporary: &TemporaryObjects::new(1),
-                eval: &Arc::new(EvalContext::detached()),
+                eval: &Arc::new(superuser_context(None)),
                 work_mem_bytes: 1 << 16,
                 operator_memory: &Arc::default(),
                 spill_space: alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
@@ -65,7 +65,7 @@ impl Database {
         let context = PlanContext {
             catalog: self.catalog.clone(),
             search_path: &["public".to_owned()],
-            eval: Arc::new(EvalContext::detached()).into(),
+            eval: Arc::new(superuser_context(None)).into(),
             parameter_hints: hints,
             variables: Default::default(),
             source: text,
@@ -97,7 +97,7 @@ impl Database {
             format: ExplainFormat::Text,
         };
         match self.plan(text) {
-            Ok(planned) => explain(&planned, &options, &Default::default(), &EvalContext::detached()).join("\n"),
+            Ok(planned) => explain(&planned, &options, &Default::default(), &superuser_context(None)).join("\n"),
             Err(error) => {
                 let fields = error.fields();
                 let position = fields.position.map_or(String::new(), |position| format!(" @{position}"));

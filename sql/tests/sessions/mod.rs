@@ -9,6 +9,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "the test waits to see that somebody else waits")]
 
+mod absence;
 mod copy_options;
 mod ctid;
 mod frames;

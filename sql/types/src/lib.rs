@@ -50,6 +50,7 @@ pub mod jsonpath;
 pub mod numeric;
 pub mod range;
 pub mod scalars;
+pub mod testing;
 pub mod text;
 pub mod text_search;
 pub mod value;

@@ -551,7 +551,7 @@ impl Index {
         };
         let empty = super::Catalog::default();
         let catalog = super::Catalog::of_types(eval).unwrap_or(&empty);
-        let search_path = eval.session.system_information().search_path();
+        let search_path = eval.search_path();
         let shown = Deparser { catalog, search_path: &search_path, eval }.index_key(
             &self.expressions[number].definition,
             table,

@@ -16,7 +16,7 @@ const PAGE_BYTES: f64 = 8192.0;
 
 /// Calls a catalog function for pg_dump or administration tools. Fails with 0A000 for any other function.
 pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContext) -> Result<Datum> {
-    let information = context.session.system_information();
+    let information = context.session.system_information()?;
     let size = |size: Option<f64>| Ok(size.map_or(Datum::Null, |bytes| Datum::Int8(bytes as i64)));
     let property = |answer: Option<bool>| Ok(answer.map_or(Datum::Null, Datum::Bool));
     match (function, args) {

@@ -21,7 +21,7 @@ pub fn call(
     if args.iter().any(Datum::is_null) && function != F::PgGetExpr {
         return Ok(Datum::Null);
     }
-    let caller = context.session.system_information().current_role();
+    let caller = context.session.system_information()?.current_role();
     let call = Call { catalog, search_path, caller };
     let deparser = Deparser { catalog, search_path, eval: context };
     let text = |text: Option<String>| Ok(text.map_or(Datum::Null, Datum::text));
@@ -54,7 +54,7 @@ pub fn call(
         (F::PgGetTriggerdef, [Datum::Oid(oid), rest @ ..]) => {
             text(deparser.trigger_definition(*oid, matches!(rest, [Datum::Bool(true)]))?)
         }
-        (F::PgTriggerDepth, []) => Ok(Datum::Int4(context.session.system_information().trigger_depth())),
+        (F::PgTriggerDepth, []) => Ok(Datum::Int4(context.session.system_information()?.trigger_depth())),
         (F::PgGetViewdef, [view, rest @ ..]) => {
             let oid = match view {
                 Datum::Text(name) => call.relation(name)?,
@@ -193,8 +193,8 @@ pub fn call(
             if catalog.require_one_of(caller, *oid, &[Privilege::Select, Privilege::Usage]).is_err() {
                 return Ok(Datum::Null);
             }
-            let information = context.session.system_information();
-            let position = catalog.sequence(*oid).and_then(|sequence| information.sequence_position(sequence.oid));
+            let information = context.session.system_information()?;
+            let position = information.sequence_position(*oid)?;
             let last = position.filter(|position| position.is_called).map(|position| position.last_value);
             Ok(last.map_or(Datum::Null, Datum::Int8))
         }

@@ -14,7 +14,7 @@ const BLOCKS: &[Counter] = &[Counter::TableHits, Counter::TableReads, Counter::I
 
 /// Calls one of the `pg_stat_get_…` functions. Returns `None` for any other function.
 pub(super) fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContext) -> Result<Option<Datum>> {
-    let (&[Datum::Oid(oid)], information) = (args, context.session.system_information()) else { return Ok(None) };
+    let (&[Datum::Oid(oid)], information) = (args, context.session.system_information()?) else { return Ok(None) };
     let ended = |counters| sum(information.relation_usage(oid), counters);
     let running = |counters| sum(transaction_usage(context).remove(&oid).unwrap_or_default(), counters);
     let database = || information.database_usage(oid);

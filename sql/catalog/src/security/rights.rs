@@ -321,7 +321,10 @@ impl Catalog {
                 Access::Schema(_) if superuser => {}
                 Access::Schema(schema) => self.require_schema_privilege(caller, *schema, Privilege::Usage)?,
                 Access::Aggregate(oid) => {
-                    self.function(*oid).map_or(Ok(()), |aggregate| self.require_execute(caller, aggregate))?;
+                    let dropped = || {
+                        SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist"))
+                    };
+                    self.require_execute(caller, self.function(*oid).ok_or_else(dropped)?)?;
                 }
                 Access::BuiltInFunction(oid) => self.require_built_in_function(caller, *oid)?,
                 Access::Relation { role: None, .. } if superuser => {}

@@ -288,7 +288,7 @@ fn pg_wait_events(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_locks(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for lock in context.information().locks() {
+    for lock in context.information().locks()? {
         let (class, object, sub) = lock.object.map_or((None, None, None), |(a, b, c)| (Some(a), Some(b), Some(c)));
         row!(rows,
             locktype: lock.kind, database: lock.database, relation: lock.relation, classid: class, objid: object,

@@ -89,7 +89,7 @@ fn pg_sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         let has =
             |privilege| context.catalog.has_privilege(context.information().current_role(), sequence.oid, privilege);
         let may_read = has(Privilege::Select) || has(Privilege::Usage);
-        let position = may_read.then(|| context.information().sequence_position(sequence.oid)).flatten();
+        let position = if may_read { context.information().sequence_position(sequence.oid)? } else { None };
         let last = position.filter(|position| position.is_called).map(|position| position.last_value);
         row!(rows,
             schemaname: schema(context, sequence.schema), sequencename: &sequence.name,

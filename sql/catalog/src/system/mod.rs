@@ -129,9 +129,10 @@ pub struct SystemContext<'a> {
     pub store: &'a dyn Store,
     /// The statement through which large objects are read. Without one they are left out.
     pub statement: Option<&'a Statement>,
-    /// The statement's evaluation context; [`alluvium_types::functions::SessionFunctions::system_information`] of its
-    /// session answers what is not in the catalog.
+    /// The statement's evaluation context.
     pub eval: &'a EvalContext,
+    /// The session that reads the view. It answers what is not in the catalog.
+    pub session: &'a dyn SystemInformation,
     /// The objects whose rows are requested, or `None` for all objects.
     pub wanted: Option<&'a Wanted>,
     /// Reads the server's history of plans.
@@ -151,7 +152,7 @@ impl SystemContext<'_> {
 
     /// Settings and identity of the session.
     pub fn information(&self) -> &dyn SystemInformation {
-        self.eval.session.system_information()
+        self.session
     }
 
     fn search_path(&self) -> Vec<String> {

@@ -42,7 +42,7 @@ pub(crate) fn change_with_budget(
         }
         SettingClause::Reset(name) | SettingClause::Set { name, value: SettingValue::Default } => (name, None),
         SettingClause::Set { name, value: SettingValue::Current } => {
-            let value = work.context.eval.session.system_information().setting(&name)?;
+            let value = work.context.eval.session.system_information()?.setting(&name)?;
             (name, Some(value))
         }
         SettingClause::Set { name, value: SettingValue::List(values) } => {

@@ -45,7 +45,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRoutine) -
         .context
         .eval
         .session
-        .system_information()
+        .system_information()?
         .setting("standard_conforming_strings")
         .is_ok_and(|value| value == "off")
         && alluvium_syntax::with_escape_strings(&function.source).is_some()

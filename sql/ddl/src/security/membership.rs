@@ -145,7 +145,7 @@ impl DdlTransaction<'_> {
         let creator = self.context.role;
         let only_admin = MembershipOptions { admin: Some(true), inherit: Some(false), set: Some(false) };
         self.add_member(role, creator, only_admin, BOOTSTRAP_ROLE_OID)?;
-        let setting = self.context.eval.session.system_information().setting("createrole_self_grant")?;
+        let setting = self.context.eval.session.system_information()?.setting("createrole_self_grant")?;
         let words = split_identifiers(&setting, ',').expect("the setting has been checked");
         if words.is_empty() {
             return Ok(());

@@ -336,6 +336,7 @@ impl Change {
             Target::Type(oid) => {
                 work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
                 work.refresh()?;
+                // A type that was dropped during the wait has lost all its privileges, as if this statement had come first.
                 let Some(found) = work.catalog.custom_type(oid).cloned() else { return Ok(()) };
                 let subject =
                     Subject { oid, kind: Securable::Type, owner: found.owner, word: "type", name: &found.name };
@@ -347,6 +348,7 @@ impl Change {
             Target::Function(oid) => {
                 work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
                 work.refresh()?;
+                // The routine may have been dropped during the wait, with all its privileges.
                 let Some(function) = work.catalog.function(oid).cloned() else { return Ok(()) };
                 let kind = Securable::Function;
                 let owner = function.owner;

@@ -159,7 +159,7 @@ fn password(work: &DdlTransaction<'_>, text: &str, role: &str) -> Result<Option<
     if scram::is_verifier(text) {
         return Ok(Some(text.to_owned()));
     }
-    let session = work.context.eval.session.system_information();
+    let session = work.context.eval.session.system_information()?;
     let method = session.setting("password_encryption");
     if scram::is_md5_hash(text) || method.is_ok_and(|method| method == "md5") {
         let message =

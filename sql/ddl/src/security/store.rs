@@ -9,7 +9,7 @@ use crate::transaction::DdlTransaction;
 
 impl DdlTransaction<'_> {
     fn named_stores(&self) -> Result<Vec<StoreEntry>> {
-        self.context.eval.session.system_information().named_stores()
+        self.context.eval.session.system_information()?.named_stores()
     }
 
     /// Locks and returns the access control list of a store. It replaces the list of a removed store with the same

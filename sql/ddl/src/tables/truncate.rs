@@ -45,7 +45,7 @@ pub(crate) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> R
         }
     }
     // A subscription checks no foreign keys, and leaves out a table whose initial copy is newer than the TRUNCATE.
-    if !work.context.eval.session.system_information().is_applying_change() {
+    if !work.context.eval.session.system_information()?.is_applying_change() {
         add_referencing(work, &mut tables, statement.cascade)?;
     }
     work.fire_truncate_triggers(&tables, TriggerTiming::Before)?;

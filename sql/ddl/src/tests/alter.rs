@@ -3,6 +3,7 @@
 use alluvium_base::store::{Direction, KeyRange};
 use alluvium_executor::table::{TableAccess, WriteContext};
 use alluvium_types::Row;
+use alluvium_types::testing::superuser_context;
 
 use super::*;
 
@@ -26,10 +27,10 @@ impl Data {
     }
 
     pub fn insert(&self, rows: Vec<Row>) {
-        let access = TableAccess::new(&self.table(), &EvalContext::detached());
+        let access = TableAccess::new(&self.table(), &superuser_context(None));
         let store = &*self.session.store;
         let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).unwrap();
-        let eval = EvalContext::detached();
+        let eval = superuser_context(None);
         let statement = transaction.begin_statement().unwrap();
         let context = WriteContext { statement: &statement, store, row_ids: &self.session.row_ids, eval: &eval };
         rows.iter().for_each(|row| drop(access.insert(context, row).unwrap()));
@@ -40,7 +41,7 @@ impl Data {
     /// Rows in key order as text, after a check that every index has exactly an entry for each.
     pub fn rows(&self) -> Vec<String> {
         let table = self.table();
-        let access = TableAccess::new(&table, &EvalContext::detached());
+        let access = TableAccess::new(&table, &superuser_context(None));
         let store = &*self.session.store;
         let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).unwrap();
         let statement = transaction.begin_statement().unwrap();
@@ -61,15 +62,13 @@ impl Data {
             assert!(!access.primary_key(&row, &mut own).unwrap() || own == key, "row under another row's key");
             for (index, entries) in access.indexes().iter().zip(&mut entries) {
                 let mut entry = Vec::new();
-                let exclusive = index
-                    .entry_key(&alluvium_types::functions::EvalContext::detached(), &row, &key, &mut entry)
-                    .unwrap()
+                let exclusive = index.entry_key(&superuser_context(None), &row, &key, &mut entry).unwrap()
                     == alluvium_executor::table::Entry::Exclusive;
                 entries.push((entry, if exclusive { key.clone() } else { Vec::new() }));
             }
             let live = table.live_columns().map(|(at, _)| match &row[at] {
                 Datum::Null => "null".to_owned(),
-                value => alluvium_types::text::to_string(value, table.columns[at].data_type, &EvalContext::detached())
+                value => alluvium_types::text::to_string(value, table.columns[at].data_type, &superuser_context(None))
                     .unwrap(),
             });
             shown.push(live.collect::<Vec<_>>().join(","));
@@ -291,7 +290,7 @@ fn an_index_of_another_collator_version_takes_no_entries_until_reindex() {
     Arc::make_mut(&mut table.indexes[0]).collator_version = "0.1".to_owned();
     data.session.within(|context| crate::in_statement(context, |work| work.put_table(table))).unwrap();
 
-    let eval = EvalContext::detached();
+    let eval = superuser_context(None);
     let access = TableAccess::new(&data.table(), &eval);
     let refused = access.indexes()[0].entry_key(&eval, &[Datum::text("c")], &[], &mut Vec::new()).err().unwrap();
     assert_eq!(refused.message(), "index \"t_s_key\" has a collation version mismatch");

@@ -10,8 +10,8 @@ use alluvium_executor::table::RowIds;
 use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::ast::Statement;
 use alluvium_types::Datum;
-use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::testing::superuser_context;
 use parking_lot::Mutex;
 
 use crate::{DdlContext, Notice};
@@ -115,7 +115,7 @@ impl Session {
             search_path: &self.search_path,
             path_names_temporary: false,
             temporary: &TemporaryObjects::new(1),
-            eval: &Arc::new(EvalContext::detached()),
+            eval: &Arc::new(superuser_context(None)),
             work_mem_bytes: 1 << 16,
             operator_memory: &Arc::default(),
             spill_space: self.spill_space.clone(),
@@ -178,7 +178,7 @@ pub(super) fn describe(session: &Session, name: &str) -> String {
     let names = |columns: &[usize]| columns.iter().map(|at| &*table.columns[*at].name).collect::<Vec<_>>().join(",");
     let mut parts = Vec::new();
     let deparser =
-        stored::Deparser { catalog: &catalog, search_path: &session.search_path, eval: &EvalContext::detached() };
+        stored::Deparser { catalog: &catalog, search_path: &session.search_path, eval: &superuser_context(None) };
     let show = |definition| deparser.expression(definition, Some(&table), true).unwrap();
     for (_, column) in table.live_columns() {
         let not_null = if column.not_null.is_some() { " not null" } else { "" };

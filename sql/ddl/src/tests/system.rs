@@ -2,6 +2,7 @@
 
 use alluvium_catalog::system::{KeyKind, Wanted};
 use alluvium_types::functions::SessionFunction as F;
+use alluvium_types::testing::superuser_context;
 use alluvium_types::{BaseType, DataType, Row};
 
 use super::*;
@@ -9,12 +10,13 @@ use super::*;
 fn rows(session: &Session, schema: &str, name: &str) -> Vec<Row> {
     let catalog = session.catalog();
     let Some(Relation::System(view)) = catalog.relation(Some(schema), name, &[]) else { panic!("no view {name}") };
-    let eval = EvalContext::detached();
+    let eval = superuser_context(None);
     view.rows(&SystemContext {
         catalog: &catalog,
         store: &*session.store,
         statement: None,
         eval: &eval,
+        session: eval.session.system_information().unwrap(),
         wanted: None,
         statement_plans: &Vec::new,
     })
@@ -24,7 +26,7 @@ fn rows(session: &Session, schema: &str, name: &str) -> Vec<Row> {
 /// The rows that a search computes; `None` if it needs all.
 fn search(session: &Session, view: &alluvium_catalog::SystemView, kind: KeyKind, key: &Datum) -> Option<Vec<Row>> {
     let catalog = session.catalog();
-    let eval = EvalContext::detached();
+    let eval = superuser_context(None);
     let mut wanted = Wanted::default();
     let is_search = wanted.add(&catalog, kind, key);
     let context = SystemContext {
@@ -32,6 +34,7 @@ fn search(session: &Session, view: &alluvium_catalog::SystemView, kind: KeyKind,
         store: &*session.store,
         statement: None,
         eval: &eval,
+        session: eval.session.system_information().unwrap(),
         wanted: Some(&wanted),
         statement_plans: &Vec::new,
     };
@@ -185,7 +188,7 @@ fn catalogs_refer_to_each_other_by_one_numbering() {
 /// The wanted columns of the rows whose column equals a text, formatted.
 fn look(session: &Session, name: &str, filter: (&str, &str), wanted: &[&str]) -> Vec<String> {
     let Some(Relation::System(view)) = session.catalog().relation(None, name, &[]) else { panic!("no view {name}") };
-    let eval = EvalContext::detached();
+    let eval = superuser_context(None);
     let at = |name: &str| view.columns.iter().position(|column| column.0 == name).unwrap();
     let text = |row: &Row, at: usize| match &row[at] {
         Datum::Null => "null".to_owned(),
@@ -227,7 +230,7 @@ fn what_psql_asks_about() {
 fn definitions() {
     let session = sample();
     let catalog = session.catalog();
-    let eval = EvalContext::detached();
+    let eval = superuser_context(None);
     let call = |function: F, args: &[Datum]| match alluvium_catalog::functions::information_functions::call(
         function,
         args,
@@ -249,7 +252,7 @@ fn definitions() {
     assert_eq!(call(F::ToRegclass, &[Datum::text("public.nope")]), "null");
     assert_eq!(call(F::HasTablePrivilege, &[Datum::text("t"), Datum::text("select, insert")]), "Bool(true)");
     let deparser =
-        stored::Deparser { catalog: &catalog, search_path: &session.search_path, eval: &EvalContext::detached() };
+        stored::Deparser { catalog: &catalog, search_path: &session.search_path, eval: &superuser_context(None) };
     assert_eq!(
         deparser.default_definition(&table, &table.columns[0]).unwrap().unwrap(),
         "nextval('t_id_seq'::regclass)"

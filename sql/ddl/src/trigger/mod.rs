@@ -193,7 +193,7 @@ impl DdlTransaction<'_> {
             let Some(table) = self.catalog.table(*oid).cloned() else { continue };
             let session = self.context.eval.session.clone();
             // A subscription truncates the tables of several owners in one statement.
-            if session.system_information().is_applying_change() {
+            if session.system_information()?.is_applying_change() {
                 session.as_owner(table.owner, &mut || self.fire_truncate_triggers(&[*oid], timing))?;
                 continue;
             }

@@ -106,7 +106,7 @@ fn as_owner<'a, T>(
     let mut result = None;
     let outcome = session.as_owner(owner, &mut || {
         // Inlined functions are bound along this path.
-        work.owner_search_path = Some(session.system_information().search_path());
+        work.owner_search_path = Some(session.system_information()?.search_path());
         result = run.take().map(|run| run(work)).transpose()?;
         Ok(())
     });

@@ -42,7 +42,7 @@ pub(super) struct TypeNames {
 
 impl TypeNames {
     pub fn of(eval: &EvalContext) -> Self {
-        Self { hides_public: !eval.session.system_information().search_path().iter().any(|name| name == "public") }
+        Self { hides_public: !eval.search_path().iter().any(|name| name == "public") }
     }
 
     /// The text that precedes the stored name of a column's type.

@@ -55,7 +55,7 @@ pub(crate) type Capture = Option<Arc<TableCapture>>;
 #[cold]
 fn refuse_rows_of_script(table: &Table, catalog: &Catalog, eval: &EvalContext) -> Result<()> {
     if catalog.publications_of(table.newest()).iter().any(|by| by.publication.ddl)
-        && eval.session.system_information().setting("alluvium.publish_ddl")? == "on"
+        && eval.session.system_information()?.setting("alluvium.publish_ddl")? == "on"
     {
         return Err(SqlError::unsupported("publishing an extension script that changes rows")
             .with_detail(format!("A subscriber would apply the changes of table \"{}\" twice.", table.name)));

@@ -7,7 +7,7 @@ use alluvium_catalog::Catalog;
 use alluvium_planner::plan::{Expr, Node, Plan, Subquery, SubqueryKind};
 use alluvium_types::functions::framework::operand;
 use alluvium_types::functions::strings::collation::SORT_KEY;
-use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, Volatility};
+use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, MEMBER_POSITION, ROW_POSITION, Volatility};
 use alluvium_types::{BaseType, DataType, Datum};
 
 use super::{Compiler, Scope};
@@ -55,8 +55,8 @@ impl Compiler {
                 CompiledExpr::BooleanTest { inner: self.boxed_expr(expr)?, value: *value, negated: *negated }
             }
             Expr::Distinct { left, right, negated } => CompiledExpr::Distinct {
-                left: self.boxed_expr(left)?,
-                right: self.boxed_expr(right)?,
+                left: Box::new(self.compared(left)?),
+                right: Box::new(self.compared(right)?),
                 negated: *negated,
             },
             Expr::Case { branches, otherwise, .. } => {
@@ -156,7 +156,9 @@ impl Compiler {
                 _ => CompiledExpr::Operand(slot),
             });
         }
-        let mut codes = self.exprs(args)?;
+        self.tids.reads_ctid |= function.is(&ROW_POSITION) || function.is(&MEMBER_POSITION);
+        // Any function of several values may compare them.
+        let mut codes = if args.len() > 1 { self.all_compared(args) } else { self.exprs(args) }?;
         if codes.len() == 2 {
             let types = (args[0].data_type(), args[1].data_type());
             if let Some(comparison) = function.comparison()
@@ -193,8 +195,8 @@ impl Compiler {
     }
 
     fn in_list(&mut self, expr: &Expr, list: &[Expr], negated: bool) -> Result<CompiledExpr> {
-        let inner = self.boxed_expr(expr)?;
-        if list.len() > HASHED_LIST {
+        let inner = Box::new(self.compared(expr)?);
+        if list.len() > HASHED_LIST && !self.checks_compared(expr.data_type()) {
             let constant = |item: &Expr| match item {
                 Expr::Literal { value, .. } => Some(value.clone()),
                 _ => None,
@@ -203,7 +205,7 @@ impl Compiler {
                 return Ok(CompiledExpr::InConstants { inner, list: Box::new(ConstantList::new(values)), negated });
             }
         }
-        let list_code = self.exprs(list)?.into();
+        let list_code = self.all_compared(list)?.into();
         if list.len() > HASHED_LIST && list.iter().all(|item| self.is_fixed(item)) && self.has_slots {
             return Ok(CompiledExpr::InOnce {
                 inner,
@@ -216,8 +218,8 @@ impl Compiler {
     }
 
     fn any_or_all(&mut self, expr: &Expr, operator: &FunctionRef, array: &Expr, all: bool) -> Result<CompiledExpr> {
-        let inner = self.boxed_expr(expr)?;
-        let array_code = self.boxed_expr(array)?;
+        let inner = Box::new(self.compared(expr)?);
+        let array_code = Box::new(self.compared(array)?);
         self.note_call(operator);
         let listed = is_membership_test(operator, all);
         let alike = array.data_type().element().is_some_and(|element| is_ordered_alike(expr.data_type(), element));
@@ -268,7 +270,7 @@ impl Compiler {
         };
         let mut code = self.asked(question, &subquery.plan, subquery.correlated)?;
         if let Some(hashed) = &subquery.hashed {
-            let question = CompiledSubqueryKind::In { left: self.exprs(&hashed.keys)?.into(), negated: false };
+            let question = CompiledSubqueryKind::In { left: self.all_compared(&hashed.keys)?.into(), negated: false };
             let set = self.asked(question, &hashed.plan, false)?;
             if set.constant {
                 code.hashed = Some((Box::new(set), hashed.after as usize));
@@ -292,7 +294,9 @@ impl Compiler {
         self.run_once.insert(Arc::as_ptr(plan), slot);
         self.scopes.push(Scope { level: self.level + 1, first_cte: self.shape.ctes, ..Scope::default() });
         let is_limited = matches!(question, CompiledSubqueryKind::Exists { .. });
-        let node = self.limited(is_limited, |inner| inner.nested(|inner| inner.boxed(plan)));
+        let is_compared = matches!(question, CompiledSubqueryKind::In { .. } | CompiledSubqueryKind::Quantified { .. });
+        let compile = if is_compared { Self::compared_rows } else { Self::boxed };
+        let node = self.limited(is_limited, |inner| inner.nested(|inner| compile(inner, plan)));
         let scope = self.scopes.pop().expect("pushed above");
         let node = node?;
         let constant = scope.is_constant();
@@ -304,11 +308,11 @@ impl Compiler {
         operators.iter().for_each(|operator| self.note_call(operator));
         let by_order = left.iter().all(|expr| expr.data_type().base != BaseType::Json);
         if by_order && operators.iter().all(|operator| is_membership_test(operator, all)) {
-            return Ok(CompiledSubqueryKind::In { left: self.exprs(left)?.into(), negated: all });
+            return Ok(CompiledSubqueryKind::In { left: self.all_compared(left)?.into(), negated: all });
         }
         match (left, operators) {
             ([left], [operator]) => {
-                Ok(CompiledSubqueryKind::Quantified { left: self.expr(left)?, operator: operator.clone(), all })
+                Ok(CompiledSubqueryKind::Quantified { left: self.compared(left)?, operator: operator.clone(), all })
             }
             _ => Err(SqlError::unsupported(format!(
                 "operator {} between a row and a subquery",

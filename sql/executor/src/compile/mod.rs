@@ -6,6 +6,7 @@ mod lookups;
 mod precheck;
 mod search;
 mod streaming;
+mod tids;
 mod window;
 mod write;
 
@@ -27,7 +28,13 @@ use crate::table::{IndexAccess, TableAccess};
 /// Compiles a statement's plan.
 pub(super) fn compile(plan: &Plan, eval: &Arc<EvalContext>) -> Result<(Node, Shape)> {
     let mut compiler = Compiler::new(eval);
-    let root = compiler.node(plan, true)?;
+    let mut root = compiler.node(plan, true)?;
+    // Few plans compare a `ctid`, so a second pass for them costs less than a search of every plan.
+    if compiler.tids.reads_ctid && compiler.tids.compares {
+        compiler = Compiler::new(eval);
+        compiler.tids.is_checked = true;
+        root = compiler.node(plan, true)?;
+    }
     Ok((root, compiler.shape))
 }
 
@@ -129,6 +136,7 @@ struct Compiler {
     vector_scans: usize,
     /// The offsets of the limits that are being compiled, by the identity of the sort below each.
     sort_offsets: HashMap<usize, Expr>,
+    tids: tids::TidUse,
 }
 
 impl Compiler {
@@ -149,6 +157,7 @@ impl Compiler {
             routine_calls: 0,
             vector_scans: 0,
             sort_offsets: HashMap::new(),
+            tids: tids::TidUse::default(),
         }
     }
 
@@ -338,8 +347,8 @@ impl Compiler {
                     left: self.boxed(left)?,
                     right: self.limited(false, |inner| inner.boxed(right))?,
                     left_starts_sooner: left.startup_cost < right.total_cost,
-                    left_keys: self.exprs(left_keys)?,
-                    right_keys: self.exprs(right_keys)?,
+                    left_keys: self.all_compared(left_keys)?,
+                    right_keys: self.all_compared(right_keys)?,
                     null_safe: null_safe.clone(),
                     filter: self.optional(filter.as_ref())?,
                     left_width: left.columns.len(),
@@ -386,8 +395,8 @@ impl Compiler {
             plan::Node::SetOp { operation, all, left, right } => Arc::new(SetOperationCode {
                 operation: *operation,
                 all: *all,
-                left: self.boxed(left)?,
-                right: self.boxed(right)?,
+                left: self.compared_rows(left)?,
+                right: self.compared_rows(right)?,
             }),
             plan::Node::Append { inputs, pruning, order } => {
                 let operands =

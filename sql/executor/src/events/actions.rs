@@ -23,6 +23,7 @@ pub fn wanted_values(
             let child = child.with_modifier(-1);
             // The column's own type, so that an index on it serves.
             if integer(parent) && integer(child) {
+                // The cast fails only for a number that the referencing column cannot hold, so no row refers to it.
                 return cast(value, parent, child, false, eval).ok().map(|value| (value, child));
             }
             Some((value.clone(), parent))

@@ -159,7 +159,7 @@ impl StatementEvents {
             }
         }
         let table = triggers.table.oid;
-        let role = exec.eval.session.system_information().current_role();
+        let role = exec.eval.session.system_information()?.current_role();
         self.log.push(Event::Trigger(QueuedTrigger {
             table,
             trigger: trigger.oid,

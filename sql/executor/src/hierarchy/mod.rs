@@ -115,7 +115,7 @@ impl Members {
             // It may have been detached while its lock was awaited.
             let parent = Some(member.table().oid);
             let Some(partition) = partition.filter(|partition| partition.table().partition_of() == parent) else {
-                let search_path = cx.eval().session.system_information().search_path();
+                let search_path = cx.eval().search_path();
                 let deparser = Deparser { catalog: &cx.exec().catalog, search_path: &search_path, eval: cx.eval() };
                 return Err(no_partition(member.table(), &self.root, &values, deparser));
             };

@@ -3,9 +3,10 @@
 //! These expressions are compiled once for all roles, so no plan lists their calls. As in PostgreSQL, the role that makes one of
 //! them run needs the privilege.
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::{Catalog, Table};
 use alluvium_planner::plan::Expr;
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::functions::{EvalContext, FunctionRef};
 use alluvium_types::{DataType, Datum};
 
@@ -38,22 +39,27 @@ impl BuiltInCalls {
     /// Fails with 42501 unless the current role may execute all recorded functions, operators and casts.
     #[inline]
     pub(crate) fn require(&self, eval: &EvalContext) -> Result<()> {
-        restricting(eval).map_or(Ok(()), |catalog| self.require_in(catalog, eval))
+        restricting(eval)?.map_or(Ok(()), |catalog| self.require_in(catalog, eval))
     }
 
     #[cold]
     fn require_in(&self, catalog: &Catalog, eval: &EvalContext) -> Result<()> {
         let functions = self.functions.iter().flat_map(|function| catalog.restricted_for_call(function));
         let casts = self.casts.iter().filter_map(|(from, to)| catalog.restricted_for_cast(*from, *to));
-        let role = eval.session.system_information().current_role();
-        functions.chain(casts).try_for_each(|oid| catalog.require_built_in_function(role, oid))
+        let role = || eval.session.system_information().map(|session| session.current_role());
+        functions.chain(casts).try_for_each(|oid| catalog.require_built_in_function(role()?, oid))
     }
 }
 
 /// The catalog, if it has a built-in function that PUBLIC may not execute.
 #[inline]
-fn restricting(eval: &EvalContext) -> Option<&Catalog> {
-    Catalog::of_types(eval).filter(|catalog| catalog.restricts_functions())
+fn restricting(eval: &EvalContext) -> Result<Option<&Catalog>> {
+    match Catalog::of_types(eval) {
+        Some(catalog) => Ok(catalog.restricts_functions().then_some(catalog)),
+        // Only this role has every privilege whatever the catalog says.
+        None if eval.session.system_information()?.current_role() == BOOTSTRAP_ROLE_OID => Ok(None),
+        None => Err(SqlError::internal("the privileges on functions cannot be checked without the catalog")),
+    }
 }
 
 /// The built-in functions that each index and generated column of a table calls, with the columns whose change causes
@@ -73,7 +79,7 @@ impl TableCalls {
         if self.0.is_empty() {
             return Ok(());
         }
-        let Some(catalog) = restricting(eval) else { return Ok(()) };
+        let Some(catalog) = restricting(eval)? else { return Ok(()) };
         let differs = |column: &usize| old.is_some_and(|old| !old[*column].is_identical(&new[*column]));
         let mut computed = self.0.iter().filter(|(reads, _)| old.is_none() || reads.iter().any(differs));
         computed.try_for_each(|(_, calls)| calls.require_in(catalog, eval))

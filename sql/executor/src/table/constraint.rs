@@ -108,12 +108,14 @@ pub(super) fn unique_violation<'a>(
 
 /// Whether the current role may read all columns of a key. An expression has no column grant, so it needs the whole table.
 pub(super) fn may_read_key(table: &Table, mut positions: impl Iterator<Item = usize>, context: &EvalContext) -> bool {
-    positions.all(|position| context.session.system_information().may_read(table.oid, Some(position)))
+    let session = context.session.system_information();
+    session.is_ok_and(|session| positions.all(|position| session.may_read(table.oid, Some(position))))
 }
 
 /// Adds `Failing row contains (…).` Unlike PostgreSQL, it omits unreadable columns even if the statement assigned them.
 fn with_failing_row(error: SqlError, table: &Table, row: &[Datum], context: &EvalContext) -> SqlError {
-    let session = context.session.system_information();
+    // Without a role, no column may be shown.
+    let Ok(session) = context.session.system_information() else { return error };
     let shown: Vec<_> =
         table.live_columns().filter(|(at, _)| *at < row.len() && session.may_read(table.oid, Some(*at))).collect();
     let placeholder = Datum::text("virtual");

@@ -9,7 +9,7 @@ use alluvium_compute::testing::empty_store;
 use alluvium_storage::TreeId;
 use alluvium_storage::page::MAX_KEY_BYTES;
 use alluvium_storage::row::{RowEncoder, RowVersion};
-use alluvium_types::functions::EvalContext;
+use alluvium_types::testing::superuser_context;
 use alluvium_types::{DataType, Datum, Row};
 use bytes::Bytes;
 
@@ -62,7 +62,7 @@ fn table(columns: Vec<Column>) -> Arc<Table> {
 #[test]
 fn rows_outlive_changes_of_their_table() {
     let old = table(vec![Column::new("a", DataType::INT4), Column::new("b", DataType::TEXT)]);
-    let bytes = TableAccess::new(&old, &EvalContext::detached())
+    let bytes = TableAccess::new(&old, &superuser_context(None))
         .encode(&[Datum::Int4(1), Datum::text("one")])
         .expect("encodes");
     let mut added = Column::new("c", DataType::INT8);
@@ -70,7 +70,7 @@ fn rows_outlive_changes_of_their_table() {
     let mut dropped = Column::new("b", DataType::TEXT);
     dropped.dropped = true;
     let new =
-        TableAccess::new(&table(vec![Column::new("a", DataType::INT4), dropped, added]), &EvalContext::detached());
+        TableAccess::new(&table(vec![Column::new("a", DataType::INT4), dropped, added]), &superuser_context(None));
     let mut row = Row::new();
     new.codec().decode(&bytes, &[2, 0], &statement(), &mut row).expect("decodes");
     assert_eq!(row, vec![Datum::Int8(7), Datum::Int4(1)]);
@@ -85,7 +85,7 @@ fn rows_outlive_changes_of_their_table() {
 
 #[test]
 fn keys_have_a_longest() {
-    let access = TableAccess::new(&table(vec![Column::new("a", DataType::TEXT)]), &EvalContext::detached());
+    let access = TableAccess::new(&table(vec![Column::new("a", DataType::TEXT)]), &superuser_context(None));
     let mut key = Vec::new();
     access.primary_key(&[Datum::text("x".repeat(MAX_KEY_BYTES - 3))], &mut key).expect("fits");
     assert_eq!(key.len(), MAX_KEY_BYTES);
@@ -127,7 +127,7 @@ fn long_values_leave_their_rows() {
     let columns = ["id", "a", "b", "c", "d"].map(|name| Column::new(name, DataType::BYTEA));
     let mut table = Table::clone(&table(columns.into()));
     table.out_of_line = Some(TreeId(alluvium_storage::PageNo(9)));
-    let access = TableAccess::new(&Arc::new(table), &EvalContext::detached());
+    let access = TableAccess::new(&Arc::new(table), &superuser_context(None));
     // Nothing to compress, half of it, all of it; and one that is not long.
     let mut state = 1u32;
     let mut noise = |bytes: usize| -> Vec<u8> {

@@ -12,40 +12,15 @@ use alluvium_planner::plan::{
     AggregateCall, Expr, IndexRange, KeyMatch, Node, OutputColumn, Plan, Recheck, RecheckStep, ScanOutput, SortKey,
 };
 use alluvium_types::functions::framework::define::scalar;
-use alluvium_types::functions::{
-    AggregateFunction, AggregateState, EvalContext, FunctionRef, ScalarFunction, SessionFunction, SessionFunctions,
-};
+use alluvium_types::functions::{AggregateFunction, AggregateState, EvalContext, FunctionRef, ScalarFunction};
+use alluvium_types::testing::superuser_context;
 use alluvium_types::{DataType, Datum, Row};
 
 use crate::table::RowIds;
 use crate::{ExecContext, Execution, OperatorMemory, Prepared};
 
-pub(crate) struct NoSession;
-
-impl SessionFunctions for NoSession {
-    fn call(&self, function: SessionFunction, _: &[Datum], _: &EvalContext) -> Result<Datum> {
-        Err(SqlError::unsupported(function.name()))
-    }
-    fn relation_oid(&self, _: &str) -> Result<Option<u32>> {
-        Ok(None)
-    }
-    fn relation_name(&self, _: u32) -> Option<String> {
-        None
-    }
-}
-
 pub(crate) fn eval_context() -> Arc<EvalContext> {
-    Arc::new(EvalContext {
-        transaction_timestamp_us: 0,
-        statement_timestamp_us: 0,
-        clock: Arc::new(|| 0),
-        formats: Default::default(),
-        encoding: Default::default(),
-        known_catalog: Default::default(),
-        scratch: Default::default(),
-        statement: None,
-        session: Arc::new(NoSession),
-    })
+    Arc::new(superuser_context(None))
 }
 
 pub(crate) struct Bed {
@@ -157,8 +132,7 @@ impl Bed {
     ) -> Result<(Vec<Row>, u64)> {
         let statement = transaction.begin_statement()?;
         let result = (|| {
-            let prepared =
-                Arc::new(Prepared::new(Arc::new(plan), &Arc::new(alluvium_types::functions::EvalContext::detached()))?);
+            let prepared = Arc::new(Prepared::new(Arc::new(plan), &Arc::new(superuser_context(None)))?);
             let mut execution = Execution::open(prepared, self.context(statement.handle(), params))?;
             let mut rows = Vec::new();
             let mut row = Row::new();

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use alluvium_base::store::IsolationLevel;
 use alluvium_catalog::{Column, Table};
 use alluvium_planner::plan::{Expr, Node};
+use alluvium_types::functions::FunctionRef;
 use alluvium_types::functions::framework::registry::operators;
-use alluvium_types::functions::{EvalContext, FunctionRef};
+use alluvium_types::testing::superuser_context;
 use alluvium_types::{DataType, Datum, Interval, Numeric, Row, text};
 
 use super::allocations::allocations_of;
@@ -19,7 +20,7 @@ const TEXTS: &str = "|a|ab|ba|é|a%|%a|%é%|%|a_|a\\%|a string that is too long 
 
 /// Parses values that are separated by `|`, and adds NULL.
 fn samples(data_type: DataType, list: &str) -> Vec<Datum> {
-    let eval = EvalContext::detached();
+    let eval = superuser_context(None);
     list.split('|').map(|value| text::parse(value, data_type, &eval).unwrap()).chain([Datum::Null]).collect()
 }
 
@@ -100,7 +101,7 @@ fn conditions_agree_with_decoded_rows() {
 
 #[test]
 fn steps_agree_with_their_functions() {
-    let eval = Arc::new(EvalContext::detached());
+    let eval = Arc::new(superuser_context(None));
     let cases = [
         (DataType::NUMERIC, NUMERICS, "+ - *"),
         (DataType::FLOAT8, FLOATS, "+ - * /"),

@@ -96,7 +96,7 @@ impl Binder<'_> {
         if !scan.table.row_security.enabled || self.policies.ignored {
             return Ok(None);
         }
-        let session = self.context.eval.session.system_information();
+        let session = self.context.eval.session.system_information()?;
         let role = owner.unwrap_or_else(|| session.current_role());
         Ok(self.context.catalog.applies_policies(role, &scan.table, session)?.then_some(Subject { role, owner }))
     }

@@ -224,7 +224,7 @@ impl Planner<'_> {
         let mut references = self.references(table, written)?;
         let mut referenced = self.referenced(table, removed)?;
         for links in [&mut references, &mut referenced] {
-            let session = self.context.eval.session.system_information();
+            let session = self.context.eval.session.system_information()?;
             links.retain(|link| table.enforces_key(&link.constraint, session.is_replica_session()));
         }
         let checks = checks.iter().map(|(kind, check)| Ok((kind.clone(), self.lower(check, row)?)));

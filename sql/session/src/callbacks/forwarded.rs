@@ -1,9 +1,7 @@
 //! The calls that the functions of a forwarded query may make to its session.
 //!
 //! A method is *portable* if its result depends only on the catalog, the snapshot, the roles and the settings. Every other method
-//! declines the query. The lint `missing_trait_methods` refuses a new method of either trait until it is in one of these lists.
-
-#![deny(clippy::missing_trait_methods)]
+//! declines the query. A new method of either trait does not compile until it is in one of these lists.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -73,7 +71,6 @@ impl SessionFunctions for ForwardedSession {
     portable! { SessionFunctions:
         as_index_owner(owner: Oid, run: &mut dyn FnMut() -> Result<()>) -> Result<()>;
         check_domain(value: &Datum, domain: Oid, elements: Elements, eval: &EvalContext) -> Result<()>;
-        check_interrupt() -> Result<()>;
         checks_domains_of(owner: Oid) -> Result<bool>;
         functions_were_read(name: &str);
         interrupt() -> Option<&Interrupt>;
@@ -145,8 +142,8 @@ impl SessionFunctions for ForwardedSession {
         self.fail(READS_STATE)
     }
 
-    fn system_information(&self) -> &dyn SystemInformation {
-        self
+    fn system_information(&self) -> Result<&dyn SystemInformation> {
+        Ok(self)
     }
 }
 
@@ -173,11 +170,9 @@ impl SystemInformation for ForwardedSession {
         io_usage() -> IoUsage;
         is_applying_change() -> bool;
         listening_channels() -> Vec<String>;
-        locks() -> Vec<information::LockEntry>;
         prepared_statements() -> Vec<information::PreparedStatementEntry>;
         relation_usage(relation: Oid) -> Counters;
         schema_changes() -> Vec<system::progress::SchemaChangeEntry>;
-        sequence_position(sequence: Oid) -> Option<information::SequencePosition>;
         settings() -> Vec<information::Setting>;
         statement_removals() -> information::StatementRemovals;
         statements() -> Vec<information::StatementTotals>;
@@ -192,9 +187,11 @@ impl SystemInformation for ForwardedSession {
         ddl_commands(&EvalContext) -> Vec<Row>;
         dropped_objects() -> Vec<Row>;
         loaded_files(Oid) -> FunctionRows;
+        locks() -> Vec<information::LockEntry>;
         named_stores() -> Vec<system::ingest::StoreEntry>;
         publication_tables(&[&str], &EvalContext) -> Vec<Row>;
         read_sequence(Oid) -> information::SequencePosition;
+        sequence_position(Oid) -> Option<information::SequencePosition>;
         table_analyses(Oid) -> information::TableAnalyses;
         transition_rows(Oid, bool) -> FunctionRows;
     }

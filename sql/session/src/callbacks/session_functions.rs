@@ -418,7 +418,7 @@ impl SessionFunctions for SessionContext {
         self.server.services.answer(request, ServiceCall { context: &self, args, eval })
     }
 
-    fn system_information(&self) -> &dyn SystemInformation {
-        self
+    fn system_information(&self) -> Result<&dyn SystemInformation> {
+        Ok(self)
     }
 }

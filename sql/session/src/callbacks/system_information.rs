@@ -205,11 +205,11 @@ impl SystemInformation for SessionContext {
         position_of(self, &sequence)
     }
 
-    fn locks(&self) -> Vec<LockEntry> {
-        lock_entries(self).unwrap_or_default()
+    fn locks(&self) -> Result<Vec<LockEntry>> {
+        lock_entries(self)
     }
 
-    fn sequence_position(&self, sequence: u32) -> Option<SequencePosition> {
-        position_of(self, self.catalog().ok()?.sequence(sequence)?).ok()
+    fn sequence_position(&self, sequence: u32) -> Result<Option<SequencePosition>> {
+        self.catalog()?.sequence(sequence).map(|sequence| position_of(self, sequence)).transpose()
     }
 }

@@ -60,6 +60,7 @@ impl SessionContext {
             (None, known) => known.is_some() || was_superuser,
         };
         if !has_same_rights || (known.changes, known.has_temporary) != (changes, has_temporary) {
+            // If the catalog cannot be read, no name can be looked up along this path. The next call computes the path again.
             let rights = at_hand.or_else(|| if was_superuser { None } else { self.catalog().ok() });
             let settings = self.settings().read_by_planning();
             let search_path = self.effective_search_path(rights.as_deref());

@@ -25,9 +25,10 @@ impl SessionContext {
         self.settings().typed().session_role.oid
     }
 
-    /// Returns the name of a role, or its OID as text if the role has been dropped.
+    /// Returns the name of a role. Fails with 42704 if it has been dropped, because any other name could pass a policy.
     pub(crate) fn role_name(&self, role: Oid) -> Result<String> {
-        Ok(self.catalog()?.role(role).map_or_else(|| role.to_string(), |role| role.name.clone()))
+        let dropped = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("invalid role OID: {role}"));
+        Ok(self.catalog()?.role(role).ok_or_else(dropped)?.name.clone())
     }
 
     /// Returns whether the current role has the privileges of `pg_read_all_settings`.
@@ -266,7 +267,10 @@ impl SessionContext {
         describe: impl FnOnce() -> (String, String),
         run: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
-        self.connection.audit.record_statement(|| self.role_name(self.role()), describe, run)
+        // The statements of a dropped role are recorded under its OID.
+        let name =
+            |role: Oid| Ok(self.catalog()?.role(role).map_or_else(|| role.to_string(), |role| role.name.clone()));
+        self.connection.audit.record_statement(|| name(self.role()), describe, run)
     }
 }
 

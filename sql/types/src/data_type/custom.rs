@@ -29,7 +29,7 @@ pub(crate) const UNKNOWN_TYPE: &str = "???";
 impl EvalContext {
     /// The name of a user-defined type as SQL must write it: quoted if needed, and qualified if the search path does not find it.
     pub fn type_name(&self, oid: u32) -> Option<String> {
-        self.session.types_catalog()?.qualified_type_name(oid, &self.session.system_information().search_path())
+        self.session.types_catalog()?.qualified_type_name(oid, &self.search_path())
     }
 
     /// Returns the fields of a named row type. Fails with 42704 if it has been dropped.

@@ -386,9 +386,9 @@ impl DataType {
 
     /// Qualifies the name of a built-in type with its extension's schema, if that schema is not in the search path.
     fn with_schema(self, name: String, context: &EvalContext) -> String {
-        let qualifier = self.extension().and_then(|extension| {
-            context.types()?.extension_qualifier(extension, &context.session.system_information().search_path())
-        });
+        let qualifier = self
+            .extension()
+            .and_then(|extension| context.types()?.extension_qualifier(extension, &context.search_path()));
         qualifier.map(|schema| format!("{}.{name}", crate::text::quote_identifier(schema))).unwrap_or(name)
     }
 

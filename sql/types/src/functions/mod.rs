@@ -108,6 +108,12 @@ impl EvalContext {
         Self { known_catalog: self.known_catalog.clone(), statement: self.statement.clone(), ..later.clone() }
     }
 
+    /// Returns the schemas in which unqualified names are looked up. Without a session there are none: only built-in objects are
+    /// found by such names, and all others are printed with their schemas.
+    pub fn search_path(&self) -> Vec<String> {
+        self.session.system_information().map_or_else(|_| Vec::new(), |session| session.search_path())
+    }
+
     /// Returns the catalog, for looking up user-defined types. A statement always sees the same catalog, regardless of
     /// concurrent commits.
     pub fn types(&self) -> Option<&dyn TypeLookup> {
@@ -127,164 +133,107 @@ pub enum DateOrder {
 
 /// Functions whose answer depends on session, catalog or store. Called with evaluated arguments;
 /// their signatures are in the same registry as all others ([`Body::Session`]).
+///
+/// No method has a default body. Each kind of context states what it answers and what it refuses.
 pub trait SessionFunctions: Send + Sync {
     /// Calls the function. Arguments have the types of the signature.
     fn call(&self, function: SessionFunction, args: &[Datum], context: &EvalContext) -> Result<Datum>;
     /// Calls a function that returns one record. `None` stands for a record of NULLs.
-    fn call_for_record(&self, function: SessionFunction, _args: &[Datum], _: &EvalContext) -> Result<Option<Row>> {
-        Err(alluvium_base::error::SqlError::unsupported(format!("{function}() without a session")))
-    }
+    fn call_for_record(&self, function: SessionFunction, args: &[Datum], context: &EvalContext) -> Result<Option<Row>>;
     /// Runs a function of the catalog that returns one value.
-    fn call_routine(self: Arc<Self>, routine: &Routine, _args: &[Datum], _context: &EvalContext) -> Result<Datum> {
-        Err(alluvium_base::error::SqlError::unsupported(format!("calling {}() outside of a session", routine.name)))
-    }
+    fn call_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext) -> Result<Datum>;
     /// Runs a user-defined function, and returns its rows.
-    fn open_routine(self: Arc<Self>, routine: &Routine, _args: &[Datum], _: &EvalContext) -> Result<FunctionRows> {
-        Err(alluvium_base::error::SqlError::unsupported(format!("calling {}() outside of a session", routine.name)))
-    }
+    fn open_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext) -> Result<FunctionRows>;
     /// Checks the body of a routine that has just been created.
-    fn validate_function(self: Arc<Self>, _oid: u32) -> Result<()> {
-        Ok(())
-    }
+    fn validate_function(self: Arc<Self>, oid: u32) -> Result<()>;
     /// Records that the binder has found catalog functions under a name. The plan then depends on all functions of that
     /// name.
-    fn functions_were_read(&self, _name: &str) {}
+    fn functions_were_read(&self, name: &str);
     /// Name → OID for regclass input; None when there is no such relation.
     fn relation_oid(&self, name: &str) -> Result<Option<u32>>;
     /// OID → name for regclass output, qualified where the search path would not find it.
     fn relation_name(&self, oid: u32) -> Option<String>;
     /// Returns the catalog, for looking up user-defined types. During planning, the access is recorded.
-    fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
-        None
-    }
+    fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>>;
     /// Checks a value against the constraints of a domain, or of an array type's element domain. A violation raises
     /// 23502 or 23514.
-    fn check_domain(&self, _value: &Datum, _domain: u32, _elements: Elements, _context: &EvalContext) -> Result<()> {
-        Err(alluvium_base::error::SqlError::unsupported("checking a domain without a session"))
-    }
+    fn check_domain(&self, value: &Datum, domain: u32, elements: Elements, context: &EvalContext) -> Result<()>;
     /// Whether the CHECK constraints of a domain with this owner are evaluated. They are not while a superuser restores the definitions
     /// of a role whose rights that owner lacks, or while `alluvium.check_constraints` is off.
-    fn checks_domains_of(&self, _owner: u32) -> Result<bool> {
-        Ok(true)
-    }
+    fn checks_domains_of(&self, owner: u32) -> Result<bool>;
     /// The session's generator of random numbers, which `setseed` starts.
-    fn generator(&self) -> Option<&Generator> {
-        None
-    }
+    fn generator(&self) -> Option<&Generator>;
     /// Records that a value depended on the transaction's time, as `'now'` and `'today'` do. A plan that contains such
     /// a value is not cached.
-    fn clock_was_read(&self) {}
+    fn clock_was_read(&self);
     /// Returns how often a read of the clock has been recorded with [`Self::clock_was_read`].
-    fn clock_reads(&self) -> u64 {
-        0
-    }
+    fn clock_reads(&self) -> u64;
     /// Starts a query that cannot write, at the snapshot of the calling statement. Returns the types of its columns, and its rows.
-    fn open_query(self: Arc<Self>, _sql: &str, _context: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
-        Err(alluvium_base::error::SqlError::unsupported("running a query without a session"))
-    }
+    fn open_query(self: Arc<Self>, sql: &str, context: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)>;
     /// `work_mem` in bytes, and the space for temporary files beyond it.
-    fn sort_space(&self) -> Result<(usize, Arc<alluvium_storage::spill::SpillSpace>)> {
-        Err(alluvium_base::error::SqlError::unsupported("sorting without a session"))
-    }
+    fn sort_space(&self) -> Result<(usize, Arc<alluvium_storage::spill::SpillSpace>)>;
     /// The settings of vector indexes.
-    fn vector_settings(&self) -> VectorSettings {
-        VectorSettings { ef_search: 40, probes: 1, build_bytes: 64 << 20 }
-    }
+    fn vector_settings(&self) -> VectorSettings;
     /// The rows of `alluvium_check_routine`.
-    fn check_routine(self: Arc<Self>, _routine: u32, _: &EvalContext) -> Result<Vec<Row>> {
-        Err(alluvium_base::error::SqlError::unsupported("checking a routine without a session"))
-    }
+    fn check_routine(self: Arc<Self>, routine: u32, context: &EvalContext) -> Result<Vec<Row>>;
     /// The session's interrupt, for threads that work for its statement.
-    fn interrupt(&self) -> Option<&alluvium_base::interrupt::Interrupt> {
-        None
-    }
-    /// Returns an error if the statement was cancelled or has timed out. Functions that can run for a long time call
-    /// this regularly.
-    fn check_interrupt(&self) -> Result<()> {
-        self.interrupt().map_or(Ok(()), alluvium_base::interrupt::Interrupt::check)?;
-        // A thread of the columnar engine also works for its part.
-        alluvium_base::supervision::poll()
-    }
+    fn interrupt(&self) -> Option<&alluvium_base::interrupt::Interrupt>;
     /// The version of a row that the running transaction inserts. Its revision exceeds those of the
-    /// [removed rows](Self::note_removed_row), so that a key that is used again gets another `ctid`. Without a session, rows are frozen.
-    fn new_row_version(&self) -> Result<RowVersion> {
-        Ok(RowVersion::FROZEN)
-    }
+    /// [removed rows](Self::note_removed_row), so that a key that is used again gets another `ctid`.
+    fn new_row_version(&self) -> Result<RowVersion>;
     /// Notes that the running transaction deletes a row, or moves it to another key.
-    fn note_removed_row(&self, _version: RowVersion) -> Result<()> {
-        Ok(())
-    }
+    fn note_removed_row(&self, version: RowVersion) -> Result<()>;
     /// Returns the session's 6-byte aliases for tids that are too wide for PostgreSQL's type.
-    fn tid_aliases(&self) -> Option<&crate::TidAliases> {
-        None
-    }
+    fn tid_aliases(&self) -> Option<&crate::TidAliases>;
     /// Returns whether the session restores a dump or applies replicated changes. Its input may then contain the aliases of
     /// another server's tids.
-    fn loads_foreign_data(&self) -> bool {
-        false
-    }
+    fn loads_foreign_data(&self) -> bool;
     /// Sends a NOTICE to the client, if there is one.
-    fn notice(&self, _notice: alluvium_base::error::SqlError) {}
+    fn notice(&self, notice: alluvium_base::error::SqlError);
     /// Fails with 42501 if a name is qualified by a schema that the current role may not use.
-    fn require_schema_usage(&self, _name: &str) -> Result<()> {
-        Ok(())
-    }
+    fn require_schema_usage(&self, name: &str) -> Result<()>;
     /// Name → OID of a schema (regnamespace) or a role (regrole). The name is already parsed.
-    fn object_oid(&self, _kind: BaseType, _name: &str) -> Result<Option<u32>> {
-        Ok(None)
-    }
+    fn object_oid(&self, kind: BaseType, name: &str) -> Result<Option<u32>>;
     /// OID → name of a schema or a role.
-    fn object_name(&self, _kind: BaseType, _oid: u32) -> Option<String> {
-        None
-    }
+    fn object_name(&self, kind: BaseType, oid: u32) -> Option<String>;
     /// Runs `run` with the rights of `owner`, as a security-restricted operation.
-    fn as_owner(&self, _owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
-        run()
-    }
+    fn as_owner(&self, owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()>;
     /// Runs `run` with the rights of `owner`, as a security-restricted operation, to evaluate index expressions. This
     /// is used where a query or a DELETE computes the index entry of a stored row.
-    fn as_index_owner(&self, _owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
-        run()
-    }
+    fn as_index_owner(&self, owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()>;
     /// Fails with 42501 inside [`SessionFunctions::as_owner`]. Call this for an `action` whose effect would outlast the
     /// restricted operation.
-    fn require_unrestricted(&self, _action: &str) -> Result<()> {
-        Ok(())
-    }
+    fn require_unrestricted(&self, action: &str) -> Result<()>;
 
     /// Returns the OID of the extension whose script is running, if any.
-    fn scripted_extension(&self) -> Option<u32> {
-        None
-    }
+    fn scripted_extension(&self) -> Option<u32>;
     /// Waits a few seconds for the sessions of another database to end, terminating them if `force`. Returns how many remain.
-    fn vacate_database(&self, _database: u32, _force: bool) -> Result<usize> {
-        Ok(0)
-    }
+    fn vacate_database(&self, database: u32, force: bool) -> Result<usize>;
     /// The rows of `alluvium_check`: of one relation, or of everything.
-    fn check(&self, _relation: Option<u32>, _context: &EvalContext) -> Result<Vec<Row>> {
-        Err(alluvium_base::error::SqlError::unsupported("alluvium_check without a session"))
-    }
+    fn check(&self, relation: Option<u32>, context: &EvalContext) -> Result<Vec<Row>>;
     /// Runs a check of the extension `amcheck`, and returns a message for each problem.
-    fn verify(&self, _call: extensions::amcheck::Verification, _context: &EvalContext) -> Result<Vec<String>> {
-        Err(alluvium_base::error::SqlError::unsupported("amcheck without a session"))
-    }
+    fn verify(&self, call: extensions::amcheck::Verification, context: &EvalContext) -> Result<Vec<String>>;
     /// Returns the rows of `pgrowlocks` for the table with this OID.
-    fn locked_rows(&self, _table: u32) -> Result<Vec<Row>> {
-        Err(alluvium_base::error::SqlError::unsupported("pgrowlocks without a session"))
-    }
+    fn locked_rows(&self, table: u32) -> Result<Vec<Row>>;
     /// Passes a request to the service that has registered its type. Returns `None` if no service has done so.
     /// [`EvalContext::ask_service`] is the typed form of this method.
     fn ask_service(
         self: Arc<Self>,
-        _request: &dyn Any,
-        _args: &[Datum],
-        _: &EvalContext,
-    ) -> Result<Option<Box<dyn Any>>> {
-        Ok(None)
-    }
-    /// Data for system views that is not in the catalog.
-    fn system_information(&self) -> &dyn system::information::SystemInformation {
-        &system::information::NoSystemInformation
+        request: &dyn Any,
+        args: &[Datum],
+        context: &EvalContext,
+    ) -> Result<Option<Box<dyn Any>>>;
+    /// Returns the role, the settings and the other state that is not in the catalog. Fails without a session.
+    fn system_information(&self) -> Result<&dyn system::information::SystemInformation>;
+}
+
+impl dyn SessionFunctions {
+    /// Returns an error if the statement was cancelled or has timed out. Functions that can run for a long time call
+    /// this regularly.
+    pub fn check_interrupt(&self) -> Result<()> {
+        self.interrupt().map_or(Ok(()), alluvium_base::interrupt::Interrupt::check)?;
+        // A thread of the columnar engine also works for its part.
+        alluvium_base::supervision::poll()
     }
 }
 
@@ -297,6 +246,12 @@ pub struct VectorSettings {
     pub probes: u32,
     /// The setting `maintenance_work_mem`.
     pub build_bytes: usize,
+}
+
+impl Default for VectorSettings {
+    fn default() -> Self {
+        Self { ef_search: 40, probes: 1, build_bytes: 64 << 20 }
+    }
 }
 
 /// Volatility, as in `pg_proc.provolatile`.

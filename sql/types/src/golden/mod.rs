@@ -11,7 +11,7 @@ use crate::functions::EvalContext;
 pub(crate) fn context() -> EvalContext {
     let zone = parse_zone("America/New_York", When::Utc(0)).expect("in the database");
     let formats = crate::functions::Formats { time_zone: zone, ..Default::default() }.into();
-    EvalContext { formats, clock: Arc::new(|| 0), ..EvalContext::detached() }
+    EvalContext { formats, clock: Arc::new(|| 0), ..crate::testing::superuser_context(None) }
 }
 
 /// Checks a golden file, and reports all differences at once. For each line, calls `answer` with all fields but the

@@ -25,17 +25,17 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
         BaseType::Regtype => type_by_name(text, context).map(DataType::declared_oid),
         BaseType::Regproc => {
             usable_name(text, context)?;
-            catalog(context)?.function_by_name(text, &search_path(context))
+            catalog(context)?.function_by_name(text, &context.search_path())
         }
         BaseType::Regprocedure => function_with_arguments(text, context)?
             .ok_or_else(|| missing(SqlState::UNDEFINED_FUNCTION, "function", text)),
         BaseType::Regoper => {
             usable_name(text, context)?;
-            catalog(context)?.operator_by_name(text, None, &search_path(context))
+            catalog(context)?.operator_by_name(text, None, &context.search_path())
         }
         BaseType::Regoperator => operator_with_operands(text, context),
         BaseType::Regclass => {
-            context.session.system_information().require_usage(text)?;
+            context.session.system_information()?.require_usage(text)?;
             match context.session.relation_oid(text)? {
                 Some(oid) => Ok(oid),
                 None => Err(missing(SqlState::UNDEFINED_TABLE, "relation", &split_qualified_name(text)?.join("."))),
@@ -96,10 +96,6 @@ fn catalog(context: &EvalContext) -> Result<&dyn TypeLookup> {
     context.types().ok_or_else(|| SqlError::unsupported("looking up a function without a catalog"))
 }
 
-fn search_path(context: &EvalContext) -> Vec<String> {
-    context.session.system_information().search_path()
-}
-
 /// Fails with 42501 if a name is qualified by a schema that the current role may not use.
 fn require_usage(name: &ObjectName, context: &EvalContext) -> Result<()> {
     // The check makes a plan depend on the whole catalog, and the built-in names are no secret.
@@ -122,7 +118,7 @@ fn function_with_arguments(text: &str, context: &EvalContext) -> Result<Option<u
     let args = types_by_name(&args, context)?;
     let catalog = catalog(context)?;
     let ObjectName { schema, name } = usable_name(name, context)?;
-    Ok(catalog.function_by_signature(schema.as_deref(), &name, &args, &search_path(context)))
+    Ok(catalog.function_by_signature(schema.as_deref(), &name, &args, &context.search_path()))
 }
 
 fn operator_with_operands(text: &str, context: &EvalContext) -> Result<u32> {
@@ -143,7 +139,7 @@ fn operator_with_operands(text: &str, context: &EvalContext) -> Result<u32> {
         }
     };
     usable_name(name, context)?;
-    let found = catalog(context)?.operator_by_name(name, Some(&operands), &search_path(context));
+    let found = catalog(context)?.operator_by_name(name, Some(&operands), &context.search_path());
     found.map_err(|error| if error.state() == SqlState::UNDEFINED_FUNCTION { missing() } else { error })
 }
 
@@ -152,13 +148,13 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
         _ if oid == 0 && writes_zero_as_dash(base) => Some("-".into()),
         BaseType::Regclass => context.session.relation_name(oid),
         BaseType::Regtype => type_of_oid(oid, context).map(|found| found.name(context)),
-        BaseType::Regproc => context.types().and_then(|catalog| catalog.function_name(oid, &search_path(context))),
+        BaseType::Regproc => context.types().and_then(|catalog| catalog.function_name(oid, &context.search_path())),
         BaseType::Regprocedure => {
-            context.types().and_then(|catalog| catalog.function_signature(oid, &search_path(context)))
+            context.types().and_then(|catalog| catalog.function_signature(oid, &context.search_path()))
         }
         BaseType::Regoper | BaseType::Regoperator => {
             let with_operands = base == BaseType::Regoperator;
-            context.types().and_then(|catalog| catalog.operator_name(oid, with_operands, &search_path(context)))
+            context.types().and_then(|catalog| catalog.operator_name(oid, with_operands, &context.search_path()))
         }
         BaseType::Regconfig => objects::name_of(TextSearchKind::Configuration, oid, context),
         BaseType::Regdictionary => objects::name_of(TextSearchKind::Dictionary, oid, context),
@@ -179,7 +175,7 @@ pub fn type_by_name(name: &str, context: &EvalContext) -> Result<DataType> {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("invalid type name \"{name}\"")));
     }
     match context.types() {
-        Some(catalog) => catalog.type_of_text(name, &search_path(context), &|name| require_usage(name, context)),
+        Some(catalog) => catalog.type_of_text(name, &context.search_path(), &|name| require_usage(name, context)),
         // A context without a session has only the built-in types.
         None => DataType::from_name(name),
     }

@@ -169,7 +169,7 @@ pub fn oid_of(kind: TextSearchKind, text: &str, context: &EvalContext) -> Result
     let schema = schema.as_deref();
     let own =
         || built_in().iter().find(|object| object.kind() == kind && object.name == *name).map(|object| object.oid);
-    let path = || context.session.system_information().search_path();
+    let path = || context.search_path();
     let found = match (schema == Some("pg_catalog")).then(own).flatten() {
         None if let Some(catalog) = context.types() => {
             context.session.require_schema_usage(text)?;
@@ -185,12 +185,12 @@ pub fn oid_of(kind: TextSearchKind, text: &str, context: &EvalContext) -> Result
 pub(crate) fn name_of(kind: TextSearchKind, oid: u32, context: &EvalContext) -> Option<String> {
     let object = by_oid(kind, oid, context)?;
     Some(match context.types() {
-        Some(catalog) => catalog.text_search_name(object, &context.session.system_information().search_path()),
+        Some(catalog) => catalog.text_search_name(object, &context.search_path()),
         None => quote_identifier(&object.name),
     })
 }
 
 /// Returns the OID of the session's default text search configuration.
 pub(super) fn current(context: &EvalContext) -> Result<u32> {
-    oid_of(TextSearchKind::Configuration, &context.session.system_information().setting(DEFAULT_SETTING)?, context)
+    oid_of(TextSearchKind::Configuration, &context.session.system_information()?.setting(DEFAULT_SETTING)?, context)
 }

@@ -225,14 +225,14 @@ impl DdlTransaction<'_> {
         // A subscriber runs the script of an extension itself, as a part of the statement around it.
         Ok(self.catalog.publishes_ddl()
             && self.scripted_extension().is_none()
-            && self.context.eval.session.system_information().setting("alluvium.publish_ddl")? == "on")
+            && self.context.eval.session.system_information()?.setting("alluvium.publish_ddl")? == "on")
     }
 
     fn emit_statement(&self, statement: String) -> Result<()> {
         let eval = self.context.eval;
         let mut settings = BTreeMap::new();
         for name in DdlRow::SETTINGS {
-            settings.insert(name.to_owned(), eval.session.system_information().setting(name)?);
+            settings.insert(name.to_owned(), eval.session.system_information()?.setting(name)?);
         }
         // The statement has been printed from its tree.
         settings.insert("standard_conforming_strings".to_owned(), "on".to_owned());

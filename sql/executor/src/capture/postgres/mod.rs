@@ -60,7 +60,7 @@ impl PostgresLimits {
     /// Fails with the error that the subscriber would have for a row.
     pub fn require(&self, table: &TableDescription, row: NewRow<'_>, eval: &EvalContext) -> Result<()> {
         // The rows of an import come from that very PostgreSQL.
-        if !eval.session.system_information().checks_constraints() {
+        if !eval.session.system_information()?.checks_constraints() {
             return Ok(());
         }
         self.test(table, row, eval).map_err(|error| {

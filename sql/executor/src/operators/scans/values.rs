@@ -96,8 +96,10 @@ impl SystemScanCode {
         }
         let statement = Some(&exec.statement);
         let statement_plans = &|| exec.runner.as_ref().map_or_else(Vec::new, |runner| runner.statement_plans());
+        let eval = &*exec.eval;
+        let session = eval.session.system_information()?;
         let rows =
-            self.view.rows(&SystemContext { catalog, store, statement, eval: &exec.eval, wanted, statement_plans })?;
+            self.view.rows(&SystemContext { catalog, store, statement, eval, session, wanted, statement_plans })?;
         if self.view.is_table() {
             let scan = Counters::of([(Counter::Scans, 1), (Counter::Returned, rows.len() as u64)]);
             cx.tally.update(AccessPath::of_table(self.view.oid), |counters| *counters += scan);

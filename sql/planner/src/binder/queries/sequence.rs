@@ -20,7 +20,7 @@ static SEQUENCE_ROW: TableFunction = TableFunction {
     columns: SEQUENCE_COLUMNS,
     open: |context, args| {
         let [Datum::Oid(oid)] = args else { return Err(SqlError::internal("a sequence must be referenced by OID")) };
-        let position = context.session.system_information().read_sequence(*oid)?;
+        let position = context.session.system_information()?.read_sequence(*oid)?;
         let row = vec![Datum::Int8(position.last_value), Datum::Int8(0), Datum::Bool(position.is_called)];
         Ok(Box::new(std::iter::once(Ok(row))))
     },

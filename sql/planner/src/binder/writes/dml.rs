@@ -177,7 +177,7 @@ impl Binder<'_> {
                 .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
         }
         if column.identity.is_some_and(|identity| identity.always)
-            && !self.context.eval.session.system_information().is_applying_change()
+            && !self.context.eval.session.system_information()?.is_applying_change()
         {
             let error = SqlError::new(
                 SqlState::GENERATED_ALWAYS,

@@ -372,7 +372,7 @@ impl Binder<'_> {
 
     /// The table's CHECK conditions over a scan that stands for its new rows.
     pub(crate) fn checks(&mut self, row: &Scan) -> Result<Vec<(RowCheck, Scalar)>> {
-        if !self.context.eval.session.system_information().checks_constraints() {
+        if !self.context.eval.session.system_information()?.checks_constraints() {
             return Ok(Vec::new());
         }
         let mut checks = Vec::with_capacity(row.table.checks.len());

@@ -25,7 +25,9 @@ static TRANSITION_ROWS: TableFunction = TableFunction {
     args: &[DataType::OID, DataType::BOOL],
     columns: &[],
     open: |context, args| match args {
-        [Datum::Oid(trigger), Datum::Bool(new)] => context.session.system_information().transition_rows(*trigger, *new),
+        [Datum::Oid(trigger), Datum::Bool(new)] => {
+            context.session.system_information()?.transition_rows(*trigger, *new)
+        }
         _ => Err(SqlError::internal("a transition table is read without its trigger")),
     },
 };
@@ -124,7 +126,8 @@ impl Binder<'_> {
     /// The transition table of this name, if the statement is one of a trigger function that has it.
     pub(crate) fn transition_table(&mut self, name: &str) -> Option<(Rel, Vec<(String, Scalar)>)> {
         // A stored definition outlives the trigger's call, and an inlined function is not the trigger function.
-        let session = self.context.eval.session.system_information();
+        // Without a session, no trigger is running.
+        let session = self.context.eval.session.system_information().ok()?;
         let found =
             session.transition_table(name).filter(|_| self.recorder.is_none() && !self.inlining.is_in_body())?;
         let table = self.context.catalog.table(found.table)?.clone();
@@ -145,7 +148,7 @@ impl Binder<'_> {
 
     /// 0A000 if the target of a statement is a transition table.
     pub(crate) fn refuse_transition_target(&self, name: &QualifiedName) -> Result<()> {
-        let session = self.context.eval.session.system_information();
+        let session = self.context.eval.session.system_information()?;
         if name.schema().is_some() || session.transition_table(&name.name).is_none() {
             return Ok(());
         }

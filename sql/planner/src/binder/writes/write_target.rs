@@ -152,7 +152,7 @@ impl Binder<'_> {
             other => matches!(other, Relation::View(_)),
         };
         if let Relation::System(view) = &found
-            && self.context.catalog.is_superuser(self.context.eval.session.system_information().current_role())
+            && self.context.catalog.is_superuser(self.context.eval.session.system_information()?.current_role())
         {
             return Err(SqlError::unsupported(format!("this change of the system catalog \"{}\"", view.name)));
         }

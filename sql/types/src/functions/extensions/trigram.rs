@@ -133,7 +133,7 @@ impl Measure {
 
     /// Returns the minimum similarity at which the operators of this measure return true.
     pub fn threshold(self, context: &EvalContext) -> Result<f64> {
-        let value = context.session.system_information().setting(self.setting())?;
+        let value = context.session.system_information()?.setting(self.setting())?;
         value.parse().map_err(|_| SqlError::internal(format!("{} is {value}", self.setting())))
     }
 

@@ -1,32 +1,49 @@
-//! An evaluation context without a session: for constants, stored defaults of the catalog, and tests.
+//! An evaluation context without a session, for constants and for the immutable expressions of the catalog.
+//!
+//! It has no role. Every question about privileges, settings or the state of the server therefore fails.
 
+use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_base::interrupt::Interrupt;
 
-use crate::functions::{EvalContext, SessionFunction, SessionFunctions};
+use super::refusals::{refuse, refuse_changes, refuse_code, without_client};
+use crate::functions::system::information::SystemInformation;
+use crate::functions::{
+    EvalContext, FunctionRows, Generator, Routine, SessionFunction, SessionFunctions, VectorSettings,
+};
 use crate::text::encoding::Encoding;
-use crate::{Datum, TypeLookup};
+use crate::text::split_qualified_name;
+use crate::{BaseType, Datum, Row, TidAliases, TypeLookup};
+
+const PLACE: &str = "without a session";
 
 struct NoSession {
     types: Option<Arc<dyn TypeLookup>>,
 }
 
 impl SessionFunctions for NoSession {
-    fn call(&self, function: SessionFunction, _: &[Datum], _: &EvalContext) -> Result<Datum> {
-        Err(SqlError::unsupported(format!("{function}() outside of a session")))
+    refuse_code!(PLACE);
+    refuse_changes!(PLACE);
+    without_client!();
+
+    refuse! { PLACE;
+        object_oid(&Self, BaseType, &str) -> Option<u32> = "looking up a schema or a role";
+        relation_oid(&Self, &str) -> Option<u32> = "looking up a relation";
+        system_information(&Self) -> &dyn SystemInformation = "reading the role, a setting or the state of the server";
     }
 
-    fn relation_oid(&self, _: &str) -> Result<Option<u32>> {
-        Ok(None)
+    fn require_schema_usage(&self, name: &str) -> Result<()> {
+        // An unqualified name finds only built-in objects here, and those need no privilege.
+        if split_qualified_name(name)?.len() == 1 {
+            return Ok(());
+        }
+        Err(SqlError::unsupported(format!("looking into a schema {PLACE}")))
     }
 
     fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
         self.types.clone()
-    }
-
-    fn relation_name(&self, _: u32) -> Option<String> {
-        None
     }
 }
 

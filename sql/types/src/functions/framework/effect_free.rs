@@ -1,16 +1,21 @@
 //! Evaluation contexts that can run no code of a role: for planning, and for values that the statement has not asked for.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::interrupt::Interrupt;
 
+use super::refusals::{refuse, refuse_changes, refuse_code};
 use crate::functions::system::information::SystemInformation;
-use crate::functions::{EvalContext, SessionFunction, SessionFunctions};
-use crate::{BaseType, Datum, TidAliases, TypeLookup};
+use crate::functions::{
+    EvalContext, FunctionRows, Generator, Routine, SessionFunction, SessionFunctions, VectorSettings,
+};
+use crate::{BaseType, Datum, Row, TidAliases, TypeLookup};
 
-/// A wrapper around a session that forwards only lookups. The trait's defaults refuse to run code, also in methods that
-/// are added later.
+const PLACE: &str = "during planning";
+
+/// A wrapper around a session that forwards only lookups.
 struct LookupsOnly {
     session: Arc<dyn SessionFunctions>,
     /// Whether the results become part of the statement. The session then gets the notices, and learns what the results depend on.
@@ -18,8 +23,28 @@ struct LookupsOnly {
 }
 
 impl SessionFunctions for LookupsOnly {
-    fn call(&self, function: SessionFunction, _: &[Datum], _: &EvalContext) -> Result<Datum> {
-        Err(SqlError::unsupported(format!("{function}() during planning")))
+    refuse_code!(PLACE);
+    refuse_changes!(PLACE);
+
+    // A draw would change the numbers that the statement gets after `setseed`.
+    fn generator(&self) -> Option<&Generator> {
+        None
+    }
+
+    fn checks_domains_of(&self, owner: u32) -> Result<bool> {
+        self.session.checks_domains_of(owner)
+    }
+
+    fn clock_reads(&self) -> u64 {
+        self.session.clock_reads()
+    }
+
+    fn scripted_extension(&self) -> Option<u32> {
+        self.session.scripted_extension()
+    }
+
+    fn vector_settings(&self) -> VectorSettings {
+        self.session.vector_settings()
     }
 
     fn relation_oid(&self, name: &str) -> Result<Option<u32>> {
@@ -58,7 +83,7 @@ impl SessionFunctions for LookupsOnly {
         self.session.object_name(kind, oid)
     }
 
-    fn system_information(&self) -> &dyn SystemInformation {
+    fn system_information(&self) -> Result<&dyn SystemInformation> {
         self.session.system_information()
     }
 

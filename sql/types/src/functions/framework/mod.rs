@@ -10,6 +10,7 @@ pub mod operand;
 pub(crate) mod overloads;
 pub(crate) mod polymorphic;
 pub(crate) mod reference;
+pub(crate) mod refusals;
 pub mod registry;
 pub(crate) mod resolve;
 pub(crate) mod routine;

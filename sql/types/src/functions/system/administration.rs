@@ -109,7 +109,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
             ("in_extension", T::BOOL),
             ("command", T::TEXT),
         ],
-        open: |context, _| rows(context.session.system_information().ddl_commands(context)),
+        open: |context, _| rows(context.session.system_information()?.ddl_commands(context)),
     },
     TableFunction {
         name: "pg_event_trigger_dropped_objects",
@@ -128,7 +128,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
             ("address_names", TEXTS),
             ("address_args", TEXTS),
         ],
-        open: |context, _| rows(context.session.system_information().dropped_objects()),
+        open: |context, _| rows(context.session.system_information()?.dropped_objects()),
     },
     super::replication::publication_tables(&[T::TEXT]),
     super::replication::publication_tables(&[TEXTS]),

@@ -1,6 +1,6 @@
 //! Server and session state that functions and system views read: sessions, settings, locks and sizes.
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::Result;
 use alluvium_base::usage::{Counters, DatabaseUsage, IoUsage};
 use alluvium_storage::{Lsn, TreeId};
 
@@ -12,160 +12,83 @@ type Oid = u32;
 pub const BOOTSTRAP_ROLE_OID: Oid = 10;
 
 /// Server state: sessions, settings, locks. Each list is a snapshot of that moment.
-#[allow(unused_variables)]
 pub trait SystemInformation: Send + Sync {
     /// Connected sessions, for `pg_stat_activity`.
-    fn activity(&self) -> Vec<Activity> {
-        Vec::new()
-    }
+    fn activity(&self) -> Vec<Activity>;
     /// The lines of the file of access rules as it is now, for `pg_hba_file_rules`.
-    fn access_rules(&self) -> Result<Vec<super::access::RuleEntry>> {
-        Ok(Vec::new())
-    }
+    fn access_rules(&self) -> Result<Vec<super::access::RuleEntry>>;
     /// Running schema changes, for `alluvium_schema_changes` and the progress views.
-    fn schema_changes(&self) -> Vec<super::progress::SchemaChangeEntry> {
-        Vec::new()
-    }
+    fn schema_changes(&self) -> Vec<super::progress::SchemaChangeEntry>;
     /// Returns the named stores (object store locations for COPY) of the cluster.
-    fn named_stores(&self) -> Result<Vec<super::ingest::StoreEntry>> {
-        Ok(Vec::new())
-    }
+    fn named_stores(&self) -> Result<Vec<super::ingest::StoreEntry>>;
     /// The rows of `alluvium_loaded_files`.
-    fn loaded_files(&self, table: Oid) -> Result<crate::functions::FunctionRows> {
-        Err(SqlError::unsupported("reading a ledger of files without a session"))
-    }
+    fn loaded_files(&self, table: Oid) -> Result<crate::functions::FunctionRows>;
     /// Running COPY statements, for `pg_stat_progress_copy`.
-    fn copies(&self) -> Vec<CopyEntry> {
-        Vec::new()
-    }
+    fn copies(&self) -> Vec<CopyEntry>;
     /// The rows of `pg_stat_statements`.
-    fn statements(&self) -> Vec<StatementTotals> {
-        Vec::new()
-    }
+    fn statements(&self) -> Vec<StatementTotals>;
     /// The row of `pg_stat_statements_info`.
-    fn statement_removals(&self) -> StatementRemovals {
-        StatementRemovals::default()
-    }
+    fn statement_removals(&self) -> StatementRemovals;
     /// Tables whose columns are in memory, for `alluvium_columnar_tables`.
-    fn columnar_tables(&self) -> Vec<EngineTable> {
-        Vec::new()
-    }
+    fn columnar_tables(&self) -> Vec<EngineTable>;
     /// The counters of a table or an index of the session's database, from the transactions that have ended.
-    fn relation_usage(&self, relation: Oid) -> Counters {
-        Counters::default()
-    }
+    fn relation_usage(&self, relation: Oid) -> Counters;
     /// The counters of a database.
-    fn database_usage(&self, database: Oid) -> DatabaseUsage {
-        DatabaseUsage::default()
-    }
+    fn database_usage(&self, database: Oid) -> DatabaseUsage;
     /// The page reads of all databases.
-    fn io_usage(&self) -> IoUsage {
-        IoUsage::default()
-    }
+    fn io_usage(&self) -> IoUsage;
     /// The value of a setting, as SHOW prints it.
-    fn setting(&self, name: &str) -> Result<String> {
-        Err(SqlError::unsupported("reading a setting without a session"))
-    }
+    fn setting(&self, name: &str) -> Result<String>;
     /// The session's settings, for `pg_settings`.
-    fn settings(&self) -> Vec<Setting> {
-        Vec::new()
-    }
+    fn settings(&self) -> Vec<Setting>;
     /// Held and awaited locks, for `pg_locks`.
-    fn locks(&self) -> Vec<LockEntry> {
-        Vec::new()
-    }
+    fn locks(&self) -> Result<Vec<LockEntry>>;
     /// The session's prepared statements.
-    fn prepared_statements(&self) -> Vec<PreparedStatementEntry> {
-        Vec::new()
-    }
+    fn prepared_statements(&self) -> Vec<PreparedStatementEntry>;
     /// The session's cursors.
-    fn cursors(&self) -> Vec<CursorEntry> {
-        Vec::new()
-    }
+    fn cursors(&self) -> Vec<CursorEntry>;
     /// Channels that the session listens to.
-    fn listening_channels(&self) -> Vec<String> {
-        Vec::new()
-    }
+    fn listening_channels(&self) -> Vec<String>;
     /// Schemas that unqualified names are looked up in.
-    fn search_path(&self) -> Vec<String> {
-        Vec::new()
-    }
+    fn search_path(&self) -> Vec<String>;
     /// Returns the role whose privileges currently apply.
-    fn current_role(&self) -> Oid {
-        BOOTSTRAP_ROLE_OID
-    }
+    fn current_role(&self) -> Oid;
     /// Whether `session_replication_role` is `replica`.
-    fn is_replica_session(&self) -> bool {
-        false
-    }
+    fn is_replica_session(&self) -> bool;
     /// Whether `restrict_nonsystem_relation_kind` names views.
-    fn restricts_views(&self) -> bool {
-        false
-    }
+    fn restricts_views(&self) -> bool;
     /// Whether `alluvium.check_constraints` is on.
-    fn checks_constraints(&self) -> bool {
-        true
-    }
+    fn checks_constraints(&self) -> bool;
     /// Whether the running statement applies a change of a subscription. False in the routines that it calls.
-    fn is_applying_change(&self) -> bool {
-        false
-    }
+    fn is_applying_change(&self) -> bool;
     /// The number of triggers that are running, one inside the other.
-    fn trigger_depth(&self) -> i32 {
-        0
-    }
+    fn trigger_depth(&self) -> i32;
     /// The transition table that a name means in the running trigger function.
-    fn transition_table(&self, name: &str) -> Option<TransitionTable> {
-        None
-    }
+    fn transition_table(&self, name: &str) -> Option<TransitionTable>;
     /// The old or new rows of the running trigger with this OID.
-    fn transition_rows(&self, trigger: Oid, new: bool) -> Result<crate::functions::FunctionRows> {
-        Err(SqlError::unsupported("reading a transition table without a session"))
-    }
+    fn transition_rows(&self, trigger: Oid, new: bool) -> Result<crate::functions::FunctionRows>;
     /// The rows of `pg_event_trigger_ddl_commands`.
-    fn ddl_commands(&self, eval: &crate::functions::EvalContext) -> Result<Vec<crate::Row>> {
-        Err(SqlError::unsupported("an event trigger without a session"))
-    }
+    fn ddl_commands(&self, eval: &crate::functions::EvalContext) -> Result<Vec<crate::Row>>;
     /// The rows of `pg_event_trigger_dropped_objects`.
-    fn dropped_objects(&self) -> Result<Vec<crate::Row>> {
-        Err(SqlError::unsupported("an event trigger without a session"))
-    }
+    fn dropped_objects(&self) -> Result<Vec<crate::Row>>;
     /// The rows of `pg_get_publication_tables`.
-    fn publication_tables(&self, names: &[&str], eval: &crate::functions::EvalContext) -> Result<Vec<crate::Row>> {
-        Err(SqlError::unsupported("reading a publication without a session"))
-    }
+    fn publication_tables(&self, names: &[&str], eval: &crate::functions::EvalContext) -> Result<Vec<crate::Row>>;
     /// Returns whether the current role may read a column of a table, or the whole table if `column` is `None`.
-    fn may_read(&self, table: Oid, column: Option<usize>) -> bool {
-        true
-    }
+    fn may_read(&self, table: Oid, column: Option<usize>) -> bool;
     /// Fails with 42501 if a relation's name is qualified by a schema that the role may not use.
-    fn require_usage(&self, relation_name: &str) -> Result<()> {
-        Ok(())
-    }
+    fn require_usage(&self, relation_name: &str) -> Result<()>;
     /// The committed catalog of another database.
-    fn catalog_of(&self, database: Oid) -> Result<std::sync::Arc<dyn TypeLookup>> {
-        Err(SqlError::unsupported("reading another database without a session"))
-    }
+    fn catalog_of(&self, database: Oid) -> Result<std::sync::Arc<dyn TypeLookup>>;
     /// Roughly how many rows a table's tree has by now.
-    fn tree_rows(&self, tree: TreeId) -> Option<f64> {
-        None
-    }
+    fn tree_rows(&self, tree: TreeId) -> Option<f64>;
     /// The runs of ANALYZE on a table of the session's database, for `pg_stat_user_tables`.
-    fn table_analyses(&self, table: Oid) -> Result<TableAnalyses> {
-        Ok(TableAnalyses::default())
-    }
+    fn table_analyses(&self, table: Oid) -> Result<TableAnalyses>;
     /// Roughly how many pages a tree has by now.
-    fn tree_pages(&self, tree: TreeId) -> Option<f64> {
-        None
-    }
+    fn tree_pages(&self, tree: TreeId) -> Option<f64>;
     /// Returns the state of a sequence, for a query that reads the sequence as a relation.
-    fn read_sequence(&self, sequence: Oid) -> Result<SequencePosition> {
-        Err(SqlError::unsupported("reading a sequence without a session"))
-    }
-    /// Returns the current state of a sequence.
-    fn sequence_position(&self, sequence: Oid) -> Option<SequencePosition> {
-        None
-    }
+    fn read_sequence(&self, sequence: Oid) -> Result<SequencePosition>;
+    /// Returns the current state of a sequence, or `None` if it has been dropped.
+    fn sequence_position(&self, sequence: Oid) -> Result<Option<SequencePosition>>;
 }
 
 /// A transition table of a trigger.
@@ -177,11 +100,6 @@ pub struct TransitionTable {
     /// Whether the transition table holds the new rows rather than the old rows.
     pub new: bool,
 }
-
-/// An implementation that provides no information, for contexts without a session.
-pub struct NoSystemInformation;
-
-impl SystemInformation for NoSystemInformation {}
 
 /// Totals over all executions of a statement; times are in milliseconds.
 #[derive(Clone, Debug, Default)]

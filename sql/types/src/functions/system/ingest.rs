@@ -35,7 +35,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
         ("reason", T::TEXT),
     ],
     open: |context, args| match args {
-        [Datum::Oid(table)] => context.session.system_information().loaded_files(*table),
+        [Datum::Oid(table)] => context.session.system_information()?.loaded_files(*table),
         _ => Ok(Box::new(std::iter::empty())),
     },
 }];

@@ -104,7 +104,7 @@ impl Named<'_> {
         let session = &self.context.session;
         let parts: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let ObjectName { schema, name } = ObjectName::of_parts(&parts, NameKind::Other, self.context.types())?;
-        let mut schemas = session.system_information().search_path();
+        let mut schemas = session.system_information()?.search_path();
         if let Some(schema) = schema {
             self.other("schema", &schema)?;
             session.require_schema_usage(&dotted(names))?;

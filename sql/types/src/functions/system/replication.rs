@@ -129,7 +129,7 @@ pub(super) const fn publication_tables(args: &'static [T]) -> TableFunction {
                 let message = "null array element not allowed in this context";
                 return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
             };
-            let rows = context.session.system_information().publication_tables(&names, context)?;
+            let rows = context.session.system_information()?.publication_tables(&names, context)?;
             Ok(Box::new(rows.into_iter().map(Ok)))
         },
     }

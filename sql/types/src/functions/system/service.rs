@@ -16,7 +16,7 @@ pub trait ServiceRequest: Any {
     /// The type of the answer.
     type Answer: Any;
 
-    /// Returns the fallback result for when there is no session, or when the server does not have the service.
+    /// Returns the fallback result for a server that does not have the service. A context without a session fails instead.
     fn without_service() -> Result<Self::Answer>;
 }
 

@@ -194,7 +194,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
     args: &[],
     columns: &[("pg_listening_channels", T::TEXT)],
     open: |context, _| {
-        let channels = context.session.system_information().listening_channels();
+        let channels = context.session.system_information()?.listening_channels();
         Ok(Box::new(channels.into_iter().map(|channel| Ok(vec![Datum::text(channel)]))))
     },
 }];

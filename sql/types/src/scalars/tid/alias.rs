@@ -113,11 +113,11 @@ pub(super) fn issue(tid: &[u8], context: &EvalContext) -> Alias {
 pub(super) fn resolve(alias: Alias, context: &EvalContext) -> Result<Bytes> {
     // The result depends on what is remembered now, so a plan that contains it must not be cached.
     context.session.clock_was_read();
-    match context.session.tid_aliases().map(|aliases| aliases.tid_of(alias)) {
-        Some(Some(tid)) => Ok(Bytes::copy_from_slice(&tid)),
-        Some(None) if !context.session.loads_foreign_data() => Err(expired(alias)),
-        // The value comes from another server, or there is no session. It is kept as data, and names no row.
-        _ => Ok(Bytes::copy_from_slice(&alias)),
+    match context.session.tid_aliases().and_then(|aliases| aliases.tid_of(alias)) {
+        Some(tid) => Ok(Bytes::copy_from_slice(&tid)),
+        // The value comes from another server. It is kept as data, and a comparison with a `ctid` fails.
+        None if context.session.loads_foreign_data() => Ok(Bytes::copy_from_slice(&alias)),
+        None => Err(expired(alias)),
     }
 }
 
