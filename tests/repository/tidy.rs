@@ -2,6 +2,7 @@
 //!
 //! Each test lists *all* offenders, with the file and the rule, so that one run is enough to mend them.
 
+mod defaults;
 mod dependencies;
 mod imports;
 mod scripts;

@@ -21,4 +21,5 @@ pub(crate) mod routines;
 pub(crate) mod schema_changes;
 pub(crate) mod surface;
 pub(crate) mod threads;
+pub(crate) mod time_zones;
 pub(crate) mod work_oracle;

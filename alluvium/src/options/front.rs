@@ -60,6 +60,11 @@ pub struct FrontArguments {
     #[arg(long, env = "ALLUVIUM_LOG_SLOW_STATEMENTS", value_parser = size::parse_duration)]
     pub log_slow_statements: Option<Duration>,
 
+    /// Directory with compiled time zone rules, such as /usr/share/zoneinfo, which is read at startup. All computes need the same
+    /// rules. Default: the rules in this binary.
+    #[arg(long, env = "ALLUVIUM_TIME_ZONE_DIRECTORY")]
+    pub time_zone_directory: Option<PathBuf>,
+
     /// Maximum disk space for the uncommitted writes of all transactions, such as 100GiB. Default: each transaction may use as
     /// much as it leaves free.
     #[arg(long, env = "ALLUVIUM_SPILL_LIMIT", value_parser = size::parse)]
@@ -138,6 +143,7 @@ impl FrontArguments {
 
     /// Loads the files that the options name, and follows them from then on. The call must be made once, within a tokio runtime.
     pub fn open(&self, authentication: Authentication) -> Result<FrontSettings, CommandError> {
+        alluvium_frontend::time_zones::choose(self.time_zone_directory.as_deref())?;
         Ok(FrontSettings {
             max_connections: self.max_connections,
             authentication,

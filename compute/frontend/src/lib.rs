@@ -24,6 +24,7 @@ mod probe;
 mod process;
 pub mod resizer;
 mod settings;
+pub mod time_zones;
 
 pub use branches::BranchSettings;
 pub use host::{Front, Port, PostgresHost, run_node};

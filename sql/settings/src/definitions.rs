@@ -92,6 +92,9 @@ pub const CHECK_CONSTRAINTS: &str = "alluvium.check_constraints";
 /// The name of the setting by which a superuser restores the definitions of another role.
 pub const DDL_OWNER: &str = "alluvium.ddl_owner";
 
+/// The setting that identifies the time zone rules of the compute.
+pub const TIME_ZONE_RULES: &str = "alluvium.time_zone_rules";
+
 /// The fully implemented settings, sorted by name.
 const OWN: &[Definition] = &[
     user(
@@ -187,6 +190,12 @@ const OWN: &[Definition] = &[
         Kind::Enum(&["any", "current"]),
         "any",
         "On a read replica: whether a statement reads any recent state, or waits for every commit that was acknowledged before it.",
+    ),
+    internal(
+        TIME_ZONE_RULES,
+        Kind::Text,
+        "",
+        "The release and the origin of the time zone rules that the compute uses.",
     ),
     reported(user("application_name", Kind::Text, "", "Name of the application, shown in pg_stat_activity.")),
     of_server(user("autovacuum", Kind::Bool, "on", "Whether ANALYZE runs automatically. There is nothing to vacuum.")),

@@ -44,7 +44,7 @@ use alluvium_types::datetime::{DateFormat, IntervalStyle};
 use alluvium_types::functions::DateOrder;
 use alluvium_types::text::encoding::Encoding;
 pub use carried::{CarriedSetting, CarriedValue};
-pub use definitions::{AS_OF, CHECK_CONSTRAINTS, DDL_OWNER, DEFINITIONS};
+pub use definitions::{AS_OF, CHECK_CONSTRAINTS, DDL_OWNER, DEFINITIONS, TIME_ZONE_RULES};
 use hashbrown::HashMap;
 pub use logging::{LogSettings, LoginSteps, StatementClass};
 pub use mirrored::MirroredSettings;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_types::datetime::ZoneRules;
 
 use super::{Context, DEFINITIONS, Effect, SettingRole, Settings, Values, definitions, values};
 
@@ -30,6 +31,10 @@ impl Settings {
     pub fn from_mirrored(mirrored: &MirroredSettings) -> Result<Self> {
         let mut settings = Self::default();
         let find = |name: &str| mirrored.texts.iter().find(|(own, _)| own == name).map(|(_, text)| text.clone());
+        // A primary of version 0.4.0 does not name its rules, so they cannot be compared.
+        if find(definitions::TIME_ZONE_RULES).is_some_and(|rules| *rules != *ZoneRules::in_use().identity()) {
+            return Err(SqlError::internal("the replica has other time zone rules than the primary"));
+        }
         let user = find("session_authorization").unwrap_or_else(|| settings.raw("session_authorization").into());
         settings.know_role(&user, mirrored.session_role);
         settings.current.typed.session_role = mirrored.session_role;

@@ -13,7 +13,7 @@ const DEFAULTS: [(&str, &str); 5] = [
 
 /// The beginnings of the names of the other options that it accepts. None of them names a store, a key or a command. An option that is
 /// added to `dev` is refused until it is listed here.
-const ACCEPTED: [&str; 11] = [
+const ACCEPTED: [&str; 12] = [
     "temporary",
     "autovacuum",
     "branch-memory",
@@ -25,6 +25,7 @@ const ACCEPTED: [&str; 11] = [
     "memory",
     "replicas",
     "spill-limit",
+    "time-zone-directory",
 ];
 
 /// Adds the effect of `--temporary` to the definition of an option of `dev`.

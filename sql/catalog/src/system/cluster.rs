@@ -324,12 +324,12 @@ const EPOCH_DIFFERENCE_US: i64 = 946_684_800_000_000;
 fn pg_timezone_names(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let now_us = context.eval.statement_timestamp_us.saturating_add(EPOCH_DIFFERENCE_US);
     let now = jiff::Timestamp::from_microsecond(now_us).unwrap_or(jiff::Timestamp::UNIX_EPOCH);
-    for name in jiff::tz::db().available() {
-        let Ok(zone) = jiff::tz::TimeZone::get(name.as_str()) else { continue };
+    for zone in alluvium_types::datetime::ZoneRules::in_use().zones() {
+        let name = zone.iana_name().expect("a zone of the database has a name");
         let info = zone.to_offset_info(now);
         let microseconds = i64::from(info.offset().seconds()) * 1_000_000;
         row!(rows,
-            name: name.as_str(), abbrev: info.abbreviation(),
+            name: name, abbrev: info.abbreviation(),
             utc_offset: Datum::Interval(Interval { microseconds, ..Interval::default() }),
             is_dst: info.dst().is_dst());
     }

@@ -128,6 +128,8 @@ impl Server {
             settings.overwrite("in_hot_standby", "on");
             settings.overwrite("transaction_read_only", "on");
         }
+        settings
+            .overwrite(alluvium_settings::TIME_ZONE_RULES, alluvium_types::datetime::ZoneRules::in_use().identity());
         settings.overwrite("shared_buffers", &self.store.cache_pages().to_string());
         let options = self.services.default_settings().iter().chain(&self.defaults);
         let mut invalid: Vec<_> =

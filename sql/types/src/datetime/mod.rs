@@ -13,6 +13,7 @@ mod parse;
 mod tokens;
 mod zone;
 mod zone_history;
+mod zone_rules;
 
 pub(crate) use abbreviation::Abbreviation;
 pub use abbreviation::{When, abbreviations_at, calendar_zone, parse_zone, zone_east};
@@ -33,3 +34,4 @@ pub use interval::parse_interval;
 pub use interval_format::{IntervalStyle, format_interval};
 pub use parse::{parse_date, parse_time, parse_timestamp, parse_timestamptz, parse_timetz};
 pub use zone::{is_always_utc, local_from_utc, offset_at, setting_zone, utc_from_local, zone_abbreviation};
+pub use zone_rules::ZoneRules;

@@ -9,6 +9,7 @@ use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
 use super::calendar::{DAY_US, SECOND_US, civil_from_timestamp};
+use super::zone_rules::ZoneRules;
 use crate::text::TextSink;
 use crate::text::digits::put_two_digits;
 
@@ -99,7 +100,7 @@ pub(super) fn put_abbreviation(zone: &TimeZone, utc_us: i64, out: &mut impl Text
 
 /// Returns a zone by its name in the time zone database, any case.
 pub(super) fn named_zone(name: &str) -> Option<TimeZone> {
-    TimeZone::get(name).ok().filter(|zone| !zone.is_unknown())
+    ZoneRules::in_use().zone(name)
 }
 
 /// Returns the zone of a POSIX specification such as `CET-1CEST,M3.5.0,M10.5.0/3`. Without dates, daylight saving time
