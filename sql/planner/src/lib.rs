@@ -26,6 +26,8 @@
 //! - The cheap conditions of a filter come first (`sql/planner/src/rewrite/condition_order.rs`). Only a `security_barrier`
 //!   view guarantees an order: predicates that are not leakproof stay above its plan, for reads and writes and
 //!   in both engines (`sql/planner/src/rewrite/leakproof.rs`).
+//! - A condition that reads no row is tested once, before its input starts. The input is planned as if the condition were
+//!   absent (`sql/planner/src/rewrite/one_time.rs`).
 //! - The scan of a parent becomes an Append over the members that pruning leaves (`sql/planner/src/paths/hierarchy/`). Its
 //!   rows have the parent's columns and a locator that names the member. Only members that are scanned are locked;
 //!   parameters choose among them before the statement starts.
@@ -111,8 +113,6 @@ pub(crate) struct Planner<'c> {
     cte_rows: Vec<f64>,
     /// The conditions pushed down into each CTE from the queries that read it, by CTE id.
     cte_filters: std::collections::BTreeMap<usize, Vec<logical::scalar::Scalar>>,
-    /// The ids of the CTEs that lock rows when they are read.
-    locking_ctes: std::collections::BTreeSet<usize>,
     derived: statistics::derived::DerivedColumns,
     /// Columns that have one value during each scan of the subtree that is being planned. They are estimated like parameters.
     outer_columns: ColumnSet,
@@ -154,7 +154,6 @@ impl<'c> Planner<'c> {
             outer: Vec::new(),
             cte_rows: Vec::new(),
             cte_filters: std::collections::BTreeMap::new(),
-            locking_ctes: std::collections::BTreeSet::new(),
             derived: Default::default(),
             outer_columns: ColumnSet::default(),
             typical_values: Vec::new(),

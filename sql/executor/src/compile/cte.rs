@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_planner::plan::{self, Expr};
-use alluvium_types::functions::{TableFunctionRef, Volatility};
+use alluvium_types::functions::TableFunctionRef;
 
 use super::{Compiler, CteBinding, Scope};
 use crate::operators::{CteCode, CteScanCode, Factory, FunctionScanCode, Node, WithCode, WorkTableCode};
@@ -65,17 +65,20 @@ impl Compiler {
         })
     }
 
-    /// Compiles a function in FROM. If the scan may be repeated with the same arguments, a volatile function keeps its
-    /// rows as a CTE does.
+    /// Compiles a function in FROM. If the scan may be repeated with the same arguments, and a user could observe
+    /// that, the function keeps its rows as a CTE does.
     pub(super) fn function_scan(
         &mut self,
         function: &TableFunctionRef,
         args: &[Expr],
         ordinality: bool,
     ) -> Result<Arc<dyn Factory>> {
-        let (args, is_constant) = self.in_scope(self.shape.ctes, |inner| inner.exprs(args))?;
-        let scan = Arc::new(FunctionScanCode { function: self.called(function), args, ordinality });
-        if !(is_constant && self.reruns() && function.volatility() == Volatility::Volatile) {
+        let compile = |inner: &mut Self| {
+            Ok(FunctionScanCode { args: inner.exprs(args)?, function: inner.called(function), ordinality })
+        };
+        let ((scan, is_repeatable), is_constant) = self.in_scope(self.shape.ctes, |inner| inner.repeatable(compile))?;
+        let scan = Arc::new(scan);
+        if is_repeatable || !is_constant || !self.reruns() {
             return Ok(scan);
         }
         let slot = self.cte_slot();

@@ -1,5 +1,6 @@
 //! Compilation of a [`Plan`] to operators and expressions.
 
+mod columnar;
 mod cte;
 mod expression;
 mod lookups;
@@ -282,6 +283,9 @@ impl Compiler {
             plan::Node::Filter { input, predicate } => {
                 Arc::new(FilterCode { input: self.boxed(input)?, predicate: self.expr(predicate)? })
             }
+            plan::Node::OneTimeFilter { input, conditions } => {
+                Arc::new(OneTimeFilterCode { conditions: self.exprs(conditions)?, input: self.boxed(input)? })
+            }
             plan::Node::Precheck { input, operands, probe } => {
                 Arc::new(self.precheck(input, operands, probe.as_ref())?)
             }
@@ -422,7 +426,8 @@ impl Compiler {
                     let order = Arc::new(self.order(order, plan.columns.len())?);
                     part = Node::hidden(Arc::new(SortCode { order, input: part, limit: None, shares_bound: false }));
                 }
-                Arc::new(ColumnarCode { part, fallback: self.boxed(fallback)? })
+                let preconditions = if options.waits { Vec::new() } else { self.preconditions(fallback)? };
+                Arc::new(ColumnarCode { part, preconditions, fallback: self.boxed(fallback)? })
             }
             plan::Node::CteScan { id } => self.cte_scan(*id)?,
             plan::Node::LockRows { input, targets, recheck, wait } => Arc::new(LockRowsCode {

@@ -7,8 +7,8 @@ use alluvium_planner::plan::PartOptions;
 use alluvium_types::Row;
 
 use super::{Factory, Node, Operator};
-use crate::Context;
 use crate::engine::{Part, Rows};
+use crate::{CompiledExpr, Context};
 
 /// The compiled operator for a subplan that the columnar engine runs.
 pub(crate) struct PartCode {
@@ -41,6 +41,8 @@ impl Operator for PartScan {
 /// work before it returns the first row.
 pub(crate) struct ColumnarCode {
     pub part: Node,
+    /// Conditions that read no row. Unless all are true, the fallback has nothing to read, and the part is not started.
+    pub preconditions: Vec<CompiledExpr>,
     pub fallback: Node,
 }
 
@@ -59,6 +61,11 @@ impl Operator for Columnar {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         if let Some(running) = &mut self.running {
             return running.next(cx, out);
+        }
+        // The fallback raises the error of a condition if it reaches that condition.
+        if !self.code.preconditions.iter().all(|condition| matches!(condition.test(&[], cx), Ok(true))) {
+            cx.poll()?;
+            return self.running.insert(self.code.fallback.open(cx)).next(cx, out);
         }
         self.running.insert(self.code.part.open(cx)).next(cx, out).or_else(|error| {
             // An interrupt ends the statement in either engine.

@@ -56,7 +56,7 @@ pub(super) fn restrict(rel: &mut Rel, table: ColumnId, conditions: &[Scalar]) {
         _ if conditions.is_empty() => {}
         Rel::Scan(scan) if scan.first == table => {
             let input = Box::new(Rel::Scan(scan.clone()).filtered(conditions.to_vec()));
-            *rel = Rel::Barrier { input, precheck: Precheck::default() };
+            *rel = Rel::Barrier { input, precheck: Precheck::default(), is_policy: true };
         }
         other => other.for_each_input_mut(&mut |input| restrict(input, table, conditions)),
     }

@@ -230,6 +230,7 @@ impl<'a> Explainer<'a> {
             | Node::Memoize { input, .. }
             | Node::IncrementalSort { input, .. }
             | Node::Filter { input, .. }
+            | Node::OneTimeFilter { input, .. }
             | Node::Precheck { input, .. }
             | Node::Sort { input, .. }
             | Node::Limit { input, .. }
@@ -378,6 +379,11 @@ impl<'a> Explainer<'a> {
                     None => shown.properties.push(("Filter", condition)),
                 }
                 return shown;
+            }
+            Node::OneTimeFilter { input, conditions } => {
+                properties.push(("One-Time Filter", conjunction(conditions.iter().map(text).collect())));
+                children.push((None, self.show(input, outer)));
+                "Result".into()
             }
             Node::Precheck { input, operands, .. } => {
                 properties.push(("Operands", list(operands)));
@@ -637,6 +643,7 @@ fn width(data_type: alluvium_types::DataType) -> usize {
 fn single_input(plan: &Plan) -> Option<&Plan> {
     match &plan.node {
         Node::Filter { input, .. }
+        | Node::OneTimeFilter { input, .. }
         | Node::Project { input, .. }
         | Node::ProjectSet { input, .. }
         | Node::Sort { input, .. }

@@ -34,8 +34,10 @@ fn fingerprint_at(plan: &Plan, seed: u64, depth: usize) -> u64 {
             fingerprint_at(subplan, seed, depth + 1).hash(&mut hasher);
             subplans += 1;
         });
-        // EXPLAIN shows these as a part of their input, and the folding of constants adds or removes them.
-        if let (Node::Project { input, .. } | Node::Filter { input, .. }, 0) = (&plan.node, subplans) {
+        // The folding of constants adds or removes these operators.
+        if let (Node::Project { input, .. } | Node::Filter { input, .. } | Node::OneTimeFilter { input, .. }, 0) =
+            (&plan.node, subplans)
+        {
             return fingerprint_at(input, seed, depth + 1);
         }
         let mut previous = None;

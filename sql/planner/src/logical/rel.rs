@@ -69,6 +69,8 @@ pub enum Rel {
     Barrier {
         input: Box<Rel>,
         precheck: Precheck,
+        /// Whether the input is a table with the conditions of its policies.
+        is_policy: bool,
     },
     /// Adds computed columns to the columns of the input.
     Map {
@@ -526,6 +528,18 @@ impl Rel {
         self.for_each_scalar(&mut |scalar| volatile = volatile || scalar.is_volatile());
         self.for_each_input(&mut |input| volatile = volatile || input.is_volatile());
         volatile
+    }
+
+    /// Whether the tree calls a user-defined function in FROM or in an expression.
+    pub(crate) fn calls_routine(&self) -> bool {
+        let mut found = match self {
+            Rel::Function { function, .. } => !function.is_builtin(),
+            Rel::ProjectSet { sets, .. } => sets.iter().any(|set| !set.function.is_builtin()),
+            _ => false,
+        };
+        self.for_each_scalar(&mut |scalar| found = found || scalar.calls_routine());
+        self.for_each_input(&mut |input| found = found || input.calls_routine());
+        found
     }
 
     /// Whether the tree has a locking clause outside its scalars.

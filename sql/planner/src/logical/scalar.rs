@@ -253,6 +253,15 @@ impl Scalar {
         self.any(&|scalar| matches!(scalar, Scalar::Subquery(subquery) if !ColumnSet::free(&subquery.query).is_empty()))
     }
 
+    /// Returns whether the expression or one of its subqueries calls a user-defined function.
+    pub(crate) fn calls_routine(&self) -> bool {
+        self.any(&|scalar| match scalar {
+            Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => !function.is_builtin(),
+            Scalar::Subquery(subquery) => subquery.query.calls_routine(),
+            _ => false,
+        })
+    }
+
     /// Whether two evaluations may differ, or an evaluation has effects.
     pub fn is_volatile(&self) -> bool {
         self.any(&|scalar| match scalar {

@@ -17,8 +17,17 @@ impl Planner<'_> {
         &mut self,
         input: &'r Rel,
         precheck: &'r Precheck,
+        is_policy: bool,
         demand: &Demand<'_>,
     ) -> Result<Vec<PathRef<'r>>> {
+        // As in PostgreSQL, a policy is tested for each row even if it reads none.
+        if is_policy
+            && precheck.operands.is_empty()
+            && let Rel::Filter { input, predicates } = input
+            && matches!(**input, Rel::Scan(_))
+        {
+            return self.row_filter_paths(input, predicates, demand);
+        }
         // The columnar engine evaluates all constants before it reads a row, and leaves an error to the fallback and its precheck.
         if precheck.operands.is_empty() || self.is_for_columnar() {
             return self.paths(input, demand);

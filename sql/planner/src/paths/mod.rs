@@ -12,6 +12,7 @@ pub(crate) mod hierarchy;
 pub(crate) mod join;
 mod min_max;
 pub(crate) mod nearest;
+mod one_time;
 pub(crate) mod path;
 mod project;
 mod run_condition;
@@ -110,7 +111,7 @@ impl Planner<'_> {
             }
             Rel::Scan(scan) => self.scan_paths(scan, &[], demand),
             Rel::Filter { input, predicates } => self.filter_paths(input, predicates, demand),
-            Rel::Barrier { input, precheck } => self.barrier_paths(input, precheck, demand),
+            Rel::Barrier { input, precheck, is_policy } => self.barrier_paths(input, precheck, *is_policy, demand),
             Rel::Join { .. } => self.join_paths(rel, &[], demand),
             Rel::Map { input, exprs } => self.project_paths(input, exprs, demand),
             Rel::ProjectSet { input, sets } => self.project_set_paths(input, sets, demand),

@@ -86,7 +86,7 @@ pub(crate) enum Step<'r> {
     /// VALUES, a function, a CTE or a system view. Only the last has predicates.
     Source {
         rel: &'r Rel,
-        predicates: &'r [Scalar],
+        predicates: Vec<Scalar>,
     },
     /// No rows.
     Empty {
@@ -105,6 +105,11 @@ pub(crate) enum Step<'r> {
     Filter {
         input: PathRef<'r>,
         predicates: Rc<[Scalar]>,
+    },
+    /// Runs the input only if all conditions hold. They read none of its columns.
+    OneTimeFilter {
+        input: PathRef<'r>,
+        conditions: Rc<[Scalar]>,
     },
     Precheck {
         input: PathRef<'r>,

@@ -3,10 +3,10 @@
 use std::rc::Rc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_types::Datum;
 
 use super::access::AccessPath;
 use super::cost::{self, Estimate};
+use super::one_time::is_never_true;
 use super::path::{Path, PathRef, ScanTarget, Step, prune};
 use super::{Demand, input_columns};
 use crate::Planner;
@@ -14,13 +14,19 @@ use crate::logical::rel::{Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 
 impl Planner<'_> {
-    pub(super) fn source_paths<'r>(&self, rel: &'r Rel, predicates: &'r [Scalar]) -> Result<Vec<PathRef<'r>>> {
-        let path =
-            |rows: f64, cost: f64| Path::new(Step::Source { rel, predicates }, Estimate::new(rows, 0.0, cost), []);
+    pub(super) fn source_paths<'r>(&self, rel: &'r Rel, predicates: &[Scalar]) -> Result<Vec<PathRef<'r>>> {
+        let path = |rows: f64, cost: f64| {
+            Path::new(Step::Source { rel, predicates: predicates.to_vec() }, Estimate::new(rows, 0.0, cost), [])
+        };
         let whole =
             |rows: f64| Path { has_full_scan: rows * cost::ROW > cost::SMALL_SCAN, ..path(rows, rows * cost::ROW) };
         Ok(vec![Rc::new(match rel {
             Rel::Values { rows, .. } => whole(rows.len() as f64),
+            // A routine runs to its end before its first row. A hash join thus does not start it just to see whether it has any.
+            Rel::Function { function, args, .. } if !function.is_builtin() => {
+                let scan = whole(self.function_rows(function, args));
+                Path { estimate: Estimate { startup: scan.estimate.total, ..scan.estimate }, ..scan }
+            }
             Rel::Function { function, args, .. } => whole(self.function_rows(function, args)),
             // The estimate of a CTE is too uncertain to call it small.
             Rel::Cte { id, .. } => {
@@ -69,16 +75,15 @@ impl Planner<'_> {
         Ok(found.into_iter().map(path).collect())
     }
 
-    pub(super) fn filter_paths<'r>(
+    /// Returns the paths of a filter that tests all of its predicates for each row.
+    pub(super) fn row_filter_paths<'r>(
         &mut self,
         input: &'r Rel,
-        predicates: &'r [Scalar],
+        predicates: &[Scalar],
         demand: &Demand<'_>,
     ) -> Result<Vec<PathRef<'r>>> {
-        let never =
-            |predicate: &Scalar| matches!(predicate, Scalar::Literal { value: Datum::Bool(false) | Datum::Null, .. });
         match input {
-            _ if predicates.iter().any(never) => Ok(vec![empty_path(demand.columns, demand.order.len())]),
+            _ if predicates.iter().any(is_never_true) => Ok(vec![empty_path(demand.columns, demand.order.len())]),
             Rel::Scan(scan) => self.scan_paths(scan, predicates, demand),
             Rel::Join { .. } => self.join_paths(input, predicates, demand),
             Rel::System { .. } => self.source_paths(input, predicates),

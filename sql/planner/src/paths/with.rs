@@ -71,7 +71,10 @@ fn share_read(mut path: &Path<'_>, cte: usize) -> f64 {
                 share *= read;
                 input
             }
-            Step::Project { input, .. } | Step::Filter { input, .. } | Step::Subtree { input, .. } => input,
+            Step::Project { input, .. }
+            | Step::Filter { input, .. }
+            | Step::OneTimeFilter { input, .. }
+            | Step::Subtree { input, .. } => input,
             _ => return 1.0,
         };
     }

@@ -19,9 +19,10 @@ use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Order};
-use crate::paths::path::Path;
+use crate::paths::path::{Path, Step};
 use crate::paths::{Demand, cost};
 use crate::plan::{BULK_COST, Expr, JoinKind, Node, PartOptions, PartPlanner, Plan, SortKey, SubqueryKind};
+use crate::rewrite::one_time::{has_one_time, take_one_time};
 
 /// The maximum depth at which subtrees are considered for the columnar engine. It is limited because each level plans
 /// everything below it two more times.
@@ -130,6 +131,19 @@ impl<'c> Planner<'c> {
         if !self.choice.is_open || changes_rows(rel) {
             return self.create_plan(path, consumer);
         }
+        // A one-time filter stays above the part, which then need not start.
+        if let (Rel::Filter { input: source, predicates }, Step::OneTimeFilter { input, conditions }) =
+            (rel, &path.step)
+        {
+            let mut rest = predicates.clone();
+            take_one_time(&mut rest, &ColumnSet::output(source));
+            let input = match rest.is_empty() {
+                true => self.create_plan(input, consumer)?,
+                false => self.choose_engine(&Rel::clone(source).filtered(rest), demand, input, consumer)?,
+            };
+            let (node, layout) = self.create_one_time_filter(input, conditions)?;
+            return Ok(self.estimated(node, layout, path.estimate));
+        }
         let order = &demand.order[..if consumer.needs_order { path.sorted_keys } else { 0 }];
         let sort = if order.is_empty() { 0.0 } else { cost::sort(path.estimate.rows, None) };
         let budget = self.choice.budget.min(path.estimate.cost_of(consumer.share.unwrap_or(1.0)));
@@ -163,9 +177,13 @@ impl<'c> Planner<'c> {
         consumer: Consumer,
         subquery_cost: f64,
     ) -> Result<Option<Physical>> {
-        let joined = self.with_mark_joins(rel);
-        let offered = joined.as_ref().unwrap_or(rel);
         let choice = EngineChoice { is_open: false, is_offered: true, ..self.choice };
+        // Inside a part, one-time conditions are pushed down to a scan.
+        let pushed =
+            has_one_time(rel).then(|| self.within(choice, self.scans, |planner| planner.optimize(rel.clone())));
+        let offered = pushed.as_ref().unwrap_or(rel);
+        let joined = self.with_mark_joins(offered);
+        let offered = joined.as_ref().unwrap_or(offered);
         let columns = self.within(choice, ScanMethods::SEQUENTIAL, |planner| planner.plan_rel(offered, demand))?;
         // A plan that ends in its own ORDER BY has the order, and sorting it again by fewer keys would destroy the rest.
         let order = if columns.plan.is_sorted() { &[] } else { order };

@@ -69,6 +69,9 @@ impl Planner<'_> {
             Step::Empty { columns } => Ok((Node::Values { rows: Vec::new() }, columns.clone())),
             Step::Member { input, exprs } => self.create_member(input, exprs),
             Step::Filter { input, predicates } => self.create_filter(input, predicates, consumer),
+            Step::OneTimeFilter { input, conditions } => {
+                self.create_plan(input, consumer).and_then(|input| self.create_one_time_filter(input, conditions))
+            }
             Step::Precheck { input, precheck } => self.create_precheck(input, precheck, consumer),
             Step::Project { input, exprs, columns } => self.create_project(input, exprs, columns, consumer),
             Step::ProjectSet { input, sets, passed } => self.create_project_set(input, sets, passed, consumer),
@@ -140,6 +143,12 @@ impl Planner<'_> {
         let predicate = self.lower_conjunction(predicates, &layout)?;
         let predicate = predicate.ok_or_else(|| SqlError::internal("a filter without predicates"))?;
         Ok((Node::Filter { input, predicate }, layout))
+    }
+
+    /// Puts a one-time filter above a plan.
+    pub(super) fn create_one_time_filter(&mut self, input: Physical, conditions: &[Scalar]) -> Result<Operator> {
+        let conditions = self.lower_all(conditions, &[])?;
+        Ok((Node::OneTimeFilter { input: Box::new(input.plan), conditions }, input.layout))
     }
 
     fn create_precheck(&mut self, input: &Path<'_>, precheck: &Precheck, consumer: Consumer) -> Result<Operator> {

@@ -176,6 +176,7 @@ fn inputs<'p, 'r>(step: &'p Step<'r>) -> Vec<&'p PathRef<'r>> {
         }
         Step::Member { input, .. }
         | Step::Filter { input, .. }
+        | Step::OneTimeFilter { input, .. }
         | Step::Precheck { input, .. }
         | Step::Project { input, .. }
         | Step::ProjectSet { input, .. }

@@ -176,6 +176,12 @@ pub enum Node {
         input: Box<Plan>,
         predicate: Expr,
     },
+    /// Tests `conditions` in their order at the start of each run, and starts `input` only if all are true. They read none of its
+    /// columns.
+    OneTimeFilter {
+        input: Box<Plan>,
+        conditions: Vec<Expr>,
+    },
     Project {
         input: Box<Plan>,
         exprs: Vec<Expr>,

@@ -86,6 +86,7 @@ impl Plan {
                 aggregates.iter().all(|call| call.function.is_quick())
             }
             Node::Filter { .. }
+            | Node::OneTimeFilter { .. }
             | Node::Precheck { .. }
             | Node::Project { .. }
             | Node::Limit { .. }

@@ -86,6 +86,7 @@ impl Plan {
             | Node::FunctionScan { .. }
             | Node::CteScan { .. } => {}
             Node::Filter { input, .. }
+            | Node::OneTimeFilter { input, .. }
             | Node::Project { input, .. }
             | Node::ProjectSet { input, .. }
             | Node::Sort { input, .. }
@@ -176,6 +177,7 @@ impl Plan {
             Node::MergeJoin { left_keys, right_keys, filter, .. } => {
                 left_keys.iter().map(|key| &key.expr).chain(right_keys).chain(filter).for_each(visit);
             }
+            Node::OneTimeFilter { conditions, .. } => conditions.iter().for_each(visit),
             Node::Precheck { operands, .. } => operands.iter().for_each(visit),
             Node::Memoize { keys, .. } => keys.iter().for_each(visit),
             Node::Sort { keys, limit, .. } | Node::IncrementalSort { keys, limit, .. } => {
@@ -242,6 +244,7 @@ impl Plan {
         match &self.node {
             Node::Sort { .. } => true,
             Node::Filter { input, .. }
+            | Node::OneTimeFilter { input, .. }
             | Node::Project { input, .. }
             | Node::Limit { input, .. }
             | Node::With { input, .. }

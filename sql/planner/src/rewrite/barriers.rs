@@ -46,7 +46,13 @@ pub(crate) enum Operands {
 impl Planner<'_> {
     /// Pushes leakproof predicates below a security barrier. It skips those that need a probe, which is a search for a
     /// visible row after an operand has failed.
-    pub(super) fn push_barrier(&mut self, input: Rel, mut precheck: Precheck, predicates: Vec<Scalar>) -> Rel {
+    pub(super) fn push_barrier(
+        &mut self,
+        input: Rel,
+        mut precheck: Precheck,
+        is_policy: bool,
+        predicates: Vec<Scalar>,
+    ) -> Rel {
         let leaky = leaky_columns(&input);
         let is_ordered = is_single_scan(&input);
         let (mut go, stay): (Vec<_>, Vec<_>) = predicates.into_iter().partition(|predicate| {
@@ -59,7 +65,7 @@ impl Planner<'_> {
         } else if !is_ordered {
             go.iter_mut().for_each(|predicate| self.share_operands(predicate, &mut precheck));
         }
-        Rel::Barrier { input: Box::new(self.push(input, go)), precheck }.filtered(stay)
+        Rel::Barrier { input: Box::new(self.push(input, go)), precheck, is_policy }.filtered(stay)
     }
 
     /// Pushes the predicates that need a probe below the security barriers of a tree. The probe runs after an operand
@@ -110,8 +116,11 @@ impl Planner<'_> {
             }
             prechecks.push(precheck);
         }
-        let nested =
-            prechecks.into_iter().rfold(barrier, |input, precheck| Rel::Barrier { input: Box::new(input), precheck });
+        let nested = prechecks.into_iter().rfold(barrier, |input, precheck| Rel::Barrier {
+            input: Box::new(input),
+            precheck,
+            is_policy: false,
+        });
         nested.filtered(predicates)
     }
 

@@ -11,7 +11,7 @@
 //! PostgreSQL joins only some correlated subqueries, and runs the others for each outer row. A join for one of those must not fail on
 //! rows that no outer row asks for ([`super::guards`]), and is not made if it would lock such rows.
 //!
-//! Any other form stays a subquery and is run as one.
+//! Any other form stays a subquery and is run as one. So does a condition that reads no row of its filter ([`super::one_time`]).
 
 use alluvium_types::functions::{FunctionRef, Intrinsic};
 use alluvium_types::{DataType, Datum};
@@ -20,6 +20,8 @@ use super::ctes::locks_at_any_level;
 use super::fallible::{aggregate_may_fail, node_may_fail, tree_may_fail};
 use super::guards::{TestedColumns, guarded_conditions};
 use super::lateral::pull_up_lateral;
+use super::one_time::is_one_time;
+use super::projection_pull_up::run_once;
 use super::simplify::{conjuncts, substitute};
 use crate::Planner;
 use crate::binder::expressions::constant;
@@ -54,8 +56,10 @@ impl Planner<'_> {
         let mut kept = Vec::with_capacity(predicates.len());
         let mut joins: Vec<SemiJoin> = Vec::new();
         let mut has_correlated_filter = false;
+        let own = ColumnSet::output(&input);
         for predicate in predicates {
             match predicate {
+                predicate if is_one_time(&predicate, &own) => kept.push(self.one_time_test(predicate)),
                 Scalar::Subquery(subquery) if self.may_be_guard(&subquery, tested) => {
                     kept.push(Scalar::Subquery(subquery))
                 }
@@ -81,6 +85,26 @@ impl Planner<'_> {
             input = Rel::Join { kind, left: Box::new(input), right: Box::new(right), on };
         }
         (input, kept)
+    }
+
+    /// Rewrites an IN that reads no row of its filter as EXISTS, which can search an index for the value. Any other condition is
+    /// returned as it is.
+    fn one_time_test(&mut self, condition: Scalar) -> Scalar {
+        let Scalar::Subquery(mut subquery) = condition else { return condition };
+        let SubqueryKind::Quantified { left, .. } = &mut subquery.kind else { return Scalar::Subquery(subquery) };
+        for value in left.iter_mut().filter(|value| value.is_stable_constant() && value.calls_routine()) {
+            *value = run_once(value.clone(), &mut self.columns);
+        }
+        Scalar::Subquery(match self.semi_join(subquery) {
+            Ok((kind, right, on)) => Box::new(Subquery {
+                kind: SubqueryKind::Exists { negated: kind == JoinKind::Anti },
+                query: right.filtered(on),
+                output: Vec::new(),
+                data_type: DataType::BOOL,
+                is_subplan: true,
+            }),
+            Err(subquery) => subquery,
+        })
     }
 
     /// Whether a subquery is an uncorrelated NOT IN on a table whose rows can make a condition fail.

@@ -10,6 +10,7 @@ use alluvium_types::BaseType;
 use alluvium_types::functions::framework::operand::PRECHECKED_OPERAND;
 use alluvium_types::functions::{FunctionRef, ROW_POSITION, ROW_WRITER};
 
+use super::one_time::is_one_time;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{Scalar, SubqueryKind};
@@ -81,10 +82,14 @@ pub(super) fn is_comparison(predicate: &Scalar) -> bool {
     matches!(predicate, Scalar::Call { .. } | Scalar::Quantified { .. } | Scalar::InList { .. })
 }
 
-/// Whether all conditions of a tree are in the filter of one scan.
+/// Whether all conditions of a tree are in the filter of one scan, or are tested before it starts.
 pub(super) fn is_single_scan(rel: &Rel) -> bool {
     match rel {
-        Rel::Filter { input, .. } => matches!(**input, Rel::Scan(_)),
+        Rel::Filter { input, .. } if matches!(**input, Rel::Scan(_)) => true,
+        Rel::Filter { input, predicates } => {
+            let own = ColumnSet::output(input);
+            predicates.iter().all(|predicate| is_one_time(predicate, &own)) && is_single_scan(input)
+        }
         Rel::Map { input, .. } | Rel::Sort { input, .. } | Rel::Barrier { input, .. } => is_single_scan(input),
         other => matches!(other, Rel::Scan(_)),
     }

@@ -7,14 +7,13 @@
 //! - A volatile condition that reads only one side of a join is tested on that side, if it locks rows.
 //! - Of a join's conditions only constants pass: `s.id + 1 = t.id AND t.id = 7` gives `s.id + 1 = 7`. So do the consequences of an OR
 //!   for one side. No join searches a locking subquery once for each row of its other side.
-//! - A condition that reads no row reaches every locking clause and every scan of a locking CTE below it, so that none runs if it is false.
-//! - No other condition passes LIMIT or OFFSET, and none enters a CTE that locks rows.
+//! - A condition that reads no row is tested before any locking clause below it runs ([`super::one_time`]).
+//! - No condition passes LIMIT or OFFSET, and none enters a CTE that locks rows.
 //! - A left join that nothing reads is left out with its locking clauses only if its right side is grouped by the keys of the join.
 
 use alluvium_types::DataType;
 
 use super::constant_folding::fold;
-use super::ctes::locks_at_any_level;
 use super::pushdown::Placement;
 use super::simplify::{conjuncts, implied_by_terms, may_substitute, null_with, substitute};
 use crate::Planner;
@@ -27,43 +26,6 @@ use crate::proofs::expression_values::equated_expressions;
 use crate::recheck::add_condition;
 
 impl Planner<'_> {
-    /// Notes the CTEs of a statement that lock rows when they are read.
-    pub(super) fn find_locking_ctes(&mut self, rel: &mut Rel) {
-        // A pass visits inner WITH clauses first, so each further one is for a level of nesting.
-        loop {
-            let known_count = self.locking_ctes.len();
-            rel.for_each_rel_mut(&mut |rel| {
-                let Rel::With { ctes, .. } = &*rel else { return };
-                for cte in ctes {
-                    let mut terms = std::iter::once(&cte.query).chain(cte.recursive.as_ref().map(|(term, ..)| term));
-                    if terms.any(|term| locks_at_any_level(term) || self.leads_to_locks(term)) {
-                        self.locking_ctes.insert(cte.id);
-                    }
-                }
-            });
-            if self.locking_ctes.len() == known_count {
-                return;
-            }
-        }
-    }
-
-    /// Whether a tree has a locking clause or the scan of a locking CTE outside its scalars.
-    pub(super) fn leads_to_locks(&self, rel: &Rel) -> bool {
-        let mut found = match rel {
-            Rel::Cte { id, .. } => self.locking_ctes.contains(id),
-            other => matches!(other, Rel::Lock { .. }),
-        };
-        rel.for_each_input(&mut |input| found = found || self.leads_to_locks(input));
-        found
-    }
-
-    /// If `input` locks rows, returns copies of the predicates that read none of the operator's `own` columns. When
-    /// such a predicate is false, all rows are discarded, so the input need not run.
-    pub(super) fn one_time_conditions(&self, input: &Rel, own: &ColumnSet, predicates: &[Scalar]) -> Vec<Scalar> {
-        let mut one_time = predicates.iter().filter(|predicate| is_one_time(predicate, own)).peekable();
-        if one_time.peek().is_some() && self.leads_to_locks(input) { one_time.cloned().collect() } else { Vec::new() }
-    }
-
     /// Pushes predicates through a [`Rel::Lock`] and the select list `exprs` that is computed above it.
     pub(super) fn push_lock(&mut self, mut lock: Rel, exprs: Vec<(ColumnId, Scalar)>, predicates: Vec<Scalar>) -> Rel {
         let mut own = ColumnSet::output(&lock);
@@ -84,13 +46,9 @@ impl Planner<'_> {
     /// Adds the conditions that PostgreSQL would derive to each join side that locks rows. A side without locks does
     /// not get them: they would only speed it up, and might raise errors on additional rows.
     pub(super) fn narrow_locks(&self, kind: JoinKind, sides: [&Rel; 2], placed: &mut Placement) {
-        for at in (0..2).filter(|at| self.leads_to_locks(sides[*at])) {
-            let mut derived = one_time_conditions_for_side(kind, sides, at, placed);
-            // No other condition enters a CTE.
-            if sides[at].locks_rows() {
-                derived.extend(self.derived_conditions(kind, sides, at, placed));
-                move_volatile_conditions(kind, sides, at, placed);
-            }
+        for at in (0..2).filter(|at| sides[*at].locks_rows()) {
+            let derived = self.derived_conditions(kind, sides, at, placed);
+            move_volatile_conditions(kind, sides, at, placed);
             let present = if at == 0 { &mut placed.left } else { &mut placed.right };
             for condition in derived {
                 if !present.iter().any(|own| own.same(&condition)) {
@@ -199,19 +157,6 @@ impl Planner<'_> {
     }
 }
 
-/// Returns the row-independent conditions of a join that side `at` does not have yet. Except in a full join, such
-/// conditions have been placed on the left side.
-fn one_time_conditions_for_side(kind: JoinKind, sides: [&Rel; 2], at: usize, placed: &Placement) -> Vec<Scalar> {
-    let mut joined = ColumnSet::output(sides[0]);
-    joined.union_with(&ColumnSet::output(sides[1]));
-    let elsewhere: &[Scalar] = match kind {
-        JoinKind::Full => &placed.above,
-        _ if at == 1 => &placed.left,
-        _ => &[],
-    };
-    elsewhere.iter().filter(|condition| is_one_time(condition, &joined)).cloned().collect()
-}
-
 /// Moves the volatile conditions that restrict only side `at` of a join to that side.
 fn move_volatile_conditions(kind: JoinKind, sides: [&Rel; 2], at: usize, placed: &mut Placement) {
     let restrictions = match (kind, at) {
@@ -244,11 +189,6 @@ pub(super) fn is_grouped_by_join_keys(right: &Rel, on: &[Scalar]) -> bool {
         }
         _ => false,
     }
-}
-
-/// Whether a condition has one result for all rows of an operator with these output columns.
-pub(super) fn is_one_time(condition: &Scalar, columns: &ColumnSet) -> bool {
-    !ColumnSet::of(condition).intersects(columns) && !condition.is_volatile()
 }
 
 /// Whether an expression reads only one side of a full join, and is NULL where the join fills that side with NULL.

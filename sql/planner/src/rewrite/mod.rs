@@ -16,9 +16,11 @@ mod join_removal;
 pub(crate) mod known_values;
 mod late_projection;
 pub(crate) mod lateral;
+mod lateral_groups;
 pub(crate) mod leakproof;
 pub(crate) mod locking;
 mod mark_joins;
+pub(crate) mod one_time;
 mod projection_pull_up;
 pub(crate) mod pushdown;
 mod shared_ctes;
@@ -95,9 +97,6 @@ impl Planner<'_> {
         if constructs.has_rechecks {
             rel.for_each_rel_mut(&mut |rel| crate::recheck::derive(rel, &mut self.columns));
             after("the derivation of rechecks", rel)?;
-            if constructs.has_ctes {
-                self.find_locking_ctes(rel);
-            }
         }
         if constructs.has_joins {
             self.null_extended = null_extended(rel);
@@ -124,6 +123,8 @@ impl Planner<'_> {
         if constructs.has_joins {
             self.prune_columns(rel, output);
             after("the second column pruning", rel)?;
+            rel.for_each_query_mut(&mut |query| self.group_laterals(query));
+            after("the grouping of lateral items", rel)?;
         }
         if constructs.has_ctes {
             self.narrow_ctes(rel, output);

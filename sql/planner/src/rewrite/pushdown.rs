@@ -3,13 +3,10 @@
 //!
 //! It may run again over its own result. A predicate then takes the same way as before, and is dropped where it meets its copy.
 
-use alluvium_types::functions::Volatility;
-use alluvium_types::{DataType, Datum};
-
 use super::constant_folding::fold;
 use super::fallible::node_may_fail;
-use super::locking::is_one_time;
-use super::simplify::{conjuncts, implied_by_or, may_substitute, rejects_null, substitute};
+use super::one_time::{lets_one_time_pass, lift_one_time, take_one_time};
+use super::simplify::{conjuncts, equality, implied_by_or, may_substitute, rejects_null, substitute};
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
@@ -30,7 +27,17 @@ impl Planner<'_> {
 
     /// Rewrites a tree under predicates that its output must meet. They may read columns from outside the tree. The queries
     /// of subqueries are left as they are.
-    pub(crate) fn push(&mut self, rel: Rel, predicates: Vec<Scalar>) -> Rel {
+    pub(crate) fn push(&mut self, rel: Rel, mut predicates: Vec<Scalar>) -> Rel {
+        // The columnar engine has no one-time filters. It evaluates the constant conditions of a scan in advance.
+        if predicates.is_empty() || lets_one_time_pass(&rel) || matches!(rel, Rel::Scan(_)) || self.is_for_columnar() {
+            return self.push_into(rel, predicates);
+        }
+        let one_time = take_one_time(&mut predicates, &ColumnSet::output(&rel));
+        self.push_into(rel, predicates).filtered(one_time)
+    }
+
+    /// Moves predicates into the inputs of the top operator, as far as that operator allows.
+    fn push_into(&mut self, rel: Rel, predicates: Vec<Scalar>) -> Rel {
         match rel {
             Rel::Filter { input, predicates: own } => {
                 // Among conditions of equal cost, those of a view or subquery come first: they may guard those of its reader.
@@ -40,7 +47,7 @@ impl Planner<'_> {
                 let implied = self.implied_constants(&[&rel], &predicates, &[]);
                 rel.filtered(predicates).filtered(implied.into_iter().map(|(_, condition)| condition).collect())
             }
-            Rel::Barrier { input, precheck } => self.push_barrier(*input, precheck, predicates),
+            Rel::Barrier { input, precheck, is_policy } => self.push_barrier(*input, precheck, is_policy, predicates),
             Rel::Lock { .. } => self.push_lock(rel, Vec::new(), predicates),
             Rel::Map { input, exprs } if matches!(*input, Rel::Lock { .. }) => {
                 self.push_lock(*input, exprs, predicates)
@@ -78,9 +85,7 @@ impl Planner<'_> {
                         || tells_equal_values_apart(p, &|id| grouped.contains(id))
                         || !may_substitute(p, &keys)
                 });
-                let mut go = self.substituted(go, &keys);
-                let own = keys.iter().map(|(id, _)| *id).chain(aggregates.iter().map(|(id, _)| *id)).collect();
-                go.extend(self.one_time_conditions(&input, &own, &stay));
+                let go = self.substituted(go, &keys);
                 let input = self.push(*input, go);
                 Rel::Aggregate { input: Box::new(input), keys, aggregates, sets }.filtered(stay)
             }
@@ -137,38 +142,19 @@ impl Planner<'_> {
                         || tells_equal_values_apart(p, &is_matched)
                         || !all && uses_stricter_equality(p)
                 });
-                let own = columns.iter().copied().collect();
-                let renamed = |branch: &Rel, to: &[ColumnId]| -> Vec<Scalar> {
+                let renamed = |to: &[ColumnId]| -> Vec<Scalar> {
                     let map: Vec<(ColumnId, Scalar)> =
                         columns.iter().zip(to).map(|(from, to)| (*from, self.columns.scalar(*to))).collect();
                     let mut moved = go.clone();
                     moved.iter_mut().for_each(|predicate| substitute(predicate, &map));
-                    moved.extend(self.one_time_conditions(branch, &own, &stay));
                     moved
                 };
-                let for_left = renamed(&left, &left_columns);
-                let for_right = renamed(&right, &right_columns);
+                let for_left = renamed(&left_columns);
+                let for_right = renamed(&right_columns);
                 let left = Box::new(self.push(*left, for_left));
                 let right = Box::new(self.push(*right, for_right));
                 let rel = Rel::SetOp { operation, all, left, left_columns, right, right_columns, columns };
                 rel.filtered(stay)
-            }
-            Rel::Function { ref function, .. }
-                if function.is_builtin() && function.volatility() == Volatility::Volatile =>
-            {
-                let produced = ColumnSet::output(&rel);
-                let (stay, go) = split(predicates, |p| ColumnSet::of(p).intersects(&produced) || p.is_volatile());
-                go.into_iter().fold(rel, only_if).filtered(stay)
-            }
-            Rel::Cte { id, .. } if self.locking_ctes.contains(&id) => {
-                let own = ColumnSet::output(&rel);
-                let (go, stay) = split(predicates, |p| is_one_time(p, &own));
-                go.into_iter().fold(rel, only_if).filtered(stay)
-            }
-            Rel::Limit { input, limit, offset, ties } if self.leads_to_locks(&input) => {
-                let own = ColumnSet::output(&input);
-                let (go, stay) = split(predicates, |p| is_one_time(p, &own));
-                Rel::Limit { input: Box::new(self.push(*input, go)), limit, offset, ties }.filtered(stay)
             }
             mut other => {
                 // Limits and DML: nothing passes; leaves: nothing to pass to.
@@ -209,7 +195,13 @@ impl Planner<'_> {
             (_, true, false) => JoinKind::Left,
             (_, true, true) => JoinKind::Full,
         };
-        let mut placed = Placement::of(kind, &left_columns, &right_columns, split_conjuncts(on), predicates);
+        let mut joined = left_columns.clone();
+        joined.union_with(&right_columns);
+        let lifts_left = kind != JoinKind::Full && !self.is_for_columnar();
+        let lifts_right = lifts_left && matches!(kind, JoinKind::Inner | JoinKind::Semi);
+        let mut on = split_conjuncts(on);
+        let one_time = if lifts_right { take_one_time(&mut on, &joined) } else { Vec::new() };
+        let mut placed = Placement::of(kind, &left_columns, &right_columns, on, predicates);
         if kind != JoinKind::Full {
             let below = [placed.left.as_slice(), placed.right.as_slice()];
             let implied = self.implied_constants(&[&left, &right], &placed.on, &below);
@@ -222,9 +214,16 @@ impl Planner<'_> {
             }
         }
         self.narrow_locks(kind, [&left, &right], &mut placed);
-        let left = Box::new(self.push(left, placed.left));
-        let right = Box::new(self.push(right, placed.right));
-        Rel::Join { kind, left, right, on: placed.on }.filtered(placed.above)
+        let mut left = Box::new(self.push(left, placed.left));
+        let mut right = Box::new(self.push(right, placed.right));
+        let mut lifted = Vec::new();
+        if lifts_left {
+            lift_one_time(&mut left, &joined, &mut lifted);
+        }
+        if lifts_right {
+            lift_one_time(&mut right, &joined, &mut lifted);
+        }
+        Rel::Join { kind, left, right, on: placed.on }.filtered(merged(lifted, one_time)).filtered(placed.above)
     }
 
     /// Replaces the columns in predicates by their definitions. A constant column, as in a UNION ALL branch, may reduce
@@ -273,7 +272,10 @@ impl Placement {
             }
             JoinKind::Left | JoinKind::Semi | JoinKind::Anti => {
                 (placed.above, placed.left) = split(predicates, |p| needs(p, right));
-                (placed.on, placed.right) = split(on, |c| needs(c, left));
+                // PostgreSQL has no one-time filter for the condition of an outer join. It calls a routine there for each match.
+                let has_key = on.iter().any(|c| equality(c).is_some() && needs(c, left) && needs(c, right));
+                let is_for_matches = |c: &Scalar| has_key && c.is_stable_constant() && c.calls_routine();
+                (placed.on, placed.right) = split(on, |c| needs(c, left) || is_for_matches(c));
                 if kind == JoinKind::Semi {
                     placed.left.extend(placed.on.extract_if(.., |c| !needs(c, right)));
                 }
@@ -299,12 +301,4 @@ fn merged(mut own: Vec<Scalar>, mut predicates: Vec<Scalar>) -> Vec<Scalar> {
 
 fn split(predicates: Vec<Scalar>, stays: impl Fn(&Scalar) -> bool) -> (Vec<Scalar>, Vec<Scalar>) {
     predicates.into_iter().partition(|predicate| stays(predicate))
-}
-
-/// A one-time filter: `input` does not run, and so has no side effect, unless a condition holds that reads none of its columns.
-fn only_if(input: Rel, condition: Scalar) -> Rel {
-    let data_type = DataType::INT8;
-    let otherwise = Some(Box::new(Scalar::Literal { value: Datum::Int8(0), data_type }));
-    let limit = Scalar::Case { branches: vec![(condition, Scalar::null(data_type))], otherwise, data_type };
-    Rel::Limit { input: Box::new(input), limit: Some(limit), offset: None, ties: Vec::new() }
 }

@@ -356,7 +356,7 @@ impl Binder<'_> {
         let columns = view.columns.iter().zip(&query.output);
         let columns = columns.map(|((name, _), output)| (name.clone(), self.columns.scalar(output.id))).collect();
         let rel = if view.has_option("security_barrier") {
-            Rel::Barrier { input: Box::new(query.rel), precheck: Precheck::default() }
+            Rel::Barrier { input: Box::new(query.rel), precheck: Precheck::default(), is_policy: false }
         } else {
             query.rel
         };

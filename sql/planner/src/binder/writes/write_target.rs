@@ -49,7 +49,7 @@ impl Seen {
         self.filters.iter().fold(Rel::Scan(scan.clone()), |rel, filter| {
             let rel = rel.filtered(filter.conditions.clone());
             if filter.security_barrier {
-                Rel::Barrier { input: Box::new(rel), precheck: Precheck::default() }
+                Rel::Barrier { input: Box::new(rel), precheck: Precheck::default(), is_policy: false }
             } else {
                 rel
             }

@@ -25,7 +25,7 @@ pub(super) type Conditions = SmallVec<[usize; 8]>;
 
 /// The maximum number of joins that are ordered together. In a longer list, the lower joins form one leaf and are
 /// ordered separately.
-pub(super) const MAX_JOINS: usize = 60;
+pub(crate) const MAX_JOINS: usize = 60;
 const _: () = assert!(MAX_JOINS < Leaves::BITS as usize, "too many relations for the join bitmap");
 
 /// The largest equivalence class whose implied equalities are added. Their number is quadratic.

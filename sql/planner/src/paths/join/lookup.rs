@@ -21,6 +21,7 @@ use crate::rewrite::barriers::Operands;
 use crate::rewrite::ctes::count_readers;
 use crate::rewrite::fallible::node_may_fail;
 use crate::rewrite::leakproof::leaky_columns;
+use crate::rewrite::one_time::share_one_time;
 
 /// The maximum number of condition sets for which lookups into a table are costed. A further set reuses the result for
 /// one of its subsets.
@@ -176,6 +177,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 return Ok(cheapest(if indexed.is_empty() { &rest } else { &indexed }, demand.limit));
             }
             let mut rel = Box::new(planner.push(leaf.rel.clone(), scalars));
+            share_one_time(&mut rel, &mut planner.columns);
             if may_precheck {
                 planner.add_prechecks(&mut rel, Operands::Outer);
             }

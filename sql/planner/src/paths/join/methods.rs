@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use alluvium_base::error::Result;
 
-use super::graph::single;
+use super::graph::{members, single};
 use super::inputs::is_repeatable;
 use super::lookup::Lookup;
 use super::search::{Candidate, JoinRel, JoinSearch, Source};
@@ -24,6 +24,8 @@ const MERGE_SKIPPED: f64 = 0.1;
 const MIN_MEMOIZED_ROWS: f64 = 100.0;
 /// Rows that are expected to fit into the cache of one join.
 const MAX_CACHED_ROWS: f64 = 20_000.0;
+/// The estimated runs of a lateral leaf for each row that it reads, above which its side effects count as repeated.
+const MAX_RUNS_PER_ROW: f64 = 1.5;
 
 /// A join method with its right side.
 #[derive(Clone)]
@@ -81,7 +83,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         joined.is_single |= left.is_single && (right.is_single || matches!(kind, JoinKind::Semi | JoinKind::Anti));
         let pair = &mut Pair { left, right, conditions: &conditions, joined };
         if let Some(at) = leaf.filter(|at| self.graph.leaves[*at].is_lateral) {
-            self.add_parameterized(pair, at, None, 0);
+            let loops = u32::from(self.repeats_effects(left, at));
+            self.add_parameterized(pair, at, None, loops);
             return Ok(());
         }
         let is_hashable = conditions.iter().any(|at| self.graph.conditions[*at].is_hashable(left.leaves, right.leaves));
@@ -104,6 +107,23 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             self.add_parameterized(pair, at, Some(lookup), u32::from(is_loop));
         }
         Ok(())
+    }
+
+    /// Whether the lateral leaf `at` has calls that a user can observe, and leaves of `left` that it does not need would multiply them.
+    /// Estimates of other lateral leaves are not trusted here.
+    fn repeats_effects(&self, left: &JoinRel<'_>, at: usize) -> bool {
+        let leaves = &self.graph.leaves;
+        let mut needed = leaves[at].requires;
+        for (earlier, leaf) in leaves[..at].iter().enumerate().rev() {
+            if needed & 1 << earlier != 0 {
+                needed |= leaf.requires;
+            }
+        }
+        let has_sibling =
+            members(left.leaves & !needed).any(|other| leaves[other].is_lateral && !self.inputs[other].is_single);
+        let is_multiplied = left.rows * self.share > MAX_RUNS_PER_ROW * self.sizes.rows(&self.graph, needed);
+        let rel = leaves[at].rel;
+        (has_sibling || is_multiplied) && rel.is_volatile() || is_multiplied && rel.calls_routine()
     }
 
     fn add_hash_joins(&self, pair: &mut Pair<'_, 'r>, kind: JoinKind) {

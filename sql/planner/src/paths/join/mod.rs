@@ -12,6 +12,7 @@ mod sizes;
 use std::rc::Rc;
 
 use alluvium_base::error::Result;
+pub(crate) use graph::MAX_JOINS;
 use graph::{Conditions, JoinGraph};
 use keys::{hash_keys, merge_keys, merge_orders};
 use methods::Method;

@@ -4,7 +4,8 @@
 //! proportion to that cost, so planning takes a small share of a query's time. For a few leaves either one is exhaustive.
 //!
 //! A loop without an index takes quadratic time if its inputs were underestimated. So the order with the fewest such loops wins, whatever
-//! its cost. A loop does not count if one of its inputs is certain to have at most one row.
+//! its cost. A loop does not count if one of its inputs is certain to have at most one row. A lateral join counts if it
+//! repeats side effects needlessly.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -1,0 +1,91 @@
+//! One-time conditions: those that read no row of their input, such as `is_admin()` or an uncorrelated EXISTS.
+//!
+//! They are tested before their input starts (`sql/planner/src/paths/one_time.rs`), so an error in one does not depend on the rows
+//! that exist. Unlike other predicates they are therefore not pushed down. They rise to the top of the joins that would have no rows
+//! without them, as in PostgreSQL. They remain ordinary predicates of a [`Rel::Filter`], which hides nothing from other passes.
+
+use alluvium_types::functions::Volatility;
+
+use super::projection_pull_up::run_once;
+use crate::binder::Columns;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Rel;
+use crate::logical::scalar::{Scalar, SubqueryKind};
+
+/// Whether a condition has one result for all rows of an operator with these output columns.
+pub(crate) fn is_one_time(condition: &Scalar, columns: &ColumnSet) -> bool {
+    let varies = |part: &Scalar| match part {
+        Scalar::Column { id, .. } => columns.contains(*id),
+        Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
+            function.volatility() == Volatility::Volatile
+        }
+        Scalar::Subquery(subquery) => {
+            let free = ColumnSet::free(&subquery.query);
+            let has_one_value = free.is_empty() && !matches!(subquery.kind, SubqueryKind::Quantified { .. });
+            !has_one_value && (free.intersects(columns) || part.is_volatile())
+        }
+        _ => false,
+    };
+    !condition.any(&varies)
+}
+
+/// Removes the conditions that are one-time for an operator with these output columns from a list, and returns them.
+pub(crate) fn take_one_time(conditions: &mut Vec<Scalar>, columns: &ColumnSet) -> Vec<Scalar> {
+    conditions.extract_if(.., |condition| is_one_time(condition, columns)).collect()
+}
+
+/// Whether one-time conditions move below an operator. These operators start their input in any case, and a filter above them would
+/// part a LIMIT from its sort.
+pub(super) fn lets_one_time_pass(rel: &Rel) -> bool {
+    match rel {
+        Rel::Map { input, .. } => !matches!(**input, Rel::Lock { .. }),
+        other => matches!(other, Rel::Filter { .. } | Rel::Sort { .. }),
+    }
+}
+
+/// Moves the one-time conditions at the top of a join's side to `lifted`. `joined` holds the columns of both sides.
+pub(super) fn lift_one_time(side: &mut Rel, joined: &ColumnSet, lifted: &mut Vec<Scalar>) {
+    match side {
+        Rel::Filter { input, predicates } => {
+            lift_one_time(input, joined, lifted);
+            for condition in take_one_time(predicates, joined) {
+                if !lifted.iter().any(|present| present.same(&condition)) {
+                    lifted.push(condition);
+                }
+            }
+            if predicates.is_empty() {
+                *side = input.take();
+            }
+        }
+        // A condition on an outer row makes a volatile select list run again for each such row.
+        Rel::Map { exprs, .. } if exprs.iter().any(|(_, expr)| expr.is_volatile()) => {}
+        Rel::Map { input, .. } | Rel::Sort { input, .. } => lift_one_time(input, joined, lifted),
+        _ => {}
+    }
+}
+
+/// Whether a filter in a tree has a one-time condition.
+pub(crate) fn has_one_time(rel: &Rel) -> bool {
+    let mut found = false;
+    if let Rel::Filter { input, predicates } = rel {
+        let own = ColumnSet::output(input);
+        found = predicates.iter().any(|predicate| is_one_time(predicate, &own));
+    }
+    rel.for_each_input(&mut |input| found = found || has_one_time(input));
+    found
+}
+
+/// Makes all runs of a tree share one evaluation of each condition that calls a routine and reads no column at all. A join may
+/// search a subquery for each left row where PostgreSQL runs it once.
+pub(crate) fn share_one_time(rel: &mut Rel, columns: &mut Columns) {
+    match rel {
+        Rel::Barrier { is_policy: true, .. } => return,
+        Rel::Filter { predicates, .. } => {
+            for predicate in predicates.iter_mut().filter(|own| own.is_stable_constant() && own.calls_routine()) {
+                *predicate = run_once(predicate.clone(), columns);
+            }
+        }
+        _ => {}
+    }
+    rel.for_each_input_mut(&mut |input| share_one_time(input, columns));
+}
