@@ -1,6 +1,6 @@
 //! Session activity: the source of `pg_stat_activity`, and the target of cancel and terminate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -9,6 +9,7 @@ use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::store::LockStatus;
 use alluvium_base::usage::SessionTimes;
 use alluvium_catalog::{Database, Role};
+use alluvium_storage::Lsn;
 use alluvium_syntax::{Disclosure, StatementText};
 use alluvium_types::Inet;
 use alluvium_types::functions::system::access::Encryption;
@@ -103,9 +104,14 @@ impl SessionActivity {
     }
 
     /// Returns the session's row of `pg_stat_activity`. `worker` is the `backend_type` of a background session, and
-    /// `locks` has the locks of all sessions.
-    pub fn entry(&self, worker: Option<&'static str>, locks: &[LockStatus]) -> information::Activity {
-        let now = self.now.lock().clone();
+    /// `locks` has the locks of all sessions. `visible` is the LSN up to which new snapshots see commits.
+    pub fn entry(&self, worker: Option<&'static str>, locks: &[LockStatus], visible: Lsn) -> information::Activity {
+        let mut now = self.now.lock().clone();
+        let oldest = now.open_transactions(visible).next();
+        // The session's own state is ahead of what its client has been told.
+        if now.has_commit_after(visible) {
+            now.state = ActivityState::Active;
+        }
         let (address, port) = self.client_address();
         information::Activity {
             pid: self.process as i32,
@@ -116,8 +122,8 @@ impl SessionActivity {
             client_port: port,
             encryption: self.encryption.clone(),
             backend_start_us: self.started_us,
-            xid: now.transaction_number.map(|number| number as u32),
-            transaction_start_us: now.transaction_started_us,
+            xid: oldest.and_then(|open| open.number).map(|number| number as u32),
+            transaction_start_us: oldest.map(|open| open.started_us),
             query_start_us: Some(now.query_started_us),
             state_change_us: Some(now.state_changed_us),
             state: now.state.as_str().to_owned(),
@@ -149,6 +155,9 @@ pub struct Now {
     pub transaction_started_us: Option<i64>,
     /// The ID of the running transaction, if it has been assigned one.
     pub transaction_number: Option<u64>,
+    /// The transactions whose commits may not be visible yet, oldest first, with the LSNs of these commits. There are several in a
+    /// pipeline. The limit on unconfirmed log bounds their number.
+    pub committing: VecDeque<(Lsn, OpenTransaction)>,
     pub application_name: Arc<str>,
     pub transactions: TransactionCounts,
     /// The progress of a replication connection. It is `None` for other sessions.
@@ -157,6 +166,49 @@ pub struct Now {
     pub has_gateway: bool,
     /// The reason why the session of a gateway cannot move to another compute.
     pub pin: Option<&'static str>,
+}
+
+/// A transaction that has not ended for other sessions.
+#[derive(Clone, Copy, Debug)]
+pub struct OpenTransaction {
+    /// The start, in microseconds since 2000-01-01 UTC.
+    pub started_us: i64,
+    /// The transaction ID, if one has been assigned.
+    pub number: Option<u64>,
+    /// The position among the session's transactions, from 1.
+    pub ordinal: u64,
+}
+
+impl Now {
+    fn running(&self) -> Option<OpenTransaction> {
+        let ordinal = self.transactions.committed + self.transactions.rolled_back + 1;
+        Some(OpenTransaction { started_us: self.transaction_started_us?, number: self.transaction_number, ordinal })
+    }
+
+    /// Ends the running transaction. `commit` is the LSN of its commit, which is 0 if it wrote nothing, or `None` after a rollback.
+    /// Other sessions see the transaction as open until the `visible` LSN reaches that commit.
+    pub fn end_transaction(&mut self, commit: Option<Lsn>, visible: Lsn) {
+        while self.committing.front().is_some_and(|(lsn, _)| *lsn <= visible) {
+            self.committing.pop_front();
+        }
+        self.committing.extend(commit.filter(|lsn| *lsn > visible).zip(self.running()));
+        self.transaction_started_us = None;
+        self.transaction_number = None;
+        match commit {
+            Some(_) => self.transactions.committed += 1,
+            None => self.transactions.rolled_back += 1,
+        }
+    }
+
+    /// Returns the session's transactions whose rows a snapshot at `visible` may lack, oldest first.
+    pub fn open_transactions(&self, visible: Lsn) -> impl Iterator<Item = OpenTransaction> {
+        let invisible = self.committing.iter().filter(move |(lsn, _)| *lsn > visible);
+        invisible.map(|(_, open)| *open).chain(self.running())
+    }
+
+    fn has_commit_after(&self, visible: Lsn) -> bool {
+        self.committing.back().is_some_and(|(lsn, _)| *lsn > visible)
+    }
 }
 
 /// The counts of transactions that have ended.
@@ -179,6 +231,8 @@ impl TransactionCounts {
 pub struct Activity {
     /// The map is ordered, so that a stop ends the sessions in an order that a simulation can repeat.
     sessions: Mutex<BTreeMap<u32, Arc<SessionActivity>>>,
+    /// The sessions that have ended before their last commit was visible. This is locked after `sessions`.
+    departed: Mutex<Vec<Arc<SessionActivity>>>,
     last_process: AtomicU32,
     /// The transaction counts of sessions that have ended, by database.
     ended: Mutex<HashMap<u32, TransactionCounts>>,
@@ -244,10 +298,13 @@ impl Activity {
     }
 
     /// Unregisters a session. Its number may belong to a resumed session by now, which stays.
-    pub fn leave(&self, session: &Arc<SessionActivity>) {
+    pub fn leave(&self, session: &Arc<SessionActivity>, visible: Lsn) {
         let mut sessions = self.sessions.lock();
         if sessions.get(&session.process).is_some_and(|known| Arc::ptr_eq(known, session)) {
             sessions.remove(&session.process);
+            let mut departed = self.departed.lock();
+            departed.push(Arc::clone(session));
+            departed.retain(|session| session.now.lock().has_commit_after(visible));
             let counts = session.now.lock().transactions;
             self.ended.lock().entry(session.database_oid).or_default().add(counts);
         }
@@ -281,6 +338,14 @@ impl Activity {
         let mut sessions: Vec<_> = self.sessions.lock().values().cloned().collect();
         sessions.sort_by_key(|session| session.process);
         sessions
+    }
+
+    /// The sessions that system views show: the connected ones, and those that have left a commit after the `visible` LSN.
+    pub fn shown_sessions(&self, visible: Lsn) -> Vec<Arc<SessionActivity>> {
+        let sessions = self.sessions.lock();
+        let mut departed = self.departed.lock();
+        departed.retain(|session| session.now.lock().has_commit_after(visible));
+        sessions.values().chain(departed.iter()).cloned().collect()
     }
 
     /// A session by its process number.

@@ -197,11 +197,17 @@ impl SessionLocks for Compute {
 
     fn locks(&self, reader: Option<&Interrupt>) -> Vec<LockStatus> {
         let locks = self.engine.locks.status();
-        // The commits that a replica applies release no locks there.
-        if let Some(reader) = reader.filter(|_| !self.is_replica()) {
-            reader.dependencies.include_in_snapshots(self.engine.positions.applied());
+        if let Some(reader) = reader {
+            self.include_applied_commits(reader);
         }
         locks
+    }
+
+    fn include_applied_commits(&self, reader: &Interrupt) {
+        // The commits that a replica applies release no locks there, and change no counters.
+        if !self.is_replica() {
+            reader.dependencies.include_in_snapshots(self.engine.positions.applied());
+        }
     }
 
     fn awaited_locks(&self) -> Vec<AwaitedLock> {
@@ -213,9 +219,7 @@ impl SessionLocks for Compute {
     fn row_lockers(&self, tree: TreeId, key: &[u8], reader: &Interrupt) -> Result<Vec<RowLocker>> {
         let lockers = self.engine.locks.row_lockers(LockName::row(tree, key))?;
         // On a primary, a holder may be missing because it has committed.
-        if !self.is_replica() {
-            reader.dependencies.include_in_snapshots(self.engine.positions.applied());
-        }
+        self.include_applied_commits(reader);
         Ok(lockers)
     }
 }

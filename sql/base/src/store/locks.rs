@@ -69,6 +69,9 @@ pub trait SessionLocks {
     /// `reader` is the session whose client gets the list, if there is one. A lock may be missing because its holder has committed, so
     /// that session's later snapshots include all commits so far.
     fn locks(&self, reader: Option<&Interrupt>) -> Vec<LockStatus>;
+    /// Makes the later snapshots of a session include all commits so far. Call it after the session has read state that a commit
+    /// changes before it is visible.
+    fn include_applied_commits(&self, reader: &Interrupt);
     /// Returns the locks for which sessions wait. The time is linear in their holders and waiters. The waits for serializable
     /// writers, such as those for a safe snapshot, appear as one more lock.
     fn awaited_locks(&self) -> Vec<AwaitedLock>;

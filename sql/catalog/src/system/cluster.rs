@@ -290,10 +290,12 @@ fn pg_wait_events(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 fn pg_locks(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for lock in context.information().locks()? {
         let (class, object, sub) = lock.object.map_or((None, None, None), |(a, b, c)| (Some(a), Some(b), Some(c)));
+        let owner = format!("{}/{}", lock.pid, lock.ordinal);
+        let virtual_id = (lock.kind == "virtualxid").then(|| owner.clone());
         row!(rows,
             locktype: lock.kind, database: lock.database, relation: lock.relation, classid: class, objid: object,
-            objsubid: sub, virtualtransaction: format!("{}/0", lock.pid), pid: lock.pid, mode: lock.mode,
-            granted: lock.granted, fastpath: false);
+            objsubid: sub, virtualtransaction: owner, pid: lock.pid, mode: lock.mode,
+            granted: lock.granted, fastpath: false, transactionid: lock.transaction, virtualxid: virtual_id);
     }
     Ok(())
 }

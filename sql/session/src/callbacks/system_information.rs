@@ -140,13 +140,14 @@ impl SystemInformation for SessionContext {
     }
 
     fn activity(&self) -> Vec<Activity> {
-        let clients = self.server.activity.sessions();
+        let visible = self.server.store.visible_lsn();
+        let clients = self.server.activity.shown_sessions(visible);
         let workers = self.server.services.workers();
         let locks = self.server.store.locks(None);
         let sessions = clients.iter().map(|session| (session, None));
         sessions
             .chain(workers.iter().map(|worker| (&worker.activity, Some(worker.backend_type))))
-            .map(|(session, worker)| session.entry(worker, &locks))
+            .map(|(session, worker)| session.entry(worker, &locks, visible))
             .collect()
     }
 
@@ -163,11 +164,15 @@ impl SystemInformation for SessionContext {
     }
 
     fn relation_usage(&self, relation: u32) -> Counters {
-        self.usage().of_relation(relation)
+        let counters = self.usage().of_relation(relation);
+        self.server.store.include_applied_commits(&self.interrupt);
+        counters
     }
 
     fn database_usage(&self, database: u32) -> DatabaseUsage {
-        self.usage().of_database(database)
+        let usage = self.usage().of_database(database);
+        self.server.store.include_applied_commits(&self.interrupt);
+        usage
     }
 
     fn io_usage(&self) -> IoUsage {

@@ -206,6 +206,7 @@ impl Server {
                 query_started_us: now_us,
                 transaction_started_us: None,
                 transaction_number: None,
+                committing: Default::default(),
                 application_name: Arc::from(application_name),
                 transactions: TransactionCounts::default(),
                 sender: None,

@@ -36,9 +36,9 @@ pub struct Savepoint {
 impl SessionContext {
     /// Makes the state of a new transaction. It replaces that of a transaction which SET TRANSACTION has ended before its first statement.
     pub(crate) fn begin_transaction(&self, handle: Arc<dyn Transaction>) {
-        let now_us = (self.server.clock)();
+        // The clock is read under the mutex, so a reader that has missed the transaction has looked before its start.
+        let now_us = *self.activity.now.lock().transaction_started_us.insert((self.server.clock)());
         *self.transaction.lock() = Some(TransactionState::new(handle, now_us));
-        self.activity.now.lock().transaction_started_us = Some(now_us);
     }
 
     /// Lets the services add their writes to a transaction in which no statement of the user runs any more. `on_commit` does the
@@ -181,11 +181,7 @@ impl SessionContext {
         }
         self.server.usage.end_transaction(usage, &self.server.catalogs);
         self.report_kept_memory();
-        let mut now = self.activity.now.lock();
-        now.transaction_started_us = None;
-        now.transaction_number = None;
-        let counts = &mut now.transactions;
-        *(if committed { &mut counts.committed } else { &mut counts.rolled_back }) += 1;
+        self.activity.now.lock().end_transaction(commit, self.server.store.visible_lsn());
         changes
     }
 
@@ -381,7 +377,7 @@ impl SessionContext {
         listener.stop_listening_to_all();
         drop(self.activity.enter_state(alluvium_monitoring::activity::ActivityState::Idle, (self.server.clock)()));
         self.server.usage.leave(usage, &self.server.catalogs);
-        self.server.activity.leave(&self.activity);
+        self.server.activity.leave(&self.activity, self.server.store.visible_lsn());
         self.interrupt.budget.note(Event::SessionEnds);
     }
 }

@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Wait;
 use alluvium_base::store::{AdvisoryKey, LockTarget, WaitPolicy};
-use alluvium_monitoring::locks::lock_entry;
+use alluvium_monitoring::locks::all_entries;
 use alluvium_types::Datum;
 use alluvium_types::functions::SessionFunction as F;
 use alluvium_types::functions::system::information::LockEntry;
@@ -88,5 +88,5 @@ pub(crate) fn lock_entries(context: &SessionContext) -> Result<Vec<LockEntry>> {
     // The lock that stands for new tables has no OID, and no counterpart in PostgreSQL.
     let mut locks = context.server.store.locks(Some(&context.interrupt));
     locks.retain(|lock| !lock.granted || !matches!(lock.target, LockTarget::Table(key) if key as u32 == 0));
-    Ok(locks.iter().map(|lock| lock_entry(lock, &catalogs)).collect())
+    Ok(all_entries(&locks, &catalogs, &context.server.activity, context.server.store.visible_lsn()))
 }

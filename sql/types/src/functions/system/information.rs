@@ -220,12 +220,16 @@ pub struct Setting {
 #[derive(Clone, Debug, Default)]
 #[allow(missing_docs)]
 pub struct LockEntry {
-    /// `relation`, `tuple`, `object` or `advisory`.
+    /// `relation`, `tuple`, `object`, `advisory`, `transactionid` or `virtualxid`.
     pub kind: String,
     pub database: Option<Oid>,
     pub relation: Option<Oid>,
     /// `classid`, `objid` and `objsubid` of an object or an advisory lock.
     pub object: Option<(u32, u32, i16)>,
+    /// The ID that a lock of the kind `transactionid` stands for.
+    pub transaction: Option<u32>,
+    /// The position of the owning transaction among those of its session, or 0 outside a transaction.
+    pub ordinal: u64,
     pub pid: i32,
     /// `AccessShareLock` …
     pub mode: String,

@@ -6,6 +6,7 @@
 mod answers;
 mod given_up;
 mod snapshots;
+mod views;
 
 use std::sync::Arc;
 use std::time::Duration;
