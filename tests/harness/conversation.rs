@@ -64,7 +64,7 @@ impl<S: Read + Write> Conversation<S> {
         let mut reply = Reply::default();
         while let Some((kind, body)) = self.read() {
             match kind {
-                b'N' | b'S' => continue,
+                b'N' | b'S' if !last_kinds.contains(&kind) => continue,
                 b'D' => reply.rows.push(row(&body)),
                 b'C' => reply.tag = String::from_utf8_lossy(&body).replace('\0', ""),
                 b'E' => reply.error = Some(String::from_utf8_lossy(&body).replace('\0', "|")),

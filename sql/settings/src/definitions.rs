@@ -136,6 +136,12 @@ const OWN: &[Definition] = &[
          security-restricted operation.",
     )),
     user(
+        "alluvium.ddl_yield_timeout",
+        integer(1, MAX_INTEGER, Unit::Milliseconds),
+        "3000",
+        "Time for which DDL gives way to the users of a large table, before it waits in the lock queue.",
+    ),
+    user(
         "alluvium.distributed",
         Kind::Enum(&["off", "on", "force"]),
         "off",
@@ -448,6 +454,7 @@ const OWN: &[Definition] = &[
 /// is assumed to affect plans.
 const UNREAD_BY_PLANNING: &[&str] = &[
     "alluvium.ddl_max_pause",
+    "alluvium.ddl_yield_timeout",
     "alluvium.forward",
     "alluvium.forward_cost",
     "alluvium.online_ddl",

@@ -1,4 +1,4 @@
-//! A statement that waits holds up no other session, gives none a deadlock, and shows its progress.
+//! A statement that yields holds up no other session, gives none a deadlock, and shows its progress.
 
 use super::{ALL_ARE_LARGE, REWRITE, Scene, WRITE, connect, contents};
 use crate::harness::api::Api;
@@ -17,6 +17,42 @@ fn no_queue_forms_behind_a_statement_that_waits_for_a_reader() {
         scene.other.text(WRITE);
         assert_eq!(scene.release(), "", "{statement}");
     }
+}
+
+#[test]
+fn a_statement_stops_yielding_and_says_so_before_it_waits_in_the_queue() {
+    let mut scene = Scene::start(&[]);
+    scene.migrator.text("SET alluvium.ddl_yield_timeout = '20ms'");
+    // The second write leaves more rows than a yielding statement would apply under its lock.
+    let many_writes = "INSERT INTO t (id) SELECT generate_series(100, 1200)";
+    for (write, statement) in [(WRITE, ADD_COLUMN), (many_writes, REWRITE)] {
+        scene.hold(write, statement);
+        assert_eq!(scene.migrator.read_until(b"NZ").kinds, "N", "{statement}");
+        let newcomer = "LOCK t IN ACCESS SHARE MODE NOWAIT; SELECT";
+        wait_for("the queue", || scene.other.run(newcomer).state() == Some("55P03"));
+        assert_eq!(scene.release(), "", "{statement}");
+    }
+    scene.writer.text(&format!("BEGIN; {WRITE}"));
+    for setting in ["lock_timeout = '100ms'", "alluvium.online_ddl = require"] {
+        let reply = scene.migrator.run(&format!("SET LOCAL {setting}; ALTER TABLE t DROP extra"));
+        assert_eq!(reply.state(), Some("55P03"), "{setting}");
+    }
+    scene.assert_clean();
+}
+
+#[test]
+fn a_statement_in_the_queues_adopts_the_order_in_which_the_application_locks() {
+    let mut scene = Scene::start(&[]);
+    scene.migrator.text("SET alluvium.ddl_yield_timeout = '20ms'; SET deadlock_timeout = '20ms'");
+    scene.hold(WRITE, "ALTER TABLE t ADD FOREIGN KEY (parent) REFERENCES parent NOT VALID");
+    assert_eq!(scene.migrator.read_until(b"NZ").kinds, "N");
+    let writer_of_t = "LOCK t IN ROW EXCLUSIVE MODE NOWAIT; SELECT";
+    wait_for("the queue", || scene.other.run(writer_of_t).state() == Some("55P03"));
+    scene.writer.text("INSERT INTO parent VALUES (1000)");
+    wait_for("the queue", || scene.other.run(writer_of_t).state() == Some("55P03"));
+    scene.writer.text("COMMIT");
+    // A statement that had started again would have sent a second notice.
+    assert_eq!(scene.migrator.read_until(b"NZ").kinds, "CZ");
 }
 
 #[test]

@@ -40,6 +40,8 @@ impl Scene {
         let program = Program::start_with(directory.path(), options);
         let [mut migrator, writer, mut other] = [program.address; 3].map(connect);
         migrator.text(ALL_ARE_LARGE);
+        // The tests hold statements for as long as their checks take on a busy machine.
+        migrator.text("SET alluvium.ddl_yield_timeout = '10min'");
         other.text(&tables(20, false));
         // A queue behind a held statement would never move.
         other.text("SET lock_timeout = '20s'");

@@ -19,6 +19,7 @@ pub trait ObjectLocks {
     /// other request. Errors as for [`WaitPolicy::Block`].
     fn wait_for_lockers(&self, table: u64, mode: TableLockMode) -> Result<()>;
     /// Takes all of these table locks or none, in attempts that hold up other transactions only for a bounded time.
+    /// When the patience has run out, it waits in the queues of the locks instead.
     /// `lock_timeout` bounds the sum of the waits. If `step` returns false, another attempt begins.
     fn lock_yielding(
         &self,
@@ -30,13 +31,15 @@ pub trait ObjectLocks {
     fn table_locks(&self) -> Vec<(u64, TableLockMode)>;
 }
 
-/// The time for which one attempt of [`ObjectLocks::lock_yielding`] may hold up other transactions.
+/// The times for which [`ObjectLocks::lock_yielding`] may hold up other transactions, and gives way to them.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
     /// The time of the first attempts, in milliseconds.
     pub first_ms: u64,
     /// The bound for all attempts, in milliseconds.
     pub max_ms: u64,
+    /// The sum of the waits after which the request stops yielding, in milliseconds.
+    pub total_ms: u64,
 }
 
 /// The points of an attempt at which [`ObjectLocks::lock_yielding`] calls its caller.
@@ -46,7 +49,10 @@ pub enum LockStep {
     Waiting,
     /// The locks are about to be requested.
     Approaching,
-    /// All locks are held. They are given back unless the caller returns true.
+    /// The request is about to stop yielding, and to wait in the queues. Only an error of the caller prevents that.
+    Queueing,
+    /// All locks are held. They are given back unless the caller returns true. After `Queueing` they are kept in any case, and
+    /// `Approaching` and this step are repeated under them.
     Locked,
 }
 

@@ -1,6 +1,8 @@
-//! The table locks of DDL, taken so that no queue forms behind a waiting statement.
+//! The table locks of DDL, taken so that at first no queue forms behind a waiting statement.
 
-use alluvium_base::error::Result;
+use std::collections::BTreeSet;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockStep, Patience, TableLockMode, WaitPolicy};
 use alluvium_catalog::Oid;
 use alluvium_types::functions::system::progress::Phase;
@@ -44,10 +46,16 @@ impl DdlTransaction<'_> {
     }
 
     /// Takes all locks or none. No attempt holds up other sessions for longer than `alluvium.ddl_max_pause` before it
-    /// has the locks, and `lock_timeout` bounds the sum of the waits. This session loses any deadlock.
+    /// has the locks, and `lock_timeout` bounds the sum of the waits. After `alluvium.ddl_yield_timeout`, the statement waits in the
+    /// queues instead. This session loses any deadlock.
     pub fn lock_yielding(&self, locks: &[(Oid, TableLockMode)], switch: &mut dyn Switch) -> Result<()> {
+        let locks = &self.in_queueing_order(locks);
         let keys: Vec<_> = locks.iter().map(|(oid, mode)| (self.catalog.lock_key(*oid), *mode)).collect();
-        let patience = Patience { first_ms: PATIENCE_MS, max_ms: self.integer_setting("alluvium.ddl_max_pause")? };
+        let patience = Patience {
+            first_ms: PATIENCE_MS,
+            max_ms: self.integer_setting("alluvium.ddl_max_pause")?,
+            total_ms: self.integer_setting("alluvium.ddl_yield_timeout")?,
+        };
         let mut step = |step: LockStep| match step {
             LockStep::Waiting => {
                 self.report_phase(Phase::WaitingForWriters);
@@ -55,9 +63,37 @@ impl DdlTransaction<'_> {
                 Ok(true)
             }
             LockStep::Approaching => switch.approach().map(|()| true),
+            LockStep::Queueing => self.tell_of_queueing(locks, patience).map(|()| true),
             LockStep::Locked => switch.finish(),
         };
         self.losing_deadlocks(|| self.context.transaction.lock_yielding(&keys, patience, &mut step))
+    }
+
+    /// Sorts locks as queries take them: a table before the tables that it references, and a parent before its children.
+    pub(super) fn in_queueing_order(&self, locks: &[(Oid, TableLockMode)]) -> Vec<(Oid, TableLockMode)> {
+        let tables = locks.iter().filter_map(|(oid, _)| self.catalog.table(*oid));
+        let referenced: BTreeSet<Oid> = tables.flat_map(|table| &table.foreign_keys).map(|key| key.parent).collect();
+        let mut sorted = locks.to_vec();
+        sorted.sort_by_cached_key(|(oid, _)| (self.catalog.ancestors(*oid).len(), referenced.contains(oid)));
+        sorted
+    }
+
+    /// Tells the client that the statement stops yielding. Fails with 55P03 under the policy `require`.
+    fn tell_of_queueing(&self, locks: &[(Oid, TableLockMode)], patience: Patience) -> Result<()> {
+        // A concurrent build locks its new index, which is not in the catalog yet.
+        let table = locks.iter().find_map(|(oid, _)| self.catalog.table(*oid));
+        let object = table.map_or_else(|| "the new index".to_owned(), |table| format!("table \"{}\"", table.name));
+        let detail = format!("The statement has given way to other transactions for {} ms.", patience.total_ms);
+        if self.policy()? == Policy::Require {
+            let message = format!("could not lock {object} without blocking its other users");
+            return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message)
+                .with_detail(detail)
+                .with_hint("Raise alluvium.ddl_yield_timeout, or set alluvium.online_ddl to on."));
+        }
+        let message = format!("this statement now waits in the lock queue of {object}, and blocks its other users");
+        // The statement's other notices are sent at its end, which would be too late for this one.
+        self.context.eval.session.notice(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message).with_detail(detail));
+        Ok(())
     }
 
     /// Runs a statement that has no rehearsal, and that locks all its tables before it runs a user's code. If it would wait for one

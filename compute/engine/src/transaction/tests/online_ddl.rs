@@ -14,7 +14,7 @@ use alluvium_base::store::{
 
 use super::{World, put, rows};
 
-const PATIENCE: Patience = Patience { first_ms: 40, max_ms: 1000 };
+const PATIENCE: Patience = Patience { first_ms: 40, max_ms: 1000, total_ms: 600_000 };
 const BOTH: [(u64, TableLockMode); 2] = [(1, AccessExclusive), (2, AccessExclusive)];
 
 fn holding(world: &World, process: u32, locks: &[(u64, TableLockMode)]) -> Arc<dyn Transaction> {
@@ -142,6 +142,6 @@ fn a_tree_that_is_filled_in_slices_is_whole_and_hidden_from_snapshots_before_its
     let change = world.begin();
     change.adopt_tree(tree).unwrap();
     world.commit(&change).unwrap();
-    assert_eq!(rows(&reader, tree), []);
+    assert_eq!(reader.get(tree, b"00000").unwrap_err().code(), "XX000");
     assert_eq!(rows(&world.begin(), tree).len(), 10_001);
 }

@@ -242,6 +242,8 @@ impl DdlTransaction<'_> {
             }
             let exclusive = TableLockMode::AccessExclusive;
             self.context.transaction.wait_for_lockers(self.catalog.lock_key(parent.oid), exclusive)?;
+            // The partition is still attached. A single long transaction on it must not make the parent's queries queue.
+            self.context.transaction.wait_for_lockers(self.catalog.lock_key(child.oid), exclusive)?;
             self.lock_yielding(&[(child.oid, exclusive)], &mut ())?;
         }
         self.lock_descendants(child.oid, TableLockMode::AccessExclusive)?;
