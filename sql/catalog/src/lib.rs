@@ -10,8 +10,8 @@
 //! - After DDL, only the catalog rows that it wrote are read again, and catalogs share the rest
 //!   (`sql/catalog/src/manager.rs`).
 //! - Catalog rows are read only when durable, so no session plans with objects that a lost log tail could take back.
-//! - No plan relies on an index, key or NOT NULL that is newer than its snapshot. REPEATABLE READ plans such a
-//!   statement again without them, or over the table's old trees; where neither can answer, it gets 40001.
+//! - No plan relies on an index, key or NOT NULL that is newer than its snapshot. REPEATABLE READ and STABLE routines plan such a
+//!   statement again without them, or over the table's old trees. The store refuses a plan that has missed this step.
 //!   `sql/catalog/src/snapshot/older_snapshot.rs` has the rule for each kind of DDL.
 //! - Stored definitions (queries of views, defaults, checks, generated columns, index expressions) are bound when they
 //!   are created, and kept as SQL text with identities and typed constants (`sql/catalog/src/stored/`). Loading one

@@ -81,6 +81,10 @@ pub struct CatalogChanges {
     pinned: Option<PinnedCatalog>,
     past: Option<Arc<PastCatalog>>,
     pub(super) snapshot_tables: SnapshotTables,
+    /// The trees into which the transaction has carried the rows of a table.
+    pub(super) rebuilt_trees: Vec<TreeId>,
+    /// On a replica, the catalog at the snapshot of the last statement whose routines have met newer DDL.
+    pub(super) caller_catalog: Option<(Lsn, PinnedCatalog)>,
     /// The session's temporary objects, which [`CatalogChanges::end`] passes to the next transaction.
     pub(super) temporary: Option<Box<TemporaryCatalog>>,
 }
@@ -155,6 +159,11 @@ impl CatalogChanges {
             *largest = charge.clone();
         }
         self.rows.push((key, Some(value)));
+    }
+
+    /// Records that a new tree holds the former rows of its table, so that it is not empty for the transaction's earlier statements.
+    pub fn note_rebuilt(&mut self, tree: TreeId) {
+        self.rebuilt_trees.push(tree);
     }
 
     /// Records a catalog row that was deleted.

@@ -252,6 +252,14 @@ impl<'a> DdlTransaction<'a> {
         self.announce_table(&table)?;
         self.prepare_inheritance(&mut table)?;
         self.prepare_storage(&mut table)?;
+        self.transfer_conflicts(&table);
+        if self
+            .catalog
+            .table(table.oid)
+            .is_some_and(|old| old.tree != table.tree && old.truncations == table.truncations)
+        {
+            self.context.changes.lock().note_rebuilt(table.tree);
+        }
         if table.columns.iter().any(|column| column.is_virtual) {
             self.tables_with_virtual_columns.push(table.oid);
         }

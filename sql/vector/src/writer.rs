@@ -29,6 +29,10 @@ impl VectorIndex {
     /// Returns the number and centre of the newest anchor in the snapshot. An anchor is the centre against which
     /// pending entries are quantized. Anchors are never deleted, so later snapshots have it too.
     fn newest_anchor(&self, statement: &Statement) -> Result<(u32, Vec<f32>)> {
+        // A writer also maintains an index that is younger than its snapshot. The origin is an anchor of every index.
+        if statement.predates(self.tree)? {
+            return Ok((0, self.anchor(statement, 0)?));
+        }
         let mut anchors = statement.scan(self.tree, keys::Kind::Anchor.range(), Direction::Backward)?;
         if !anchors.advance()? {
             return Ok((0, self.anchor(statement, 0)?));

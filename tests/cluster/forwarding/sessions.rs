@@ -115,6 +115,23 @@ async fn roles_settings_and_parameters_reach_the_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_routine_does_not_lose_the_rows_that_it_has_read_on_the_replica() {
+    let bed = Bed::start().await;
+    let other = bed.program.connect().await;
+    bed.define("RETURN (SELECT count(*) FROM t)").await;
+    for (level, expected) in [("READ COMMITTED", "3"), ("REPEATABLE READ", "40001")] {
+        bed.run(&format!("BEGIN ISOLATION LEVEL {level}")).await;
+        run(&other, "BEGIN; TRUNCATE t; INSERT INTO t VALUES (1)").await;
+        let commit = async {
+            until(&other, "SELECT count(*) FROM pg_locks WHERE NOT granted", |waits| waits == "1").await;
+            run(&other, "COMMIT").await;
+        };
+        assert_eq!(tokio::join!(answer(&bed.client, "SELECT f()"), commit).0, expected);
+        bed.run("ROLLBACK").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_query_reads_the_snapshot_of_its_transaction() {
     const COUNT: &str = "SELECT count(*) FROM t";
     let mut bed = Bed::start().await;

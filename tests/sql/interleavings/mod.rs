@@ -228,6 +228,12 @@ async fn a_snapshot_keeps_its_rows_beside_ddl() {
 }
 
 #[tokio::test]
+async fn a_stable_routine_keeps_its_rows_beside_ddl() {
+    run("stable_routines").await.0.stop();
+    run("stable_routines_on_replicas").await.0.stop();
+}
+
+#[tokio::test]
 async fn a_replica_answers_as_a_hot_standby_and_can_be_dumped() {
     let (program, directory) = run("replicas").await;
     let replica = program.address_of("reads");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_pageserver::client::PageError;
 use alluvium_storage::btree::{self, PageReader, TreeError};
 use alluvium_storage::{Lsn, TreeId};
@@ -16,6 +16,12 @@ pub(crate) fn get<R: PageReader>(reader: &R, tree: TreeId, key: &[u8]) -> Result
         btree::Value::Assembled(bytes) => Bytes::from(bytes),
         in_page => Bytes::copy_from_slice(&in_page),
     }))
+}
+
+/// Converts the outcome of a read. Fails with XX000 if the tree did not exist at `at`, which must not pass for an empty tree.
+pub(crate) fn required<T>(cache: &Arc<PageCache>, tree: TreeId, at: Lsn, outcome: Result<T, CacheError>) -> Result<T> {
+    existing(cache, tree, at, outcome)?
+        .ok_or_else(|| SqlError::internal(format!("B-tree {tree} does not exist at {at}")))
 }
 
 /// Converts the outcome of a read to `None` if it failed because the tree did not exist at `at`.

@@ -269,6 +269,19 @@ impl Conflicts {
         }
     }
 
+    /// Lets the accesses to `old` count for all keys of `new`. The running transactions with such accesses are the one that changes
+    /// the table, and those that have given up its lock by a rollback to a savepoint.
+    pub(super) fn transfer(&mut self, old: TreeId, new: TreeId) {
+        let limit_bytes = self.footprint_limit_bytes();
+        for target in [Target::Rows, Target::Existence] {
+            self.history.transfer(target(old), target(new));
+            let footprints = self.members.values_mut().flat_map(|member| [&mut member.reads, &mut member.writes]);
+            for footprint in footprints.filter(|footprint| footprint.overlaps(target(old), Span::ALL)) {
+                footprint.add(target(new), Span::ALL, limit_bytes);
+            }
+        }
+    }
+
     /// Notes that a transaction of any level has dropped a tree.
     pub(super) fn drop_tree(&mut self, tree: TreeId) {
         self.history.widen_reads(Target::Rows(tree));

@@ -159,8 +159,29 @@ impl History {
         }
     }
 
-    /// Treats the readers of a dropped tree as having read everything. If the tree was an index, writers of its table
-    /// would otherwise miss conflicts with those readers.
+    /// Lets the accesses to `old` count for all keys of `new`. If `new` has writes on record, it has held the rows all along, and
+    /// so knows their writers already.
+    pub(super) fn transfer(&mut self, old: Target, new: Target) {
+        let Some(known) = self.trees.get(&old) else { return };
+        let position = known.summary.read;
+        let writes = known.summary.writes.0.clone();
+        let tree = self.tree(new);
+        let before = tree.reads.bytes();
+        if position > Lsn::ZERO {
+            tree.summary.read = tree.summary.read.max(position);
+            tree.reads.raise(Span::ALL, position);
+        }
+        let mut after = tree.reads.bytes();
+        if tree.summary.writes.0.is_empty() {
+            for commit in writes {
+                after += tree.summary.writes.push(commit) + tree.whole_writes.push(commit);
+            }
+        }
+        self.bytes = self.bytes + after - before;
+    }
+
+    /// Treats the readers of a dropped tree as having read everything. Another table, such as a new partition, may get the rows
+    /// that they have looked for.
     pub(super) fn widen_reads(&mut self, target: Target) {
         if let Some(tree) = self.trees.get(&target) {
             self.read_all = self.read_all.max(tree.summary.read);

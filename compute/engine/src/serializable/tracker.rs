@@ -1,6 +1,6 @@
 //! [`Tracker`]: the state that the serializable transactions of a primary share.
 //!
-//! Its mutex is taken after a transaction's and after the sequencer's. Transactions at lower levels take it only to drop a tree.
+//! Its mutex is taken after a transaction's and after the sequencer's. Transactions at lower levels take it only for DDL.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -86,6 +86,11 @@ impl Tracker {
         for tree in removed {
             self.state.lock().conflicts.drop_tree(*tree);
         }
+    }
+
+    /// Lets the accesses to `old` count for all keys of `new`.
+    pub(crate) fn transfer(&self, old: TreeId, new: TreeId) {
+        self.state.lock().conflicts.transfer(old, new);
     }
 
     /// The newest snapshot that is known to be safe. It may not be durable yet.

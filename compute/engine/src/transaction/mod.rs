@@ -21,5 +21,6 @@ mod state;
 mod statements;
 #[cfg(test)]
 mod tests;
+mod tree_ages;
 
 pub(crate) use handle::EngineTransaction;

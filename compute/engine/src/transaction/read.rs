@@ -12,19 +12,19 @@ use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use foldhash::quality::FixedState;
 
-use crate::cache::tree_reads::{existing, get};
+use crate::cache::tree_reads::{existing, get, required};
 use crate::cache::{CacheError, GuardedReader, PageCache, SnapshotReader, reclamation};
 use crate::engine::Engine;
 
-/// The value of a key at an LSN. A tree that did not exist then is empty.
+/// The value of a key at an LSN. The tree must exist then.
 pub(crate) fn get_at(cache: &Arc<PageCache>, tree: TreeId, key: &[u8], at: Lsn) -> Result<Option<Bytes>> {
     let guarded = GuardedReader::new(cache, at);
     match get(&guarded, tree, key) {
         Err(CacheError::Missing { .. }) => {}
-        outcome => return existing(cache, tree, at, outcome).map(Option::flatten),
+        outcome => return required(cache, tree, at, outcome),
     }
     let outcome = get(&SnapshotReader::new(cache.clone(), at), tree, key);
-    existing(cache, tree, at, outcome).map(Option::flatten)
+    required(cache, tree, at, outcome)
 }
 
 /// Calls `found` with the position and the value of each key, until it returns false or a page is not in memory. Keys whose values
@@ -72,7 +72,7 @@ pub(super) fn leaves(engine: &Engine, tree: TreeId, at: Lsn) -> Result<Vec<Leaf>
         let last_change = engine.earlier_changes.refine(page, cache.last_change(page));
         leaves.push(Leaf { page, lower: lower.into(), last_change });
     });
-    Ok(existing(cache, tree, at, outcome)?.map_or_else(Vec::new, |()| leaves))
+    required(cache, tree, at, outcome).map(|()| leaves)
 }
 
 /// Selects about `share` (0 to 1) of a tree's leaves, reading only inner pages. Implements

@@ -11,6 +11,7 @@ use super::change_queue::ChangeQueue;
 use super::locks::Locks;
 use super::own_trees::{OwnTree, Trees, TreesMark};
 use super::statements::OpenStatements;
+use super::tree_ages::TreeAges;
 use crate::log::group_commit::LastWrite;
 use crate::private::moved_rows::Moves;
 use crate::private::overlay::Overlay;
@@ -33,6 +34,7 @@ pub(super) struct State {
     pub(super) overlay: Overlay,
     pub(super) locks: Locks,
     pub(super) trees: Trees,
+    pub(super) ages: TreeAges,
     /// The changes to temporary trees, once such a tree has been used.
     pub(super) temporary: Option<Box<TemporaryChanges>>,
     pub(super) moves: Moves,
@@ -91,6 +93,13 @@ impl Shared {
 }
 
 impl State {
+    /// Records that the running statement has made a tree the transaction's own. Earlier statements cannot read the tree.
+    pub(super) fn note_new_tree(&mut self, tree: TreeId) {
+        if let Some(writer) = self.statements.writer() {
+            self.ages.note_creator(tree, writer.id);
+        }
+    }
+
     /// Whether the transaction has written rows or changed the set of trees.
     pub(super) fn has_writes(&self) -> bool {
         let Trees { created, dropped, adopted, retired } = &self.trees;

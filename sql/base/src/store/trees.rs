@@ -27,6 +27,12 @@ pub trait TreeLifecycle {
     fn adopt_tree(&self, tree: TreeId) -> Result<()>;
     /// Drops a tree at commit; its pages are given back afterwards, in the background.
     fn drop_tree(&self, tree: TreeId) -> Result<()>;
+    /// Announces that the rows which were found by the keys of `old` are now found by other keys, in `new`. The trees may be the
+    /// same. Each serializable access to `old` so far then counts for all of `new`. A rollback does not undo this.
+    fn transfer_conflicts(&self, old: TreeId, new: TreeId);
+    /// Makes a serializable transaction a reader of a whole tree, because it reads a former tree of the same table. Fails with
+    /// 40001 if the transaction can then no longer commit.
+    fn record_whole_read(&self, tree: TreeId) -> Result<()>;
     /// Whether no concurrent transaction can see the tree: this one created it, or it is temporary.
     fn is_own_tree(&self, tree: TreeId) -> bool;
     /// Whether this transaction has written to a tree.

@@ -1,30 +1,38 @@
 //! Table descriptors adapted to a snapshot that is older than their definition.
 //!
-//! Statements are planned with the newest catalog, but REPEATABLE READ reads at one LSN, and a tree that was built later holds
-//! nothing there. So a table's descriptor is compared with the one at the snapshot, and if necessary the statement is planned again
-//! with an adapted one. Such a plan is never cached.
+//! Statements are planned with the newest catalog, but two kinds of [`Reader`] have an older snapshot: a REPEATABLE READ transaction,
+//! and a STABLE routine, which reads through the statement that has called it. The store refuses them a tree that was built later.
+//! So a table's descriptor is compared with the one at the snapshot, and if necessary the statement is planned again with an
+//! adapted one. Such a plan is never shared.
 //!
 //! | since the snapshot | reads | writes and row locks |
 //! |---|---|---|
 //! | new index, new NOT NULL | do not rely on it | maintain it |
-//! | CREATE TABLE, TRUNCATE | find no rows, as in PostgreSQL | go ahead |
+//! | CREATE TABLE, TRUNCATE | find no rows, as in PostgreSQL, but see [`Caller::sees_reloads`] | go ahead |
 //! | ATTACH PARTITION, a new partition | do not prune | go ahead |
-//! | DETACH PARTITION, NO INHERIT: for the former ancestors | 40001 | 40001 |
+//! | DETACH PARTITION, NO INHERIT: for the former ancestors | 40001; under READ COMMITTED, without that table | 40001 |
 //! | the same rows in new trees: another primary key | use the old trees | 40001 |
-//! | rows computed anew: ALTER TYPE, a volatile default, REFRESH | 40001 | 40001 |
+//! | rows computed anew: ALTER TYPE, a volatile default | 40001; under READ COMMITTED, the new rows | 40001 |
+//! | a materialized view is created or refreshed | the new rows, as in PostgreSQL | |
 //! | new trees, and the OID counter has wrapped | 40001 | 40001 |
 //!
 //! The transaction's own DDL works on the newest rows. Its indexes and keys are treated alike if those differ from the
 //! snapshot's. Rows that it has computed anew are its own writes.
+//!
+//! On a replica, no lock keeps a table from being changed between two calls of a routine. The routine is therefore planned with
+//! the [whole catalog](CatalogManager::catalog_of_caller) of its snapshot.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{self, Direction, KeyRange, Store, Transaction, snapshot_reader};
-use alluvium_storage::Lsn;
+use alluvium_base::store::{
+    self, Direction, JoinedSnapshot, KeyRange, Store, Transaction, YoungerRows, snapshot_reader,
+};
+use alluvium_storage::{Lsn, TreeId};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
+use super::pinned::PinnedCatalog;
 use crate::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
 use crate::persistence::oid_cycle::OidCycle;
 use crate::{Catalog, CatalogChanges, CatalogManager, Index, Oid, Table};
@@ -40,8 +48,8 @@ pub(crate) enum Visibility {
     /// The table is read with this descriptor, which has the same row tree as the current one.
     Restricted(Arc<Table>),
     /// The table is read with this descriptor, which has the current row tree. That tree is newer than the snapshot,
-    /// and shows only the transaction's own rows.
-    Empty(Arc<Table>),
+    /// and its rows have been declared to the store.
+    Younger(Arc<Table>),
     /// The table is read with this descriptor, whose trees have been dropped since the snapshot.
     OldTrees(Arc<Table>),
     /// The table cannot be read, because it has been rewritten.
@@ -53,13 +61,32 @@ pub(crate) enum Visibility {
 /// A catalog in which the tables of one statement are adapted to its snapshot.
 pub struct AdaptedCatalog {
     /// The catalog to plan with.
-    pub catalog: Catalog,
+    pub catalog: Arc<Catalog>,
     /// Whether all row trees exist both now and at the snapshot, as columnar copies require.
     pub allows_columnar: bool,
 }
 
+/// The statement through which a plan will read.
+#[derive(Clone, Copy)]
+pub enum Reader<'a> {
+    /// A statement of this transaction that begins after the plan's tables have been locked.
+    NewStatement(&'a dyn Transaction),
+    /// A statement that began earlier.
+    Caller(Caller<'a>, JoinedSnapshot),
+}
+
+/// The statement that has called a STABLE or IMMUTABLE routine.
+#[derive(Clone, Copy)]
+pub struct Caller<'a> {
+    /// The statement, through which the routine reads.
+    pub statement: &'a store::Statement,
+    /// Whether the routine must not find a table empty that was truncated or created, and filled, after the snapshot. This holds
+    /// for the SQL functions that PostgreSQL tries to inline, because it then locks their tables before it takes the snapshot.
+    pub sees_reloads: bool,
+}
+
 impl CatalogManager {
-    /// Returns the catalog with which to replan a statement, or `None` if its plan is valid for the transaction's
+    /// Returns the catalog with which to replan a statement, or `None` if its plan is valid for the reader's
     /// snapshot. Fails with 40001 if no plan can be valid. The statement's `tables` must be locked. `locks_rows_of`
     /// reports whether the statement writes or locks rows of a table.
     pub fn adapt_to_snapshot(
@@ -67,28 +94,47 @@ impl CatalogManager {
         catalog: &Catalog,
         tables: impl Iterator<Item = Oid>,
         locks_rows_of: impl Fn(Oid) -> bool,
-        transaction: &dyn Transaction,
+        reader: Reader<'_>,
         changes: &Mutex<CatalogChanges>,
     ) -> Result<Option<AdaptedCatalog>> {
-        let Some(snapshot) = transaction.transaction_snapshot()? else { return Ok(None) };
         let store = &**self.store();
-        // On a replica, and in the past, the whole catalog is that of the snapshot.
-        if store.is_standby() || catalog.is_past() || store.catalog_version() <= snapshot.0 && changes.lock().is_empty()
-        {
-            return Ok(None);
-        }
-        let committed = catalog.committed.as_deref().unwrap_or(catalog);
-        let comparison = Comparison { store, transaction, snapshot, committed };
+        let (transaction, caller, snapshot) = match reader {
+            Reader::Caller(caller, snapshot) => {
+                (&**caller.statement.transaction(), Some(caller.statement), snapshot.lsn)
+            }
+            Reader::NewStatement(transaction) => match transaction.transaction_snapshot()? {
+                Some(snapshot) if store.schema_version() > snapshot.0 || !changes.lock().is_empty() => {
+                    (transaction, None, snapshot)
+                }
+                // The snapshot is at least as new as the catalog, or is yet to be taken.
+                _ => return Ok(None),
+            },
+        };
+        let is_repeatable = transaction.transaction_snapshot()? == Some(snapshot);
+        let comparison = Comparison {
+            store,
+            transaction,
+            caller,
+            snapshot,
+            is_repeatable,
+            sees_reloads: !is_repeatable && matches!(reader, Reader::Caller(caller, _) if caller.sees_reloads),
+            is_pinned: catalog.is_past() || store.is_standby() && is_repeatable,
+            committed: catalog.committed.as_deref().unwrap_or(catalog),
+        };
+        // The other relations of a plan, such as views, have no trees.
+        let tables = tables.flat_map(|oid| catalog.table(oid).into_iter().chain(catalog.descendants(oid)));
         let mut adapted = None;
-        for table in tables.flat_map(|oid| catalog.table(oid).into_iter().chain(catalog.descendants(oid))) {
-            let (readable, allows_columnar) = match comparison.cached(table, changes)? {
+        for table in tables {
+            let (readable, allows_columnar) = match comparison.visibility(table, changes)? {
                 Visibility::Current => continue,
                 Visibility::Restricted(readable) => (readable, true),
-                Visibility::Empty(readable) => (readable, false),
-                // A referential action may have written to the new trees.
+                Visibility::Younger(readable) => (readable, false),
+                // A referential action may have written to the new trees. A caller that predates them does not see such writes.
                 Visibility::OldTrees(readable)
-                    if !locks_rows_of(table.oid) && !transaction.has_written_to(table.tree) =>
+                    if !locks_rows_of(table.oid) && (!is_repeatable || !transaction.has_written_to(table.tree)) =>
                 {
+                    // Later writers use the new tree, and must find this reader there.
+                    transaction.record_whole_read(table.tree)?;
                     (readable, false)
                 }
                 Visibility::Detached => {
@@ -98,11 +144,34 @@ impl CatalogManager {
                     return Err(conflict(&format!("Table \"{}\" was rewritten", table.name)));
                 }
             };
-            let adapted = adapted.get_or_insert_with(|| AdaptedCatalog { catalog: catalog.clone(), allows_columnar });
+            let adapted =
+                adapted.get_or_insert_with(|| AdaptedCatalog { catalog: Arc::new(catalog.clone()), allows_columnar });
             adapted.allows_columnar &= allows_columnar;
-            adapted.catalog.insert(Object::Table(Table::clone(&readable)));
+            Arc::make_mut(&mut adapted.catalog).insert(Object::Table(Table::clone(&readable)));
         }
         Ok(adapted)
+    }
+
+    /// Returns the definitions at the snapshot of a statement on a replica, with the rights and temporary objects of `newest`.
+    pub fn catalog_of_caller(
+        &self,
+        newest: &Catalog,
+        caller: &store::Statement,
+        changes: &Mutex<CatalogChanges>,
+    ) -> Result<Arc<Catalog>> {
+        let snapshot = caller.snapshot_lsn()?;
+        let known = changes.lock().caller_catalog.take();
+        let mut pinned = match known {
+            Some((at, pinned)) if at == snapshot => pinned,
+            _ => PinnedCatalog::new(Catalog::load(caller, &**self.store(), newest.database_oid())?),
+        };
+        let permanent = pinned.with_rights_of(newest)?;
+        let mut changes = changes.lock();
+        changes.caller_catalog = Some((snapshot, pinned));
+        match &mut changes.temporary {
+            Some(temporary) => temporary.merged_aside(permanent),
+            None => Ok(permanent),
+        }
     }
 
     /// Fails with 40001 if commits have changed a materialized view since the snapshot of a REPEATABLE READ
@@ -113,6 +182,10 @@ impl CatalogManager {
         let store = &**self.store();
         let past = snapshot_reader(store, snapshot)?;
         let present = snapshot_reader(store, store.durable_lsn())?;
+        let refreshed = || conflict(&format!("Materialized view \"{}\" was refreshed", view.name));
+        if past.predates(view.tree)? {
+            return Err(refreshed());
+        }
         let mut then = past.scan(view.tree, KeyRange::ALL, Direction::Forward)?;
         let mut now = present.scan(view.tree, KeyRange::ALL, Direction::Forward)?;
         loop {
@@ -120,7 +193,7 @@ impl CatalogManager {
             match (then.advance()?, now.advance()?) {
                 (false, false) => return Ok(()),
                 (true, true) if then.key() == now.key() && then.value() == now.value() => {}
-                _ => return Err(conflict(&format!("Materialized view \"{}\" was refreshed", view.name))),
+                _ => return Err(refreshed()),
             }
         }
     }
@@ -134,58 +207,168 @@ impl Table {
     }
 }
 
-/// Compares tables with their state at a transaction's snapshot.
+impl Catalog {
+    /// Returns whether a table and its descendants were the same in an earlier catalog, and no DDL has replaced their rows since.
+    pub fn has_same_rows_as(&self, then: &Catalog, table: Oid) -> bool {
+        let outline = |catalog: &Catalog| -> Vec<_> {
+            let members = catalog.table(table).into_iter().chain(catalog.descendants(table));
+            members
+                .map(|member| (member.oid, member.schema, member.name.clone(), member.truncations, member.rewrites))
+                .collect()
+        };
+        outline(self) == outline(then)
+    }
+}
+
+/// Compares tables with their state at a reader's snapshot.
 struct Comparison<'a> {
     store: &'a dyn Store,
     transaction: &'a dyn Transaction,
+    caller: Option<&'a store::Statement>,
     snapshot: Lsn,
+    /// Whether the snapshot is that of a REPEATABLE READ transaction.
+    is_repeatable: bool,
+    sees_reloads: bool,
+    /// Whether the whole catalog is that of the snapshot, apart from temporary objects.
+    is_pinned: bool,
     /// The newest catalog without the changes of the transaction.
     committed: &'a Catalog,
 }
 
 impl Comparison<'_> {
+    fn visibility(&self, table: &Arc<Table>, changes: &Mutex<CatalogChanges>) -> Result<Visibility> {
+        let visibility = match self.caller {
+            _ if self.is_pinned || table.tree.is_temporary() => Visibility::Current,
+            // The caller's view of the catalog includes exactly the transaction's DDL that came before it.
+            Some(caller) if !self.is_repeatable => return self.compare(table, caller),
+            _ => self.cached(table, changes)?,
+        };
+        match self.caller {
+            Some(caller) => self.without_later_trees(table, visibility, caller, changes),
+            None => Ok(visibility),
+        }
+    }
+
+    /// Keeps a caller away from the trees that later statements of its transaction have created, as they can beside a cursor.
+    fn without_later_trees(
+        &self,
+        now: &Arc<Table>,
+        visibility: Visibility,
+        caller: &store::Statement,
+        changes: &Mutex<CatalogChanges>,
+    ) -> Result<Visibility> {
+        let readable = match &visibility {
+            Visibility::Current => now,
+            Visibility::Restricted(readable) => readable,
+            // These use no tree that the transaction has created.
+            Visibility::Younger(_) | Visibility::OldTrees(_) | Visibility::Rewritten | Visibility::Detached => {
+                return Ok(visibility);
+            }
+        };
+        if caller.predates(now.tree)? {
+            if now.materialized.is_none() && !changes.lock().rebuilt_trees.contains(&now.tree) {
+                return self.empty(now);
+            }
+            let message =
+                format!("table \"{}\" was rebuilt while a query of this session that reads it was active", now.name);
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
+        }
+        let mut restricted = None;
+        for (position, index) in readable.indexes.iter().enumerate() {
+            if caller.predates(index.tree())? {
+                let table = restricted
+                    .get_or_insert_with(|| Table { adapted_from: Some(now.clone()), ..Table::clone(readable) });
+                Arc::make_mut(&mut table.indexes[position]).valid = false;
+            }
+        }
+        Ok(restricted.map_or(visibility, |table| Visibility::Restricted(Arc::new(table))))
+    }
+
     fn cached(&self, table: &Arc<Table>, changes: &Mutex<CatalogChanges>) -> Result<Visibility> {
         if let Some((compared, visibility)) = changes.lock().snapshot_tables.get(&table.oid)
             && Arc::ptr_eq(compared, table)
         {
             return Ok(visibility.clone());
         }
-        let visibility = self.compare(table)?;
+        let visibility = self.compare(table, &*snapshot_reader(self.store, self.snapshot)?)?;
         changes.lock().snapshot_tables.insert(table.oid, (table.clone(), visibility.clone()));
         Ok(visibility)
     }
 
-    fn compare(&self, now: &Arc<Table>) -> Result<Visibility> {
-        if now.tree.is_temporary() {
-            return Ok(Visibility::Current);
+    /// Returns whether the transaction has created a tree that `compare` cannot find in the descriptor at the snapshot, and
+    /// that the reader may nevertheless see.
+    fn is_own(&self, tree: TreeId) -> bool {
+        self.is_repeatable && self.transaction.is_own_tree(tree)
+    }
+
+    /// Returns whether the tree of a table's rows is that of the committed catalog.
+    fn is_committed(&self, now: &Table) -> bool {
+        self.committed.table(now.oid).is_some_and(|committed| committed.tree == now.tree)
+    }
+
+    /// Declares that a table has no committed rows at the snapshot.
+    fn empty(&self, now: &Arc<Table>) -> Result<Visibility> {
+        // Another routine of the statement may have seen the table's later rows already.
+        if self.transaction.declare_younger(self.snapshot, now.tree, YoungerRows::None) != YoungerRows::None {
+            return self.recomputed(now);
         }
-        let is_own = |tree| self.transaction.is_own_tree(tree);
-        let past = snapshot_reader(self.store, self.snapshot)?;
+        for tree in now.trees() {
+            self.transaction.declare_younger(self.snapshot, tree, YoungerRows::None);
+        }
         // An index that the transaction has built has entries for rows that it does not see.
-        let empty = || Visibility::Empty(Arc::new(with_indexes(now, |index| !is_own(index.tree()))));
-        let then = match self.descriptor(now.oid, &past)? {
+        Ok(Visibility::Younger(Arc::new(with_indexes(now, |index| !self.transaction.is_own_tree(index.tree())))))
+    }
+
+    /// Declares that a table whose rows were computed after the snapshot is read as of the catalog's commit.
+    fn recomputed(&self, now: &Arc<Table>) -> Result<Visibility> {
+        // No committed state has the rows that the transaction itself has computed after the caller began.
+        if !self.is_committed(now) {
+            return Ok(Visibility::Rewritten);
+        }
+        let proposed = YoungerRows::AsOf(Lsn(self.committed.version()));
+        let rows = self.transaction.declare_younger(self.snapshot, now.tree, proposed);
+        let YoungerRows::AsOf(at) = rows else { return Ok(Visibility::Rewritten) };
+        // An earlier read may have chosen an earlier LSN, at which the table had fewer indexes.
+        let then = self.descriptor(now.oid, &*snapshot_reader(self.store, at)?)?;
+        let then = then.ok_or_else(|| SqlError::internal("a table is missing at the version of its catalog"))?;
+        for tree in then.trees() {
+            self.transaction.declare_younger(self.snapshot, tree, rows);
+        }
+        let mut table = with_indexes(now, |index| has_valid_index(&then, index));
+        relax_not_null(&mut table, &then);
+        Ok(Visibility::Younger(Arc::new(table)))
+    }
+
+    /// Compares a table with its descriptor as `past` sees it.
+    fn compare(&self, now: &Arc<Table>, past: &store::Statement) -> Result<Visibility> {
+        let is_own = |tree| self.is_own(tree);
+        let then = match self.descriptor(now.oid, past)? {
             Some(then) if then.truncations == now.truncations => then,
             _ if is_own(now.tree) => return Ok(Visibility::Current),
-            _ => return Ok(empty()),
+            _ if now.materialized.is_some() => return self.recomputed(now),
+            _ if self.sees_reloads && self.is_committed(now) => return self.recomputed(now),
+            _ => return self.empty(now),
         };
         // The OID may have belonged to another table, whose rows this one's rights must not open.
-        if then.tree != now.tree && self.has_counter_wrapped(&past)? {
+        if then.tree != now.tree && self.has_counter_wrapped(past)? {
             return Ok(if is_own(now.tree) { Visibility::Current } else { Visibility::Rewritten });
         }
         // The transaction's own DETACH is no conflict.
         let committed = self.committed.table(now.oid).map_or(0, |table| table.inheritance.detachments);
-        if then.inheritance.detachments < committed {
+        if self.is_repeatable && then.inheritance.detachments < committed {
             return Ok(Visibility::Detached);
         }
         if then.rewrites != now.rewrites {
-            return Ok(if is_own(now.tree) { Visibility::Current } else { Visibility::Rewritten });
+            if is_own(now.tree) {
+                return Ok(Visibility::Current);
+            }
+            // PostgreSQL finds a rewritten table empty here. That answer could make the caller delete rows or pass a policy.
+            let may_read_later_rows = now.materialized.is_some() || !self.is_repeatable;
+            return if may_read_later_rows { self.recomputed(now) } else { Ok(Visibility::Rewritten) };
         }
-        let own_trees_fit = now.trees().any(is_own) && self.is_unchanged(&then, &past)?;
+        let own_trees_fit = now.trees().any(is_own) && self.is_unchanged(&then, past)?;
         if then.tree == now.tree {
-            let fits = |index: &Index| {
-                then.indexes.iter().any(|old| old.valid && old.tree == index.tree)
-                    || own_trees_fit && is_own(index.tree())
-            };
+            let fits = |index: &Index| has_valid_index(&then, index) || own_trees_fit && is_own(index.tree());
             let mut table = with_indexes(now, fits);
             let differs = relax_not_null(&mut table, &then)
                 || table.indexes.iter().any(|index| !index.valid)
@@ -197,7 +380,7 @@ impl Comparison<'_> {
             return Ok(Visibility::Current);
         }
         if !is_own(now.tree) && !past.scan(then.tree, KeyRange::ALL, Direction::Forward)?.advance()? {
-            return Ok(empty());
+            return self.empty(now);
         }
         Ok(Visibility::OldTrees(Arc::new(over_old_trees(now, &then))))
     }
@@ -227,6 +410,11 @@ impl Comparison<'_> {
             _ => None,
         })
     }
+}
+
+/// Returns whether an earlier descriptor of a table has the tree of an index, ready to be read.
+fn has_valid_index(then: &Table, index: &Index) -> bool {
+    then.indexes.iter().any(|old| old.valid && old.tree == index.tree)
 }
 
 /// A copy of a descriptor in which only some indexes may be read.

@@ -209,6 +209,14 @@ impl TemporaryCatalog {
         Ok(self.merged.insert(merged).catalog.clone())
     }
 
+    /// Merges like `merged_with`, but keeps the session's merged catalog, by whose address plans are validated.
+    pub(crate) fn merged_aside(&mut self, permanent: Arc<Catalog>) -> Result<Arc<Catalog>> {
+        let kept = self.merged.take().filter(|_| !self.has_new_owners.load(Ordering::Acquire));
+        let merged = self.merged_with(permanent);
+        self.merged = kept;
+        merged
+    }
+
     fn has_objects(&self) -> bool {
         self.rows.keys().any(ObjectKey::is_definition)
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{StatementMode, TableLockMode};
 use alluvium_base::usage::{AccessPath, Counter, Counters};
+use alluvium_catalog::snapshot::older_snapshot::Reader;
 use alluvium_catalog::{Column, Oid, Table};
 use alluvium_planner::plan::Plan;
 use alluvium_planner::{PlanContext, PlannedStatement};
@@ -95,8 +96,12 @@ impl DdlTransaction<'_> {
         self.next_step(StatementMode::Write)?;
         let statement = Dml::Query(Box::new(query.clone()));
         let planned = self.plan_query(&statement)?;
-        let adapted =
-            planned.adapt_to_snapshot(self.context.manager, &self.catalog, transaction, self.context.changes)?;
+        let adapted = planned.adapt_to_snapshot(
+            self.context.manager,
+            &self.catalog,
+            Reader::NewStatement(transaction),
+            self.context.changes,
+        )?;
         let Some(adapted) = adapted else { return Ok(plan) };
         self.plan_to_run(|context| alluvium_planner::plan_adapted(&statement, adapted, context))
     }

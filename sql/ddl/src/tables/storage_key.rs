@@ -40,6 +40,18 @@ impl DdlTransaction<'_> {
         self.delete_comments(class::CONSTRAINT, key.constraint_oid)
     }
 
+    /// Keeps the conflicts among serializable transactions if the new descriptor of a table lacks keys of the old one. Reads and
+    /// writes are recorded by key, so a later writer would miss a reader of a key that it no longer writes.
+    pub(crate) fn transfer_conflicts(&self, new: &Table) {
+        let is_shared = !self.requests.is_rehearsal() && !new.tree.is_temporary();
+        let Some(old) = self.catalog.table(new.oid).filter(|_| is_shared) else { return };
+        let has_other_keys = old.tree != new.tree || old.primary_key.is_some() != new.primary_key.is_some();
+        let lost = old.indexes.iter().filter(|index| new.indexes.iter().all(|kept| kept.tree != index.tree));
+        for tree in has_other_keys.then_some(old.tree).into_iter().chain(lost.map(|index| index.tree())) {
+            self.context.transaction.transfer_conflicts(tree, new.tree);
+        }
+    }
+
     /// Returns whether a locked table is new or empty, so that storing it by another key delays no other transaction.
     pub(crate) fn is_new_or_empty(&mut self, table: &Arc<Table>) -> Result<bool> {
         self.next_step_at_newest()?;

@@ -118,6 +118,8 @@ fn read_pieces(tree: Option<TreeId>, numbers: Range<u64>, statement: &Statement)
     let tree = tree.ok_or_else(|| damaged("belongs to a table that has none"))?;
     let mut value = Vec::with_capacity((numbers.end - numbers.start) as usize * PIECE_BYTES);
     let mut hint = LeafHint::default();
+    // A piece that the snapshot lacks is read from the newest state below, or else reported as missing.
+    statement.assume_empty_if_younger(tree)?;
     for key in numbers.map(u64::to_be_bytes) {
         // The statement's snapshot does not have the value of a row that was changed since, or by the statement.
         if !statement.get_near(tree, &key, &mut hint, &mut value)? {

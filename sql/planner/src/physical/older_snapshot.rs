@@ -1,10 +1,7 @@
 //! Planning for a snapshot that is older than a table's definition: see [`alluvium_catalog::snapshot::older_snapshot`].
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlState};
-use alluvium_base::store::Transaction;
-use alluvium_catalog::snapshot::older_snapshot::{AdaptedCatalog, conflict};
+use alluvium_catalog::snapshot::older_snapshot::{AdaptedCatalog, Reader, conflict};
 use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, Oid};
 use alluvium_syntax::ast::Dml;
 use parking_lot::Mutex;
@@ -13,13 +10,13 @@ use crate::plan::{Node, Plan};
 use crate::{PlanContext, PlannedStatement};
 
 impl PlannedStatement {
-    /// Returns the catalog for [`plan_adapted`], or `None` if this plan is already valid for the transaction's
+    /// Returns the catalog for [`plan_adapted`], or `None` if this plan is already valid for the reader's
     /// snapshot. Fails with 40001 if no plan can be valid.
     pub fn adapt_to_snapshot(
         &self,
         manager: &CatalogManager,
         catalog: &Catalog,
-        transaction: &dyn Transaction,
+        reader: Reader<'_>,
         changes: &Mutex<CatalogChanges>,
     ) -> Result<Option<AdaptedCatalog>> {
         let tables = self.tables.iter().map(|(oid, _)| *oid);
@@ -27,7 +24,7 @@ impl PlannedStatement {
             locks_rows_of(&self.plan, table)
                 || catalog.ancestors(table).iter().any(|above| locks_rows_of(&self.plan, above.oid))
         };
-        manager.adapt_to_snapshot(catalog, tables, locks_rows, transaction, changes)
+        manager.adapt_to_snapshot(catalog, tables, locks_rows, reader, changes)
     }
 }
 
@@ -35,9 +32,13 @@ impl PlannedStatement {
 /// catalog.
 pub fn plan_adapted(statement: &Dml, adapted: AdaptedCatalog, context: PlanContext<'_>) -> Result<PlannedStatement> {
     let other_engine = context.other_engine.filter(|_| adapted.allows_columnar);
-    let context = PlanContext { catalog: Arc::new(adapted.catalog), other_engine, ..context };
+    let context = PlanContext { catalog: adapted.catalog, other_engine, ..context };
     crate::plan(statement, &context).map_err(|error| match error.state() {
         SqlState::GROUPING_ERROR => conflict("GROUP BY relies on a primary key that was added"),
+        // The statement has been planned before, so the object exists in the newest catalog.
+        SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_FUNCTION => {
+            conflict("An object that the query uses was created")
+        }
         _ => error,
     })
 }

@@ -99,7 +99,7 @@ impl Session {
         let formats = if is_binary { vec![Format::Binary] } else { Vec::new() };
         let mut portal = Portal::new(prepared.clone(), Arc::from([]), formats);
         if prepared.has_plan() {
-            let locked = self.runner()?.locked_plan_if_same(prepared, &portal.parameters)?;
+            let locked = self.runner()?.locked_plan_if_same(prepared, &portal.parameters, None)?;
             let Some(plan) = locked else { return Ok(None) };
             if !self.still_means(prepared)? {
                 return Ok(None);

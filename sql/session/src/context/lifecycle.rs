@@ -75,6 +75,7 @@ impl SessionContext {
             is_heavy: _,
             holds_locks: _,
             as_of: _,
+            adapted_plans: _,
             deferred: _,
         } = self.take_transaction();
         // Cursors and descriptors read at the transaction's snapshots, so they end first.
@@ -231,6 +232,7 @@ impl SessionContext {
             is_heavy: _,
             holds_locks: _,
             as_of: _,
+            adapted_plans: _,
             exports: _,
             extensions: _,
         } = &mut *state;

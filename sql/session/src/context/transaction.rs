@@ -16,6 +16,7 @@ use parking_lot::{MappedMutexGuard, MutexGuard};
 use super::SessionContext;
 use super::service::TransactionExtension;
 use crate::features::exported_snapshots::SnapshotExports;
+use crate::plans::adapted::AdaptedPlans;
 
 /// The state of one transaction. It is made at BEGIN and dropped at the end, so no value can reach the next transaction.
 ///
@@ -40,6 +41,7 @@ pub(super) struct TransactionState {
     /// The value of `alluvium.as_of` at which the transaction reads a historical state.
     pub as_of: Option<Arc<str>>,
     pub deferred: Deferred,
+    pub adapted_plans: AdaptedPlans,
     /// The LISTEN, UNLISTEN and NOTIFY actions. Few transactions have any, so they are made at their first use, like
     /// the values below.
     pub announcements: Option<Box<Announcements>>,
@@ -62,6 +64,7 @@ impl TransactionState {
             holds_locks: false,
             as_of: None,
             deferred: Deferred::default(),
+            adapted_plans: AdaptedPlans::default(),
             announcements: None,
             descriptors: None,
             exports: None,
@@ -187,6 +190,11 @@ impl SessionContext {
     /// The deferred constraints of the running transaction.
     pub(crate) fn deferred(&self) -> MappedMutexGuard<'_, Deferred> {
         MappedMutexGuard::map(self.running(), |state| &mut state.deferred)
+    }
+
+    /// The plans that the running transaction has adapted to the snapshots of calling statements.
+    pub(crate) fn adapted_plans(&self) -> MappedMutexGuard<'_, AdaptedPlans> {
+        MappedMutexGuard::map(self.running(), |state| &mut state.adapted_plans)
     }
 
     /// The large objects that the running transaction has open.

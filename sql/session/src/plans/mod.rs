@@ -1,5 +1,6 @@
 //! Prepared statements, their plans, and the cache through which sessions share them. The runner makes the plans.
 
+pub(crate) mod adapted;
 pub(crate) mod cache;
 pub(crate) mod carried;
 pub(crate) mod forwarding;

@@ -61,7 +61,10 @@ impl Nested<'_> {
     /// Runs the body of a routine, within its frame.
     pub fn run_routine(&mut self, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
         match invocation.function.language {
-            Language::Sql => sql_body::call(self, invocation, emit),
+            Language::Sql => {
+                self.sees_reloads = !invocation.function.security_definer && invocation.function.settings.is_empty();
+                sql_body::call(self, invocation, emit)
+            }
             Language::Internal if invocation.function.constructed_type().is_some() => {
                 alluvium_types::functions::construct_range(invocation.call.result, invocation.args, invocation.eval)
             }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::snapshot::older_snapshot::Caller;
 use alluvium_executor::{CursorRows, Execution, Keep, Source, Walk};
 use alluvium_syntax::ast::{DeclareCursor, Dml, FetchDirection, ParsedStatement, Statement};
 use alluvium_types::functions::EvalContext;
@@ -21,7 +22,7 @@ use crate::features::cursors::{Cursor, cannot_run};
 use crate::plans::nested_statement::{CursorQuery, CursorTable, Parameters};
 
 /// The name and the options of a new cursor.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct CursorOptions {
     pub name: String,
     pub scroll: Option<bool>,
@@ -69,8 +70,14 @@ impl Runner {
         let statement = parsed.source.to_string();
         let options = CursorOptions { name, scroll, hold, binary, statement };
         let query = parsed.part(Dml::Query(declare.query.clone()));
-        let planned = self.prepare_cursor(&query, parameters)?;
-        self.open_cursor(options, &planned, parameters.values.clone(), self.context.eval_context()).map(drop)
+        // Each repetition needs a commit that changes the query's columns before its tables are locked.
+        loop {
+            let planned = self.prepare_cursor(&query, parameters)?;
+            let eval = self.context.eval_context();
+            if self.open_cursor(options.clone(), &planned, parameters.values.clone(), eval)?.is_some() {
+                return Ok(());
+            }
+        }
     }
 
     /// Plans the statement of a cursor, with the key of its table's rows where WHERE CURRENT OF can use it.
@@ -91,14 +98,14 @@ impl Runner {
         Ok(CursorQuery { prepared: Arc::new(prepared), table, locks_rows })
     }
 
-    /// Starts a query as a cursor of the session.
+    /// Starts a query as a cursor of the session. Returns `None` if the types of its result have changed since it was prepared.
     pub(crate) fn open_cursor(
         &self,
         options: CursorOptions,
         query: &CursorQuery,
         values: Arc<[Datum]>,
         eval: Arc<EvalContext>,
-    ) -> Result<Arc<Cursor>> {
+    ) -> Result<Option<Arc<Cursor>>> {
         let CursorOptions { name, scroll, hold, binary, statement } = options;
         let context = &self.context;
         let prepared = query.prepared.clone();
@@ -111,7 +118,9 @@ impl Runner {
             Some(false) => Keep::Nothing,
             None => Keep::UpTo(context.settings().typed().work_mem_bytes),
         };
-        let plan = self.locked_plan(&prepared, &values)?;
+        let caller = eval.statement.as_ref().map(|statement| Caller { statement, sees_reloads: false });
+        let plan = self.locked_plan_if_same(&prepared, &values, caller)?;
+        let Some(plan) = plan else { return Ok(None) };
         let source = match &eval.statement {
             // A STABLE routine reads through its caller's statement, which the cursor may outlive.
             Some(caller) => {
@@ -150,7 +159,7 @@ impl Runner {
             context.check_room_to_keep()?;
         }
         context.connection.cursors.insert(cursor.clone());
-        Ok(cursor)
+        Ok(Some(cursor))
     }
 }
 

@@ -16,6 +16,7 @@ pub(crate) mod cursors;
 pub(crate) mod explain;
 mod explain_change;
 pub(crate) mod forwarding;
+mod older_snapshot;
 pub(crate) mod planning;
 pub(crate) mod templates;
 pub(crate) mod timing;

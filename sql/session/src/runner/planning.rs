@@ -7,6 +7,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::plan_options::{EngineUse, OperatorMethods, ScanMethods};
 use alluvium_base::store::TableLockMode;
+use alluvium_catalog::snapshot::older_snapshot::Caller;
 use alluvium_catalog::{Access, Catalog, Oid};
 use alluvium_executor::engine::Engine;
 use alluvium_planner::binder::{Bound, VariableScope, Variables};
@@ -143,7 +144,7 @@ impl Runner {
             parameter_hints: hints,
             variables: variables.map_or(VariableScope::None, VariableScope::Parameters),
             source,
-            row_estimate: Some(&|table| sizes.rows(table)),
+            row_estimate: Some(&|table| sizes.rows(table.newest())),
             cache_pages: Some(self.context.server.store.cache_pages()),
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
@@ -173,7 +174,7 @@ impl Runner {
         plan: impl FnOnce(&PlanContext<'_>) -> Result<PlannedStatement>,
     ) -> Result<CachedPlan> {
         let held_bytes = alluvium_base::memory::held_bytes();
-        let planned = self.in_context_of(generic, prepared.source(), plan)?;
+        let planned = self.in_context_of(generic, prepared.source(), |context| plan(&context))?;
         let mut variant = CachedPlan::new(planned, generic.dependencies.clone(), &self.context.eval_context())?;
         variant.custom = true;
         variant.bytes = alluvium_base::memory::held_bytes().saturating_sub(held_bytes);
@@ -185,7 +186,7 @@ impl Runner {
         &self,
         generic: &CachedPlan,
         source: &str,
-        work: impl FnOnce(&PlanContext<'_>) -> Result<T>,
+        work: impl FnOnce(PlanContext<'_>) -> Result<T>,
     ) -> Result<T> {
         let sizes = TableSizes::new(self.transaction.clone());
         let engine = self.context.server.engine.clone();
@@ -197,13 +198,13 @@ impl Runner {
             parameter_hints: &[],
             variables: Default::default(),
             source,
-            row_estimate: Some(&|table| sizes.rows(table)),
+            row_estimate: Some(&|table| sizes.rows(table.newest())),
             cache_pages: Some(self.context.server.store.cache_pages()),
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
             operators: self.operator_methods(),
         };
-        work(&context)
+        work(context)
     }
 
     /// Chooses the plan for these parameter values and the current catalog. Returns `None` if the statement's result
@@ -236,7 +237,7 @@ impl Runner {
     /// Chooses the plan to run and locks its tables. This is repeated until the catalog does not change between
     /// planning and locking. Without `values`, the generic plan is chosen.
     pub fn locked_plan(&self, prepared: &Prepared, values: &[Datum]) -> Result<Arc<CachedPlan>> {
-        self.locked_plan_if_same(prepared, values)?.ok_or_else(SqlError::result_type_changed)
+        self.locked_plan_if_same(prepared, values, None)?.ok_or_else(SqlError::result_type_changed)
     }
 
     /// Chooses and locks the plan of an internal statement, whose privileges are not checked. Returns `None` if the statement
@@ -260,12 +261,18 @@ impl Runner {
         Ok(locked.map(|(plan, _)| plan))
     }
 
-    /// Chooses the plan to run and locks its tables. Returns `None` if the types of the result have changed.
-    pub(crate) fn locked_plan_if_same(&self, prepared: &Prepared, values: &[Datum]) -> Result<Option<Arc<CachedPlan>>> {
+    /// Chooses the plan to run and locks its tables. Returns `None` if the types of the result have changed. `caller` is the
+    /// statement through which the plan will read, unless it begins its own.
+    pub(crate) fn locked_plan_if_same(
+        &self,
+        prepared: &Prepared,
+        values: &[Datum],
+        caller: Option<Caller<'_>>,
+    ) -> Result<Option<Arc<CachedPlan>>> {
         assert!(!prepared.is_template, "a template has no plan without an instance: {}", prepared.text());
         assert!(!prepared.unchecked, "an internal statement must be confined to its tables: {}", prepared.text());
         let locked = self.lock_chosen_plan(prepared, values, |catalog| self.choose_plan(prepared, values, catalog))?;
-        locked.map(|(plan, catalog)| self.plan_for_snapshot(prepared, plan, &catalog)).transpose()
+        locked.map(|(plan, catalog)| self.plan_for_snapshot(prepared, plan, &catalog, caller)).transpose()
     }
 
     /// Checks the privileges of the plan that `choose` returns, and locks its tables. Returns the plan with the catalog
@@ -315,47 +322,6 @@ impl Runner {
             }
         }
     }
-
-    /// Returns `plan`, unless the transaction's snapshot is older than the definitions of the plan's tables. In that
-    /// case, makes a plan for this execution only.
-    fn plan_for_snapshot(
-        &self,
-        prepared: &Prepared,
-        plan: Arc<CachedPlan>,
-        catalog: &Arc<Catalog>,
-    ) -> Result<Arc<CachedPlan>> {
-        let server = &self.context.server;
-        let adapted = plan.planned.adapt_to_snapshot(
-            &server.catalogs,
-            catalog,
-            &*self.transaction,
-            &self.context.connection.changes,
-        )?;
-        let Some(adapted) = adapted else { return Ok(plan) };
-        let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
-        let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
-        let sizes = TableSizes::new(self.transaction.clone());
-        let eval = self.context.eval_context();
-        let context = PlanContext {
-            catalog: catalog.clone(),
-            search_path: &plan.dependencies.environment.search_path,
-            eval: Arc::clone(&eval).into(),
-            parameter_hints: &hints,
-            variables: prepared.variables.as_deref().map_or(VariableScope::None, VariableScope::Parameters),
-            source: &parsed.source,
-            row_estimate: Some(&|table| sizes.rows(table.newest())),
-            cache_pages: Some(self.context.server.store.cache_pages()),
-            other_engine: self.other_engine(&server.engine),
-            scans: self.scan_methods(),
-            operators: self.operator_methods(),
-        };
-        CachedPlan::new(
-            alluvium_planner::plan_adapted(dml_of(parsed)?, adapted, context)?,
-            plan.dependencies.clone(),
-            &eval,
-        )
-        .map(Arc::new)
-    }
 }
 
 fn parse_internal(text: &str) -> Result<ParsedStatement> {
@@ -404,6 +370,6 @@ pub(crate) fn keep_known(
 
 /// Whether all rows that a statement writes or locks are in temporary tables, as a read-only transaction requires.
 pub(crate) fn writes_only_temporary(planned: &PlannedStatement, catalog: &Catalog) -> bool {
-    let written = planned.tables.iter().filter(|(_, mode)| *mode > TableLockMode::AccessShare);
-    written.filter_map(|(oid, _)| catalog.relation_by_oid(*oid)).all(|found| catalog.is_temporary(found.schema()))
+    let mut written = planned.tables.iter().filter(|(_, mode)| *mode > TableLockMode::AccessShare);
+    written.all(|(oid, _)| catalog.relation_by_oid(*oid).is_some_and(|found| catalog.is_temporary(found.schema())))
 }

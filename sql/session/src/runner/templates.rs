@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::snapshot::older_snapshot::Reader;
 use alluvium_planner::literals::{Example, Parameterized};
 use alluvium_planner::plan::{BULK_COST, Node};
 use alluvium_planner::{CLASS_RATIO, ValueClass, fingerprint, plan_for_class};
@@ -159,7 +160,7 @@ impl Runner {
         let statement = dml_of(&parsed).ok()?;
         let hints = hinted_types(written.hints, &self.context.eval_context()).ok()?;
         let bound =
-            self.in_context_of(written.plan, &text, |context| Ok(Example::bind(statement, &shape, &hints, context)));
+            self.in_context_of(written.plan, &text, |context| Ok(Example::bind(statement, &shape, &hints, &context)));
         let example = bound.ok()?.filter(|example| example.client_types() == written.prepared.parameters)?;
         let candidates = example.candidates();
         let mut pending = vec![candidates.as_slice()];
@@ -278,6 +279,9 @@ impl Runner {
         let Some((plan, catalog)) = locked else { return Ok(false) };
         let catalogs = &self.context.server.catalogs;
         let changes = &self.context.connection.changes;
-        Ok(plan.planned.adapt_to_snapshot(catalogs, &catalog, &*self.transaction, changes)?.is_none())
+        Ok(plan
+            .planned
+            .adapt_to_snapshot(catalogs, &catalog, Reader::NewStatement(&*self.transaction), changes)?
+            .is_none())
     }
 }

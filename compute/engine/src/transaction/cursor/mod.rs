@@ -13,7 +13,7 @@ use alluvium_storage::{Lsn, TreeId, btree};
 use bytes::Bytes;
 
 pub(super) use self::ranges::RangesCursor;
-use crate::cache::tree_reads::existing;
+use crate::cache::tree_reads::required;
 use crate::cache::{CacheError, PageCache, SnapshotReader};
 use crate::writes::{Write, WritesCursor};
 
@@ -35,7 +35,7 @@ impl Base {
     /// Steps to the next row of the range; false at its end.
     fn step(&mut self, range: &KeyRange, direction: Direction) -> Result<bool> {
         let outcome = self.move_cursor(range, direction);
-        let on_row = existing(&self.cache, self.tree, self.at, outcome)?.unwrap_or(false);
+        let on_row = required(&self.cache, self.tree, self.at, outcome)?;
         Ok(on_row && within(self.cursor.key(), range, direction))
     }
 

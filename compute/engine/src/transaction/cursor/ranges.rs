@@ -17,7 +17,7 @@ use alluvium_storage::page::{EntryValue, Page};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
 
-use crate::cache::tree_reads::existing;
+use crate::cache::tree_reads::required;
 use crate::cache::{CacheError, PageCache, SealedPage, SnapshotReader};
 
 /// The leaves that are prefetched together: first their headers, and one group later their entries. All headers fall into the same few
@@ -291,7 +291,7 @@ impl Cursor for RangesCursor {
         self.levels = Vec::new();
         self.leaf = None;
         self.later_slots = 0..0;
-        existing(&self.cache, self.tree, self.at, outcome).map(|_| false)
+        required(&self.cache, self.tree, self.at, outcome).map(|_| false)
     }
 
     fn key(&self) -> &[u8] {

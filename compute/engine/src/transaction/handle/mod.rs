@@ -12,6 +12,7 @@ mod statement;
 mod table_locks;
 mod temporary;
 mod yielding;
+mod younger_trees;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -47,7 +48,7 @@ use crate::private::moved_rows::Moves;
 use crate::private::overlay::Overlay;
 use crate::private::overlay::reservations::Reservations;
 use crate::sequencer::{Commit, CommitMode, CommitTree, PageRun};
-use crate::serializable::Participant;
+use crate::serializable::{Participant, Span, Target};
 use crate::snapshot::Snapshot;
 use crate::writes::{TreeWrites, Write, Writes};
 
@@ -86,6 +87,7 @@ impl EngineTransaction {
             overlay: Overlay::new(engine.spilling.clone()),
             locks: Locks::new(owner),
             trees: Trees::default(),
+            ages: Default::default(),
             temporary: None,
             moves: Moves::default(),
             changes: None,
@@ -681,11 +683,15 @@ impl TreeLifecycle for EngineTransaction {
             return Err(over());
         }
         state.trees.created.push(own);
+        state.note_new_tree(tree);
         Ok(tree)
     }
 
     fn create_temporary_tree(&self) -> Result<TreeId> {
-        self.with_temporary(|changes, overlay| changes.create(&self.engine.temporary, overlay.sequence()))
+        let tree =
+            self.with_temporary(|changes, overlay| changes.create(&self.engine.temporary, overlay.sequence()))?;
+        self.shared.state.lock().note_new_tree(tree);
+        Ok(tree)
     }
 
     fn make_provisional(&self, tree: TreeId) {
@@ -710,6 +716,7 @@ impl TreeLifecycle for EngineTransaction {
             return Err(over());
         }
         state.trees.adopted.push(tree);
+        state.note_new_tree(tree);
         Ok(())
     }
 
@@ -726,6 +733,16 @@ impl TreeLifecycle for EngineTransaction {
             state.trees.dropped.push(tree);
         }
         Ok(())
+    }
+
+    fn transfer_conflicts(&self, old: TreeId, new: TreeId) {
+        self.engine.sequencer.serializable.transfer(old, new);
+    }
+
+    fn record_whole_read(&self, tree: TreeId) -> Result<()> {
+        let Some(participant) = self.serializable.as_ref().filter(|own| own.is_tracked()) else { return Ok(()) };
+        let snapshot = self.shared.state.lock().transaction_snapshot;
+        participant.read(Target::Rows(tree), Span::ALL, snapshot.expect("a tracked transaction has its snapshot"))
     }
 
     fn is_own_tree(&self, tree: TreeId) -> bool {

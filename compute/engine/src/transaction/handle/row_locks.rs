@@ -164,6 +164,10 @@ impl EngineTransaction {
         let newest = match self.dependencies.accept(self.engine.sequencer.changed_since(tree, key, snapshot)?) {
             Since::Unchanged => return Ok(()),
             Since::Deleted => return Err(concurrent("update")),
+            // The snapshot has no version of a row in a younger tree.
+            Since::Changed(_) if self.engine.sequencer.attached_after(tree, snapshot) => {
+                return Err(concurrent("update"));
+            }
             Since::Changed(row) => row,
         };
         let then = read::get_at(&self.engine.cache, tree, key, snapshot)?;

@@ -109,19 +109,10 @@ impl EngineTransaction {
         self.undo_trees(state, mark);
     }
 
-    /// The LSN at which a statement reads the pages of a tree; `None` where it sees none.
-    fn base_of(&self, state: &State, id: StatementId, tree: TreeId) -> Result<Option<Lsn>> {
-        let at = state.statements.get(id)?.snapshot;
-        Ok(match state.trees.own(tree) {
-            Some(own) => own.loaded.filter(|_| own.loaded_at < id.0),
-            None => (!self.engine.sequencer.attached_after(tree, at)).then_some(at),
-        })
-    }
-
     /// Prepares a statement's read of a key, and records it for SERIALIZABLE.
     #[inline]
     fn begin_read(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Source> {
-        self.settle()?;
+        self.prepare_read(id, tree)?;
         let state = self.shared.state.lock();
         let at = self.base_of(&state, id, tree)?;
         self.note_read(&state, id, tree, Span::Key(key))?;
@@ -289,7 +280,7 @@ impl StatementReads for EngineTransaction {
         if tree.is_temporary() {
             return Ok(());
         }
-        self.settle()?;
+        self.prepare_read(id, tree)?;
         let (keys, answers) = lookups.split();
         // The keys that the transaction has not written, and their positions among all keys.
         let mut unwritten = SmallVec::<[&[u8]; 16]>::with_capacity(keys.len());
@@ -320,7 +311,7 @@ impl StatementReads for EngineTransaction {
     }
 
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
-        self.settle()?;
+        self.prepare_read(id, tree)?;
         let (at, overlay, recorder) = {
             let state = self.shared.state.lock();
             (self.base_of(&state, id, tree)?, state.overlay.tree(id, tree), self.recorder(&state, id, tree))
@@ -345,7 +336,7 @@ impl StatementReads for EngineTransaction {
     }
 
     fn scan_ranges(&self, id: StatementId, tree: TreeId, ranges: &Arc<RangeBatch>) -> Result<Option<Box<dyn Cursor>>> {
-        self.settle()?;
+        self.prepare_read(id, tree)?;
         let (at, overlay, recorder) = {
             let state = self.shared.state.lock();
             let recorder = self.recorder(&state, id, tree);
@@ -478,7 +469,7 @@ impl StatementWrites for EngineTransaction {
 
 impl StatementPages for EngineTransaction {
     fn leaves(&self, id: StatementId, tree: TreeId) -> Result<Vec<Leaf>> {
-        self.settle()?;
+        self.prepare_read(id, tree)?;
         let at = self.base_of(&self.shared.state.lock(), id, tree)?;
         at.map_or(Ok(Vec::new()), |at| read::leaves(&self.engine, tree, at))
     }
@@ -487,7 +478,7 @@ impl StatementPages for EngineTransaction {
     fn load(&self, id: StatementId, keys: &KeyBatch) -> Result<()> {
         let mut groups: Vec<(Lsn, Vec<_>)> = Vec::new();
         for (tree, keys) in keys.by_tree() {
-            let Some(at) = self.base_of(&self.shared.state.lock(), id, tree)? else { continue };
+            let Some(at) = self.read_ahead_base_of(id, tree)? else { continue };
             match groups.iter_mut().find(|(lsn, _)| *lsn == at) {
                 Some((_, trees)) => trees.push((tree, keys)),
                 None => groups.push((at, vec![(tree, keys)])),
@@ -504,12 +495,12 @@ impl StatementPages for EngineTransaction {
         direction: Direction,
         visit: &mut PeekVisitor<'_>,
     ) -> Result<()> {
-        let at = self.base_of(&self.shared.state.lock(), id, tree)?;
+        let at = self.read_ahead_base_of(id, tree)?;
         at.map_or(Ok(()), |at| cursor::peek(&self.engine.cache, tree, at, range, direction, visit))
     }
 
     fn sample_leaves(&self, id: StatementId, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {
-        self.settle()?;
+        self.prepare_read(id, tree)?;
         let at = {
             let state = self.shared.state.lock();
             self.base_of(&state, id, tree)?.filter(|_| !state.overlay.has_written_to(tree))

@@ -121,6 +121,8 @@ fn repeatable_read_returns_to_its_snapshot_after_ddl_and_sees_no_younger_tree() 
     reader.end_statement(StatementOutcome::Keep);
     reader.begin_statement().expect("statement");
     assert_eq!(text(reader.get(tree, b"a").expect("get")), Some("1".into()));
+    assert_eq!(reader.get(loaded, b"x").expect_err("younger").code(), "XX000");
+    reader.statement().expect("statement").assume_empty_if_younger(loaded).expect("declared");
     assert_eq!(rows(&reader, loaded), []);
     assert_eq!(reader.get(loaded, b"x"), Ok(None));
     let error = reader.lock_row(loaded, b"x", RowLockMode::Exclusive, WaitPolicy::Block).expect_err("younger");

@@ -92,6 +92,9 @@ fn a_batch_gives_the_rows_of_its_ranges() {
     let older = world.begin_at(IsolationLevel::RepeatableRead);
     check(&older, empty, &batch(0..9, 1, false));
     let newer = world.tree();
+    let statement = older.statement().expect("a statement");
+    assert_eq!(statement.get(newer, b"key").unwrap_err().code(), "XX000");
+    statement.assume_empty_if_younger(newer).expect("a declaration");
     check(&older, newer, &batch(0..9, 1, false));
 }
 

@@ -135,9 +135,13 @@ fn check_database(log: &[u8], trees: &[TreeId], pages: &BTreeMap<PageNo, Box<Pag
         let mut cursor = transaction
             .scan(*tree, alluvium_base::store::KeyRange::ALL, alluvium_base::store::Direction::Forward)
             .expect("scan");
+        if !is_root {
+            assert_eq!(cursor.advance().expect_err("the tree does not exist").code(), "XX000");
+            continue;
+        }
         let mut last: Option<Vec<u8>> = None;
         while cursor.advance().expect("every row can be read") {
-            assert!(is_root && last.as_deref().is_none_or(|last| last < cursor.key()));
+            assert!(last.as_deref().is_none_or(|last| last < cursor.key()));
             last = Some(cursor.key().to_vec());
         }
     }

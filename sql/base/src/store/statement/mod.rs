@@ -17,6 +17,7 @@ mod locks;
 mod pages;
 mod reads;
 mod writes;
+mod younger_trees;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ pub use self::locks::{CursorMark, LockedRow, StatementLocks};
 pub use self::pages::{Leaf, LeafSample, PageProblem, StatementPages};
 pub use self::reads::{LeafHint, StatementReads};
 pub use self::writes::StatementWrites;
+pub use self::younger_trees::{JoinedSnapshot, YoungerRows, YoungerTrees};
 use crate::error::Result;
 use crate::store::Transaction;
 
@@ -69,7 +71,7 @@ pub enum StatementOutcome {
 /// The part of a [`Transaction`] that depends on a statement. The engine implements it; other code calls it through [`Statement`], which
 /// documents the methods. A statement that has ended answers with an error.
 #[allow(missing_docs)]
-pub trait Statements: StatementReads + StatementLocks + StatementWrites + StatementPages {
+pub trait Statements: StatementReads + StatementLocks + StatementWrites + StatementPages + YoungerTrees {
     fn open_statement(&self, mode: StatementMode) -> Result<StatementId>;
     /// Ends a statement. Does nothing if a rollback or the end of the transaction has already ended it.
     fn close_statement(&self, id: StatementId, outcome: StatementOutcome);

@@ -52,8 +52,8 @@ impl Statement {
         self.transaction.seek_many(self.id, tree, lookups)
     }
 
-    /// Rows of a range, in key order. A tree that did not exist at the snapshot reads as empty
-    /// (`sql/catalog/src/snapshot/older_snapshot.rs` keeps plans away from such trees).
+    /// Rows of a range, in key order. Like every read, this fails with XX000 for a tree that the statement
+    /// [predates](Statement::predates), unless its rows have been declared.
     #[inline]
     pub fn scan(&self, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
         self.transaction.scan(self.id, tree, range, direction)

@@ -33,7 +33,7 @@ impl LargeObjects<'_> {
     fn scan_pages(self, oid: Oid, first: u64, end: u64, direction: Direction) -> Result<Box<dyn Cursor>> {
         let lower = Bound::Included(page_key(oid, first));
         let upper = Bound::Excluded(page_key(oid, end));
-        self.statement.scan(self.tree, KeyRange { lower, upper }, direction)
+        self.reader()?.scan(self.tree, KeyRange { lower, upper }, direction)
     }
 
     /// Returns the size of a large object.
@@ -100,7 +100,7 @@ impl LargeObjects<'_> {
     }
 
     fn page(self, key: &[u8]) -> Result<Vec<u8>> {
-        Ok(self.statement.get(self.tree, key)?.map_or_else(Vec::new, |bytes| bytes.to_vec()))
+        Ok(self.reader()?.get(self.tree, key)?.map_or_else(Vec::new, |bytes| bytes.to_vec()))
     }
 
     pub(super) fn delete_pages_from(self, oid: Oid, first: u64) -> Result<()> {

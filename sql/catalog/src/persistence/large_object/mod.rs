@@ -108,9 +108,15 @@ pub struct LargeObjects<'a> {
 }
 
 impl LargeObjects<'_> {
+    /// Returns the statement, ready to read. The tree is created with the first large object, so an older snapshot has none.
+    fn reader(&self) -> Result<&Statement> {
+        self.statement.assume_empty_if_younger(self.tree)?;
+        Ok(self.statement)
+    }
+
     /// Returns the metadata of a large object, if it exists.
     pub fn find(self, oid: Oid) -> Result<Option<Metadata>> {
-        self.statement.get(self.tree, &key(Part::Metadata, oid))?.map(|value| Metadata::decode(&value)).transpose()
+        self.reader()?.get(self.tree, &key(Part::Metadata, oid))?.map(|value| Metadata::decode(&value)).transpose()
     }
 
     /// Returns the metadata of a large object. Fails with 42704 if the object does not exist.
@@ -164,7 +170,7 @@ impl LargeObjects<'_> {
         decode: fn(&[u8], &[u8]) -> Result<T>,
     ) -> Result<impl Iterator<Item = Result<T>> + Send + use<T>> {
         let prefix = only.map_or_else(|| vec![part as u8], |oid| key(part, oid));
-        let mut cursor = self.statement.scan(self.tree, KeyRange::prefix(prefix.into()), Direction::Forward)?;
+        let mut cursor = self.reader()?.scan(self.tree, KeyRange::prefix(prefix.into()), Direction::Forward)?;
         Ok(std::iter::from_fn(move || match supervision::poll().and_then(|()| cursor.advance()) {
             Ok(found) => found.then(|| decode(cursor.key(), cursor.value())),
             Err(error) => Some(Err(error)),

@@ -113,7 +113,11 @@ impl PeriodReference<'_> {
             return Ok(is_now);
         }
         let snapshot = context.statement.transaction().begin(StatementMode::Write)?;
-        let was = self.is_covered_at(&RunContext { statement: &snapshot, ..*context })?;
+        let was = match &self.part.as_deref().unwrap_or(self.root).period {
+            // As for other foreign keys, only the newest state decides if the referenced index is younger than the snapshot.
+            Some(key) if snapshot.predates(key.index().tree())? => is_now,
+            _ => self.is_covered_at(&RunContext { statement: &snapshot, ..*context })?,
+        };
         snapshot.finish();
         if was && !is_now { Err(concurrent_update()) } else { Ok(was) }
     }

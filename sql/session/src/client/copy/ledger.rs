@@ -118,10 +118,11 @@ pub(crate) fn ledger_rows(context: &SessionContext, oid: Oid) -> Result<Function
     if !context.server.store.is_standby() {
         transaction.lock_table(context.lock_space | u64::from(oid), TableLockMode::AccessShare, WaitPolicy::Block)?;
     }
-    // The snapshot comes first: a tree that is newer reads as empty, but one that was dropped before it cannot be read.
+    // The snapshot comes first: a ledger that is newer has no earlier entries, but one that was dropped before it cannot be read.
     let statement = transaction.begin_query()?;
     statement.fix_snapshot()?;
     let Some(ledger) = ledger_table(context, oid)?.ledger else { return Ok(Box::new(std::iter::empty())) };
+    statement.assume_empty_if_younger(ledger)?;
     let mut cursor = statement.scan(ledger, KeyRange::ALL, Direction::Forward)?;
     let guards = (statement, context.statement.use_tables(std::iter::once(oid)));
     Ok(Box::new(std::iter::from_fn(move || {

@@ -28,7 +28,7 @@ impl Nested<'_> {
         let mut again = false;
         let plan = loop {
             let prepared = self.prepare(query, again)?;
-            match self.runner.locked_plan_if_same(&prepared, &values)? {
+            match self.runner.locked_plan_if_same(&prepared, &values, self.caller())? {
                 Some(plan) => break plan,
                 None => again = true,
             }

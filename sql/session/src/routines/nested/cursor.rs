@@ -69,7 +69,14 @@ impl Nested<'_> {
             None => Arc::new(self.runner.prepare_cursor(&statement.parsed, statement.parameters(&values))?),
         };
         *statement.cursor.lock() = Some(query.clone());
-        self.open_query(name, scroll, statement, &query, values)
+        if let Some(cursor) = self.open_query(name, scroll, statement, &query, values.clone())? {
+            return Ok(cursor);
+        }
+        // The query has waited for DDL that has changed its columns.
+        alluvium_base::stack::check()?;
+        *statement.cursor.lock() = None;
+        self.refresh();
+        self.open_named(name, scroll, statement, values)
     }
 
     fn open_query(
@@ -79,7 +86,7 @@ impl Nested<'_> {
         statement: &NestedStatement,
         query: &CursorQuery,
         values: Arc<[Datum]>,
-    ) -> Result<Arc<Cursor>> {
+    ) -> Result<Option<Arc<Cursor>>> {
         if query.prepared.columns.is_none() {
             return Err(returns_no_rows(statement));
         }
@@ -109,11 +116,15 @@ impl Nested<'_> {
     ) -> Result<NestedRows> {
         if may_commit && self.may_commit && is_plannable(&statement.parsed.ast) {
             return self.timed(statement, |nested| {
-                // This also prepares the statement again if its plan is out of date.
-                nested.generic_plan(statement)?;
-                let query = CursorQuery { prepared: nested.prepare(statement, false)?, table: None, locks_rows: false };
-                let cursor = nested.open_query(None, Some(false), statement, &query, values)?;
-                nested.pinned(cursor)
+                loop {
+                    // This also prepares the statement again if its plan is out of date.
+                    nested.generic_plan(statement)?;
+                    let query =
+                        CursorQuery { prepared: nested.prepare(statement, false)?, table: None, locks_rows: false };
+                    if let Some(cursor) = nested.open_query(None, Some(false), statement, &query, values.clone())? {
+                        break nested.pinned(cursor);
+                    }
+                }
             });
         }
         let outer = std::mem::replace(&mut self.forbids_commit, true);

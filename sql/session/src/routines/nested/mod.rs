@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Statement;
+use alluvium_catalog::snapshot::older_snapshot::Caller;
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_executor::{Execution, Source};
 use alluvium_monitoring::statement_statistics::Shaped;
@@ -121,6 +122,8 @@ pub(crate) struct Nested<'s> {
     /// The evaluation context. `Nested::refresh` updates it after changes to the settings and the catalog.
     pub eval: Arc<EvalContext>,
     snapshot: Snapshot,
+    /// The value of [`Caller::sees_reloads`] for the running routine.
+    pub sees_reloads: bool,
     session: Option<&'s mut (dyn ClientSession + 'static)>,
     /// Whether the callers allow COMMIT and ROLLBACK.
     may_commit: bool,
@@ -157,6 +160,7 @@ impl<'s> Nested<'s> {
             eval,
             snapshot,
             session,
+            sees_reloads: false,
             may_commit: false,
             forbids_commit: false,
             environment: None,
@@ -201,6 +205,12 @@ impl<'s> Nested<'s> {
             self.eval = eval_context(&self.runner, self.eval.statement_timestamp_us, &self.snapshot);
             (self.seen, self.generation, self.environment) = (now, self.generation + 1, None);
         }
+    }
+
+    /// The statement through which the routine reads, unless its statements begin their own.
+    fn caller(&self) -> Option<Caller<'_>> {
+        let Snapshot::Caller(Some(statement)) = &self.snapshot else { return None };
+        Some(Caller { statement, sees_reloads: self.sees_reloads })
     }
 
     /// Returns the cached prepared form of a routine's statement. If `again` is true, the statement is prepared anew.
@@ -269,7 +279,7 @@ impl<'s> Nested<'s> {
         let mut again = false;
         let (prepared, plan) = loop {
             let prepared = self.prepare(statement, again)?;
-            match self.runner.locked_plan_if_same(&prepared, &values)? {
+            match self.runner.locked_plan_if_same(&prepared, &values, self.caller())? {
                 Some(plan) => break (prepared, plan),
                 None => again = true,
             }

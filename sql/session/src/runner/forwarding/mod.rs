@@ -11,10 +11,14 @@
 
 pub(crate) mod messages;
 
+use std::collections::BTreeSet;
+
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::interrupt::Wait;
 use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{Statement, TableLockMode, WaitPolicy};
+use alluvium_catalog::snapshot::older_snapshot::conflict;
+use alluvium_catalog::{Catalog, Oid};
 use alluvium_executor::Finished;
 use alluvium_planner::StatementKind;
 use alluvium_storage::Lsn;
@@ -100,7 +104,7 @@ impl Runner {
     }
 
     /// Tries to run a query on a read replica. It fails only as the query could on the primary: by its interrupt, or in a wait for a
-    /// lock or for the log.
+    /// lock or for the log. Under REPEATABLE READ, it also fails with 40001 if a table of its routines is emptied meanwhile.
     pub(crate) fn forward(&self, query: &Query<'_>) -> Result<Attempt> {
         let Some(pool) = self.context.server.host.read_pool.as_deref() else {
             return Ok(Attempt::NoReplica("the server has no read pool".to_owned()));
@@ -122,6 +126,7 @@ impl Runner {
         context.interrupt.announce_long_work();
         // This waits until the snapshot is durable. A failover could give any later LSN another meaning.
         let snapshot = query.statement.snapshot_lsn()?;
+        let catalog = context.catalog()?;
         // The replica uses the definitions of the snapshot, and the primary the newest ones.
         let has_newer_schema = || context.server.store.schema_version() > snapshot.0;
         if has_newer_schema() {
@@ -145,7 +150,15 @@ impl Runner {
         };
         drop(waiting);
         if self.lock_further_tables(query.plan, &tables)? && has_newer_schema() {
-            return Ok(Attempt::Declined(SCHEMA_CHANGED.to_owned()));
+            let now = context.catalog()?;
+            if !tables.iter().any(|table| matches!(table, Datum::Oid(oid) if has_lost_rows(*oid, &catalog, &now))) {
+                return Ok(Attempt::Declined(SCHEMA_CHANGED.to_owned()));
+            }
+            // A second run would miss rows that the query's locks would have kept on the primary, so the replica's answer stands.
+            // The later statements of a transaction with one snapshot would miss them too.
+            if !self.transaction.options().isolation.is_by_statement() {
+                return Err(conflict("A table that the forwarded query has read was emptied or replaced"));
+            }
         }
         Ok(attempt)
     }
@@ -224,6 +237,16 @@ impl Runner {
         }
         Ok(has_locked)
     }
+}
+
+/// Returns whether DDL between two catalogs has taken rows away from the name of a table, even for older snapshots.
+fn has_lost_rows(oid: Oid, then: &Catalog, now: &Catalog) -> bool {
+    let outline = |catalog: &Catalog| -> Vec<_> {
+        let members = catalog.table(oid).into_iter().chain(catalog.descendants(oid));
+        members.map(|table| (table.oid, table.schema, table.name.clone(), table.truncations)).collect()
+    };
+    let present = BTreeSet::from_iter(outline(now));
+    !outline(then).iter().all(|member| present.contains(member))
 }
 
 /// Returns the types of a plan's result, on which both computes must agree.
