@@ -19,6 +19,12 @@ const NO_CODE: Violation = ("UPDATE t SET code = NULL WHERE tag = -1", "23502");
 const NEGATIVE: Violation = ("UPDATE t SET amount = -1 WHERE tag = -1", "23514");
 const UNIQUE_CODE: &str = "CREATE UNIQUE INDEX by_code ON t (code, part)";
 const DROP_KEY: &str = "ALTER TABLE t DROP CONSTRAINT t_pkey";
+/// Adds a foreign key whose checks wait for the commit.
+pub const DEFERRED_KEY: &str =
+    "ALTER TABLE t ADD CONSTRAINT late FOREIGN KEY (parent) REFERENCES parent INITIALLY DEFERRED";
+/// The writes that leave a row of `t` without its parent, one on each side of the key.
+pub const ORPHANS: &[Violation] =
+    &[("UPDATE t SET parent = -9 WHERE tag = -1", "23503"), ("DELETE FROM parent WHERE id = -1", "23503")];
 
 /// A schema change of the table `t`.
 #[derive(Clone, Copy, Debug)]
@@ -78,14 +84,7 @@ pub const CHANGES: &[Change] = &[
         ..REWRITE
     },
     Change { statement: "ALTER TABLE t ADD UNIQUE (code, part)", violations: &[(DUPLICATE, "23505")], ..BUILD },
-    Change {
-        statement: "ALTER TABLE t ADD FOREIGN KEY (parent) REFERENCES parent",
-        violations: &[
-            ("UPDATE t SET parent = -9 WHERE tag = -1", "23503"),
-            ("DELETE FROM parent WHERE id = -1", "23503"),
-        ],
-        ..CHECK
-    },
+    Change { statement: "ALTER TABLE t ADD FOREIGN KEY (parent) REFERENCES parent", violations: ORPHANS, ..CHECK },
     Change {
         statement: "ALTER TABLE t ALTER derived SET EXPRESSION AS (amount * 3)",
         outcome: "every(derived = amount * 3)",
@@ -125,10 +124,12 @@ pub const CHANGES: &[Change] = &[
     },
     Change {
         statement: "ALTER TABLE t ALTER id TYPE bigint, ALTER code TYPE numeric, ADD UNIQUE (code, part), ADD CHECK (amount >= 0)",
+        preparation: DEFERRED_KEY,
         violations: &[(DUPLICATE, "23505"), NEGATIVE],
         ..REWRITE
     },
     Change { statement: "ALTER TABLE t ADD added serial", outcome: "count(DISTINCT added) = count(*)", ..REWRITE },
+    Change { statement: DEFERRED_KEY, violations: ORPHANS, ..CHECK },
     Change { statement: DROP_KEY, ..CATALOG },
     Change {
         statement: "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY USING INDEX by_code",

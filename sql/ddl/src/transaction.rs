@@ -155,23 +155,6 @@ impl<'a> DdlTransaction<'a> {
         self.refresh()
     }
 
-    /// 55006 if an open statement of the session reads a table, or triggers of it have yet to fire.
-    pub fn require_unused(&self, table: &Table, command: &str) -> Result<()> {
-        // A query lists only the partitioned table if its parameters choose the partitions.
-        let above = if table.is_partition() { self.catalog.ancestors(table.oid) } else { Vec::new() };
-        if !above
-            .iter()
-            .map(|ancestor| ancestor.oid)
-            .chain([table.oid])
-            .any(|oid| self.context.tables_in_use.contains(&oid))
-        {
-            return self.require_no_pending_triggers(table, command);
-        }
-        let name = &table.name;
-        let message = format!("cannot {command} \"{name}\" because it is being used by active queries in this session");
-        Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
-    }
-
     /// Writes an object of the session's database.
     pub fn put(&mut self, object: Object) -> Result<()> {
         let before = self.attributes_before(&object).map(|before| (before, Arc::clone(&self.catalog)));

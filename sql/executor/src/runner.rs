@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_catalog::Oid;
+use alluvium_catalog::{Oid, Table};
 use alluvium_planner::{PlanContext, PlannedStatement};
 use alluvium_types::Row;
 
+use super::events::Event;
 use super::{Context, StatementEvents, TriggerCall};
 
 /// A script of a stored extension that is ready to run.
@@ -46,8 +47,11 @@ pub trait StatementRunner: Send + Sync {
     /// Commits a separate transaction in which the running statement has done a part of its work that clients can see.
     fn commit_part(&self, transaction: &dyn alluvium_base::store::Transaction) -> Result<()>;
 
-    /// Whether deferred triggers of a table have yet to fire.
-    fn has_pending_triggers(&self, table: Oid) -> Result<bool>;
+    /// Returns whether one of the deferred events that have yet to run is wanted.
+    fn has_pending_event(&self, is_wanted: &dyn Fn(&Event) -> bool) -> Result<bool>;
+
+    /// Runs the deferred checks of a table's unique keys and exclusion constraints, and returns whether one fails. They stay queued.
+    fn has_pending_conflict(self: Arc<Self>, table: &Table) -> Result<bool>;
 
     /// The plans that the server's statements have run with.
     fn statement_plans(&self) -> Vec<alluvium_catalog::PlanPeriod>;

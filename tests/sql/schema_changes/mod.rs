@@ -5,10 +5,14 @@
 
 mod bounds;
 mod copies;
+mod deferred;
 mod explain;
 mod locks;
 mod outcomes;
 mod policy;
+mod premises;
+mod retyped;
+mod verification;
 
 use std::net::{SocketAddr, TcpStream};
 

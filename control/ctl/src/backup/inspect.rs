@@ -38,7 +38,9 @@ const ATTACHED_WITHIN: Duration = Duration::from_secs(60);
 const ATTACH_TIME_PER_SHARD: Duration = Duration::from_secs(1);
 /// The maximum number of problems that an error lists.
 const MAX_PROBLEMS: usize = 20;
-const CHECK: &str = "SELECT concat_ws(', ', database, relation, 'page ' || page, problem) FROM alluvium_check()";
+/// A backup is intact even if the application has stored rows that violate a constraint.
+const CHECK: &str = "SET alluvium.check_constraints = off;
+    SELECT concat_ws(', ', database, relation, 'page ' || page, problem) FROM alluvium_check()";
 
 /// The counts from a successful inspection of a backup.
 pub struct Inspection {

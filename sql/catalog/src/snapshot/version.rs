@@ -1,6 +1,7 @@
 //! Relation versions, by which a cached plan detects that a definition has changed.
 
 use std::hash::BuildHasher;
+use std::sync::Arc;
 
 use foldhash::quality::FixedState;
 
@@ -45,6 +46,14 @@ impl Catalog {
     /// Whether a table has the same definition in another catalog, whatever its statistics are.
     pub fn has_same_definition(&self, other: &Catalog, table: Oid) -> bool {
         self.row_version(ObjectKind::Table, table) == other.row_version(ObjectKind::Table, table)
+    }
+
+    /// Returns the keys of the rows that a later committed catalog has written anew or lacks. A row counts even if it has got its
+    /// former content back.
+    pub fn rows_replaced_in<'c>(&'c self, later: &'c Catalog) -> impl Iterator<Item = ObjectKey> + 'c {
+        // Each version of a row has a charge of its own.
+        let is_kept = |key, own| later.charges.get(key).is_some_and(|theirs| Arc::ptr_eq(own, theirs));
+        self.charges.iter().filter(move |&(key, own)| !is_kept(key, own)).map(|(key, _)| *key)
     }
 
     /// Returns the version of a relation. The version of a missing relation differs from that of any other relation.

@@ -19,7 +19,7 @@ impl Definition {
     }
 
     /// Returns the OIDs of the user-defined casts that the definition applies, in ascending order.
-    fn casts(&self) -> impl Iterator<Item = Oid> + '_ {
+    pub(super) fn casts(&self) -> impl Iterator<Item = Oid> + '_ {
         self.dependencies.iter().filter_map(|dependency| match dependency {
             Dependency::Cast(oid) => Some(*oid),
             _ => None,

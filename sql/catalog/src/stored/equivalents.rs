@@ -36,7 +36,7 @@ fn operator_beside(symbol: &str, right: &Expr) -> OperatorName {
     name
 }
 
-fn binary(left: Expr, symbol: &str, right: Expr) -> Expr {
+pub(super) fn binary(left: Expr, symbol: &str, right: Expr) -> Expr {
     let op = operator_beside(symbol, &right);
     ExprKind::Binary { left: Box::new(left), op, right: Box::new(annotations::plain_operand(right)) }.into()
 }
@@ -51,16 +51,16 @@ fn not(operand: ExprKind) -> Expr {
 
 /// The properties of an expression that decide whether it may be written twice.
 #[derive(Default)]
-struct Parts {
-    reads_column: bool,
+pub(super) struct Parts {
+    pub reads_column: bool,
     has_call: bool,
     /// Whether the expression contains a subquery, a function that may return a set, or a form that repeats its own
     /// operand.
-    is_complex: bool,
+    pub is_complex: bool,
 }
 
 impl Parts {
-    fn of(expr: &Expr) -> Result<Self> {
+    pub fn of(expr: &Expr) -> Result<Self> {
         let mut parts = Self::default();
         expr.walk(&mut parts)?;
         Ok(parts)
@@ -112,7 +112,7 @@ fn uniform_type(list: &[Expr]) -> Option<String> {
 }
 
 /// Rewrites IN as a comparison with an array of constants, or as one comparison for each column.
-fn in_list(operand: &Expr, list: &[Expr], negated: bool) -> Result<Option<Expr>> {
+pub(super) fn in_list(operand: &Expr, list: &[Expr], negated: bool) -> Result<Option<Expr>> {
     let symbol = if negated { "<>" } else { "=" };
     let mut columns = 0;
     for item in list {
@@ -162,7 +162,7 @@ fn canonical(written: &str, data_type: DataType) -> Result<String> {
     text::to_string(&text::parse(written, data_type, &eval)?, data_type, &eval)
 }
 
-fn equivalent(expr: &mut Expr) -> Result<Option<Expr>> {
+pub(super) fn equivalent(expr: &mut Expr) -> Result<Option<Expr>> {
     let quoted = |text: String, data_type| cast(Literal::String(text).into(), data_type);
     // A key of ORDER BY or GROUP BY, where an integer is a position and a list in parentheses is no row.
     let is_key = !expr.pos.is_stored();

@@ -11,7 +11,7 @@
 //! | column of a relation | the alias of its entry, the relation's OID and the column's position |
 //! | `*` | the columns that it stood for |
 //! | USING, NATURAL | ON with the equalities, annotated with the names |
-//! | implicit cast | an annotation, for display only; a user-defined one is a dependency, and the binder sees no other |
+//! | implicit cast | an annotation, for display and for a [`Retyping`]; a user-defined one is a dependency, and the binder sees no other |
 //! | `ROW(…)` of a named type; a function of one WITH ORDINALITY | annotated with the type, so that it can follow its attributes |
 //! | output name in ORDER BY and GROUP BY | the position or the column |
 //! | user-defined type, function, operator or collation | its OID |
@@ -38,6 +38,7 @@ pub(crate) mod node_tree;
 mod prefixes;
 mod type_change;
 mod using;
+mod written_out;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_syntax::ast::{
@@ -54,6 +55,7 @@ pub use format::Tree;
 pub use names::{UniqueNames, entries, own_entries};
 use serde::{Deserialize, Serialize};
 pub use type_change::TypeChange;
+pub use written_out::Retyping;
 
 use super::{Catalog, Oid, Table};
 

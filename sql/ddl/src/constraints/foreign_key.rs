@@ -3,18 +3,16 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{KeyBatch, TableLockMode};
+use alluvium_base::store::TableLockMode;
 use alluvium_catalog::{
     Column, Deferral, ForeignKey, ForeignKeyAction, Index, Oid, Privilege, Relation, Table, class, denied,
 };
-use alluvium_executor::Window;
-use alluvium_executor::table::{ForeignKeyAccess, Wanted};
+use alluvium_executor::table::ForeignKeyAccess;
 use alluvium_syntax::ast::{self, ReferentialAction};
 use alluvium_types::cast::{CastContext, can_cast};
 use alluvium_types::{BaseType, DataType, Row};
 
 use super::key_columns::{MAX_KEY_COLUMNS, names};
-use super::seen_keys::SeenKeys;
 use crate::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
 
 /// A FOREIGN KEY as written.
@@ -347,55 +345,9 @@ impl DdlTransaction<'_> {
         access: &ForeignKeyAccess,
         source: impl FnOnce(&mut dyn FnMut(&Row) -> Result<()>) -> Result<()>,
     ) -> Result<()> {
-        let mut seen = SeenKeys::new(self.context.work_mem_bytes);
         let statement = self.statement();
-        let eval = self.context.eval;
-        let store = &**self.context.manager.store();
-        let check = |references: &mut Vec<(Wanted, Row)>| {
-            let mut places = Vec::with_capacity(references.len());
-            for (wanted, row) in references.iter() {
-                let values = || access.referenced_values(row, eval);
-                places.push(match wanted {
-                    Wanted::Key(key) => Some(access.place(key, values, |_| Ok(self.catalog.clone()), eval)?),
-                    Wanted::Nothing | Wanted::Mixed | Wanted::Impossible => None,
-                });
-            }
-            if places.len() > 1 {
-                let mut keys = KeyBatch::default();
-                places.iter().flatten().for_each(|place| place.add_to(&mut keys));
-                statement.load(&keys)?;
-            }
-            for (place, (wanted, row)) in places.into_iter().zip(references.iter()) {
-                if !place.map_or(Ok(false), |place| place.exists_at(&statement))? {
-                    return Err(access.missing(row, *wanted == Wanted::Mixed, eval));
-                }
-            }
-            references.clear();
-            Ok(())
-        };
-        let mut window = Window::new(false);
-        let mut batch = 1;
-        let mut references = Vec::new();
-        source(&mut |row| {
-            let wanted = access.wanted(row, eval)?;
-            if wanted == Wanted::Nothing || matches!(&wanted, Wanted::Key(key) if !seen.insert(key)) {
-                return Ok(());
-            }
-            if access.constraint().has_period
-                && wanted != Wanted::Mixed
-                && let Some(values) = access.referenced_values(row, eval)
-            {
-                let context = self.run_context(&statement, access.parent());
-                let reference = access.period_reference(&values, |_| Ok(self.catalog.clone()), &context)?;
-                return if reference.is_covered_at(&context)? { Ok(()) } else { Err(access.missing(row, false, eval)) };
-            }
-            if references.is_empty() {
-                batch = window.advance(store).unwrap_or(1);
-            }
-            references.push((wanted, row.to_vec()));
-            if references.len() < batch { Ok(()) } else { check(&mut references) }
-        })?;
-        check(&mut references)
+        let context = self.run_context(&statement, access.parent());
+        access.validate(&context, &**self.context.manager.store(), &self.catalog, source)
     }
 
     /// The foreign keys that depend on an index.

@@ -5,5 +5,4 @@ pub(crate) mod exclusion;
 pub(crate) mod foreign_key;
 pub(crate) mod key_columns;
 pub(crate) mod not_null;
-mod seen_keys;
 pub(crate) mod using_index;

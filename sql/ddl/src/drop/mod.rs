@@ -226,7 +226,7 @@ fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, statement: &D
         let hint = format!("You can drop constraint {index} on table {} instead.", table.name);
         return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(hint));
     };
-    work.require_unused(table, "DROP INDEX")?;
+    work.require_unused_except_by_checks(table, "DROP INDEX")?;
     work.release_index(plain.oid, &format!("index {index}"), cascade)?;
     if concurrently && !work.is_temporary(table.schema) {
         work.withdraw_index(table, plain)?;

@@ -1,6 +1,7 @@
 //! Binding of the definitions that a statement stores: defaults, checks, generated columns, index expressions and queries.
 
 pub(crate) mod evaluate;
+pub(crate) mod retype;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::TableLockMode;

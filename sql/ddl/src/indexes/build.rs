@@ -130,21 +130,6 @@ impl DdlTransaction<'_> {
         self.submit_index(table, &index).map(|()| index)
     }
 
-    /// 55006 while a deferred UNIQUE or PRIMARY KEY constraint is violated: its pending checks name keys as they are stored now.
-    pub fn refuse_pending_duplicates(&self, table: &Table) -> Result<()> {
-        if self.can_build_elsewhere(table) {
-            return Ok(());
-        }
-        for index in table.indexes.iter().filter(|index| index.deferral.is_deferrable()) {
-            self.next_step_at_newest()?;
-            if self.first_violation(table, index)?.is_some() {
-                let message = format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name);
-                return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
-            }
-        }
-        Ok(())
-    }
-
     /// Checks existing rows against a new constraint whose index does not reject conflicts by itself. Fails with 23505
     /// or 23P01 on a violation.
     pub fn validate_deferrable(&self, table: &Table, index: &Arc<Index>) -> Result<()> {

@@ -48,6 +48,10 @@ impl DdlTransaction<'_> {
         index: &Index,
         mode: TableLockMode,
     ) -> Result<(Arc<Index>, bool)> {
+        // As in PostgreSQL, the entries are computed by the definitions that hold when the present writers have ended.
+        if index.definitions().any(|definition| definition.dependencies().iter().any(|on| on.object().is_some())) {
+            self.wait_for_writers(table)?;
+        }
         let catch_up = CatchUp::of_indexes(self, table, std::slice::from_ref(index))?;
         let index = catch_up.indexes().remove(0);
         let mut is_adopted = false;

@@ -6,12 +6,14 @@ use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Index, IndexColumn, IndexExpression, IndexMethod, OperatorClass, Privilege, Table};
 use alluvium_executor::table::require_immutable;
 use alluvium_syntax::ast::{CreateIndex, ExprKind, Ident, IndexElement};
+use alluvium_types::cast::{CastContext, can_cast};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::{ClassDefinition, ClassEntries, EXTENSIONS};
 use alluvium_types::{BaseType, DataType};
 
 use super::vector_definition::{check_vector_index, check_vector_options, exact_search_warning};
 use crate::constraints::key_columns::MAX_KEY_COLUMNS;
+use crate::expression::retype::Purpose;
 use crate::tables::options::{self, OptionTarget};
 use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
 
@@ -247,25 +249,37 @@ impl DdlTransaction<'_> {
     }
 
     /// An index after a change of a column's type: its expressions have new types, which its operator classes must accept.
-    pub fn retyped_index(&mut self, table: &Table, index: &Index) -> Result<Index> {
+    /// `old` is the table before the statement's first such change.
+    pub fn retyped_index(&mut self, old: &Table, table: &Table, index: &Index) -> Result<Index> {
         let mut index = index.clone();
+        // Only a primary key, which has no expressions, can have become an index since then.
+        if let Some(original) = old.index(index.oid) {
+            index.expressions.clone_from(&original.expressions);
+            index.predicate.clone_from(&original.predicate);
+        }
         for expression in &mut index.expressions {
-            expression.definition = self.retyped_definition(&expression.definition, table)?;
+            expression.definition = self.retyped_definition(&expression.definition, Purpose::Value, old, table)?;
             expression.data_type = self.indexed_type(&expression.definition, table)?;
         }
         if let Some(predicate) = &mut index.predicate {
-            if self.catalog.has_casts() {
-                *predicate = self.retyped_condition(predicate, table, "WHERE")?;
-            }
+            *predicate = self.retyped_definition(predicate, Purpose::Predicate, old, table)?;
             require_immutable(&self.bind_condition(predicate, table, "WHERE")?, "index predicate")?;
         }
         for (at, column) in index.columns.iter().enumerate() {
             let data_type = index.data_type(table, column);
+            let class = index.classes.iter().find(|(of, _)| *of == at);
             if !index.is_by_value() && !index.is_prefix(at) {
-                let class = index.classes.iter().find(|(of, _)| *of == at);
                 self.inverted_class(index.method, class.map(|(_, class)| class.as_str()), data_type)?;
             } else {
                 require_default_class(index.method, data_type, self.context.eval)?;
+                // A class of `text` also accepts the other string types that convert to it implicitly.
+                if let Some((_, class)) = class.filter(|_| !can_cast(data_type, DataType::TEXT, CastContext::Implicit))
+                    && operator_class(class, data_type, self.context.eval).is_err()
+                {
+                    let name = data_type.name(self.context.eval);
+                    let message = format!("operator class \"{class}\" does not accept data type {name}");
+                    return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+                }
             }
         }
         check_vector_index(table, &index)?;

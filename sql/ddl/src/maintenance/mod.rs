@@ -404,7 +404,7 @@ fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurr
 
 fn rebuild_trees(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurrently: bool) -> Result<()> {
     let Some(old) = work.catalog.table(table).filter(|table| !table.is_partitioned()).cloned() else { return Ok(()) };
-    work.require_unused(&old, "REINDEX TABLE")?;
+    work.require_unused_except_by_checks(&old, "REINDEX TABLE")?;
     let _progress =
         work.report_build(if concurrently { "REINDEX CONCURRENTLY" } else { "REINDEX" }, &old, only.unwrap_or(0))?;
     let is_chosen = |index: &Index| only.is_none_or(|oid| oid == index.oid);

@@ -8,6 +8,7 @@ use alluvium_syntax::ast::{self, AlterObject, CreateStatistics, ObjectAction};
 use alluvium_types::DataType;
 
 use crate::drop::{Target, missing};
+use crate::expression::retype::Purpose;
 use crate::indexes::index::require_indexable;
 use crate::tables::create_table::refuse_system_column;
 use crate::transaction::{DdlTransaction, QualifiedName, qualified, system_relation, undefined_relation};
@@ -268,16 +269,18 @@ impl DdlTransaction<'_> {
     }
 
     /// Rebinds the extended statistics expressions that read a column whose type has changed. A column used directly as
-    /// a key must still be sortable.
-    pub(crate) fn retype_statistics_objects(&mut self, table: &mut Table, column: usize) -> Result<()> {
+    /// a key must still be sortable. `old` is the table before the statement's first such change.
+    pub(crate) fn retype_statistics_objects(&mut self, old: &Table, table: &mut Table, column: usize) -> Result<()> {
         if table.statistics_objects.iter().any(|object| object.columns.contains(&column)) {
             let refusal = format!("column \"{}\" cannot be used in statistics", table.columns[column].name);
             require_order(self, table.columns[column].data_type, &refusal)?;
         }
         let mut objects = table.statistics_objects.clone();
-        for definition in objects.iter_mut().flat_map(|object| &mut object.expressions).filter(|own| own.reads(column))
-        {
-            *definition = self.retyped_definition(definition, table)?;
+        for (object, original) in objects.iter_mut().zip(&old.statistics_objects) {
+            assert_eq!(object.oid, original.oid, "a change of a type keeps the statistics objects");
+            for (definition, original) in object.expressions.iter_mut().zip(&original.expressions) {
+                *definition = self.retyped_definition(original, Purpose::Value, old, table)?;
+            }
         }
         table.statistics_objects = objects;
         Ok(())

@@ -73,13 +73,13 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    pub fn new(pass: Pass, eval: &Arc<EvalContext>) -> Result<Self> {
+    pub fn new(pass: Pass, function: RowFunction, eval: &EvalContext) -> Self {
         let target = &pass.target;
         let is_indexed = |at: &usize| pass.indexes.iter().any(|index| index_reads(index, target, *at, eval));
         let mut read_columns = columns_of(pass.exprs());
         read_columns.extend((0..target.columns.len()).filter(is_indexed));
         read_columns.extend(target.primary_key.iter().flat_map(|key| &key.columns));
-        Ok(Self { function: RowFunction::new(&pass, eval)?, pass, read_columns })
+        Self { pass, function, read_columns }
     }
 
     /// Tests the rows of the current step, and fills the new trees. The transaction of `work` must have created them.

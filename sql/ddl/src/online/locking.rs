@@ -153,6 +153,11 @@ impl DdlTransaction<'_> {
         transaction.lock_table(key, mode, WaitPolicy::Block).map(drop)
     }
 
+    /// Locks a table without letting later requests pass, whatever its size.
+    pub fn lock_in_queue(&self, oid: Oid, mode: TableLockMode) -> Result<()> {
+        self.context.transaction.lock_table(self.catalog.lock_key(oid), mode, WaitPolicy::Block).map(drop)
+    }
+
     /// Calls `run`. Any cycle through one of its lock waits gives 40P01 to this session. Calls may nest.
     pub fn losing_deadlocks<T>(&self, run: impl FnOnce() -> Result<T>) -> Result<T> {
         self.context.transaction.interrupt().losing_deadlocks(run)

@@ -24,6 +24,7 @@ pub(crate) mod locking;
 mod obstacles;
 pub(crate) mod plan;
 mod policy;
+mod premises;
 mod rehearsal;
 mod row_function;
 mod separate;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::{Catalog, ForeignKey, Index, Oid, Sequence, Table};
 use alluvium_planner::plan::{Expr, PartitionLevel};
+pub(super) use alluvium_planner::plan::{columns_of, parts_of};
 use alluvium_storage::TreeId;
 use alluvium_types::functions::system::information::SequencePosition;
 use alluvium_types::functions::{FunctionRef, Volatility};
@@ -244,22 +245,6 @@ pub(super) fn referenced_tables(catalog: &Catalog, key: &ForeignKey) -> Vec<Arc<
         return vec![Arc::clone(parent)];
     }
     catalog.descendants(parent.oid).into_iter().filter(|table| !table.is_partitioned()).cloned().collect()
-}
-
-/// Returns some expressions together with all their subexpressions.
-pub(super) fn parts_of<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> impl Iterator<Item = &'e Expr> {
-    let mut unvisited = Vec::from_iter(exprs);
-    std::iter::from_fn(move || {
-        let part = unvisited.pop()?;
-        part.for_each_child(&mut |child| unvisited.push(child));
-        Some(part)
-    })
-}
-
-/// Returns the positions of the columns that some expressions read.
-pub(super) fn columns_of<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> BTreeSet<usize> {
-    let column = |part: &Expr| if let Expr::Column { index, .. } = part { Some(*index) } else { None };
-    parts_of(exprs).filter_map(column).collect()
 }
 
 /// Returns the functions that some expressions call.

@@ -8,6 +8,7 @@ use alluvium_catalog::{Catalog, Oid};
 
 use super::obstacles::NEW_SEQUENCE;
 use super::plan::Plan;
+use super::premises::Premises;
 use super::submit::{Requests, Stage};
 use crate::transaction::DdlTransaction;
 
@@ -17,6 +18,7 @@ pub(crate) type Actions<'a> = &'a dyn Fn(&mut DdlTransaction<'_>) -> Result<()>;
 /// The findings of a rehearsal.
 pub(super) struct Rehearsal {
     pub plan: Plan,
+    pub premises: Premises,
     /// The catalog after the statement. The trees that the statement has created no longer exist.
     pub catalog: Arc<Catalog>,
     /// The locks of the statement on existing relations.
@@ -50,9 +52,11 @@ impl DdlTransaction<'_> {
             }
             outcome?;
             let plan = work.take_online_plan(&outer.catalog)?;
-            let obstacle = work.obstacle(&plan);
+            let premises = Premises::of(&plan, &work)?;
+            let reason = |name| format!("Function {name} may give another result in the session of a writer.");
+            let obstacle = work.obstacle(&plan).or(premises.session_function.as_ref().map(reason));
             let locks = Vec::from_iter(work.requests.locks.take());
-            rehearsal = Some(Rehearsal { plan, catalog: work.catalog, locks, used: Vec::new(), obstacle });
+            rehearsal = Some(Rehearsal { plan, premises, catalog: work.catalog, locks, used: Vec::new(), obstacle });
             Ok(false)
         })?;
         let Some(mut rehearsal) = rehearsal else { return Ok(None) };

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlState};
 use alluvium_catalog::relations::sequence::step;
 use alluvium_catalog::{Oid, Sequence};
 use alluvium_executor::RowExpressions;
+use alluvium_planner::plan::Expr;
 use alluvium_types::cast::cast;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::SequencePosition;
 use alluvium_types::{DataType, Datum, Row};
 
-use super::plan::{Pass, Test};
+use super::plan::{Pass, Test, volatile_function};
 
 /// The positions of the sequences that a statement creates, by their OIDs in the rehearsal. The partitions of a table share them.
 #[derive(Default)]
@@ -32,12 +33,46 @@ pub(super) struct RowFunction {
     /// The expressions in the order of [`Pass::exprs`].
     exprs: RowExpressions,
     key_steps: Vec<usize>,
+    follows_clock: bool,
 }
 
 impl RowFunction {
     pub fn new(pass: &Pass, eval: &Arc<EvalContext>) -> Result<Self> {
         let exprs = RowExpressions::new(&Vec::from_iter(pass.exprs().cloned()), eval)?;
-        Ok(Self { eval: Arc::clone(eval), exprs, key_steps: pass.key_steps() })
+        Ok(Self { eval: Arc::clone(eval), exprs, key_steps: pass.key_steps(), follows_clock: false })
+    }
+
+    /// Lets a row that violates a constraint at the statement's time be judged again at the present time. A writer that has passed
+    /// the statement has had a later `now()`.
+    pub fn following_clock(self) -> Self {
+        Self { follows_clock: true, ..self }
+    }
+
+    /// Evaluates an expression as if the transaction began now.
+    fn evaluate_now(&self, expr: &Expr, row: &[Datum]) -> Result<Datum> {
+        let now_us = (self.eval.clock)();
+        let eval = EvalContext {
+            transaction_timestamp_us: now_us,
+            statement_timestamp_us: now_us,
+            ..EvalContext::clone(&self.eval)
+        };
+        RowExpressions::new(std::slice::from_ref(expr), &Arc::new(eval))?.evaluate(0, row)
+    }
+
+    /// Returns whether an expression gets a second evaluation. The call of a volatile function must not be repeated.
+    fn may_repeat(&self, expr: &Expr) -> bool {
+        self.follows_clock && volatile_function([expr]).is_none()
+    }
+
+    /// Computes the value of one step. Its conversion to a domain may test a constraint.
+    fn value(&self, pass: &Pass, step: usize, row: &[Datum]) -> Result<Datum> {
+        let expr = &pass.computed[step].expr;
+        match self.exprs.evaluate(step, row) {
+            Err(error) if error.state() == SqlState::CHECK_VIOLATION && self.may_repeat(expr) => {
+                self.evaluate_now(expr, row)
+            }
+            outcome => outcome,
+        }
     }
 
     /// Turns a row of the source into a row of the target. `earlier` is the copy of an earlier version of the row, whose volatile
@@ -56,7 +91,7 @@ impl RowFunction {
                     let value = Datum::Int8(counters.next(sequence, *first)?);
                     cast(&value, DataType::INT8, pass.target.columns[at].data_type, false, &self.eval)?
                 }
-                _ => self.exprs.evaluate(step, row)?,
+                _ => self.value(pass, step, row)?,
             };
         }
         Ok(())
@@ -66,7 +101,7 @@ impl RowFunction {
     pub fn compute_key(&self, pass: &Pass, row: &mut Row) -> Result<()> {
         add_new_columns(pass, row);
         for step in &self.key_steps {
-            row[pass.computed[*step].column] = self.exprs.evaluate(*step, row)?;
+            row[pass.computed[*step].column] = self.value(pass, *step, row)?;
         }
         Ok(())
     }
@@ -77,7 +112,11 @@ impl RowFunction {
         for condition in &pass.conditions {
             let end = first + condition.test.exprs().len();
             let holds = match &condition.test {
-                Test::Check(_) => !matches!(self.exprs.evaluate(first, row)?, Datum::Bool(false)),
+                Test::Check(expr) => {
+                    let obeys = |value| !matches!(value, Datum::Bool(false));
+                    obeys(self.exprs.evaluate(first, row)?)
+                        || self.may_repeat(expr) && obeys(self.evaluate_now(expr, row)?)
+                }
                 Test::Partition(level) => {
                     let key = (first..end).map(|at| self.exprs.evaluate(at, row)).collect::<Result<Row>>()?;
                     level.partitions.route(&key)? == Some(level.partition)

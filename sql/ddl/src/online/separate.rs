@@ -6,6 +6,7 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{IsolationLevel, Statement, TransactionOptions};
 use alluvium_catalog::{Catalog, CatalogChanges, Table};
 use alluvium_storage::Lsn;
+use alluvium_types::functions::EvalContext;
 use parking_lot::Mutex;
 
 use crate::DdlContext;
@@ -58,7 +59,8 @@ impl DdlTransaction<'_> {
         snapshot.map_or(Ok(()), |lsn| transaction.read_at(lsn))?;
         let changes = Mutex::new(CatalogChanges::default());
         let spill_space = outer.spill_space.clone();
-        let context = DdlContext { transaction: &transaction, changes: &changes, spill_space, ..*outer };
+        let eval = &self.eval_with_newest_types();
+        let context = DdlContext { eval, transaction: &transaction, changes: &changes, spill_space, ..*outer };
         let result = crate::in_statement(&context, run)?;
         // The entries of an index are invisible without a change of the catalog.
         match outer.runner.filter(|_| is_seen && !changes.lock().is_empty()) {
@@ -66,6 +68,11 @@ impl DdlTransaction<'_> {
             None => drop(transaction.commit()?),
         }
         Ok(result)
+    }
+
+    /// Returns the statement's context for expressions, without the types that it has looked up before other sessions passed it.
+    pub(super) fn eval_with_newest_types(&self) -> Arc<EvalContext> {
+        Arc::new(EvalContext { known_catalog: Default::default(), ..EvalContext::clone(self.context.eval) })
     }
 
     /// Returns the catalog that other sessions see.

@@ -141,7 +141,7 @@ impl DdlTransaction<'_> {
         // The plan counts only if it was made under the weak locks. Each repetition has taken at least one more of them.
         let mut held = BTreeSet::new();
         while let Some(mut rehearsal) = self.rehearse(actions, WEAK)? {
-            let strong_locks = rehearsal.strong_locks();
+            let strong_locks = self.in_queueing_order(&rehearsal.strong_locks());
             let reason = rehearsal.obstacle.take().or(reason_to_block.map(str::to_owned));
             if reason.is_some() || rehearsal.plan.passes.is_empty() || strong_locks.is_empty() {
                 let scanned = rehearsal.plan.scanned_tables();
@@ -150,7 +150,10 @@ impl DdlTransaction<'_> {
                 {
                     self.tell_of_blocking(scanned[0], reason)?;
                 }
-                self.lock_yielding(&strong_locks, &mut ())?;
+                match rehearsal.premises.session_function {
+                    Some(_) => strong_locks.iter().try_for_each(|(oid, mode)| self.lock_in_queue(*oid, *mode))?,
+                    None => self.lock_yielding(&strong_locks, &mut ())?,
+                }
                 self.refresh()?;
                 break;
             }
@@ -169,12 +172,14 @@ impl DdlTransaction<'_> {
     /// Does the rehearsed work beside other sessions, and then runs the statement. Returns false if the statement then needs other work.
     fn follow(&mut self, actions: Actions<'_>, rehearsal: Rehearsal) -> Result<bool> {
         let _progress = self.report_plan(&rehearsal.plan)?;
-        let mut catch_up = CatchUp::load(self, rehearsal.plan.clone(), Arc::clone(&rehearsal.catalog))?;
-        catch_up.adopt_trees()?;
-        self.lock_yielding(&rehearsal.strong_locks(), &mut catch_up)?;
-        let trees = std::mem::take(&mut catch_up.trees);
-        let counters = std::mem::take(&mut catch_up.counters);
-        drop(catch_up);
+        let outcome = self.work_until_locked(&rehearsal);
+        // The definitions that have been replaced may also be the cause of an error in a row.
+        let is_of_row =
+            |error: &SqlError| ["22", "23", "42", "P0", "XX"].iter().any(|class| error.code().starts_with(class));
+        if outcome.as_ref().err().is_none_or(is_of_row) && !rehearsal.premises.hold_in(&*self.committed_catalog()?) {
+            return Ok(false);
+        }
+        let (trees, counters) = outcome?;
 
         self.refresh()?;
         // An event trigger that was created meanwhile must not see the tables without their rows.
@@ -191,6 +196,14 @@ impl DdlTransaction<'_> {
         }
         self.advance_sequences(&plan, &rehearsal.plan, &counters)?;
         self.install_trees(plan, trees).map(|()| true)
+    }
+
+    /// Runs the passes until the statement has its locks. Returns the filled trees, and the positions of the new sequences.
+    fn work_until_locked(&self, rehearsal: &Rehearsal) -> Result<(Vec<TreeId>, Counters)> {
+        let mut catch_up = CatchUp::load(self, rehearsal.plan.clone(), Arc::clone(&rehearsal.catalog))?;
+        catch_up.adopt_trees()?;
+        self.lock_yielding(&rehearsal.strong_locks(), &mut catch_up)?;
+        Ok((catch_up.trees, catch_up.counters))
     }
 
     /// Lets the sequences of added columns continue after the values that the passes have used.

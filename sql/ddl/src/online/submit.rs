@@ -202,7 +202,12 @@ impl DdlTransaction<'_> {
     pub(super) fn load_passes(&self, plan: &Plan, counters: &mut Counters) -> Result<Vec<Follower>> {
         let mut followers = Vec::new();
         for pass in &plan.passes {
-            let follower = Follower::new(pass.clone(), self.context.eval)?;
+            // Other sessions may have passed a statement on large tables, whether it works online or has announced that it blocks.
+            let function = match self.has_fixed_snapshot || self.requests.has_told.get() {
+                true => RowFunction::new(pass, &self.eval_with_newest_types())?.following_clock(),
+                false => RowFunction::new(pass, self.context.eval)?,
+            };
+            let follower = Follower::new(pass.clone(), function, self.context.eval);
             self.next_step_at_newest()?;
             follower.load(self, counters)?;
             followers.push(follower);

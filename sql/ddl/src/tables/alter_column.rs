@@ -13,7 +13,7 @@ use super::alter_table::{generated_from, misrouted_not_null, reads_column};
 use super::create_table::column_type;
 use super::generated::{require_built_in, unsupported_action};
 use super::options::{self, OptionTarget};
-use super::relabel::{converts_integer, same_instants, same_values};
+use super::relabel::{converts_integer, only_relabels, same_instants, same_values};
 use super::retyped::Rechecks;
 use super::tuning;
 use crate::drop::Target;
@@ -226,12 +226,13 @@ impl DdlTransaction<'_> {
         table.columns[at].collation = collation;
         table.columns[at].tuning.storage = None;
         table.columns[at].tuning.compression = None;
+        let original = self.before_retyping(old);
         for position in 0..table.indexes.len() {
             if reads_column(&table.indexes[position], at) {
-                table.indexes[position] = Arc::new(self.retyped_index(&table, &table.indexes[position])?);
+                table.indexes[position] = Arc::new(self.retyped_index(&original, &table, &table.indexes[position])?);
             }
         }
-        self.retype_statistics_objects(&mut table, at)?;
+        self.retype_statistics_objects(&original, &mut table, at)?;
         self.apply_casts_to_column(&mut table, at)?;
         if let Some(default) = &table.columns[at].default {
             self.check_default(default, &column.name, target).map_err(|_| {
@@ -243,12 +244,18 @@ impl DdlTransaction<'_> {
                 SqlError::new(SqlState::DATATYPE_MISMATCH, message)
             })?;
         }
+        self.retype_checks(&original, &mut table)?;
         if column.is_virtual {
             return self.retype_virtual(old, table, at);
         }
+        let is_unconverted = match using {
+            Some(expr) if matches!(expr.kind, ast::ExprKind::Cast { .. }) => {
+                only_relabels(&self.bind(expr, Some(old), None)?, at)
+            }
+            _ => using.is_none_or(|expr| expr.as_name().is_some_and(|name| name.name == column.name)),
+        };
         // An outstanding rewrite reads the column in its old type, and so has to convert it.
-        let keeps_values = !self.requests.rewrites(old.oid)
-            && using.is_none_or(|expr| expr.as_name().is_some_and(|name| name.name == column.name));
+        let keeps_values = is_unconverted && !self.requests.rewrites(old.oid);
         let is_moved = self.separate_primary_key(&mut table)?;
         let keeps_rows = keeps_values && same_values(column.data_type, target) && !is_moved;
         let is_recollated = self.catalog.column_collation(column) != self.catalog.column_collation(&table.columns[at]);
@@ -287,12 +294,11 @@ impl DdlTransaction<'_> {
             }
         };
         let computed = self.bind(&value, Some(old), Some(target))?;
-        if converts_integer(&computed, at) {
+        if converts_integer(&computed, at) && !self.has_unchecked_references(old.oid)? {
             rechecks.trust_keys();
         }
         let is_computed = |index: &Arc<Index>| index.definitions().any(|definition| definition.reads(at));
         if keeps_rows {
-            self.refuse_pending_duplicates(old)?;
             self.rebuild_indexes(table, has_new_keys)?;
         } else if keeps_values
             && same_instants(column.data_type, target, self.context.eval)

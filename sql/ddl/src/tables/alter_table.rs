@@ -337,7 +337,6 @@ impl DdlTransaction<'_> {
         computed: Vec<(usize, Expr)>,
     ) -> Result<()> {
         self.announce_rewrite(old, &new)?;
-        self.refuse_pending_duplicates(old)?;
         computed.iter().for_each(|(at, expr)| self.outcome.note_computed(old.oid, *at, expr));
         let new = Arc::new(Table { rewrites: old.rewrites + 1, ..self.with_new_trees(&new)? });
         self.submit_rewrite(old, &new, computed)?;
@@ -491,7 +490,13 @@ impl DdlTransaction<'_> {
         let old = &table_of(self, old.oid)?;
         let mut table = Table::clone(old);
         match found {
-            Some(FoundConstraint::ForeignKey(at)) => self.drop_foreign_key(old.oid, old.foreign_keys[at].oid),
+            Some(FoundConstraint::ForeignKey(at)) => {
+                let key = &old.foreign_keys[at];
+                self.require_no_pending_events(&*table_of(self, key.parent)?, "ALTER TABLE")?;
+                // The writers of the referenced table enforce the key too.
+                self.lock(key.parent, TableLockMode::AccessExclusive)?;
+                self.drop_foreign_key(old.oid, key.oid)
+            }
             Some(FoundConstraint::PrimaryKey) => {
                 self.drop_storage_key(&mut table)?;
                 self.put_table(table)

@@ -8,6 +8,7 @@ pub(crate) mod create_table;
 pub(crate) mod create_table_as;
 pub(crate) mod generated;
 pub(crate) mod hierarchy;
+mod in_use;
 pub(crate) mod ledger;
 pub(crate) mod like;
 pub(crate) mod lock_level;

@@ -45,6 +45,16 @@ fn widens(from: DataType, to: DataType) -> bool {
     }
 }
 
+/// Returns whether an expression is a column under casts that change none of its values.
+pub(super) fn only_relabels(mut expr: &Expr, column: usize) -> bool {
+    while let Expr::Cast { expr: operand, to, .. } = expr
+        && same_values(operand.data_type(), *to)
+    {
+        expr = operand;
+    }
+    matches!(expr, Expr::Column { index, .. } if *index == column)
+}
+
 /// Returns whether an expression only converts a column between integer types, so that its values and their order stay.
 pub(super) fn converts_integer(mut expr: &Expr, column: usize) -> bool {
     let is_integer = |of: DataType| !of.array && matches!(of.base, BaseType::Int2 | BaseType::Int4 | BaseType::Int8);

@@ -2,16 +2,17 @@
 //!
 //! Where one statement changes several types, the constraints are bound after the last change, because they may not bind in between.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Oid, Table};
-use alluvium_syntax::ast::Expr;
 use alluvium_types::cast::CastContext;
 
 use super::alter_table::table_of;
+use crate::expression::retype::Purpose;
 use crate::transaction::DdlTransaction;
 
 /// Constraints to be checked. Each pair is a table and one of its constraints.
@@ -19,6 +20,8 @@ use crate::transaction::DdlTransaction;
 pub(crate) struct Rechecks {
     /// The tables whose CHECK expressions must still bind after the column changes.
     tables: BTreeSet<Oid>,
+    /// The descriptors of the tables before their first change of a type.
+    originals: BTreeMap<Oid, Arc<Table>>,
     checks: BTreeSet<(Oid, Oid)>,
     keys: BTreeSet<(Oid, Oid)>,
     /// The foreign keys whose values stay, so that only their types must still be comparable.
@@ -38,41 +41,30 @@ impl Rechecks {
 }
 
 impl DdlTransaction<'_> {
-    /// Binds an expression again that reads a column with a new type. Its conversions are derived anew, as in PostgreSQL.
-    pub(crate) fn retyped_definition(&mut self, definition: &Definition, table: &Table) -> Result<Definition> {
-        self.redefine_over(&self.with_all_casts(definition, table)?, table, None)
+    /// Returns the descriptor that a table had before the statement's first change of a type. The definitions are derived from
+    /// that descriptor, so that they get no casts for a mixture of old and new types.
+    pub(super) fn before_retyping(&mut self, table: &Arc<Table>) -> Arc<Table> {
+        let Some(deferred) = &mut self.deferred_rechecks else { return Arc::clone(table) };
+        Arc::clone(deferred.originals.entry(table.oid).or_insert_with(|| Arc::clone(table)))
     }
 
-    /// Rebinds a condition that reads a column whose type has changed. `clause` names the condition in messages.
-    pub(crate) fn retyped_condition(
-        &mut self,
-        condition: &Definition,
-        table: &Table,
-        clause: &str,
-    ) -> Result<Definition> {
-        self.redefine_condition(&self.with_all_casts(condition, table)?, table, clause)
-    }
-
-    fn with_all_casts(&self, definition: &Definition, table: &Table) -> Result<Expr> {
-        definition.expression_with_casts(Some(table), self.catalog.casts().map(|cast| cast.oid))
-    }
-
-    /// Adds the user-defined casts that a column's CHECK constraints and its default or generation expression need
-    /// after a type change.
-    pub(super) fn apply_casts_to_column(&mut self, table: &mut Table, at: usize) -> Result<()> {
-        if !self.catalog.has_casts() {
+    /// Binds the CHECK constraints again that read a column whose type differs from that in `old`. It does nothing while
+    /// revalidation is deferred.
+    pub(super) fn retype_checks(&mut self, old: &Table, table: &mut Table) -> Result<()> {
+        if self.deferred_rechecks.is_some() {
             return Ok(());
         }
         for position in 0..table.checks.len() {
-            if !table.checks[position].expression.reads(at) {
-                continue;
-            }
-            match self.retyped_condition(&table.checks[position].expression, table, "CHECK") {
-                Ok(retyped) => table.checks[position].expression = retyped,
-                // The statement may still change another column that it reads. Otherwise `require_fitting` reports this error.
-                Err(error) if error.code().starts_with("42") => {}
-                Err(error) => return Err(error),
-            }
+            table.checks[position].expression =
+                self.retyped_definition(&table.checks[position].expression, Purpose::Check, old, table)?;
+        }
+        Ok(())
+    }
+
+    /// Adds the user-defined cast that a column's default or generation expression needs after a type change.
+    pub(super) fn apply_casts_to_column(&mut self, table: &mut Table, at: usize) -> Result<()> {
+        if !self.catalog.has_casts() {
+            return Ok(());
         }
         if let Some(default) = &table.columns[at].default {
             table.columns[at].default = Some(self.converted_for_column(default, table, at)?);
@@ -150,6 +142,11 @@ impl DdlTransaction<'_> {
         let changed = change(self);
         let rechecks = self.deferred_rechecks.take().unwrap_or_default();
         changed?;
+        for old in rechecks.originals.values() {
+            let mut table = Table::clone(&*table_of(self, old.oid)?);
+            self.retype_checks(old, &mut table)?;
+            self.put_table(table)?;
+        }
         rechecks.tables.iter().try_for_each(|oid| self.require_fitting(&*table_of(self, *oid)?, &rechecks))?;
         self.recheck(rechecks)
     }

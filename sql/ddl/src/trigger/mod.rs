@@ -178,15 +178,6 @@ impl DdlTransaction<'_> {
         trigger.and_then(|trigger| trigger.constraint?.referenced) == Some(referenced)
     }
 
-    /// 55006 while deferred triggers of a table have yet to fire: their events hold rows with its present columns.
-    pub(super) fn require_no_pending_triggers(&self, table: &Table, command: &str) -> Result<()> {
-        if !self.context.runner.map_or(Ok(false), |runner| runner.has_pending_triggers(table.oid))? {
-            return Ok(());
-        }
-        let message = format!("cannot {command} \"{}\" because it has pending trigger events", table.name);
-        Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
-    }
-
     /// Fires the BEFORE or the AFTER triggers of TRUNCATE on locked tables.
     pub(super) fn fire_truncate_triggers(&mut self, tables: &[Oid], timing: TriggerTiming) -> Result<()> {
         for oid in tables {

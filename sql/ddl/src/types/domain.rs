@@ -7,6 +7,7 @@ use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::stored::{Definition, Dependency};
 use alluvium_catalog::{Check, Column, CustomType, CustomTypeKind, Domain, NotNull, Table, class};
+use alluvium_executor::table::require_immutable;
 use alluvium_planner::binder::{ScalarColumns, bind_scalar};
 use alluvium_planner::plan::Expr;
 use alluvium_syntax::ast::{AlterDomain, Constraint, ConstraintKind, CreateDomain, DomainAction, Ident};
@@ -98,7 +99,7 @@ fn add_constraints(
                 let defined = work.define_domain_check(condition, domain.data_type);
                 work.source = source;
                 let expression = defined?;
-                require_condition(work, domain, &expression)?;
+                bind_condition(work, domain, &expression)?;
                 let name = given.unwrap_or_else(|| free_name(domain, name));
                 let not_valid = constraint.attributes.not_valid;
                 domain.checks.push(Check {
@@ -152,11 +153,11 @@ fn free_name(domain: &Domain, name: &str) -> String {
     names.into_iter().find(|name| !taken(name)).expect("the numbers do not end")
 }
 
-/// Refuses a condition over VALUE whose collations conflict.
-fn require_condition(work: &DdlTransaction<'_>, domain: &Domain, condition: &Definition) -> Result<()> {
+/// Binds a condition over VALUE. Fails if its collations conflict.
+fn bind_condition(work: &DdlTransaction<'_>, domain: &Domain, condition: &Definition) -> Result<Expr> {
     let columns = domain_scope(domain.data_type);
     let columns = ScalarColumns { relation: "", columns: &columns };
-    bind_scalar(&condition.expression(None)?, columns, &[], Some(DataType::BOOL), &work.plan_context()).map(drop)
+    bind_scalar(&condition.expression(None)?, columns, &[], Some(DataType::BOOL), &work.plan_context())
 }
 
 /// ALTER DOMAIN.
@@ -253,7 +254,13 @@ impl DdlTransaction<'_> {
     /// over VALUE, or NOT NULL.
     fn validate_domain(&mut self, domain: &CustomType, condition: Option<&Definition>) -> Result<()> {
         let tables: Vec<Arc<Table>> = self.tables_containing(domain.oid).cloned().collect();
+        // A writer that passed the statement could store a value that obeys the condition only at its time or in its session.
+        let bound = condition.zip(domain.domain()).map(|(condition, own)| bind_condition(self, own, condition));
+        let is_mutable = bound.transpose()?.is_some_and(|bound| require_immutable(&bound, "check").is_err());
         for table in &tables {
+            if is_mutable && !table.tree.is_temporary() {
+                self.lock_in_queue(table.oid, TableLockMode::Share)?;
+            }
             self.lock(table.oid, TableLockMode::Share)?;
         }
         // A table may have got new trees while its lock was waited for.

@@ -35,10 +35,11 @@ pub enum ReferringRow {
 }
 
 impl Reference {
-    /// The values that the referenced columns must have. `None` if no row can satisfy the reference.
-    pub fn referenced_values(&self, eval: &EvalContext) -> Option<Row> {
-        let has_null = self.constraint.constraint().columns.iter().any(|column| self.row[*column].is_null());
-        if has_null { None } else { self.constraint.referenced_values(&self.row, eval) }
+    /// Returns the values that the referenced columns must have under `present`, the definition that the constraint has now.
+    /// Returns `None` if no row can satisfy the reference.
+    pub fn referenced_values(&self, present: &ForeignKeyAccess, eval: &EvalContext) -> Option<Row> {
+        let has_null = present.constraint().columns.iter().any(|column| self.row[*column].is_null());
+        if has_null { None } else { present.referenced_values(&self.row, eval) }
     }
 
     /// The state of the referring row. `child` is the present definition of its table.
@@ -97,7 +98,7 @@ pub fn load_for_checks(
     for (number, event) in events.iter().enumerate() {
         match event {
             Event::Reference(reference) => {
-                let values = reference.referenced_values(eval);
+                let values = reference.referenced_values(&reference.constraint, eval);
                 values.iter().for_each(|values| reference.constraint.add_key(values, &mut parents));
             }
             Event::RemovedKey(key) => match removed.iter_mut().find(|(known, _)| Arc::ptr_eq(known, &key.constraint)) {

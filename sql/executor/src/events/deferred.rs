@@ -114,16 +114,20 @@ impl Deferred {
         }
     }
 
-    /// Whether deferred triggers of a table have yet to fire.
-    pub fn has_triggers(&self, table: Oid, interrupt: &Interrupt) -> Result<bool> {
-        let mut position = self.first_unfinished();
-        while let Some((event, is_pending)) = self.next(&mut position)? {
+    /// Returns the next event from `position` on that has yet to run and is wanted, and advances `position` beyond it.
+    pub fn find_pending(
+        &self,
+        position: &mut EventPosition,
+        is_wanted: &dyn Fn(&Event) -> bool,
+        interrupt: &Interrupt,
+    ) -> Result<Option<Event>> {
+        while let Some((event, is_pending)) = self.next(position)? {
             interrupt.check()?;
-            if is_pending && matches!(event, Event::Trigger(queued) if queued.table == table) {
-                return Ok(true);
+            if is_pending && is_wanted(&event) {
+                return Ok(Some(event));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// Queues a deferred constraint check or trigger. `new_log` creates the event log for the first event.

@@ -7,6 +7,7 @@ mod constraint;
 mod expr;
 mod frame;
 mod part;
+mod parts;
 mod point;
 mod pruning;
 mod recheck;
@@ -28,6 +29,7 @@ pub use constraint::{ForeignKeyLink, Members, PartitionLevel, PolicyCheck, RowCh
 pub use expr::{AggregateCall, Expr, HashedExists, RowNames, SortKey, Subquery, SubqueryKind, row_type};
 pub use frame::{FrameBound, FrameUnits, WindowFrame};
 pub use part::{MAX_COLUMNAR_HEAP_ROWS, PartOptions, PartPlanner, PlannedPart};
+pub use parts::{columns_of, parts_of};
 pub(crate) use pruning::{Branch, KeyComparison, KeyCondition, PruningLevel};
 pub use pruning::{Operand, Pruning};
 pub use recheck::{Recheck, RecheckStep};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::Transaction;
-use alluvium_catalog::{Function, Oid};
-use alluvium_executor::events::StatementEvents;
+use alluvium_catalog::{Function, Oid, Table};
+use alluvium_executor::events::{Event, StatementEvents};
 use alluvium_executor::{ExtensionScript, StatementRunner, TriggerCall};
 use alluvium_planner::{PlanContext, PlannedStatement};
 use alluvium_types::Row;
@@ -37,8 +37,14 @@ impl StatementRunner for SessionContext {
     fn run_extension_script(self: Arc<Self>, script: &ExtensionScript<'_>) -> Result<()> {
         crate::routines::extension_script::run(&Runner::of(self)?, script)
     }
-    fn has_pending_triggers(&self, table: Oid) -> Result<bool> {
-        self.deferred().has_triggers(table, &self.interrupt)
+
+    fn has_pending_event(&self, is_wanted: &dyn Fn(&Event) -> bool) -> Result<bool> {
+        let deferred = self.deferred();
+        Ok(deferred.find_pending(&mut deferred.first_unfinished(), is_wanted, &self.interrupt)?.is_some())
+    }
+
+    fn has_pending_conflict(self: Arc<Self>, table: &Table) -> Result<bool> {
+        Runner::of(self)?.has_pending_conflict(table)
     }
 
     fn commit_part(&self, transaction: &dyn Transaction) -> Result<()> {

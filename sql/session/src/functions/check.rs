@@ -9,6 +9,7 @@ use alluvium_types::functions::extensions::amcheck::Verification;
 
 use super::direct_read::{begin_read, lock_for_read, relation_of};
 use crate::context::SessionContext;
+use crate::format::Severity;
 
 /// Checks one relation, or everything that the store holds, in a statement of its own: the
 /// rows that `alluvium_check` answers.
@@ -83,6 +84,8 @@ fn with_check<T>(
     run: &dyn Fn(&ConsistencyCheck<'_>) -> Result<T>,
 ) -> Result<T> {
     let (statement, catalog) = begin_read(context)?;
+    let (work_mem_bytes, spill_space) = context.work_space();
+    let has_deferred_checks = !context.deferred().is_empty();
     run(&ConsistencyCheck {
         statement: &statement,
         store: &*context.server.store,
@@ -90,6 +93,15 @@ fn with_check<T>(
         session_catalog: &|| context.catalog(),
         database: &context.activity.database,
         eval: caller,
-        as_owner: &|owner, run| context.maintain_as(owner, run),
+        as_owner: &|owner, run| {
+            let savepoint = context.savepoint();
+            let outcome = context.maintain_as(owner, run).inspect_err(|_| context.rollback_to(&savepoint));
+            context.release(&savepoint);
+            outcome
+        },
+        has_deferred_checks,
+        notify: &|notice| context.notify(Severity::Notice, notice),
+        work_mem_bytes,
+        spill_space,
     })
 }

@@ -378,6 +378,16 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     let tree = |name: &str| table.indexes.iter().find(|index| index.name == name).expect("it is there").tree();
     let problems = |session: &mut Session| query(session, "SELECT relation, problem FROM alluvium_check('t')");
     let store = &server.store;
+    // The index of a deferrable key gets an entry back whose value another row has taken.
+    query(&mut session, "CREATE TABLE late (a int UNIQUE DEFERRABLE); INSERT INTO late VALUES (1)");
+    let catalog = server.catalogs.committed(alluvium_catalog::POSTGRES_DATABASE_OID).expect("readable");
+    let late = catalog.tables().find(|table| table.name == "late").expect("it is there").indexes[0].tree();
+    let entry = store.last_key(late).expect("readable").expect("the row has an entry");
+    query(&mut session, "UPDATE late SET a = 2; INSERT INTO late VALUES (1)");
+    store.put_immediate(late, &entry, bytes::Bytes::new()).expect("put");
+    let found = query(&mut session, "SELECT problem FROM alluvium_check('late')");
+    assert!(found.contains("unique constraint \"late_a_key\" is violated by some row"), "{found}");
+    query(&mut session, "DROP TABLE late");
     // An entry without a row, behind the others.
     store.put_immediate(tree("t_c"), b"\x01\xff\xff\xff\xff\x01\xff\xff\xff\xff", bytes::Bytes::new()).expect("put");
     let found = problems(&mut session);

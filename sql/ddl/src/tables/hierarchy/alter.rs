@@ -63,6 +63,12 @@ pub(crate) fn apply(
         _ => return alter_table::apply(work, name, action, mode),
     }
     let table = work.lock_stored(name, mode)?;
+    if !only
+        && !matches!(action, RenameColumn { .. } | RenameConstraint { .. } | AlterConstraint { .. } | Triggers { .. })
+    {
+        let mut descendants = work.catalog.descendants(table.oid).into_iter();
+        descendants.try_for_each(|descendant| work.require_unused(descendant, "ALTER TABLE"))?;
+    }
     if let Some((at, action)) = NotNullAction::of(&table, action)? {
         return action.apply(work, table, at, only, mode);
     }

@@ -155,7 +155,7 @@ impl DdlTransaction<'_> {
         let parent = self.lock_partitioned(parent, "ATTACH", TableLockMode::ShareUpdateExclusive)?;
         let child = self.lock_table(&qualified(name, self)?, TableLockMode::AccessExclusive)?;
         self.lock_descendants(child.oid, TableLockMode::AccessExclusive)?;
-        self.require_unused(&child, "ALTER TABLE")?;
+        self.require_unused_except_by_checks(&child, "ALTER TABLE")?;
         let refusals = [
             (child.is_partition(), format!("\"{}\" is already a partition", child.name)),
             (child.of_type.is_some(), "cannot attach a typed table as partition".to_owned()),
@@ -247,7 +247,7 @@ impl DdlTransaction<'_> {
             self.lock_yielding(&[(child.oid, exclusive)], &mut ())?;
         }
         self.lock_descendants(child.oid, TableLockMode::AccessExclusive)?;
-        self.require_unused(&child, "ALTER TABLE")?;
+        self.require_unused_except_by_checks(&child, "ALTER TABLE")?;
         for trigger in child.triggers.iter().filter(|trigger| child.attached_to(trigger.oid).is_some()) {
             self.drop_trigger(child.oid, trigger.oid)?;
         }
@@ -257,6 +257,14 @@ impl DdlTransaction<'_> {
             table.columns.iter_mut().flat_map(|column| &mut column.not_null).for_each(|own| own.is_inherited = false);
         })?;
         self.change_table(parent.oid, |table| table.inheritance.detachments += 1)?;
+        // The deferred search for the rows that refer to a removed key no longer reaches this table.
+        for key in child.foreign_keys.iter().filter(|key| child.attached_to(key.oid).is_some()) {
+            if self.has_unchecked_removals(key.parent)? {
+                for (table, part) in self.valid_parts(child.oid, key) {
+                    self.validate_foreign_key(&self.table(table)?, &part)?;
+                }
+            }
+        }
         let references = self.catalog.references_into(&parent).into_iter();
         for (table, key) in references.flat_map(|(table, key)| self.valid_parts(table.oid, key)).collect::<Vec<_>>() {
             self.lock(table, TableLockMode::AccessShare)?;

@@ -70,7 +70,7 @@ impl DdlTransaction<'_> {
         let reason = if new.columns.len() > old.columns.len() { NEW_COLUMN } else { CHANGED_COLUMN };
         self.next_step_at_newest()?;
         runner.clone().fire_table_rewrite(&tag, old.oid, reason)?;
-        self.require_no_pending_triggers(old, &tag)
+        self.require_no_pending_events(old, &tag)
     }
 
     /// The event triggers that meet a condition.

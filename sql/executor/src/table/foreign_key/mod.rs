@@ -6,6 +6,8 @@
 mod period;
 mod place;
 mod recent_keys;
+mod seen_keys;
+mod validation;
 
 use std::borrow::Cow;
 use std::ops::Bound;
@@ -134,6 +136,11 @@ impl ForeignKeyAccess {
     /// The referenced table.
     pub fn parent(&self) -> &Arc<Table> {
         self.parent.table()
+    }
+
+    /// Returns the table from which a statement removes referenced keys: the referenced table or one of its partitions.
+    pub fn written_parent(&self) -> &Arc<Table> {
+        self.partition.as_ref().map_or(self.parent(), |(partition, _)| partition)
     }
 
     /// Types of the referenced columns, in the constraint's order.
@@ -419,8 +426,7 @@ impl ForeignKeyAccess {
     /// `values` are its referenced columns.
     #[cold]
     pub fn still_referenced(&self, values: &[Datum], is_restrict: bool, eval: &EvalContext) -> SqlError {
-        let parent = self.partition.as_ref().map_or(self.parent(), |(partition, _)| partition);
-        let parent = &parent.name;
+        let parent = &self.written_parent().name;
         let child = &self.child.name;
         let name = &self.constraint.name;
         let (state, rule, verb) = match is_restrict {

@@ -1,7 +1,7 @@
 //! The implicit casts of a definition, which PostgreSQL shows on the operands of operators, calls and conditional expressions.
 //!
-//! They are stored as annotations and serve only the display: loading leaves them to the binder again. So a cast that is not
-//! found here is not shown, and the tree still means the same.
+//! They are stored as annotations, and loading leaves them to the binder again. When a column gets another type, they become explicit,
+//! so that the definition keeps its meaning. A cast that is not found here is derived anew then.
 
 use alluvium_base::error::Result;
 use alluvium_syntax::ast::{Call, Expr, ExprKind, LikeKind, Literal, SpecialForm};
@@ -20,10 +20,15 @@ use crate::logical::scalar::Scalar;
 /// Operands with the types that they are converted to.
 type Casts<'e> = Vec<(&'e Expr, DataType)>;
 
-/// The types of the parameters that are not polymorphic, from the declared and the resolved ones. `"any"` stays as it is.
+/// The types of the parameters to which arguments are converted, from the declared and the resolved ones. `"any"` stays as it is.
 fn parameters(declared: &[DataType], resolved: &[DataType]) -> Vec<Option<DataType>> {
     let parameter = |(at, to): (usize, &DataType)| match *declared.get(at).or(declared.last())? {
         any if any.base == BaseType::Any => Some(any),
+        open if matches!(open.base, BaseType::AnyCompatible | BaseType::AnyCompatibleArray)
+            && to.base != BaseType::Record =>
+        {
+            Some(*to)
+        }
         open if resolve::is_polymorphic(open) => None,
         _ => Some(*to),
     };
@@ -89,7 +94,11 @@ impl Binder<'_> {
         if from.is_unknown() {
             return operand.as_literal() == Some(&Literal::Null);
         }
-        if from.same_type(to) { from.is_domain() } else { alluvium_types::cast::can_cast(from, to, Context::Implicit) }
+        if from.same_type(to) {
+            return from.is_domain();
+        }
+        alluvium_types::cast::can_cast(from, to, Context::Implicit)
+            || self.user_cast(from, to, Context::Implicit).is_some()
     }
 
     /// The types of the two operands of an operator.
@@ -104,6 +113,15 @@ impl Binder<'_> {
     }
 
     fn compared<'e, 'n>(&self, left: &'e Expr, op: impl Into<Operator<'n>>, right: &'e Expr) -> Option<Casts<'e>> {
+        let op: Operator<'n> = op.into();
+        if let (ExprKind::Row { fields: left, .. }, ExprKind::Row { fields: right, .. }) = (&left.kind, &right.kind) {
+            let of_fields = |(left, right)| self.compared_values(left, op, right);
+            return Some(left.iter().zip(right).map(of_fields).collect::<Option<Vec<_>>>()?.concat());
+        }
+        self.compared_values(left, op, right)
+    }
+
+    fn compared_values<'e>(&self, left: &'e Expr, op: Operator<'_>, right: &'e Expr) -> Option<Casts<'e>> {
         Some(paired([left, right], self.operator_types(op, self.type_of(left)?, self.type_of(right)?)?))
     }
 
@@ -136,9 +154,28 @@ impl Binder<'_> {
         (constants == list.len()).then_some(casts)
     }
 
+    /// Returns the casts in a call of a user-defined function that names some of its arguments.
+    fn named_argument_types<'e>(&self, call: &'e Call) -> Option<Casts<'e>> {
+        let called = *self.recorder.as_ref()?.routines.borrow().get(&number(call.name.0.pos)?)?;
+        let function = self.stored_catalog().function(called?)?;
+        let types = call.args.iter().enumerate().map(|(at, arg)| {
+            let input = match &arg.name {
+                Some(name) => function.inputs().find(|input| input.name == name.name),
+                None => function.inputs().nth(at),
+            };
+            input.map(|input| input.data_type).filter(|of| of.base != BaseType::Record)
+        });
+        // The positions in the call of a procedure also count its output parameters.
+        (function.inputs().count() == function.parameters.len())
+            .then(|| paired(call.args.iter().map(|arg| &arg.value), types.collect()))
+    }
+
     fn argument_types<'e>(&self, call: &'e Call) -> Option<Casts<'e>> {
-        if call.sql_syntax || call.variadic || call.within_group || call.args.iter().any(|arg| arg.name.is_some()) {
+        if call.sql_syntax || call.variadic || call.within_group {
             return None;
+        }
+        if call.args.iter().any(|arg| arg.name.is_some()) {
+            return self.named_argument_types(call);
         }
         let args = call.args.iter().map(|arg| &arg.value);
         let types = args.clone().map(|arg| self.type_of(arg)).collect::<Option<Vec<_>>>()?;

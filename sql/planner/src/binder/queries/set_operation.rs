@@ -3,6 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{self, Pos, QueryBody, SetOperator};
 use alluvium_types::DataType;
+use alluvium_types::cast::CastContext;
 
 use crate::binder::names::Scope;
 use crate::binder::{Binder, Output, Query};
@@ -130,11 +131,17 @@ impl Binder<'_> {
         if !self.columns.infos[id].data_type.is_unknown() {
             return Ok(None);
         }
+        // The fields of an interval decide how its text is read. The caller applies every other modifier.
+        let (to, context) = match to.bare() {
+            DataType::INTERVAL => (to, CastContext::Assignment),
+            _ if to.has_domain() => (to, CastContext::Implicit),
+            bare => (bare, CastContext::Implicit),
+        };
         let found = match rel {
             Rel::Map { input, exprs } => match exprs.iter_mut().find(|(column, _)| *column == id) {
                 Some((_, scalar)) => {
                     let open = std::mem::replace(scalar, Scalar::bool(true));
-                    *scalar = self.coerce(open, to, alluvium_types::cast::CastContext::Implicit)?;
+                    *scalar = self.coerce(open, to, context)?;
                     Some(())
                 }
                 None => self.open_definition(input, id, to)?,
@@ -143,7 +150,7 @@ impl Binder<'_> {
                 Some(position) => {
                     for row in rows {
                         let open = std::mem::replace(&mut row[position], Scalar::bool(true));
-                        row[position] = self.coerce(open, to, alluvium_types::cast::CastContext::Implicit)?;
+                        row[position] = self.coerce(open, to, context)?;
                     }
                     Some(())
                 }

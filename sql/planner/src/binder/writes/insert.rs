@@ -157,7 +157,7 @@ impl Binder<'_> {
             let whole = table.columns[position].data_type;
             let to = self.part_type(&column.name, whole, column.part.as_deref().unwrap_or_default())?;
             if self.columns.infos[output.id].data_type.is_unknown() {
-                self.open_definition(&mut rel, output.id, to.bare())?;
+                self.open_definition(&mut rel, output.id, to.beneath())?;
             }
             let read = self.columns.scalar(output.id);
             let value = match &column.part {

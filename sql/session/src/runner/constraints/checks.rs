@@ -5,14 +5,13 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
-use alluvium_catalog::{Deferral, ForeignKeyAction, Oid};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Deferral, ForeignKeyAction, Oid, Table};
 use alluvium_executor::events::{
     Event, EventPosition, Reference, ReferringRow, StatementEvents, TakenKey, load_for_checks, series_of,
 };
 use alluvium_executor::table::{ForeignKeyAccess, WrittenKey};
 use alluvium_executor::{TriggerCall, Window};
-use alluvium_types::DataType;
 use alluvium_types::functions::EvalContext;
 
 use super::foreign_keys::ActionState;
@@ -88,13 +87,17 @@ impl<'a> Checks<'a> {
     /// updated since locks nothing.
     pub(crate) fn check_reference(&mut self, reference: &Reference) -> Result<()> {
         let Some(constraint) = self.present(&reference.constraint)? else { return Ok(()) };
+        if !constraint.child_types().eq(reference.constraint.child_types()) {
+            return Err(retyped_meanwhile(constraint.child()));
+        }
         let runner = self.runner;
         let transaction = &runner.transaction;
         let row = reference.referring_row(constraint.child(), &**transaction)?;
         if row == ReferringRow::Superseded {
             return Ok(());
         }
-        let values = reference.referenced_values(&self.eval).ok_or_else(|| reference.violation(&self.eval))?;
+        let values =
+            reference.referenced_values(&constraint, &self.eval).ok_or_else(|| reference.violation(&self.eval))?;
         let key = TakenKey { constraint, is_new_reference: true, old: values, new: None };
         if !key.constraint.constraint().has_period {
             let bytes = key.constraint.key_of_values(&key.old)?.ok_or_else(|| reference.violation(&self.eval))?;
@@ -127,6 +130,9 @@ impl<'a> Checks<'a> {
         // An event keeps the action that it was queued with.
         let action = key.action();
         let Some(constraint) = self.present(&key.constraint)? else { return Ok(()) };
+        if !constraint.parent_types().eq(key.constraint.parent_types()) {
+            return Err(retyped_meanwhile(constraint.parent()));
+        }
         let key = TakenKey { constraint, ..key };
         self.unique.release();
         self.found_keys.clear();
@@ -140,15 +146,15 @@ impl<'a> Checks<'a> {
         Ok(())
     }
 
-    /// Returns the current definition of a foreign key. Returns `None` if it has been dropped, or validated for all
-    /// rows.
+    /// Returns the current definition of a foreign key. Returns `None` if it has been dropped or is no longer enforced.
     fn present(&self, known: &Arc<ForeignKeyAccess>) -> Result<Option<Arc<ForeignKeyAccess>>> {
         if !self.may_be_outdated {
             return Ok(Some(known.clone()));
         }
         let catalog = self.runner.context.catalog()?;
         let Some(child) = catalog.table(known.child().oid) else { return Ok(None) };
-        let Some(key) = child.foreign_keys.iter().find(|key| key.oid == known.constraint().oid) else {
+        let Some(key) = child.foreign_keys.iter().find(|key| key.oid == known.constraint().oid && !key.not_enforced)
+        else {
             return Ok(None);
         };
         let Some(parent) = catalog.table(key.parent) else { return Ok(None) };
@@ -156,14 +162,15 @@ impl<'a> Checks<'a> {
         if Arc::ptr_eq(child, known.child()) && Arc::ptr_eq(parent, known.parent()) {
             return Ok(Some(known.clone()));
         }
-        let present = ForeignKeyAccess::new(key, child, parent, &self.eval)?;
-        // ALTER TYPE has validated the constraint if it has converted the referenced values, and the key has the old type.
-        let is_text =
-            |data_type: DataType| data_type.same_type(DataType::TEXT) || data_type.same_type(DataType::VARCHAR);
-        let converted = |(old, new): (DataType, DataType)| !(old.same_type(new) || is_text(old) && is_text(new));
-        let is_validated = known.parent_types().zip(present.parent_types()).any(converted);
-        Ok((!is_validated).then(|| Arc::new(present)))
+        Ok(Some(Arc::new(ForeignKeyAccess::new(key, child, parent, &self.eval)?)))
     }
+}
+
+/// Returns error 55006 for an event whose values no longer have the types of their columns. DDL refuses a table that has deferred
+/// events, so only a trigger of the event's own statement can have changed the types.
+fn retyped_meanwhile(table: &Table) -> SqlError {
+    let message = format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name);
+    SqlError::new(SqlState::OBJECT_IN_USE, message)
 }
 
 /// Returns whether an event is RESTRICT or a referential action that changes rows. Such events are never deferred, even

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{KeyBatch, OpenStatement, Statement, StatementMode};
+use alluvium_catalog::Table;
 use alluvium_executor::events::Event;
 use alluvium_executor::table::{Exclusion, IndexAccess, RunContext, WrittenKey};
 use alluvium_types::functions::EvalContext;
@@ -121,7 +122,26 @@ impl<'a> UniqueChecks<'a> {
     }
 }
 
+fn is_conflict(error: &SqlError) -> bool {
+    matches!(error.state(), SqlState::UNIQUE_VIOLATION | SqlState::EXCLUSION_VIOLATION)
+}
+
 impl Runner {
+    /// Runs the deferred checks of a table's indexes, and returns whether one fails. They stay queued.
+    pub(crate) fn has_pending_conflict(&self, table: &Table) -> Result<bool> {
+        let is_wanted = |event: &Event| matches!(event, Event::Unique(key) if table.index(key.index).is_some());
+        let mut checks = UniqueChecks::new(self);
+        let mut position = self.context.deferred().first_unfinished();
+        loop {
+            let next = self.context.deferred().find_pending(&mut position, &is_wanted, &self.context.interrupt)?;
+            let Some(Event::Unique(key)) = next else { return Ok(false) };
+            match checks.check(&key) {
+                Err(error) if is_conflict(&error) => return Ok(true),
+                outcome => outcome?,
+            }
+        }
+    }
+
     /// Whether the check of a key that a statement has written waits for the commit.
     pub(super) fn defers_unique(&self, key: &WrittenKey) -> Result<bool> {
         let catalog = self.context.catalog()?;
@@ -138,11 +158,10 @@ impl Runner {
     /// Returns the error for a check that has failed at the end of a statement. If a security-restricted operation kept
     /// the check from being deferred, the error reports that instead.
     pub(super) fn explain_conflict(&self, key: &WrittenKey, error: SqlError) -> SqlError {
-        let is_conflict = matches!(error.state(), SqlState::UNIQUE_VIOLATION | SqlState::EXCLUSION_VIOLATION);
         let index = self.context.catalog().ok().and_then(|catalog| catalog.index_by_oid(key.index)?.index);
         let is_deferred =
             index.is_some_and(|index| self.context.deferred().defers(index.constraint_oid, index.deferral));
-        if is_conflict && is_deferred && self.context.statement.frames.is_confined() {
+        if is_conflict(&error) && is_deferred && self.context.statement.frames.is_confined() {
             restricted("fire deferred trigger")
         } else {
             error

@@ -1,5 +1,7 @@
 //! `alluvium_check`: the consistency check of tables, and its result rows.
 
+mod constraints;
+
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -8,6 +10,7 @@ use alluvium_catalog::stored::Definition;
 use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Catalog, Index, Oid, Relation, Table};
 use alluvium_storage::TreeId;
+use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::framework::define::string;
 use alluvium_types::{Datum, Row};
@@ -43,7 +46,8 @@ struct Named {
     relation: String,
 }
 
-/// A function that runs a step of the check as a security-restricted operation of the given role.
+/// A function that runs a step of the check as a security-restricted operation of the given role. If the step fails, its
+/// effects are undone.
 type AsOwner<'a> = &'a dyn Fn(Oid, &mut dyn FnMut() -> Result<()>) -> Result<()>;
 
 /// One call of `alluvium_check`. The caller must have checked the privilege to call that function.
@@ -60,8 +64,16 @@ pub struct ConsistencyCheck<'a> {
     pub database: &'a str,
     /// The evaluation context of the calling statement.
     pub eval: &'a EvalContext,
-    /// The function that switches to the owner of a table whose indexes may run user-defined code.
+    /// The function that switches to the owner of a table whose indexes or constraints may run user-defined code.
     pub as_owner: AsOwner<'a>,
+    /// Whether the transaction has deferred checks, so that its own rows may violate a deferrable constraint.
+    pub has_deferred_checks: bool,
+    /// The function that tells the client of a constraint that has not been verified.
+    pub notify: &'a dyn Fn(SqlError),
+    /// The memory for the keys of one constraint.
+    pub work_mem_bytes: usize,
+    /// The temporary files of the session.
+    pub spill_space: Arc<SpillSpace>,
 }
 
 impl ConsistencyCheck<'_> {
@@ -69,7 +81,13 @@ impl ConsistencyCheck<'_> {
     pub fn check_relation(&self, oid: Oid) -> Result<Vec<Row>> {
         let catalog = self.catalog_of(oid)?;
         let (table, index) = find(&catalog, oid)?;
-        self.check_table(&catalog, table, index)
+        let mut problems = Problems { rows: self.check_table(&catalog, Arc::clone(&table), index)? };
+        if index.is_none() {
+            let partitions = catalog.descendants(oid).into_iter().filter(|member| member.is_partition());
+            let tables: Vec<_> = partitions.cloned().chain([table]).collect();
+            self.check_constraints(&catalog, self.database, &tables, &mut problems)?;
+        }
+        Ok(problems.rows)
     }
 
     /// Checks a table without its indexes, or one index against its table. Returns a message for each problem.
@@ -126,10 +144,12 @@ impl ConsistencyCheck<'_> {
             }
             let tables: Vec<_> = catalog.tables().cloned().collect();
             self.check_rows(&catalog, &database, &tables, &mut problems)?;
+            self.check_constraints(&catalog, &database, &tables, &mut problems)?;
         }
         let session = (self.session_catalog)()?;
         let temporary: Vec<_> = session.tables().filter(|table| is_temporary_oid(table.oid)).cloned().collect();
         self.check_rows(&session, self.database, &temporary, &mut problems)?;
+        self.check_constraints(&session, self.database, &temporary, &mut problems)?;
         Ok(problems.rows)
     }
 

@@ -1,0 +1,71 @@
+//! An online change is not misled by the definitions, the clock and the sessions that change beside it.
+
+use super::{Scene, WRITE};
+
+fn define_factor(factor: u32) -> String {
+    format!(
+        "CREATE OR REPLACE FUNCTION factor() RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN {factor}; END'"
+    )
+}
+
+#[test]
+fn all_rows_are_computed_by_the_definitions_that_hold_at_the_end() {
+    let mut scene = Scene::start(&[]);
+    scene.migrator.text("SET alluvium.online_ddl = require");
+    scene.other.text(&define_factor(1));
+    scene.other.text(
+        "CREATE FUNCTION scaled(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1 * public.factor(); END';
+        CREATE TEXT SEARCH CONFIGURATION words (COPY = english)",
+    );
+    for (statement, factor, state) in [
+        ("ALTER TABLE t ADD CHECK (scaled(code) < 100)", 10, "23514"),
+        ("ALTER TABLE t ADD extra int GENERATED ALWAYS AS (scaled(code)) STORED", 2, ""),
+        ("CREATE INDEX scaled ON t (scaled(code))", 3, ""),
+        ("CREATE INDEX CONCURRENTLY scaled ON t (scaled(code))", 4, ""),
+    ] {
+        scene.hold(WRITE, statement);
+        scene.other.text(&define_factor(factor));
+        assert_eq!(scene.release(), state, "{statement}");
+        scene.assert_clean();
+        scene.other.text("DROP INDEX IF EXISTS scaled");
+    }
+    assert_eq!(scene.other.text("SELECT every(extra = code * 2) FROM t"), "t");
+
+    scene.hold(WRITE, "ALTER TABLE t ADD terms tsvector GENERATED ALWAYS AS (to_tsvector('words', note)) STORED");
+    scene.other.text("ALTER TEXT SEARCH CONFIGURATION words DROP MAPPING FOR asciiword");
+    assert_eq!(scene.release(), "");
+    assert_eq!(scene.other.text("SELECT max(length(terms)) FROM t"), "0");
+}
+
+#[test]
+fn a_writer_that_passes_a_new_constraint_has_its_own_time() {
+    let mut scene = Scene::start(&[]);
+    scene.other.text("ALTER TABLE t ADD at timestamptz; CREATE DOMAIN past AS timestamptz CHECK (VALUE <= now())");
+    scene.migrator.text("SET alluvium.online_ddl = require");
+    for (action, value, state) in [
+        ("ADD CHECK (at <= now())", "now() + '1 hour'", "23514"),
+        ("ADD CHECK (at <= now() AND at <= statement_timestamp())", "now()", ""),
+        ("ALTER at TYPE past", "now()", ""),
+    ] {
+        scene.other.text("UPDATE t SET at = NULL");
+        scene.hold(WRITE, &format!("ALTER TABLE t {action}"));
+        scene.other.text(&format!("UPDATE t SET at = {value} WHERE id = 1"));
+        assert_eq!(scene.release(), state, "{action}");
+    }
+}
+
+#[test]
+fn no_writer_passes_a_constraint_that_reads_its_session() {
+    let mut scene = Scene::start(&[]);
+    scene.other.text("CREATE DOMAIN past AS timestamptz; ALTER TABLE t ADD at past");
+    for statement in [
+        "ALTER TABLE t ADD CHECK (note <> current_user)",
+        "ALTER TABLE t ADD CHECK (note <> current_setting('application_name'))",
+        "ALTER DOMAIN past ADD CHECK (VALUE <= now())",
+    ] {
+        scene.hold(WRITE, statement);
+        assert_eq!(scene.other.run("BEGIN; LOCK t IN ROW EXCLUSIVE MODE NOWAIT").state(), Some("55P03"), "{statement}");
+        scene.other.text("ROLLBACK");
+        assert_eq!(scene.release(), "");
+    }
+}
