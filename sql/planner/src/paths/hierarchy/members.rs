@@ -62,8 +62,19 @@ pub fn plan_member(
     let (row, checks) = binder.member_checks(table)?;
     let layout: Vec<ColumnId> = row.columns().collect();
     let assigned: Vec<usize> = members.assigned.iter().filter_map(|at| table.column(&root.columns[*at].name)).collect();
-    // A row that moves is deleted and inserted.
-    let may_move = root.is_partitioned() && members.events.contains(&TriggerEvent::Update);
+    let has_assigned_key = |above: &Table| {
+        let mut columns = members.assigned.iter().filter_map(|at| above.column(&root.columns[*at].name));
+        columns.any(|column| {
+            above.inheritance.key.as_ref().is_some_and(|key| key.reads(column) || key.definitions().next().is_some())
+        })
+    };
+    // A row that moves is deleted and inserted, which locks the referenced tables. A row can enter or leave a partition only if
+    // the statement or a trigger changes the key of one of its ancestors.
+    let may_move = root.is_partitioned()
+        && members.events.contains(&TriggerEvent::Update)
+        && (table.is_partitioned()
+            || members.have_triggers
+            || context.catalog.ancestors(table.oid).iter().any(|above| has_assigned_key(above)));
     let events = if may_move {
         &[TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete][..]
     } else {

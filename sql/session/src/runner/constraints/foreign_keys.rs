@@ -106,6 +106,10 @@ impl Runner {
             // The table as it is called now; dropped meanwhile, it has no rows that refer to anything.
             let catalog = self.context.catalog()?;
             let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(()) };
+            // A key that was dropped or switched off during the wait for the lock must not change any row.
+            if !child.foreign_keys.iter().any(|own| own.oid == key.constraint.constraint().oid && !own.not_enforced) {
+                return Ok(());
+            }
             let text = action_statement(child, key, action, &catalog);
             let prepared = self.prepare_unchecked(&text, &types)?;
             if let Some(plan) = self.locked_plan_on(&[child.oid], &prepared, &values)? {
