@@ -5,6 +5,7 @@ pub(crate) mod as_of;
 pub(crate) mod budgets;
 pub(crate) mod columnar;
 pub(crate) mod columnar_parts;
+pub(crate) mod crossing;
 pub(crate) mod differential;
 pub(crate) mod interleavings;
 pub(crate) mod isolation;

@@ -105,6 +105,11 @@ def packages(builds, _):
     builds.run_tests(builds.shipped, "test(/^clients::packages::/)")
 
 
+def crossing(builds, seeds):
+    for seed in seeds:
+        builds.run("tests/sql/crossing/run", "--binary", builds.debug, "--seed", seed)
+
+
 def benchmarks(builds, _):
     builds.run("benches/smallest", "--binary", builds.shipped)
 
@@ -141,6 +146,7 @@ SUITES = {
     "sim-outage": single_simulations(10, "--outage"),
     "sim-branch-computes": single_simulations(60, "--branch-computes"),
     "differential": search(20, "test(differential::statements)", "ALLUVIUM_DIFFERENTIAL_SEED"),
+    "crossing": Suite(crossing, seeds=1),
     "lock-oracle": search(2_000, "test(lock_oracle::)", "ALLUVIUM_SCHEDULES_SEED"),
     "analytic": streams("test(analytic::random_queries)", "ALLUVIUM_ANALYTIC_SEED", ALLUVIUM_ANALYTIC_QUERIES=300),
     "patterns": streams("test(patterns::patterns_match)", "ALLUVIUM_SEED", ALLUVIUM_PATTERNS=2000),
