@@ -1,11 +1,9 @@
 # The program and the few libraries that it is linked with, and `sleep` for the Helm chart: no shell, not root.
 #
 #     docker build -f deploy/Dockerfile -t alluvium .
-#
-# `--build-arg PROFILE=release` builds sooner, without optimisation across crates.
 ARG BUILD_IMAGE=docker.io/library/rust:1.95-bookworm
 FROM ${BUILD_IMAGE} AS build
-ARG PROFILE=production
+ARG PROFILE=release
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \

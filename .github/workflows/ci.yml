@@ -24,7 +24,7 @@ jobs:
       options: --privileged --init
     env:
       XDG_CACHE_HOME: /var/cache
-      # The incremental state takes 12 GB, and a runner builds only once.
+      # A runner builds only once, so it has no use for incremental state.
       CARGO_INCREMENTAL: "0"
     steps:
       - uses: actions/checkout@v4

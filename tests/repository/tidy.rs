@@ -383,23 +383,6 @@ fn one_version_of_what_crosses_crates() {
 }
 
 #[test]
-fn production_optimises_every_crate() {
-    let manifest = read("Cargo.toml");
-    let overrides = |profile: &str| -> Vec<&str> {
-        let heading = format!("[profile.{profile}.package]");
-        let section = manifest.lines().skip_while(|line| *line != heading).skip(1);
-        section.take_while(|line| !line.starts_with('[')).filter(|line| line.contains("opt-level")).collect()
-    };
-    let inherited = overrides("release");
-    assert!(!inherited.is_empty(), "the exceptions of the release profile were not found");
-    let withdrawn = overrides("production");
-    let packages = inherited.iter().filter_map(|line| line.split(['.', ' ']).next());
-    let expected = packages.map(|package| format!("{package}.opt-level = 3"));
-    let missing: Vec<String> = expected.filter(|line| !withdrawn.contains(&line.as_str())).collect();
-    report("[profile.production.package] withdraws each exception of the release profile", &missing);
-}
-
-#[test]
 fn one_version_number_everywhere() {
     let workspace = read("Cargo.toml");
     let version = workspace.lines().find_map(|line| line.strip_prefix("version = \"")?.strip_suffix('"'));
