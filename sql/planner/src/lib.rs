@@ -133,6 +133,8 @@ pub(crate) struct Planner<'c> {
     reads_members: bool,
     /// Whether the statement reads through a policy or a `security_barrier` view.
     has_barriers: bool,
+    /// Whether the statement reads the `ctid` of any table.
+    reads_ctid: bool,
     /// The left side's columns, while the right side of a parameterized join is lowered.
     lookup_columns: ColumnSet,
     /// Whether the subtree is below a top-N sort by vector distance, and so may use an approximate search (see
@@ -164,6 +166,7 @@ impl<'c> Planner<'c> {
             run_once: Vec::new(),
             reads_members: false,
             has_barriers: false,
+            reads_ctid: false,
             lookup_columns: ColumnSet::default(),
             is_approximate: false,
             what_if: None,

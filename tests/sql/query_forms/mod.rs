@@ -32,7 +32,7 @@ const ONLINE_FORMS: [&str; 2] = ["cte", "replica"];
 /// Settings that the replica's session takes from the script's. Those for superusers come before the role.
 const SETTINGS: &str = "'search_path', 'TimeZone', 'DateStyle', 'IntervalStyle', 'extra_float_digits', 'bytea_output', 'work_mem', 'temp_file_limit', \
     'session_authorization', 'role', 'default_text_search_config', 'pg_trgm.similarity_threshold', 'standard_conforming_strings', 'xmloption',
-    'restrict_nonsystem_relation_kind'";
+    'restrict_nonsystem_relation_kind', 'check_function_bodies'";
 
 #[derive(Default)]
 struct Report {

@@ -28,6 +28,7 @@ pub(crate) mod simplify;
 pub(crate) mod window_limit;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_types::functions::{MEMBER_POSITION, ROW_POSITION};
 
 use crate::Planner;
 use crate::logical::check::check;
@@ -51,6 +52,7 @@ struct Constructs {
     has_rechecks: bool,
     /// NOT IN or ALL over a subquery.
     has_not_in: bool,
+    reads_ctid: bool,
 }
 
 impl Constructs {
@@ -60,6 +62,7 @@ impl Constructs {
             found.has_joins |= matches!(rel, Rel::Join { .. });
             rel.for_each_scalar(&mut |scalar| found.has_joins = found.has_joins || scalar.has_subquery());
             rel.for_each_scalar(&mut |scalar| found.has_not_in |= found.has_joins && scalar.any(&is_not_in));
+            rel.for_each_scalar(&mut |scalar| found.reads_ctid |= scalar.any(&is_ctid));
             found.has_eager_columns |= matches!(rel, Rel::SetOp { .. } | Rel::Window { .. });
             found.has_projections |= matches!(rel, Rel::Map { .. });
             found.has_ctes |= matches!(rel, Rel::With { .. });
@@ -70,6 +73,10 @@ impl Constructs {
         });
         found
     }
+}
+
+fn is_ctid(scalar: &Scalar) -> bool {
+    matches!(scalar, Scalar::Call { function, .. } if function.is(&ROW_POSITION) || function.is(&MEMBER_POSITION))
 }
 
 fn is_not_in(scalar: &Scalar) -> bool {
@@ -90,6 +97,7 @@ impl Planner<'_> {
         after("constant folding", rel)?;
         let constructs = Constructs::of(rel);
         self.has_barriers = constructs.has_barriers;
+        self.reads_ctid = constructs.reads_ctid;
         if constructs.has_joins || constructs.has_eager_columns {
             self.prune_columns(rel, output);
             after("column pruning", rel)?;

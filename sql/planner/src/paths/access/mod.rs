@@ -26,6 +26,7 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_catalog::Index;
 use alluvium_catalog::access_method::{IndexCondition, SearchWork};
+use alluvium_types::BaseType;
 
 use self::indexes::IndexInfo;
 use self::matcher::Matcher;
@@ -152,8 +153,13 @@ impl Planner<'_> {
         let mut request = Request { matcher, columns: demand.columns, order, rows: 1.0 };
         let mut indexes = Vec::new();
         let mut ranges = Vec::new();
+        let may_seek_ctid = self.reads_ctid && predicates.iter().any(|predicate| has_outer_tid(predicate, &own));
         for index in self.indexes(scan) {
             alluvium_base::supervision::poll()?;
+            // The comparison of a `ctid` with a stored unknown alias must fail. A search would pass over the alias instead.
+            if may_seek_ctid && index.searchable_keys().iter().any(|key| is_tid(&key.expr)) {
+                continue;
+            }
             let mut searches = self.range_searches(matcher, &index);
             if let Some(search) = searches.pop_if(|search| search.is_unique && search.range.is_single()) {
                 let path = self.range_path(&request, &index, search);
@@ -251,6 +257,16 @@ impl Planner<'_> {
         let method = Method::Nearest { index: index.index.clone()?, ordering, distance: distance.clone() };
         Some(AccessPath { sorted_keys: request.order.constant_keys() + 1, ..request.path(method, startup, total) })
     }
+}
+
+/// Returns whether an expression is a tid or an array of them.
+fn is_tid(scalar: &Scalar) -> bool {
+    scalar.data_type().base == BaseType::Tid
+}
+
+/// Returns whether a predicate of a scan has a tid that may come from a row of another relation. `own` has the scan's columns.
+fn has_outer_tid(predicate: &Scalar, own: &ColumnSet) -> bool {
+    predicate.any(&|part| is_tid(part) && (part.has_subquery() || !ColumnSet::of(part).is_subset(own)))
 }
 
 /// The cost of work in a secondary index, which is much smaller than its table and is taken to be in memory.
