@@ -68,24 +68,22 @@ pub fn plan_member(
             above.inheritance.key.as_ref().is_some_and(|key| key.reads(column) || key.definitions().next().is_some())
         })
     };
-    // A row that moves is deleted and inserted, which locks the referenced tables. A row can enter or leave a partition only if
-    // the statement or a trigger changes the key of one of its ancestors.
+    // A row that moves is deleted and inserted. It can enter or leave a partition only if the statement or a trigger changes the
+    // key of one of the partition's ancestors. The scanned partitions are locked with the plan, so they get no further trigger.
     let may_move = root.is_partitioned()
         && members.events.contains(&TriggerEvent::Update)
         && (table.is_partitioned()
             || members.have_triggers
             || context.catalog.ancestors(table.oid).iter().any(|above| has_assigned_key(above)));
-    let events = if may_move {
-        &[TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete][..]
-    } else {
-        &members.events
+    // Each foreign key that the writes may change locks its referenced table.
+    let writes = match &members.events[..] {
+        _ if may_move => Writes::Merge(&[TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete], &assigned),
+        [TriggerEvent::Update] => Writes::Update(&assigned),
+        [TriggerEvent::Delete] => Writes::Delete,
+        events => Writes::Merge(events, &assigned),
     };
-    let mut relation = Planner::new(context, binder.columns, Vec::new()).own_relation(
-        table,
-        &checks,
-        &layout,
-        Writes::Merge(events, &assigned),
-    )?;
+    let mut relation =
+        Planner::new(context, binder.columns, Vec::new()).own_relation(table, &checks, &layout, writes)?;
     relation.triggers.retain(|planned| table.oid == root.oid || table.triggers[planned.position].for_each_row);
     Ok(relation)
 }
