@@ -321,6 +321,7 @@ impl Compiler {
                     right: right_code,
                     on: self.optional(on.as_ref())?,
                     lateral: *lateral,
+                    keeps_runs: matches!(right.node, plan::Node::Memoize { is_volatile: true, .. }),
                     left_width: left.columns.len(),
                     right_width: right.columns.len(),
                 })
@@ -362,7 +363,10 @@ impl Compiler {
             plan::Node::MergeJoin { kind, left, right, left_keys, right_keys, filter } => {
                 self.merge_join(*kind, left, right, left_keys, right_keys, filter.as_ref())?
             }
-            plan::Node::Memoize { input, keys } => self.memoize(input, keys, false)?,
+            plan::Node::Memoize { input, keys, is_volatile: false } => self.memoize(input, keys, false)?,
+            plan::Node::Memoize { is_volatile: true, .. } => {
+                return Err(SqlError::internal("volatile rows are kept outside an inner or left lateral join"));
+            }
             plan::Node::Sort { input, keys, limit } => self.full_sort(plan, input, keys, limit.as_ref())?,
             plan::Node::IncrementalSort { input, keys, presorted, limit } => {
                 let sort = self.sort(plan, input, keys, limit.as_ref())?;

@@ -9,8 +9,8 @@ use alluvium_storage::key::KeyOrder;
 use super::Compiler;
 use crate::CompiledExpr;
 use crate::operators::{
-    AggregateCode, DistinctOnCode, Factory, GroupAggregateCode, MemoizeCode, MergeJoinCode, Node, ProjectCode,
-    SortOrder,
+    AggregateCode, DistinctOnCode, Factory, GroupAggregateCode, KeptRunsCode, MemoizeCode, MergeJoinCode, Node,
+    ProjectCode, SortOrder,
 };
 
 impl Compiler {
@@ -49,7 +49,11 @@ impl Compiler {
         let stops = matches!(kind, JoinKind::Semi | JoinKind::Anti);
         self.limited(self.is_limited || stops, |inner| match &right.node {
             _ if !lateral => inner.boxed(right),
-            plan::Node::Memoize { input, keys } => {
+            plan::Node::Memoize { input, keys, is_volatile: true } if !stops => inner.nested(|inner| {
+                let code = KeptRunsCode { input: inner.boxed(input)?, keys: inner.exprs(keys)? };
+                Ok(Node::new(Arc::new(code), identity(right)))
+            }),
+            plan::Node::Memoize { input, keys, is_volatile: false } => {
                 Ok(Node::new(inner.nested(|inner| inner.memoize(input, keys, stops))?, identity(right)))
             }
             _ => inner.nested(|inner| inner.boxed(right)),

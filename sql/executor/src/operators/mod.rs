@@ -38,6 +38,7 @@ pub(super) use filter::{FilterCode, ProjectCode};
 pub(super) use incremental_sort::IncrementalSortCode;
 pub(super) use joins::hash_join::HashJoinCode;
 pub(super) use joins::index_join::IndexJoinCode;
+pub(super) use joins::kept_runs::KeptRunsCode;
 pub(super) use joins::merge_join::MergeJoinCode;
 pub(super) use joins::nested_loop::NestedLoopCode;
 pub(super) use limit::LimitCode;

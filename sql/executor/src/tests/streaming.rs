@@ -57,7 +57,7 @@ fn merge_join(kind: JoinKind, left: Plan, right: Plan, left_keys: Vec<SortKey>, 
 
 fn memoize(input: Plan) -> Plan {
     let width = input.columns.len();
-    plan(Node::Memoize { input: Box::new(input), keys: vec![outer(1, 0)] }, width)
+    plan(Node::Memoize { input: Box::new(input), keys: vec![outer(1, 0)], is_volatile: false }, width)
 }
 
 fn window(function: WindowFunction, args: Vec<Expr>, frame: WindowFrame<Expr>) -> WindowCall {
@@ -224,6 +224,27 @@ fn memoize_runs_its_input_once_for_identical_keys_within_its_bounds() {
     // Caching ends after 16,384 misses without a hit.
     assert_eq!(read(&bed, JoinKind::Inner, keyed(17_000, |n| n % 16_383), 1), 16_383);
     assert_eq!(read(&bed, JoinKind::Inner, keyed(17_000, |n| n % 16_384), 1), 17_000);
+}
+
+#[test]
+fn volatile_runs_are_kept_until_the_join_ends_or_their_keys_exceed_the_memory() {
+    let kept = |input: Plan| {
+        let width = input.columns.len();
+        plan(Node::Memoize { input: Box::new(input), keys: vec![outer(1, 0)], is_volatile: true }, width)
+    };
+    let right = plan(Node::Filter { input: Box::new(mixed(400, 6)), predicate: eq(col(0), outer(1, 0)) }, 3);
+    for kind in [JoinKind::Inner, JoinKind::Left] {
+        let join = |right: Plan| nested_loop(kind, mixed(60, 8), right, None, true);
+        check(&join(kept(right.clone())), join(right.clone()));
+    }
+    let join = |left: Plan| nested_loop(JoinKind::Inner, left, kept(keyed(50, |n| n)), None, true);
+    let runs = |bed: &Bed, plan: Plan| rows_read(bed, plan).last().unwrap() / 50;
+    let twice = nested_loop(JoinKind::Inner, keyed(2, |n| n), join(keyed(30, |n| n % 3)), None, true);
+    assert_eq!(runs(&Bed::new(), twice), 6);
+    // The rows spill.
+    assert_eq!(runs(&without_memory(), join(keyed(30, |n| n % 3))), 3);
+    // The keys do not fit, so only successive left rows share a run.
+    assert_eq!(runs(&without_memory(), join(keyed(400, |n| n / 2 % 100))), 200);
 }
 
 #[test]

@@ -20,7 +20,7 @@ impl Explainer<'_> {
                 properties.extend(filter.iter().map(|filter| ("Join Filter", deparse(filter, names))));
                 if *kind == JoinKind::Inner { "Merge Join".into() } else { format!("Merge{}", join_suffix(*kind)) }
             }
-            Node::Memoize { input, keys } => {
+            Node::Memoize { input, keys, .. } => {
                 properties.push(("Cache Key", list(keys, names)));
                 properties.push(("Cache Mode", "binary".into()));
                 properties.extend(self.cache_counters(plan, input));

@@ -137,6 +137,8 @@ pub(crate) enum Step<'r> {
     Memoize {
         input: PathRef<'r>,
         keys: ColumnSet,
+        /// See [`crate::plan::Node::Memoize`].
+        is_volatile: bool,
     },
     /// A sort whose input is already sorted by the first `presorted` keys. If that covers all keys, no operator is
     /// needed.

@@ -75,7 +75,7 @@ impl Planner<'_> {
             Step::Precheck { input, precheck } => self.create_precheck(input, precheck, consumer),
             Step::Project { input, exprs, columns } => self.create_project(input, exprs, columns, consumer),
             Step::ProjectSet { input, sets, passed } => self.create_project_set(input, sets, passed, consumer),
-            Step::Memoize { input, keys } => self.create_memoize(input, keys),
+            Step::Memoize { input, keys, is_volatile } => self.create_memoize(input, keys, *is_volatile),
             Step::Limit { input, share, limit, offset, ties } => {
                 let share = limit.map(|_| *share).or(consumer.share);
                 self.create_limit(input, [*limit, *offset], ties, Consumer { share, ..consumer })
@@ -204,11 +204,11 @@ impl Planner<'_> {
         ))
     }
 
-    fn create_memoize(&mut self, input: &Path<'_>, keys: &ColumnSet) -> Result<Operator> {
+    fn create_memoize(&mut self, input: &Path<'_>, keys: &ColumnSet, is_volatile: bool) -> Result<Operator> {
         let (input, layout) = self.create_input(input, Consumer::ALL)?;
         let keys = self.outer.iter().flatten().filter(|id| keys.contains(**id));
         let keys: Vec<Scalar> = keys.map(|id| self.columns.scalar(*id)).collect();
-        Ok((Node::Memoize { input, keys: self.lower_all(&keys, &[])? }, layout))
+        Ok((Node::Memoize { input, keys: self.lower_all(&keys, &[])?, is_volatile }, layout))
     }
 
     fn create_sort(

@@ -246,10 +246,13 @@ pub enum Node {
         probe: Option<Arc<Plan>>,
     },
     /// A cache for the right side of a lateral join. `keys` are all outer columns that `input` reads, and a hit
-    /// requires identical values. The input reads no CTE and is not volatile.
+    /// requires identical values. The input reads no CTE and is not volatile, unless `is_volatile` is set.
     Memoize {
         input: Box<Plan>,
         keys: Vec<Expr>,
+        /// Whether the cache prevents repeated side effects. `keys` then identify the left rows that `input` reads, and the
+        /// cache ends with each run of the join, which is an inner or a left join.
+        is_volatile: bool,
     },
     /// Sorts the input. `limit` is the number of leading rows that are needed, including the offset.
     Sort {

@@ -20,7 +20,7 @@ use super::ctes::locks_at_any_level;
 use super::fallible::{aggregate_may_fail, node_may_fail, tree_may_fail};
 use super::guards::{TestedColumns, guarded_conditions};
 use super::lateral::pull_up_lateral;
-use super::one_time::is_one_time;
+use super::one_time::{is_guard, is_one_time};
 use super::projection_pull_up::run_once;
 use super::simplify::{conjuncts, substitute};
 use crate::Planner;
@@ -170,6 +170,15 @@ impl Planner<'_> {
         }
         let defined = ColumnSet::defined(&query);
         let mut on = Vec::new();
+        // In PostgreSQL the whole WHERE clause becomes the condition of an anti join, which has no one-time filter.
+        if is_plain_exists
+            && kind == JoinKind::Anti
+            && let Rel::Filter { predicates, .. } = &mut query
+        {
+            on.extend(
+                predicates.extract_if(.., |predicate| !predicate.has_subquery() && is_guard(predicate, &defined)),
+            );
+        }
         let mut query = if free.is_empty() { query } else { pull_up(query, &defined, &mut on) };
         if !ColumnSet::free(&query).is_empty() || on.iter().any(Scalar::is_volatile) {
             return Err(original);

@@ -9,12 +9,17 @@
 //!
 //! A group is a single input of the join around it. It is therefore made only if it saves calls that a user can observe, or if a
 //! condition joins its members.
+//!
+//! Other items can still repeat the rows that a volatile item reads. The join then keeps the runs of that item by the identity of
+//! those rows (`sql/planner/src/paths/join/volatile.rs`). This pass numbers the rows that have no identity of their own.
 
 use std::ops::Range;
 
+use alluvium_types::DataType;
+
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
-use crate::logical::rel::Rel;
+use crate::logical::rel::{Rel, WindowCall};
 use crate::logical::scalar::Scalar;
 use crate::paths::join::MAX_JOINS;
 use crate::plan::JoinKind;
@@ -49,41 +54,73 @@ struct JoinList<'r> {
 
 impl Planner<'_> {
     /// Groups the lateral items of all join trees in a query.
-    pub(super) fn group_laterals(&self, rel: &mut Rel) {
-        if is_join_tree(rel)
-            && let Some(grouped) = self.with_groups(rel)
-        {
+    pub(super) fn group_laterals(&mut self, rel: &mut Rel) {
+        if !is_join_tree(rel) {
+            return rel.for_each_input_mut(&mut |input| self.group_laterals(input));
+        }
+        if let Some(grouped) = self.with_groups(rel) {
             *rel = grouped;
         }
-        self.group_in_inputs(rel);
+        let needed = self.needed_by_volatile_items(rel);
+        for_each_member(rel, &mut |member| {
+            self.group_laterals(member);
+            if !needed.is_empty() && ColumnSet::output(member).intersects(&needed) {
+                self.number_rows(member, &needed);
+            }
+        });
     }
 
-    /// Groups the lateral items below an operator, without those that belong to its own join tree.
-    fn group_in_inputs(&self, rel: &mut Rel) {
-        let is_joined = is_join_tree(rel);
-        match rel {
-            Rel::Filter { input, .. } if is_joined => self.group_in_inputs(input),
-            Rel::Join { kind, left, right, .. } if is_joined => {
-                self.group_in_inputs(left);
-                if *kind == JoinKind::Inner { self.group_in_inputs(right) } else { self.group_laterals(right) }
-            }
-            other => other.for_each_input_mut(&mut |input| self.group_laterals(input)),
+    /// Returns the columns of the items that a volatile lateral item needs, unless it reads all other items.
+    fn needed_by_volatile_items(&self, rel: &Rel) -> ColumnSet {
+        let mut found = ColumnSet::default();
+        if !rel.is_volatile() {
+            return found;
         }
+        let list = self.join_list(rel);
+        for item in list.items.iter().filter(|item| !item.reads.is_empty() && item.members[0].rel.is_volatile()) {
+            let mut read = item.reads.clone();
+            for other in list.items.iter().rev() {
+                if other.columns.intersects(&read) {
+                    read.union_with(&other.reads);
+                }
+            }
+            if list.items.iter().filter(|other| !other.columns.intersects(&read)).count() > 1 {
+                found.union_with(&list.with_needed(&item.reads));
+            }
+        }
+        found
+    }
+
+    /// Adds row numbers to an input of a join that has no other identity. A join could not search tables below the numbers by their
+    /// indexes, so an input that it might search is left as it is. `needed` includes the columns that a lateral input reads.
+    fn number_rows(&mut self, rel: &mut Rel, needed: &ColumnSet) {
+        let is_lateral = ColumnSet::free(rel).intersects(needed);
+        let is_searchable = reads_table(rel) && !is_lateral && !rel.is_volatile() && !rel.locks_rows();
+        if !is_searchable && self.row_identity(rel).is_none() {
+            let calls = vec![(self.columns.add(DataType::INT8, "row_number"), WindowCall::row_number())];
+            *rel = Rel::Window { input: Box::new(rel.take()), calls };
+        }
+    }
+
+    /// Lists the inputs of a join tree, each as an item of its own.
+    fn join_list<'r>(&self, rel: &'r Rel) -> JoinList<'r> {
+        let mut members = Vec::new();
+        let mut conditions = Vec::new();
+        flatten(rel, &mut members, &mut conditions);
+        let joined = ColumnSet::output(rel);
+        JoinList { items: members.into_iter().map(|member| self.item(member, &joined)).collect(), conditions }
     }
 
     /// Returns a copy of a join tree with its groups, or `None` if it has none.
     fn with_groups(&self, rel: &Rel) -> Option<Rel> {
         let mut members = Vec::new();
-        let mut conditions = Vec::new();
-        flatten(rel, &mut members, &mut conditions);
+        flatten(rel, &mut members, &mut Vec::new());
         // The copy has its conditions at the top, so all of its joins must be ordered together.
         let count = members.len();
         if !(3..=MAX_JOINS).contains(&count) {
             return None;
         }
-        let joined = ColumnSet::output(rel);
-        let items = members.into_iter().map(|member| self.item(member, &joined)).collect();
-        let mut list = JoinList { items, conditions };
+        let mut list = self.join_list(rel);
         while let Some((first, second)) = self.next_pair(&list) {
             list.merge(first, second);
         }
@@ -98,8 +135,20 @@ impl Planner<'_> {
         let mut needs = reads.clone();
         member.on.iter().for_each(|condition| needs.union_with(&of_others(ColumnSet::of(condition))));
         let has_effects = !reads.is_empty() && (member.rel.is_volatile() || member.rel.calls_routine());
-        let is_single = !reads.is_empty() && self.is_single_row(member.rel);
+        let is_single = !reads.is_empty() && (self.is_single_row(member.rel) || self.is_single_call(member.rel));
         Item { members: vec![member], columns, reads, needs, has_effects, is_single }
+    }
+
+    /// Whether an item is the call of a routine that returns no set.
+    fn is_single_call(&self, rel: &Rel) -> bool {
+        match rel {
+            Rel::Filter { input, .. } | Rel::Map { input, .. } => self.is_single_call(input),
+            Rel::Function { function, .. } => {
+                let defined = function.as_routine().and_then(|call| self.context.catalog.function(call.oid));
+                defined.is_some_and(|defined| !defined.returns_set)
+            }
+            _ => false,
+        }
     }
 
     /// Returns the positions of two items that belong in one group.
@@ -124,7 +173,9 @@ impl Planner<'_> {
         let is_linked = second.needs.intersects(&first.columns)
             || list.conditions.iter().any(|condition| joins_both(ColumnSet::of(condition)));
         let saves_calls = first.has_effects && !second.is_single || second.has_effects && !first.is_single;
-        if saves_calls {
+        // An item with a single row can come first, where its conditions may spare the other one some runs.
+        let is_order_enough = !is_linked && (first.is_single || second.is_single);
+        if saves_calls && !is_order_enough {
             (!first.has_effects || first_keeps_runs()) && (!second.has_effects || second_keeps_runs())
         } else {
             is_linked && !first.is_single && !second.is_single && (first_keeps_runs() || second_keeps_runs())
@@ -241,6 +292,25 @@ fn is_join_tree(rel: &Rel) -> bool {
         Rel::Join { kind, .. } => !matches!(kind, JoinKind::Full | JoinKind::Right),
         Rel::Filter { input, predicates } => is_join_tree(input) && !predicates.iter().any(Scalar::is_volatile),
         _ => false,
+    }
+}
+
+fn reads_table(rel: &Rel) -> bool {
+    let mut found = matches!(rel, Rel::Scan(_) | Rel::System { .. });
+    rel.for_each_input(&mut |input| found = found || reads_table(input));
+    found
+}
+
+/// Visits the inputs of a join tree, which are those that [`flatten`] lists.
+fn for_each_member(rel: &mut Rel, visit: &mut dyn FnMut(&mut Rel)) {
+    let is_joined = is_join_tree(rel);
+    match rel {
+        Rel::Filter { input, .. } if is_joined => for_each_member(input, visit),
+        Rel::Join { kind, left, right, .. } if is_joined => {
+            for_each_member(left, visit);
+            if *kind == JoinKind::Inner { for_each_member(right, visit) } else { visit(right) }
+        }
+        other => visit(other),
     }
 }
 

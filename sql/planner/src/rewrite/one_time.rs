@@ -6,6 +6,8 @@
 
 use alluvium_types::functions::Volatility;
 
+use super::fallible::tree_may_fail;
+use super::leakproof::is_leakproof_node;
 use super::projection_pull_up::run_once;
 use crate::binder::Columns;
 use crate::logical::column_set::ColumnSet;
@@ -27,6 +29,16 @@ pub(crate) fn is_one_time(condition: &Scalar, columns: &ColumnSet) -> bool {
         _ => false,
     };
     !condition.any(&varies)
+}
+
+/// Whether a condition is one-time, and a user can observe its evaluation by an error or by the call of a routine.
+pub(crate) fn is_guard(condition: &Scalar, columns: &ColumnSet) -> bool {
+    let may_fail = |part: &Scalar| match part {
+        Scalar::Literal { .. } | Scalar::Parameter { .. } => false,
+        Scalar::Subquery(subquery) => tree_may_fail(&subquery.query),
+        other => !is_leakproof_node(other, &ColumnSet::default()),
+    };
+    is_one_time(condition, columns) && (condition.any(&may_fail) || condition.calls_routine())
 }
 
 /// Removes the conditions that are one-time for an operator with these output columns from a list, and returns them.
@@ -59,7 +71,24 @@ pub(super) fn lift_one_time(side: &mut Rel, joined: &ColumnSet, lifted: &mut Vec
         }
         // A condition on an outer row makes a volatile select list run again for each such row.
         Rel::Map { exprs, .. } if exprs.iter().any(|(_, expr)| expr.is_volatile()) => {}
-        Rel::Map { input, .. } | Rel::Sort { input, .. } => lift_one_time(input, joined, lifted),
+        Rel::Map { input, .. } => lift_one_time(input, joined, lifted),
+        // PostgreSQL plans any other subquery on its own, and tests its conditions only if the join starts it.
+        _ => {}
+    }
+}
+
+/// Moves the guards of a single table on the nullable side of a left join to the conditions of the join, as PostgreSQL does.
+pub(super) fn lift_guards(side: &mut Rel, joined: &ColumnSet, on: &mut Vec<Scalar>) {
+    match side {
+        Rel::Filter { input, predicates } if matches!(**input, Rel::Scan(_) | Rel::Barrier { is_policy: true, .. }) => {
+            on.extend(predicates.extract_if(.., |predicate| is_guard(predicate, joined)));
+            if predicates.is_empty() {
+                *side = input.take();
+            }
+        }
+        Rel::Map { input, exprs } if !exprs.iter().any(|(_, expr)| expr.is_volatile()) => {
+            lift_guards(input, joined, on);
+        }
         _ => {}
     }
 }

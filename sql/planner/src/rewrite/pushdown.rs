@@ -5,8 +5,8 @@
 
 use super::constant_folding::fold;
 use super::fallible::node_may_fail;
-use super::one_time::{lets_one_time_pass, lift_one_time, take_one_time};
-use super::simplify::{conjuncts, equality, implied_by_or, may_substitute, rejects_null, substitute};
+use super::one_time::{is_guard, lets_one_time_pass, lift_guards, lift_one_time, take_one_time};
+use super::simplify::{conjuncts, implied_by_or, may_substitute, rejects_null, substitute};
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
@@ -58,9 +58,14 @@ impl Planner<'_> {
                     .filter(|(_, expr)| expr.is_volatile() || expr.has_subquery() || expr.is_group_value())
                     .map(|(id, _)| *id)
                     .collect();
+                // As in PostgreSQL, even a volatile predicate spares its rejected rows their locks and a volatile select list.
+                let takes_volatile = || {
+                    let is_plain = !matches!(*input, Rel::Window { .. } | Rel::ProjectSet { .. });
+                    input.locks_rows() || is_plain && exprs.iter().any(|(_, expr)| expr.is_volatile())
+                };
                 let (stay, go) = split(predicates, |p| {
                     ColumnSet::of(p).intersects(&fixed)
-                        || p.is_volatile() && !input.locks_rows()
+                        || p.is_volatile() && !takes_volatile()
                         || !may_substitute(p, &exprs)
                 });
                 let go = self.substituted(go, &exprs);
@@ -223,6 +228,9 @@ impl Planner<'_> {
         if lifts_right {
             lift_one_time(&mut right, &joined, &mut lifted);
         }
+        if kind == JoinKind::Left {
+            lift_guards(&mut right, &joined, &mut placed.on);
+        }
         Rel::Join { kind, left, right, on: placed.on }.filtered(merged(lifted, one_time)).filtered(placed.above)
     }
 
@@ -272,9 +280,8 @@ impl Placement {
             }
             JoinKind::Left | JoinKind::Semi | JoinKind::Anti => {
                 (placed.above, placed.left) = split(predicates, |p| needs(p, right));
-                // PostgreSQL has no one-time filter for the condition of an outer join. It calls a routine there for each match.
-                let has_key = on.iter().any(|c| equality(c).is_some() && needs(c, left) && needs(c, right));
-                let is_for_matches = |c: &Scalar| has_key && c.is_stable_constant() && c.calls_routine();
+                // PostgreSQL has no one-time filter for the condition of an outer join. It tests a guard there for each match.
+                let is_for_matches = |c: &Scalar| kind != JoinKind::Semi && is_guard(c, right);
                 (placed.on, placed.right) = split(on, |c| needs(c, left) || is_for_matches(c));
                 if kind == JoinKind::Semi {
                     placed.left.extend(placed.on.extract_if(.., |c| !needs(c, right)));

@@ -81,6 +81,13 @@ pub(crate) fn conjuncts(predicate: Scalar, into: &mut Vec<Scalar>) {
                 rest => into.push(rest),
             }
         }
+        // A term that reads no row becomes a one-time condition. Other negations keep the form that partial indexes have.
+        Scalar::Not(negated) => match *negated {
+            Scalar::Or(terms) if terms.iter().any(Scalar::is_stable_constant) => {
+                terms.into_iter().for_each(|term| conjuncts(constant::not(term), into));
+            }
+            other => into.push(Scalar::Not(Box::new(other))),
+        },
         Scalar::Literal { value: Datum::Bool(true), .. } => {}
         other => into.push(other),
     }

@@ -16,6 +16,8 @@ pub(crate) struct NestedLoopCode {
     pub(crate) right: Node,
     pub(crate) on: Option<CompiledExpr>,
     pub(crate) lateral: bool,
+    /// Whether the right side is a [`super::kept_runs`] operator, which must not outlive a run of the join.
+    pub(crate) keeps_runs: bool,
     pub(crate) left_width: usize,
     pub(crate) right_width: usize,
 }
@@ -172,6 +174,9 @@ impl Operator for NestedLoop {
 
     fn rewind(&mut self) -> bool {
         self.code.left.rewind(&mut self.left);
+        if self.code.keeps_runs {
+            self.right = None;
+        }
         if let Some(right) = &mut self.right {
             self.code.right.rewind(right);
         }

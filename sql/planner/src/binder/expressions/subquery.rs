@@ -12,11 +12,38 @@ use crate::binder::calls::overloads::Operator;
 use crate::binder::calls::resolve;
 use crate::binder::names::Scope;
 use crate::binder::{Binder, Query};
+use crate::logical::rel::Rel;
 use crate::logical::scalar::{Scalar, Subquery, SubqueryKind};
+
+/// Replaces the volatile expressions in the select list of a simple EXISTS by NULL, because PostgreSQL does not evaluate that list.
+fn omit_volatile_outputs(rel: &mut Rel) {
+    match rel {
+        Rel::Limit { input, limit: Some(Scalar::Literal { .. }), offset: None, .. } => omit_volatile_outputs(input),
+        Rel::Map { input, exprs }
+            if !matches!(
+                **input,
+                Rel::Aggregate { .. } | Rel::Window { .. } | Rel::ProjectSet { .. } | Rel::Lock { .. }
+            ) =>
+        {
+            for (_, expr) in exprs.iter_mut().filter(|(_, expr)| expr.is_volatile()) {
+                *expr = Scalar::null(expr.data_type());
+            }
+        }
+        _ => {}
+    }
+}
 
 impl Binder<'_> {
     pub(crate) fn exists(&mut self, query: &ast::Query, negated: bool, scope: &Scope<'_>) -> Result<Scalar> {
-        let test = answer(SubqueryKind::Exists { negated }, self.subquery(query, scope)?, DataType::BOOL);
+        let mut bound = self.subquery(query, scope)?;
+        // A select list with a call is the topmost projection. Otherwise that may belong to a subquery in FROM.
+        if let ast::QueryBody::Select(select) = &query.body
+            && select.targets.iter().any(|target| matches!(target.expr.kind, ExprKind::Call(_)))
+            && select.having.is_none()
+        {
+            omit_volatile_outputs(&mut bound.rel);
+        }
+        let test = answer(SubqueryKind::Exists { negated }, bound, DataType::BOOL);
         Ok(if query.with.is_some() { constant::with_subplans(test) } else { test })
     }
 

@@ -7,9 +7,18 @@ use alluvium_types::DataType;
 use crate::binder::Binder;
 use crate::binder::calls::overloads::Operator;
 use crate::binder::names::{Namespace, Scope};
+use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Cte, Rel};
 use crate::logical::scalar::{Order, Scalar};
 use crate::plan::JoinKind;
+
+/// Whether a function in FROM is bound to volatile expressions. Unlike a [`Rel::Function`], they are evaluated for each scan.
+fn is_volatile_expression(rel: &Rel) -> bool {
+    match rel {
+        Rel::Map { input, .. } | Rel::Window { input, .. } => is_volatile_expression(input),
+        other => matches!(other, Rel::Values { .. } | Rel::ProjectSet { .. }) && other.is_volatile(),
+    }
+}
 
 impl Binder<'_> {
     fn materialized(&mut self, query: Rel) -> Rel {
@@ -29,9 +38,11 @@ impl Binder<'_> {
         item: &FromFunctions,
         lateral: Option<&Scope<'_>>,
     ) -> Result<(Rel, Namespace)> {
-        let bound = self.function_in_from(call, definitions, item.ordinality, item.alias.as_ref(), lateral)?;
+        let (rel, names) = self.function_in_from(call, definitions, item.ordinality, item.alias.as_ref(), lateral)?;
         self.record_function_end(definitions.is_empty().then_some(call));
-        Ok(bound)
+        // A function that reads no row keeps its result when the query around it runs again.
+        let is_kept = lateral.is_some() && is_volatile_expression(&rel) && ColumnSet::free(&rel).is_empty();
+        Ok((if is_kept { self.materialized(rel) } else { rel }, names))
     }
 
     /// A function in FROM, or several in `ROWS FROM`.

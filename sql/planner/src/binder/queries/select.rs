@@ -95,6 +95,12 @@ impl Binder<'_> {
             Rel::Filter { .. } | Rel::Map { .. } if parent.is_some() && !ColumnSet::free(&rel).is_empty() => {
                 Rel::Filter { input: Box::new(rel), predicates: conditions }
             }
+            // It also stays apart from the one-time conditions of a view, which do not become those of an anti join.
+            Rel::Filter { ref predicates, .. }
+                if parent.is_some() && predicates.iter().any(Scalar::is_stable_constant) =>
+            {
+                Rel::Filter { input: Box::new(rel), predicates: conditions }
+            }
             _ => rel.filtered(conditions),
         };
         // `GROUP BY unnest(a)` groups the rows that the function makes.

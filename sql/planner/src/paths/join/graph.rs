@@ -44,6 +44,8 @@ pub(super) struct Leaf<'r> {
     pub columns: ColumnSet,
     /// The columns that this leaf reads from other leaves and from outer queries.
     pub free: ColumnSet,
+    /// The result of [`JoinGraph::run_keys`].
+    pub run_keys: Option<ColumnSet>,
 }
 
 impl<'r> Leaf<'r> {
@@ -115,6 +117,15 @@ impl Condition {
     }
 }
 
+/// A condition at its place in the join tree.
+struct Written<'s> {
+    scalar: &'s Scalar,
+    /// See [`Condition::on`].
+    on: Option<usize>,
+    /// The leaves below the inner join that has the condition. The set is empty for other conditions.
+    below: Leaves,
+}
+
 #[derive(Clone, Default)]
 pub(super) struct JoinGraph<'r> {
     pub leaves: Vec<Leaf<'r>>,
@@ -130,8 +141,15 @@ impl<'r> JoinGraph<'r> {
         let mut conditions = Vec::new();
         let mut joins = MAX_JOINS;
         graph.flatten(rel, &mut conditions, &mut joins);
-        for (scalar, on) in conditions.into_iter().chain(predicates.iter().map(|predicate| (predicate, None))) {
+        let above = predicates.iter().map(|scalar| Written { scalar, on: None, below: 0 });
+        for Written { scalar, on, below } in conditions.into_iter().chain(above) {
             graph.add_condition(scalar.clone(), on);
+            let is_below_top = below != graph.all();
+            let added = graph.conditions.last_mut().expect("a condition was added");
+            // A condition such as `random() < 0.1` is tested for each row of its own join, and not for each row of the result.
+            if added.is_volatile && added.leaves == 0 && is_below_top {
+                added.leaves = below;
+            }
         }
         for at in 0..graph.leaves.len() {
             let lateral = graph.owners(&graph.leaves[at].free) & !(1 << at);
@@ -142,24 +160,29 @@ impl<'r> JoinGraph<'r> {
             leaf.requires = if leaf.kind != JoinKind::Inner && requires == 0 { 1 } else { requires };
             leaf.is_lateral = lateral != 0;
         }
+        for at in 0..graph.leaves.len() {
+            graph.leaves[at].run_keys = graph.run_keys(planner, at);
+        }
         graph.add_implied_equalities(planner);
         graph
     }
 
-    fn flatten(&mut self, rel: &'r Rel, conditions: &mut Vec<(&'r Scalar, Option<usize>)>, joins: &mut usize) {
+    fn flatten(&mut self, rel: &'r Rel, conditions: &mut Vec<Written<'r>>, joins: &mut usize) {
         match rel {
             Rel::Join { kind: JoinKind::Inner, left, right, on } if *joins > 0 => {
                 *joins -= 1;
+                let earlier = self.all();
                 self.flatten(left, conditions, joins);
                 self.flatten(right, conditions, joins);
-                conditions.extend(on.iter().map(|condition| (condition, None)));
+                let below = self.all() & !earlier;
+                conditions.extend(on.iter().map(|scalar| Written { scalar, on: None, below }));
             }
             Rel::Join { kind: kind @ (JoinKind::Left | JoinKind::Semi | JoinKind::Anti), left, right, on }
                 if *joins > 0 =>
             {
                 *joins -= 1;
                 self.flatten(left, conditions, joins);
-                conditions.extend(on.iter().map(|condition| (condition, Some(self.leaves.len()))));
+                conditions.extend(on.iter().map(|scalar| Written { scalar, on: Some(self.leaves.len()), below: 0 }));
                 self.add_leaf(right, *kind);
             }
             Rel::Filter { input, predicates }
@@ -167,7 +190,7 @@ impl<'r> JoinGraph<'r> {
                     && !predicates.iter().any(Scalar::is_volatile) =>
             {
                 self.flatten(input, conditions, joins);
-                conditions.extend(predicates.iter().map(|predicate| (predicate, None)));
+                conditions.extend(predicates.iter().map(|scalar| Written { scalar, on: None, below: 0 }));
             }
             other => self.add_leaf(other, JoinKind::Inner),
         }
@@ -176,7 +199,7 @@ impl<'r> JoinGraph<'r> {
     fn add_leaf(&mut self, rel: &'r Rel, kind: JoinKind) {
         let columns = ColumnSet::output(rel);
         let free = ColumnSet::free(rel);
-        self.leaves.push(Leaf { rel, kind, requires: 0, is_lateral: false, columns, free });
+        self.leaves.push(Leaf { rel, kind, requires: 0, is_lateral: false, columns, free, run_keys: None });
     }
 
     fn add_condition(&mut self, mut scalar: Scalar, on: Option<usize>) {

@@ -21,7 +21,7 @@ use crate::rewrite::barriers::Operands;
 use crate::rewrite::ctes::count_readers;
 use crate::rewrite::fallible::node_may_fail;
 use crate::rewrite::leakproof::leaky_columns;
-use crate::rewrite::one_time::share_one_time;
+use crate::rewrite::one_time::{is_guard, share_one_time};
 
 /// The maximum number of condition sets for which lookups into a table are costed. A further set reuses the result for
 /// one of its subsets.
@@ -170,7 +170,10 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         let is_indexed = |path: &Path<'_>| !path.has_full_scan && path.required_outer.intersects(&others);
         let may_precheck = self.planner.has_barriers && !self.has_guard(at);
         let path = self.planner.with_outer_columns(&others, |planner| -> Result<PathRef<'static>> {
-            if let Some((scan, own)) = leaf.scan() {
+            // A guard is tested once above the scan, whether or not a lookup finds rows.
+            if let Some((scan, own)) = leaf.scan()
+                && !own.iter().any(|predicate| is_guard(predicate, &leaf.columns))
+            {
                 let paths = planner.table_paths(scan, own.iter().cloned().chain(scalars).collect(), &demand)?;
                 let (indexed, rest): (Vec<_>, Vec<_>) =
                     paths.into_iter().map(Rc::new).partition(|path| is_indexed(path));

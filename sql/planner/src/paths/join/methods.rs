@@ -110,15 +110,13 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     }
 
     /// Whether the lateral leaf `at` has calls that a user can observe, and leaves of `left` that it does not need would multiply them.
-    /// Estimates of other lateral leaves are not trusted here.
+    /// They do not if the join keeps its runs. Estimates of other lateral leaves are not trusted here.
     fn repeats_effects(&self, left: &JoinRel<'_>, at: usize) -> bool {
         let leaves = &self.graph.leaves;
-        let mut needed = leaves[at].requires;
-        for (earlier, leaf) in leaves[..at].iter().enumerate().rev() {
-            if needed & 1 << earlier != 0 {
-                needed |= leaf.requires;
-            }
+        if leaves[at].run_keys.is_some() {
+            return false;
         }
+        let needed = self.graph.needed(at);
         let has_sibling =
             members(left.leaves & !needed).any(|other| leaves[other].is_lateral && !self.inputs[other].is_single);
         let is_multiplied = left.rows * self.share > MAX_RUNS_PER_ROW * self.sizes.rows(&self.graph, needed);

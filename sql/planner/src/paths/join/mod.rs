@@ -8,6 +8,7 @@ mod lookup;
 mod methods;
 mod search;
 mod sizes;
+mod volatile;
 
 use std::rc::Rc;
 
@@ -50,6 +51,7 @@ impl Planner<'_> {
         let mut read = ColumnSet::default();
         graph.conditions.iter().for_each(|condition| read.add(&condition.scalar));
         graph.leaves.iter().for_each(|leaf| read.union_with(&leaf.free));
+        graph.leaves.iter().flat_map(|leaf| &leaf.run_keys).for_each(|keys| read.union_with(keys));
         let wanted = unique(demand.columns.iter().copied().chain(read.iter()));
         let inputs = (0..graph.leaves.len())
             .map(|at| self.join_input(&graph, at, &wanted, demand))
@@ -125,7 +127,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             .graph
             .select(|condition| left_set.is_power_of_two() && condition.leaves == left_set && condition.on.is_none());
         let mut left = filter_path(self.path(outer)?, self.graph.scalars(&own).into(), outer.estimate.rows);
-        let (mut right, decided) = match method {
+        let (mut right, mut decided) = match method {
             Method::Hash { right, .. } | Method::SortMerge { right } | Method::Materialized { right } => {
                 (self.path(right)?, Conditions::new())
             }
@@ -135,6 +137,17 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 self.lookup_path(*leaf, &self.graph.join_conditions(left_set, right_set), lookup)?
             }
         };
+        if let Method::Hash { right: whole, .. }
+        | Method::SortMerge { right: whole }
+        | Method::Materialized { right: whole }
+        | Method::Merge { right: whole, .. } = method
+        {
+            let early = self.early_conditions(left_set, whole, candidate.estimate.rows);
+            if !early.is_empty() {
+                right = filter_path(right, self.graph.scalars(&early).into(), self.passing_rows(whole, &early));
+                decided.extend(early);
+            }
+        }
         let mut kind = self.graph.kind(right_set);
         let mut filter = self.graph.remaining(left_set, right_set, &decided);
         let method = match method {
@@ -163,8 +176,15 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             }
             Method::Materialized { .. } => JoinMethod::Materialized,
             Method::Parameterized { leaf, is_memoized, .. } => {
-                if *is_memoized && let Some(keys) = self.cache_keys(*leaf, &decided) {
-                    right = Rc::new(Path::new(Step::Memoize { input: right.clone(), keys }, right.estimate, [&right]));
+                let run_keys = &self.graph.leaves[*leaf].run_keys;
+                let keys = match run_keys {
+                    Some(keys) => self.may_repeat_rows(left_set, *leaf).then(|| keys.clone()),
+                    None if *is_memoized => self.cache_keys(*leaf, &decided),
+                    None => None,
+                };
+                if let Some(keys) = keys {
+                    let step = Step::Memoize { input: right.clone(), keys, is_volatile: run_keys.is_some() };
+                    right = Rc::new(Path::new(step, right.estimate, [&right]));
                 }
                 JoinMethod::Parameterized
             }

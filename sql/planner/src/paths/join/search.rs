@@ -5,7 +5,7 @@
 //!
 //! A loop without an index takes quadratic time if its inputs were underestimated. So the order with the fewest such loops wins, whatever
 //! its cost. A loop does not count if one of its inputs is certain to have at most one row. A lateral join counts if it
-//! repeats side effects needlessly.
+//! repeats side effects needlessly ([`super::volatile`]).
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
