@@ -241,6 +241,11 @@ impl Context {
         }
     }
 
+    /// Gives the transaction an ID for a row that it has only locked. A writer gets its ID with the version of its first row.
+    pub(crate) fn assign_transaction_id(&self) -> Result<()> {
+        self.eval().session.new_row_version().map(drop)
+    }
+
     /// Returns an error if the statement must stop.
     #[inline(always)]
     pub(crate) fn poll(&self) -> Result<()> {

@@ -125,7 +125,7 @@ impl SessionActivity {
             xid: oldest.and_then(|open| open.number).map(|number| number as u32),
             transaction_start_us: oldest.map(|open| open.started_us),
             query_start_us: Some(now.query_started_us),
-            state_change_us: Some(now.state_changed_us),
+            state_change_us: Some(now.state_changed_us.max(now.query_started_us)),
             state: now.state.as_str().to_owned(),
             wait_event: match locks.iter().find(|lock| !lock.granted && lock.process == self.process) {
                 Some(lock) => Some(wait_event(lock)),
@@ -155,6 +155,10 @@ pub struct Now {
     pub transaction_started_us: Option<i64>,
     /// The ID of the running transaction, if it has been assigned one.
     pub transaction_number: Option<u64>,
+    /// Whether the running transaction has been rolled back, and only waits for its client to end the block.
+    pub is_aborted: bool,
+    /// Whether a transaction has ended since the query began.
+    pub has_ended_transaction: bool,
     /// The transactions whose commits may not be visible yet, oldest first, with the LSNs of these commits. There are several in a
     /// pipeline. The limit on unconfirmed log bounds their number.
     pub committing: VecDeque<(Lsn, OpenTransaction)>,
@@ -180,7 +184,25 @@ pub struct OpenTransaction {
 }
 
 impl Now {
+    /// Begins a transaction. As in PostgreSQL, the query that begins it has the same start. A query that has already ended a
+    /// transaction, as a procedure can, keeps its start.
+    pub fn begin_transaction(&mut self, now_us: i64) {
+        self.transaction_started_us = Some(now_us);
+        if self.state == ActivityState::Active && !self.has_ended_transaction {
+            self.query_started_us = now_us;
+        }
+    }
+
+    /// Ends the running transaction for other sessions after its rollback. [`Now::end_transaction`] must follow.
+    pub fn abort_transaction(&mut self) {
+        self.is_aborted = true;
+        self.transaction_number = None;
+    }
+
     fn running(&self) -> Option<OpenTransaction> {
+        if self.is_aborted {
+            return None;
+        }
         let ordinal = self.transactions.committed + self.transactions.rolled_back + 1;
         Some(OpenTransaction { started_us: self.transaction_started_us?, number: self.transaction_number, ordinal })
     }
@@ -194,6 +216,8 @@ impl Now {
         self.committing.extend(commit.filter(|lsn| *lsn > visible).zip(self.running()));
         self.transaction_started_us = None;
         self.transaction_number = None;
+        self.is_aborted = false;
+        self.has_ended_transaction = true;
         match commit {
             Some(_) => self.transactions.committed += 1,
             None => self.transactions.rolled_back += 1,

@@ -27,6 +27,8 @@ const VERIFIER: &str = "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$WG5d8oPm3Otc
 
 /// The current format.
 const NEWEST: &str = "database";
+/// The rows of the same script in version 0.4.0. They have other transaction IDs, because DDL took none.
+const RELEASED: &str = "database-0.4.0";
 
 /// Every type, as primary key, indexed both ways, NULL and not; every kind of object.
 fn script() -> Vec<String> {
@@ -139,6 +141,7 @@ fn a_database_of_every_type_and_object() {
     let mut session = connect(&open(&store));
     script().iter().for_each(|statement| drop(query(&mut session, statement)));
     read(NEWEST, &golden(&with_fixed_secrets(Dump::of(&*store))), &mut session);
+    read(RELEASED, &Dump::parse(&stored(RELEASED)), &mut session);
 }
 
 /// A new server on golden rows finds what `session`, which made such rows just now, finds.

@@ -195,7 +195,11 @@ impl RowWriter {
     /// Declares that a locked row will not be written. The row stays locked, but checks of its keys no longer wait for
     /// this transaction.
     pub(crate) fn pass_over(&self, target: &TargetRow, cx: &Context) -> Result<()> {
-        if self.is_view || !target.lock.is_write() {
+        if self.is_view {
+            return Ok(());
+        }
+        cx.assign_transaction_id()?;
+        if !target.lock.is_write() {
             return Ok(());
         }
         cx.statement().withdraw_write(self.storing(target).access.tree(), &target.key)

@@ -206,6 +206,8 @@ impl Server {
                 query_started_us: now_us,
                 transaction_started_us: None,
                 transaction_number: None,
+                is_aborted: false,
+                has_ended_transaction: false,
                 committing: Default::default(),
                 application_name: Arc::from(application_name),
                 transactions: TransactionCounts::default(),

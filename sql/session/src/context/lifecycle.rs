@@ -37,7 +37,10 @@ impl SessionContext {
     /// Makes the state of a new transaction. It replaces that of a transaction which SET TRANSACTION has ended before its first statement.
     pub(crate) fn begin_transaction(&self, handle: Arc<dyn Transaction>) {
         // The clock is read under the mutex, so a reader that has missed the transaction has looked before its start.
-        let now_us = *self.activity.now.lock().transaction_started_us.insert((self.server.clock)());
+        let mut now = self.activity.now.lock();
+        let now_us = (self.server.clock)();
+        now.begin_transaction(now_us);
+        drop(now);
         *self.transaction.lock() = Some(TransactionState::new(handle, now_us));
     }
 
@@ -118,15 +121,20 @@ impl SessionContext {
         self.connection.listener.begin_announcing(announcements, &self.server.new_spill_space(), &self.interrupt)
     }
 
-    /// Rolls back the store's transaction, which frees its locks. [`SessionContext::end_aborted`] must follow. In a transaction block
-    /// that has failed, it follows only when the client ends the block.
+    /// Rolls back the store's transaction, which frees its locks and ends it for other sessions. [`SessionContext::end_aborted`] must
+    /// follow. In a transaction block that has failed, it follows only when the client ends the block.
     pub(crate) fn abort(&self) {
         self.connection.cursors.end_transaction();
         let mut state = self.running();
         state.exports = None;
         let handle = state.handle.clone();
+        let number = state.number.take();
         drop(state);
         handle.rollback();
+        if let Some(number) = number {
+            self.server.catalogs.transactions().end(self.activity.process, number, None);
+        }
+        self.activity.now.lock().abort_transaction();
     }
 
     /// Ends a transaction after [`SessionContext::abort`]. The transaction's other state needs no cleanup, because it

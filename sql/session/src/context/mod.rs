@@ -258,6 +258,7 @@ impl SessionContext {
         self.interrupt.budget.note(Event::StatementBegins);
         let mut now = self.activity.enter_state(ActivityState::Active, now_us);
         now.query_started_us = now_us;
+        now.has_ended_transaction = false;
         if is_nonconforming {
             now.query = StatementText::nonconforming(shown);
         } else if !now.query.is(shown) {

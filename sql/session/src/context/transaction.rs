@@ -85,7 +85,7 @@ impl SessionContext {
         self.transaction.lock().as_ref().map(|state| state.handle.clone())
     }
 
-    /// Returns the transaction ID of the running transaction, if it has written a row or asked for one.
+    /// Returns the transaction ID of the running transaction, if it has written or locked a row, run DDL or asked for one.
     pub fn transaction_number(&self) -> Option<u64> {
         self.transaction.lock().as_ref()?.number
     }

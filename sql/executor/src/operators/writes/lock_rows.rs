@@ -81,7 +81,11 @@ impl LockRowsCode {
                 of_member.as_ref().map_or((target, &row[target.key_at]), |(target, locator)| (target, locator));
             let Located { mut key, version: seen, has_out_of_line } = target.access.locate(locator)?;
             let locked = cx.statement().follow_row(target.access.tree(), &mut key, seen.origin, target.mode, self.wait);
-            match locked.map_err(|error| self.name_relation(error, target))? {
+            let locked = locked.map_err(|error| self.name_relation(error, target))?;
+            if !matches!(locked, LockedRow::Deleted | LockedRow::Skipped) {
+                cx.assign_transaction_id()?;
+            }
+            match locked {
                 LockedRow::Unchanged | LockedRow::WrittenByThisStatement => {}
                 LockedRow::Deleted | LockedRow::Skipped | LockedRow::WrittenByLaterStatement => return Ok(false),
                 LockedRow::Changed(bytes) => {

@@ -53,6 +53,10 @@ impl Runner {
         variables: Option<VariableValues<'_>>,
     ) -> Result<String> {
         self.refuse_ddl_during_rewrite()?;
+        // The ID shows the statement as a writer while it waits and works. The others do their work in further transactions.
+        if !self.transaction.options().read_only && alluvium_ddl::forbidden_in_block(statement).is_none() {
+            self.context.assign_transaction_number()?;
+        }
         if !self.may_fire_event_triggers(statement)? {
             return self.with_ddl_of(caller, |context| {
                 alluvium_ddl::execute_with(statement, source, variables, context).map(|tag| tag.0)
