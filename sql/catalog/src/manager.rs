@@ -83,7 +83,7 @@ pub struct CatalogChanges {
     pub(super) snapshot_tables: SnapshotTables,
     /// The trees into which the transaction has carried the rows of a table.
     pub(super) rebuilt_trees: Vec<TreeId>,
-    /// On a replica, the catalog at the snapshot of the last statement whose routines have met newer DDL.
+    /// The catalog at the snapshot of the last statement whose routines have needed older definitions.
     pub(super) caller_catalog: Option<(Lsn, PinnedCatalog)>,
     /// The session's temporary objects, which [`CatalogChanges::end`] passes to the next transaction.
     pub(super) temporary: Option<Box<TemporaryCatalog>>,

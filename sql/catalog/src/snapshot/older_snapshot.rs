@@ -8,19 +8,20 @@
 //! | since the snapshot | reads | writes and row locks |
 //! |---|---|---|
 //! | new index, new NOT NULL | do not rely on it | maintain it |
-//! | CREATE TABLE, TRUNCATE | find no rows, as in PostgreSQL, but see [`Caller::sees_reloads`] | go ahead |
+//! | CREATE TABLE, TRUNCATE | find no rows, as in PostgreSQL, but see [`Caller::keeps_old_rows`] | go ahead |
 //! | ATTACH PARTITION, a new partition | do not prune | go ahead |
 //! | DETACH PARTITION, NO INHERIT: for the former ancestors | 40001; under READ COMMITTED, without that table | 40001 |
 //! | the same rows in new trees: another primary key | use the old trees | 40001 |
-//! | rows computed anew: ALTER TYPE, a volatile default | 40001; under READ COMMITTED, the new rows | 40001 |
+//! | rows computed anew: ALTER TYPE, a volatile default | 40001; under READ COMMITTED, the old rows | 40001 |
+//! | new trees, and another type or collation of a column | the same | 40001 |
 //! | a materialized view is created or refreshed | the new rows, as in PostgreSQL | |
 //! | new trees, and the OID counter has wrapped | 40001 | 40001 |
 //!
 //! The transaction's own DDL works on the newest rows. Its indexes and keys are treated alike if those differ from the
 //! snapshot's. Rows that it has computed anew are its own writes.
 //!
-//! On a replica, no lock keeps a table from being changed between two calls of a routine. The routine is therefore planned with
-//! the [whole catalog](CatalogManager::catalog_of_caller) of its snapshot.
+//! Old rows that no current descriptor fits are read with the [whole catalog](CatalogManager::catalog_of_caller) of the snapshot.
+//! A replica uses that catalog after any change, because no lock keeps a table from being changed between two calls of a routine.
 
 use std::sync::Arc;
 
@@ -52,6 +53,8 @@ pub(crate) enum Visibility {
     Younger(Arc<Table>),
     /// The table is read with this descriptor, whose trees have been dropped since the snapshot.
     OldTrees(Arc<Table>),
+    /// The table can be read only with the whole catalog of the snapshot, because its rows have been replaced.
+    Replaced,
     /// The table cannot be read, because it has been rewritten.
     Rewritten,
     /// The table cannot be read, because it has lost a child whose rows belong to it at the snapshot.
@@ -80,9 +83,10 @@ pub enum Reader<'a> {
 pub struct Caller<'a> {
     /// The statement, through which the routine reads.
     pub statement: &'a store::Statement,
-    /// Whether the routine must not find a table empty that was truncated or created, and filled, after the snapshot. This holds
-    /// for the SQL functions that PostgreSQL tries to inline, because it then locks their tables before it takes the snapshot.
-    pub sees_reloads: bool,
+    /// Whether the routine reads the old rows of a table that was truncated, or whose name was given to another table, after the
+    /// snapshot. This holds for the SQL functions that PostgreSQL tries to inline. It locks their tables before it takes the
+    /// snapshot, so they never find a reloaded table empty.
+    pub keeps_old_rows: bool,
 }
 
 impl CatalogManager {
@@ -117,16 +121,24 @@ impl CatalogManager {
             caller,
             snapshot,
             is_repeatable,
-            sees_reloads: !is_repeatable && matches!(reader, Reader::Caller(caller, _) if caller.sees_reloads),
+            keeps_old_rows: !is_repeatable && matches!(reader, Reader::Caller(caller, _) if caller.keeps_old_rows),
             is_pinned: catalog.is_past() || store.is_standby() && is_repeatable,
             committed: catalog.committed.as_deref().unwrap_or(catalog),
         };
         // The other relations of a plan, such as views, have no trees.
         let tables = tables.flat_map(|oid| catalog.table(oid).into_iter().chain(catalog.descendants(oid)));
-        let mut adapted = None;
+        // The catalog of a snapshot lacks the transaction's own DDL, and a serializable reader must be found in the new trees.
+        let caller = caller.filter(|_| transaction.options().isolation.is_by_statement() && changes.lock().is_empty());
+        let mut past_reader = None;
+        let mut descriptors = Vec::new();
+        let mut allows_columnar = true;
         for table in tables {
-            let (readable, allows_columnar) = match comparison.visibility(table, changes)? {
+            let (readable, has_both_states) = match comparison.visibility(table, changes)? {
                 Visibility::Current => continue,
+                Visibility::Replaced if caller.is_some() && !locks_rows_of(table.oid) => {
+                    past_reader = caller;
+                    continue;
+                }
                 Visibility::Restricted(readable) => (readable, true),
                 Visibility::Younger(readable) => (readable, false),
                 // A referential action may have written to the new trees. A caller that predates them does not see such writes.
@@ -140,19 +152,31 @@ impl CatalogManager {
                 Visibility::Detached => {
                     return Err(conflict(&format!("A partition or child of table \"{}\" was detached", table.name)));
                 }
-                Visibility::OldTrees(_) | Visibility::Rewritten => {
+                Visibility::OldTrees(_) | Visibility::Replaced | Visibility::Rewritten => {
                     return Err(conflict(&format!("Table \"{}\" was rewritten", table.name)));
                 }
             };
-            let adapted =
-                adapted.get_or_insert_with(|| AdaptedCatalog { catalog: Arc::new(catalog.clone()), allows_columnar });
-            adapted.allows_columnar &= allows_columnar;
-            Arc::make_mut(&mut adapted.catalog).insert(Object::Table(Table::clone(&readable)));
+            allows_columnar &= has_both_states;
+            descriptors.push(readable);
         }
-        Ok(adapted)
+        let mut adapted = match past_reader {
+            Some(caller) => {
+                // All permanent tables have their old descriptors there.
+                descriptors.retain(|table| table.tree.is_temporary());
+                allows_columnar = false;
+                self.catalog_of_caller(catalog, caller, changes)?
+            }
+            None if descriptors.is_empty() => return Ok(None),
+            None => Arc::new(catalog.clone()),
+        };
+        for table in descriptors {
+            Arc::make_mut(&mut adapted).insert(Object::Table(Table::clone(&table)));
+        }
+        Ok(Some(AdaptedCatalog { catalog: adapted, allows_columnar }))
     }
 
-    /// Returns the definitions at the snapshot of a statement on a replica, with the rights and temporary objects of `newest`.
+    /// Returns the definitions at the snapshot of a statement, with the rights and temporary objects of `newest`. The transaction
+    /// must have changed no permanent object.
     pub fn catalog_of_caller(
         &self,
         newest: &Catalog,
@@ -228,7 +252,7 @@ struct Comparison<'a> {
     snapshot: Lsn,
     /// Whether the snapshot is that of a REPEATABLE READ transaction.
     is_repeatable: bool,
-    sees_reloads: bool,
+    keeps_old_rows: bool,
     /// Whether the whole catalog is that of the snapshot, apart from temporary objects.
     is_pinned: bool,
     /// The newest catalog without the changes of the transaction.
@@ -261,13 +285,15 @@ impl Comparison<'_> {
             Visibility::Current => now,
             Visibility::Restricted(readable) => readable,
             // These use no tree that the transaction has created.
-            Visibility::Younger(_) | Visibility::OldTrees(_) | Visibility::Rewritten | Visibility::Detached => {
-                return Ok(visibility);
-            }
+            Visibility::Younger(_)
+            | Visibility::OldTrees(_)
+            | Visibility::Replaced
+            | Visibility::Rewritten
+            | Visibility::Detached => return Ok(visibility),
         };
         if caller.predates(now.tree)? {
             if now.materialized.is_none() && !changes.lock().rebuilt_trees.contains(&now.tree) {
-                return self.empty(now);
+                return Ok(self.empty(now));
             }
             let message =
                 format!("table \"{}\" was rebuilt while a query of this session that reads it was active", now.name);
@@ -307,20 +333,17 @@ impl Comparison<'_> {
     }
 
     /// Declares that a table has no committed rows at the snapshot.
-    fn empty(&self, now: &Arc<Table>) -> Result<Visibility> {
-        // Another routine of the statement may have seen the table's later rows already.
-        if self.transaction.declare_younger(self.snapshot, now.tree, YoungerRows::None) != YoungerRows::None {
-            return self.recomputed(now);
-        }
+    fn empty(&self, now: &Arc<Table>) -> Visibility {
         for tree in now.trees() {
             self.transaction.declare_younger(self.snapshot, tree, YoungerRows::None);
         }
         // An index that the transaction has built has entries for rows that it does not see.
-        Ok(Visibility::Younger(Arc::new(with_indexes(now, |index| !self.transaction.is_own_tree(index.tree())))))
+        Visibility::Younger(Arc::new(with_indexes(now, |index| !self.transaction.is_own_tree(index.tree()))))
     }
 
-    /// Declares that a table whose rows were computed after the snapshot is read as of the catalog's commit.
-    fn recomputed(&self, now: &Arc<Table>) -> Result<Visibility> {
+    /// Declares that a materialized view whose rows were computed after the snapshot is read as of the catalog's commit.
+    fn refreshed(&self, now: &Arc<Table>) -> Result<Visibility> {
+        assert!(now.materialized.is_some(), "a snapshot must not see the later rows of table {}", now.name);
         // No committed state has the rows that the transaction itself has computed after the caller began.
         if !self.is_committed(now) {
             return Ok(Visibility::Rewritten);
@@ -345,13 +368,18 @@ impl Comparison<'_> {
         let then = match self.descriptor(now.oid, past)? {
             Some(then) if then.truncations == now.truncations => then,
             _ if is_own(now.tree) => return Ok(Visibility::Current),
-            _ if now.materialized.is_some() => return self.recomputed(now),
-            _ if self.sees_reloads && self.is_committed(now) => return self.recomputed(now),
-            _ => return self.empty(now),
+            _ if now.materialized.is_some() => return self.refreshed(now),
+            _ if self.keeps_old_rows && self.is_committed(now) => return Ok(Visibility::Replaced),
+            _ => return Ok(self.empty(now)),
         };
         // The OID may have belonged to another table, whose rows this one's rights must not open.
         if then.tree != now.tree && self.has_counter_wrapped(past)? {
             return Ok(if is_own(now.tree) { Visibility::Current } else { Visibility::Rewritten });
+        }
+        // The table may have been filled after the snapshot, and then have taken the name of another.
+        let had_name = |table: &Table| (then.schema, &then.name) == (table.schema, &table.name);
+        if self.keeps_old_rows && !had_name(now) && self.committed.table(now.oid).is_some_and(|own| !had_name(own)) {
+            return Ok(Visibility::Replaced);
         }
         // The transaction's own DETACH is no conflict.
         let committed = self.committed.table(now.oid).map_or(0, |table| table.inheritance.detachments);
@@ -362,9 +390,11 @@ impl Comparison<'_> {
             if is_own(now.tree) {
                 return Ok(Visibility::Current);
             }
+            if now.materialized.is_some() {
+                return self.refreshed(now);
+            }
             // PostgreSQL finds a rewritten table empty here. That answer could make the caller delete rows or pass a policy.
-            let may_read_later_rows = now.materialized.is_some() || !self.is_repeatable;
-            return if may_read_later_rows { self.recomputed(now) } else { Ok(Visibility::Rewritten) };
+            return Ok(Visibility::Replaced);
         }
         let own_trees_fit = now.trees().any(is_own) && self.is_unchanged(&then, past)?;
         if then.tree == now.tree {
@@ -380,7 +410,11 @@ impl Comparison<'_> {
             return Ok(Visibility::Current);
         }
         if !is_own(now.tree) && !past.scan(then.tree, KeyRange::ALL, Direction::Forward)?.advance()? {
-            return self.empty(now);
+            return Ok(self.empty(now));
+        }
+        // The keys of the old trees were encoded by the old types and collations.
+        if !compares_alike(now, &then) {
+            return Ok(Visibility::Replaced);
         }
         Ok(Visibility::OldTrees(Arc::new(over_old_trees(now, &then))))
     }
@@ -437,10 +471,17 @@ fn relax_not_null(table: &mut Table, then: &Table) -> bool {
     relaxed
 }
 
+/// Returns whether the columns that both descriptors have compare their values by the same rules.
+fn compares_alike(now: &Table, then: &Table) -> bool {
+    let mut columns = now.columns.iter().zip(&then.columns).filter(|(new, _)| !new.dropped);
+    columns.all(|(new, old)| new.collation == old.collation && new.data_type.base == old.data_type.base)
+}
+
 /// Returns a table descriptor that has the current columns, but reads the trees that the table had at the snapshot.
 fn over_old_trees(now: &Arc<Table>, then: &Table) -> Table {
     let old_index = |index: &Arc<Index>| {
-        let old = then.index(index.oid).filter(|old| old.valid)?;
+        // A rebuild after an upgrade of the collators makes other keys.
+        let old = then.index(index.oid).filter(|old| old.valid && old.collator_version == index.collator_version)?;
         Some(Arc::new(Index { tree: old.tree, method: old.method, ..Index::clone(index) }))
     };
     let mut table = Table {

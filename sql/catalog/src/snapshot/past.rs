@@ -75,6 +75,10 @@ fn has_same_view(then: &Catalog, today: &Catalog, oid: Oid) -> bool {
 
 fn has_same_routine(then: &Catalog, today: &Catalog, oid: Oid) -> bool {
     let Some((old, new)) = then.function(oid).zip(today.function(oid)) else { return false };
+    let version = then.row_version(ObjectKind::Function, oid);
+    if version.is_some() && version == today.row_version(ObjectKind::Function, oid) {
+        return true;
+    }
     let regranted = Object::Function(Function { privileges: new.privileges.clone(), ..Function::clone(old) });
     let stored = regranted.encode().ok().zip(Object::Function(Function::clone(new)).encode().ok());
     stored.is_some_and(|(old, new)| old == new)

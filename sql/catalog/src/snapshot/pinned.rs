@@ -1,17 +1,18 @@
-//! The catalog of a REPEATABLE READ transaction on a read replica.
+//! The catalog of a REPEATABLE READ transaction on a read replica, and of a routine that reads at an older snapshot.
 //!
 //! No lock keeps the primary from changing tables that the transaction reads again, so definitions are those of its snapshot.
 //! Roles, owners and privileges are the newest ones: a revoked right ends at once, as on the primary.
+//! But a new right may have been given only because a new policy or a narrower view limits it. New rights are therefore withheld
+//! once a table's policies, a view or a routine of the snapshot has been changed or dropped.
 
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
 
 use crate::persistence::object::{Object, ObjectKey, ObjectKind};
-use crate::{Catalog, Database, Grant, Role, Schema, Sequence, Table, View};
+use crate::{Catalog, Database, Function, Grant, Oid, Role, Schema, Sequence, Table, View};
 
-/// The catalog of a REPEATABLE READ transaction on a read replica. It has the definitions of the transaction's
-/// snapshot, but the newest roles, owners and privileges.
+/// A catalog that has the definitions of a snapshot, but the newest roles, owners and privileges.
 pub(crate) struct PinnedCatalog {
     catalog: Arc<Catalog>,
     /// The version of the catalog from which the privileges were taken.
@@ -31,6 +32,10 @@ impl PinnedCatalog {
             let mut catalog = Catalog::clone(&self.catalog);
             update_cluster(&mut catalog, &self.catalog, newest);
             update_privileges(&mut catalog, &self.catalog, newest);
+            update_routine_privileges(&mut catalog, &self.catalog, newest);
+            if !catalog.has_same_guards(newest) {
+                withhold_new_rights(&mut catalog, &self.catalog, newest);
+            }
             *self = Self { catalog: Arc::new(catalog), rights_version: newest.version() };
         }
         Ok(self.catalog.clone())
@@ -74,6 +79,71 @@ pub(crate) fn update_privileges(catalog: &mut Catalog, old: &Catalog, newest: &C
             catalog.insert(Object::View(View { privileges, ..View::clone(old) }));
         }
     }
+}
+
+fn update_routine_privileges(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
+    for (old, new) in old.functions().filter_map(|old| Some((old, newest.function(old.oid)?))) {
+        if new.privileges != old.privileges {
+            catalog.insert(Object::Function(Function { privileges: new.privileges.clone(), ..Function::clone(old) }));
+        }
+    }
+}
+
+/// Takes back all privileges and memberships that `catalog` has gained over `old`. Any of them, such as the use of a schema, can be
+/// the last one that a role lacked to read through an old definition.
+fn withhold_new_rights(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
+    let granted = catalog.clone();
+    for (before, now) in old.schemas().filter_map(|before| Some((before, granted.schema(before.oid)?))) {
+        if let Some(privileges) = held_earlier(&now.privileges, &before.privileges, now.owner) {
+            catalog.insert(Object::Schema(Schema { privileges, ..Schema::clone(now) }));
+        }
+    }
+    for (before, now) in old.tables().filter_map(|before| Some((before, granted.table(before.oid)?))) {
+        if let Some(privileges) = held_earlier(&now.privileges, &before.privileges, now.owner) {
+            catalog.insert(Object::Table(Table { privileges, ..Table::clone(now) }));
+        }
+    }
+    for (before, now) in old.views().filter_map(|before| Some((before, granted.view(before.oid)?))) {
+        if let Some(privileges) = held_earlier(&now.privileges, &before.privileges, now.owner) {
+            catalog.insert(Object::View(View { privileges, ..View::clone(now) }));
+        }
+    }
+    for (before, now) in old.functions().filter_map(|before| Some((before, granted.function(before.oid)?))) {
+        if let Some(privileges) = held_earlier(&now.privileges, &before.privileges, now.owner) {
+            catalog.insert(Object::Function(Function { privileges, ..Function::clone(now) }));
+        }
+    }
+    // A new membership can bring a right on any object.
+    for new in newest.roles() {
+        let before = old.role(new.oid).map_or(&[][..], |role| &role.member_of);
+        let mut role = Role::clone(new);
+        role.member_of.retain_mut(|membership| {
+            let earlier = || before.iter().filter(|earlier| earlier.role == membership.role);
+            let inherited = earlier().any(|earlier| earlier.inherit_option);
+            let could_set = earlier().any(|earlier| earlier.set_option);
+            let was_member = earlier().next().is_some();
+            membership.inherit_option &= inherited;
+            membership.set_option &= could_set;
+            was_member
+        });
+        catalog.insert(Object::Role(role));
+    }
+}
+
+/// Returns the grants without the privileges that their grantees did not have in `earlier`, or `None` if the grants are unchanged.
+/// The owner keeps its own.
+fn held_earlier(grants: &[Grant], earlier: &[Grant], owner: Oid) -> Option<Vec<Grant>> {
+    if grants == earlier {
+        return None;
+    }
+    let mut grants = grants.to_vec();
+    for Grant { grantee, column, privileges, .. } in grants.iter_mut().filter(|grant| grant.grantee != owner) {
+        let covers = |old: &&Grant| old.grantee == *grantee && (old.column.is_none() || old.column == *column);
+        let held: Vec<_> = earlier.iter().filter(covers).flat_map(|old| &old.privileges).map(|old| old.0).collect();
+        privileges.retain(|(privilege, _)| held.contains(privilege));
+    }
+    grants.retain(|grant| !grant.privileges.is_empty());
+    Some(grants)
 }
 
 /// The grants without those on columns that were added later.

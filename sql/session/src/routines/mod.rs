@@ -62,7 +62,7 @@ impl Nested<'_> {
     pub fn run_routine(&mut self, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
         match invocation.function.language {
             Language::Sql => {
-                self.sees_reloads = !invocation.function.security_definer && invocation.function.settings.is_empty();
+                self.keeps_old_rows = !invocation.function.security_definer && invocation.function.settings.is_empty();
                 sql_body::call(self, invocation, emit)
             }
             Language::Internal if invocation.function.constructed_type().is_some() => {

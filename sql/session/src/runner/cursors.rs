@@ -118,7 +118,7 @@ impl Runner {
             Some(false) => Keep::Nothing,
             None => Keep::UpTo(context.settings().typed().work_mem_bytes),
         };
-        let caller = eval.statement.as_ref().map(|statement| Caller { statement, sees_reloads: false });
+        let caller = eval.statement.as_ref().map(|statement| Caller { statement, keeps_old_rows: false });
         let plan = self.locked_plan_if_same(&prepared, &values, caller)?;
         let Some(plan) = plan else { return Ok(None) };
         let source = match &eval.statement {

@@ -83,7 +83,7 @@ impl Runner {
             let context = PlanContext { parameter_hints: &hints, variables, ..context };
             alluvium_planner::plan_adapted(dml_of(parsed)?, adapted, context)
         })?;
-        // In the catalog of a replica's snapshot, the names of the statement may mean other objects.
+        // In the catalog of a snapshot, the names of the statement may mean other objects.
         adapted_catalog.require_access(self.context.role(), &planned.access)?;
         let adapted = CachedPlan::new(planned, plan.dependencies.clone(), &self.context.eval_context())?;
         if !have_same_description(adapted.columns().as_deref(), plan.columns().as_deref()) {

@@ -122,8 +122,8 @@ pub(crate) struct Nested<'s> {
     /// The evaluation context. `Nested::refresh` updates it after changes to the settings and the catalog.
     pub eval: Arc<EvalContext>,
     snapshot: Snapshot,
-    /// The value of [`Caller::sees_reloads`] for the running routine.
-    pub sees_reloads: bool,
+    /// The value of [`Caller::keeps_old_rows`] for the running routine.
+    pub keeps_old_rows: bool,
     session: Option<&'s mut (dyn ClientSession + 'static)>,
     /// Whether the callers allow COMMIT and ROLLBACK.
     may_commit: bool,
@@ -160,7 +160,7 @@ impl<'s> Nested<'s> {
             eval,
             snapshot,
             session,
-            sees_reloads: false,
+            keeps_old_rows: false,
             may_commit: false,
             forbids_commit: false,
             environment: None,
@@ -210,7 +210,7 @@ impl<'s> Nested<'s> {
     /// The statement through which the routine reads, unless its statements begin their own.
     fn caller(&self) -> Option<Caller<'_>> {
         let Snapshot::Caller(Some(statement)) = &self.snapshot else { return None };
-        Some(Caller { statement, sees_reloads: self.sees_reloads })
+        Some(Caller { statement, keeps_old_rows: self.keeps_old_rows })
     }
 
     /// Returns the cached prepared form of a routine's statement. If `again` is true, the statement is prepared anew.
