@@ -26,20 +26,17 @@ fn each_kind_of_constraint_is_verified_without_policies_and_as_the_owner() {
         ALTER TABLE checked ADD CHECK (n < 0) NOT VALID, ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
         CREATE TABLE parted (n int REFERENCES checked INITIALLY DEFERRED) PARTITION BY RANGE (signed(n));
         CREATE TABLE part PARTITION OF parted FOR VALUES FROM (0) TO (9); INSERT INTO parted VALUES (1);
-        CREATE TABLE keyed (n int, EXCLUDE USING gist (int4range(signed(n), n + 1) WITH &&)); INSERT INTO keyed VALUES (1), (2);
-        CREATE DOMAIN required AS int NOT NULL",
+        CREATE TABLE keyed (n int, EXCLUDE USING gist (int4range(signed(n), n + 1) WITH &&)); INSERT INTO keyed VALUES (1), (2)",
     );
     assert_eq!(superuser.text(&format!("BEGIN; DELETE FROM checked; {PROBLEMS}; ROLLBACK")), "");
 
     owner.text(&define_sign("-$1"));
-    owner.text("CREATE TABLE copied AS SELECT (SELECT 1::required WHERE false) AS n");
     superuser.text("SET session_replication_role = replica; SET ROLE app; INSERT INTO parted VALUES (-2); RESET ROLE");
     let expected = [
         r#"checked|check constraint "checked_n_check""#,
         r#"checked|domain constraint "positive_check" on column "list""#,
         r#"checked|domain constraint "positive_check" on column "nested""#,
         r#"checked|domain constraint "positive_check" on column "plain""#,
-        r#"copied|domain constraint "required_not_null" on column "n""#,
         r#"keyed|exclusion constraint "keyed_int4range_excl""#,
         r#"part|foreign key constraint "parted_n_fkey""#,
         "part|partition constraint",

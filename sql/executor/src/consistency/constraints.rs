@@ -3,6 +3,7 @@
 //! The rows are read without policies, and the caller may lack the privilege to read them. A finding therefore names the constraint,
 //! but has neither a value nor the message of an error. A user's code runs as the table's owner.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -13,8 +14,9 @@ use alluvium_planner::binder::{ScalarColumns, bind_scalar};
 use alluvium_planner::plan::{Expr, columns_of, parts_of};
 use alluvium_planner::stored::{bind, detached_context};
 use alluvium_planner::{PlanContext, partition_levels};
+use alluvium_types::cast::{is_immutable, is_object};
 use alluvium_types::functions::{EvalContext, Volatility};
-use alluvium_types::{BaseType, DataType, Datum, Row};
+use alluvium_types::{BaseType, Category, DataType, Datum, Row};
 
 use super::{ConsistencyCheck, Problems};
 use crate::RowExpressions;
@@ -45,6 +47,11 @@ enum Verdict {
     /// The rule has not been verified, for the reason in this sentence.
     Unverified(&'static str),
 }
+
+/// The verdict for a NULL that a domain rejects. As in PostgreSQL, a value that already has the domain's type is stored without a check,
+/// and an outer join or an empty subquery gives such a NULL.
+const REJECTED_NULL: Verdict =
+    Verdict::Unverified("The column has a NULL, which an outer join or a subquery can store in spite of the domain.");
 
 impl ConsistencyCheck<'_> {
     /// Adds a problem for each valid constraint of some tables that a row violates.
@@ -158,19 +165,29 @@ impl Verifier<'_> {
             Rule::ForeignKey(key) => self.verify_foreign_key(key),
             Rule::Index(index) => self.verify_index(index),
             Rule::PartitionBound => self.verify_bound(),
-            Rule::DomainNotNull(column) => self.verify_rows(&[], &[column], &|_, row| Ok(!row[column].is_null())),
+            Rule::DomainNotNull(column) => {
+                let has_no_null = self.all_rows(&[column], &mut |row| Ok(!row[column].is_null()))?;
+                Ok(if has_no_null { Verdict::Holds } else { REJECTED_NULL })
+            }
             Rule::DomainCheck { column, domain, base, check } => {
                 let columns = ScalarColumns { relation: "", columns: &[("value".to_owned(), base)] };
                 let expr = check.expression.expression(None)?;
                 let condition = bind_scalar(&expr, columns, &[], Some(DataType::BOOL), &detached_context(self.eval))?;
                 let judges_null = judges_null(self.table, column, domain, self.catalog);
-                self.verify_rows(&[condition], &[column], &|condition, row| {
+                let has_rejected_null = Cell::new(false);
+                let verdict = self.verify_rows(&[condition], &[column], &|condition, row| {
                     let mut values = self.values_of_domain(domain, &row[column], self.table.columns[column].data_type);
                     values.retain(|value| judges_null || !value.is_null());
-                    values
-                        .into_iter()
-                        .try_fold(true, |all, value| Ok(all && obeys(condition, std::slice::from_ref(value))?))
-                })
+                    for value in values {
+                        match obeys(condition, std::slice::from_ref(value))? {
+                            true => {}
+                            false if value.is_null() => has_rejected_null.set(true),
+                            false => return Ok(false),
+                        }
+                    }
+                    Ok(true)
+                })?;
+                Ok(if matches!(verdict, Verdict::Holds) && has_rejected_null.get() { REJECTED_NULL } else { verdict })
             }
         }
     }
@@ -302,27 +319,56 @@ fn may_run_code(part: &Expr) -> bool {
 }
 
 /// Returns whether the topmost node of an expression gives the result that it gave to the writer of the row. A built-in function
-/// that is only STABLE does so, unless it asks the session, the clock, the time zone or the default text search configuration.
+/// that is only STABLE does so, unless it asks the session, the clock, the time zone or the default text search configuration, or
+/// may turn a value into [text that varies](has_varying_text).
 fn is_repeatable(part: &Expr) -> bool {
     let varies = |expr: &Expr| {
         use BaseType::*;
-        matches!(expr.data_type().base, Date | Time | Timetz | Timestamp | Timestamptz | Interval | Tsvector | Tsquery)
+        let base = expr.data_type().base;
+        matches!(base, Date | Time | Timetz | Timestamp | Timestamptz | Interval | Tsvector | Tsquery)
+            || is_object_name(base)
     };
     let mut has_varying_type = varies(part);
-    part.for_each_child(&mut |child| has_varying_type |= varies(child));
+    let mut may_write_varying_text = false;
+    part.for_each_child(&mut |child| {
+        has_varying_type |= varies(child);
+        may_write_varying_text |= has_varying_text(child.data_type());
+    });
     match part {
         Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => match function.volatility() {
             _ if function.is_domain_cast() => true,
             _ if function.is_session() => false,
             Volatility::Immutable => true,
-            Volatility::Stable => function.is_builtin() && !has_varying_type,
+            Volatility::Stable => function.is_builtin() && !has_varying_type && !may_write_varying_text,
             Volatility::Volatile => false,
         },
+        // PostgreSQL declares the output of floats and of bytea immutable, although it reads settings.
+        Expr::Cast { to, .. } if is_string(*to) && may_write_varying_text => false,
         Expr::Cast { expr, to, .. } => {
+            let parses_varying_text = is_string(expr.data_type()) && has_varying_text(*to);
             // The cast of an enum or a domain is only STABLE because it reads the catalog.
             let has_custom_type = expr.data_type().custom != 0 || to.custom != 0;
-            alluvium_types::cast::is_immutable(expr.data_type(), *to) || has_custom_type && !has_varying_type
+            is_immutable(expr.data_type(), *to) || has_custom_type && !has_varying_type && !parses_varying_text
         }
         _ => true,
     }
+}
+
+/// Returns whether the text of a type may depend on an output setting, or on the names of objects. Rows and ranges may contain any type.
+fn has_varying_text(data_type: DataType) -> bool {
+    use BaseType::{Bytea, Cube, Float4, Float8, Money, Record};
+    let base = data_type.base;
+    matches!(base, Float4 | Float8 | Cube | Bytea | Money | Record)
+        || matches!(base.info().category, Category::Geometric | Category::Range)
+        || is_object_name(base)
+}
+
+/// Returns whether a type is written as the name of an object, as `regclass` is.
+fn is_object_name(base: BaseType) -> bool {
+    base != BaseType::Oid && is_object(base)
+}
+
+/// Returns whether a type is a string or an array of strings.
+fn is_string(data_type: DataType) -> bool {
+    data_type.base.info().category == Category::String
 }

@@ -26,8 +26,18 @@ pub(super) fn lock_for_read(context: &SessionContext, table: Oid) -> Result<()> 
 
 /// Begins a statement, and loads the catalog as of its snapshot, because the newest catalog may name trees that the
 /// snapshot lacks. The loaded catalog has no temporary tables.
+///
+/// Fails with 25001 after the DDL of a transaction that keeps its snapshot. That DDL has worked on the newest definitions and rows,
+/// so its descriptors and trees need not fit the snapshot.
 pub(super) fn begin_read(context: &SessionContext) -> Result<(OpenStatement, Arc<Catalog>)> {
-    let statement = transaction_of(context)?.begin_query()?;
+    let transaction = transaction_of(context)?;
+    if !transaction.options().isolation.is_by_statement() && context.has_changed_catalog() {
+        let message =
+            "cannot inspect a table in a REPEATABLE READ or SERIALIZABLE transaction that has changed the catalog";
+        return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message)
+            .with_hint("Call the function in a transaction of its own, or under READ COMMITTED."));
+    }
+    let statement = transaction.begin_query()?;
     let catalog = Catalog::load(&statement, &*context.server.store, context.database)?;
     Ok((statement, catalog))
 }
