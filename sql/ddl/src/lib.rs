@@ -89,6 +89,9 @@ pub use self::trigger::event::journal::DdlEffects;
 use self::trigger::event::journal::Journal;
 pub use self::trigger::event::tags::fires_event_triggers;
 
+/// The number of times that a statement is run, if the functions or types that it may use keep changing beside it.
+const MAX_RUNS: u32 = 3;
+
 /// A command tag, such as `CREATE TABLE` or `SELECT 3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandTag(pub String);
@@ -97,6 +100,8 @@ pub struct DdlContext<'a> {
     pub transaction: &'a Arc<dyn Transaction>,
     /// Tables that open statements of the session read.
     pub tables_in_use: &'a [Oid],
+    /// The tables whose new trees are in the catalog and are being filled, with their ancestors. The session refuses statements on them.
+    pub unfilled_tables: &'a Mutex<Vec<Oid>>,
     /// Runs nested statements; `None` without a session.
     pub runner: Option<&'a Arc<dyn StatementRunner>>,
     /// The store's catalog.
@@ -187,7 +192,7 @@ fn run(
     // PostgreSQL gives no positions in ALTER DOMAIN.
     let source = if matches!(statement, Ddl::AlterDomain(_)) { "" } else { source };
     let variables = variables.filter(|_| matches!(statement, Ddl::CreateTableAs(create) if !create.materialized));
-    in_statement(context, |work| {
+    let attempt = |work: &mut DdlTransaction<'_>| {
         let context = work.context;
         let catalog = work.catalog.clone();
         let step = work.step;
@@ -210,8 +215,21 @@ fn run(
         inner.lock_published_tables(statement, &work.catalog)?;
         inner.capture_statement(statement, &work.catalog)?;
         inner.protect_other_sessions(statement, &work.catalog).map(|()| tag)
-    })
-    .map_err(|error| if error.fields().message == tables::temporary::NEEDS_PRIMARY { read_only() } else { error })
+    };
+    // A statement that commits parts of its work cannot be undone.
+    let mut runs_left = if forbidden_in_block(statement).is_some() { 1 } else { MAX_RUNS };
+    let notices = context.notices.lock().len();
+    loop {
+        runs_left -= 1;
+        match in_statement(context, attempt) {
+            Err(error) if runs_left > 0 && online::premises::have_changed(&error) => {
+                context.notices.lock().truncate(notices);
+                journal.into_iter().for_each(|journal| journal.borrow_mut().clear());
+            }
+            Err(error) if error.fields().message == tables::temporary::NEEDS_PRIMARY => return Err(read_only()),
+            outcome => return outcome,
+        }
+    }
 }
 
 fn read_only_error(statement: &Ddl) -> SqlError {

@@ -41,6 +41,19 @@ fn a_statement_stops_yielding_and_says_so_before_it_waits_in_the_queue() {
 }
 
 #[test]
+fn a_concurrent_reindex_never_waits_in_the_queue() {
+    let mut scene = Scene::start(&[]);
+    scene.other.text("ALTER TABLE t ADD CONSTRAINT late UNIQUE (tag) DEFERRABLE");
+    // Under `require`, a statement that stops yielding fails at once.
+    scene.migrator.text("SET alluvium.ddl_yield_timeout = '1ms'; SET alluvium.online_ddl = require");
+    scene.hold("SELECT FROM t LIMIT 1", "REINDEX INDEX CONCURRENTLY late");
+    scene.other.text("SELECT pg_sleep(0.1)");
+    assert_eq!(scene.other.run("LOCK t IN ACCESS SHARE MODE NOWAIT; SELECT").state(), None);
+    assert_eq!(scene.release(), "");
+    scene.assert_clean();
+}
+
+#[test]
 fn a_statement_in_the_queues_adopts_the_order_in_which_the_application_locks() {
     let mut scene = Scene::start(&[]);
     scene.migrator.text("SET alluvium.ddl_yield_timeout = '20ms'; SET deadlock_timeout = '20ms'");

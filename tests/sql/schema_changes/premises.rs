@@ -1,6 +1,8 @@
-//! An online change is not misled by the definitions, the clock and the sessions that change beside it.
+//! A schema change is not misled by the definitions, the clock and the sessions that change beside it.
 
 use super::{Scene, WRITE};
+use crate::harness::conversation::query;
+use crate::harness::wait_for;
 
 fn define_factor(factor: u32) -> String {
     format!(
@@ -35,6 +37,39 @@ fn all_rows_are_computed_by_the_definitions_that_hold_at_the_end() {
     scene.other.text("ALTER TEXT SEARCH CONFIGURATION words DROP MAPPING FOR asciiword");
     assert_eq!(scene.release(), "");
     assert_eq!(scene.other.text("SELECT max(length(terms)) FROM t"), "0");
+}
+
+#[test]
+fn a_blocking_change_starts_again_twice_for_a_replaced_function() {
+    let mut scene = Scene::start(&[]);
+    scene.migrator.text("SET alluvium.online_ddl = off");
+    scene.other.text(&define_factor(1));
+    // Each run pauses in its third row, on the lock that the factor names.
+    scene.other.text(
+        "CREATE TABLE r AS SELECT generate_series(1, 4) n;
+        CREATE FUNCTION scaled(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
+        'BEGIN PERFORM pg_advisory_xact_lock_shared(public.factor()) WHERE n = 3; RETURN n * public.factor(); END'",
+    );
+    for (statement, replacements, state) in [
+        ("CREATE INDEX scaled ON r (scaled(n))", 1, ""),
+        ("ALTER TABLE r ADD CHECK (scaled(n) <> 12)", 1, "23514"),
+        ("ALTER TABLE r ADD extra int GENERATED ALWAYS AS (scaled(n)) STORED", 3, "40001"),
+        ("ALTER TABLE r ADD extra int GENERATED ALWAYS AS (scaled(n)) STORED", 2, ""),
+    ] {
+        scene.other.text(&define_factor(11));
+        scene.writer.text(&format!("SELECT pg_advisory_lock(10 + g) FROM generate_series(1, {replacements}) g"));
+        scene.migrator.send(&query(statement));
+        for factor in 11..11 + replacements {
+            let waiters = format!("SELECT count(*) FROM pg_locks WHERE objid = {factor} AND NOT granted");
+            wait_for(&format!("a run with the factor {factor}"), || scene.other.text(&waiters) == "1");
+            scene.other.text(&define_factor(factor + 1));
+            scene.writer.text(&format!("SELECT pg_advisory_unlock({factor})"));
+        }
+        assert_eq!(scene.answer(), state, "{statement}");
+        scene.assert_clean();
+        scene.other.text("DROP INDEX IF EXISTS scaled");
+    }
+    assert_eq!(scene.other.text("SELECT every(extra = n * 13) FROM r"), "t");
 }
 
 #[test]

@@ -66,3 +66,53 @@ fn a_wider_type_needs_no_rewrite_and_keeps_partial_indexes_usable() {
         session.text("INSERT INTO r VALUES ('a', 1) ON CONFLICT (s) WHERE s IN ('a', 'b') AND n IN (1, 2) DO NOTHING");
     }
 }
+
+#[test]
+fn a_key_keeps_the_equality_of_its_operator_class() {
+    let postgres = Postgres::start();
+    let mut reference = connect(postgres.address);
+    let mut scene = Scene::start(&[]);
+    for session in [&mut reference, &mut scene.other] {
+        session.text("CREATE EXTENSION citext");
+    }
+    for (old, class, new) in [
+        ("text", "text_pattern_ops", "citext"),
+        ("varchar", "varchar_pattern_ops", "citext"),
+        ("varchar", "varchar_ops", "citext"),
+        ("text", "text_ops", "citext"),
+        ("citext", "text_ops", "citext"),
+        ("citext", "text_pattern_ops", "text"),
+        ("citext", "citext_pattern_ops", "text"),
+        ("char(3)", "bpchar_pattern_ops", "text"),
+        ("char(3)", "bpchar_pattern_ops", "citext"),
+        ("text", "text_pattern_ops", "char(3)"),
+        ("text", "text_pattern_ops", "name"),
+    ] {
+        for unique in ["", "UNIQUE"] {
+            let change = format!("ALTER TABLE r ALTER x TYPE {new}, ALTER y TYPE {new}");
+            let mut steps = vec![
+                change.as_str(),
+                "INSERT INTO r VALUES ('A', 'A'), ('a ', 'a') ON CONFLICT DO NOTHING RETURNING x",
+                "SELECT x FROM r WHERE x::text LIKE 'a%' ORDER BY x::text COLLATE \"C\"",
+                "SELECT count(*) FROM r WHERE x = 'a'",
+            ];
+            // A key whose equality matters is shown with a cast.
+            if unique.is_empty() && class.ends_with("_pattern_ops") {
+                steps.insert(1, DEFINITIONS);
+            }
+            let [expected, found] = [&mut reference, &mut scene.other].map(|session| {
+                session.text(&format!(
+                    "BEGIN; CREATE TABLE r (x {old}, y {old}); INSERT INTO r VALUES ('a', 'a');
+                    CREATE {unique} INDEX ON r (x {class}, y {class}); SET LOCAL enable_seqscan = off"
+                ));
+                let replies = steps.iter().copied().chain(["ROLLBACK"]).map(|step| session.run(step));
+                Vec::from_iter(replies.map(|reply| (reply.state().map(str::to_owned), reply.rows)))
+            });
+            assert_eq!(found, expected, "{old} to {new}: {unique} {class}");
+        }
+    }
+    let session = &mut scene.other;
+    session.text("CREATE TABLE r (x text); CREATE UNIQUE INDEX ON r (x text_pattern_ops)");
+    session.text("CREATE TABLE s (x text REFERENCES r (x))");
+    assert_eq!(session.run("ALTER TABLE r ALTER x TYPE citext").state(), Some("0A000"));
+}

@@ -6,11 +6,11 @@ use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Index, IndexColumn, IndexExpression, IndexMethod, OperatorClass, Privilege, Table};
 use alluvium_executor::table::require_immutable;
 use alluvium_syntax::ast::{CreateIndex, ExprKind, Ident, IndexElement};
-use alluvium_types::cast::{CastContext, can_cast};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::{ClassDefinition, ClassEntries, EXTENSIONS};
 use alluvium_types::{BaseType, DataType};
 
+use super::string_classes::foreign_input;
 use super::vector_definition::{check_vector_index, check_vector_options, exact_search_warning};
 use crate::constraints::key_columns::MAX_KEY_COLUMNS;
 use crate::expression::retype::Purpose;
@@ -254,6 +254,8 @@ impl DdlTransaction<'_> {
         let mut index = index.clone();
         // Only a primary key, which has no expressions, can have become an index since then.
         if let Some(original) = old.index(index.oid) {
+            index.columns.clone_from(&original.columns);
+            index.classes.clone_from(&original.classes);
             index.expressions.clone_from(&original.expressions);
             index.predicate.clone_from(&original.predicate);
         }
@@ -272,8 +274,8 @@ impl DdlTransaction<'_> {
                 self.inverted_class(index.method, class.map(|(_, class)| class.as_str()), data_type)?;
             } else {
                 require_default_class(index.method, data_type, self.context.eval)?;
-                // A class of `text` also accepts the other string types that convert to it implicitly.
-                if let Some((_, class)) = class.filter(|_| !can_cast(data_type, DataType::TEXT, CastContext::Implicit))
+                if let Some((_, class)) = class
+                    && (index.is_prefix(at) || foreign_input(class, data_type).is_none())
                     && operator_class(class, data_type, self.context.eval).is_err()
                 {
                     let name = data_type.name(self.context.eval);
@@ -281,6 +283,9 @@ impl DdlTransaction<'_> {
                     return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
                 }
             }
+        }
+        for at in 0..index.columns.len() {
+            self.convert_to_class(table, &mut index, at)?;
         }
         check_vector_index(table, &index)?;
         self.check_exclusion_operators(table, &index)?;
@@ -393,7 +398,15 @@ impl DdlTransaction<'_> {
             require_default_class(index.method, data_type, self.context.eval)?;
             let class =
                 class.filter(|class| *class != "box_inclusion_ops" || !is_brin_of_boxes(index.method, data_type));
-            class.map(|class| operator_class(class, data_type, self.context.eval)).transpose()?.flatten()
+            match class {
+                Some(class) if !is_prefix && foreign_input(class, data_type).is_some() => Some(class.to_owned()),
+                // This is the default class of no type, so the key keeps it when its column gets another type.
+                Some(class @ "varchar_ops") => {
+                    operator_class(class, data_type, self.context.eval).map(|_| Some(class.to_owned()))?
+                }
+                Some(class) => operator_class(class, data_type, self.context.eval)?,
+                None => None,
+            }
         };
         index.classes.extend(class.map(|class| (index.columns.len(), class)));
         if let Some(name) = collation {
@@ -403,6 +416,7 @@ impl DdlTransaction<'_> {
             }
         }
         index.columns.push(added);
-        Ok(())
+        let at = index.columns.len() - 1;
+        self.convert_to_class(table, index, at)
     }
 }

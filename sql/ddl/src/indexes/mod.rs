@@ -8,5 +8,6 @@ pub(crate) mod order;
 pub(crate) mod progress;
 pub(crate) mod purge;
 mod retirement;
+mod string_classes;
 pub(crate) mod vector_definition;
 pub(crate) mod vector_steps;

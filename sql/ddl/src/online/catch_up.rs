@@ -215,7 +215,7 @@ impl DdlTransaction<'_> {
     pub fn build_online(&self, table: &Arc<Table>, indexes: &[Index]) -> Result<Vec<Arc<Index>>> {
         let mut catch_up = CatchUp::of_indexes(self, table, indexes)?;
         catch_up.adopt_trees()?;
-        self.lock_yielding(&[(table.oid, TableLockMode::AccessExclusive)], &mut catch_up)?;
+        self.lock_without_queueing(&[(table.oid, TableLockMode::AccessExclusive)], &mut catch_up)?;
         Ok(catch_up.indexes())
     }
 

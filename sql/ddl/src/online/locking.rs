@@ -49,13 +49,19 @@ impl DdlTransaction<'_> {
     /// has the locks, and `lock_timeout` bounds the sum of the waits. After `alluvium.ddl_yield_timeout`, the statement waits in the
     /// queues instead. This session loses any deadlock.
     pub fn lock_yielding(&self, locks: &[(Oid, TableLockMode)], switch: &mut dyn Switch) -> Result<()> {
+        self.lock_yielding_for(self.integer_setting("alluvium.ddl_yield_timeout")?, locks, switch)
+    }
+
+    /// Takes locks as [`Self::lock_yielding`] does, but never waits in the queues. This is for a lock that PostgreSQL does not take.
+    pub fn lock_without_queueing(&self, locks: &[(Oid, TableLockMode)], switch: &mut dyn Switch) -> Result<()> {
+        self.lock_yielding_for(u64::MAX, locks, switch)
+    }
+
+    fn lock_yielding_for(&self, total_ms: u64, locks: &[(Oid, TableLockMode)], switch: &mut dyn Switch) -> Result<()> {
         let locks = &self.in_queueing_order(locks);
         let keys: Vec<_> = locks.iter().map(|(oid, mode)| (self.catalog.lock_key(*oid), *mode)).collect();
-        let patience = Patience {
-            first_ms: PATIENCE_MS,
-            max_ms: self.integer_setting("alluvium.ddl_max_pause")?,
-            total_ms: self.integer_setting("alluvium.ddl_yield_timeout")?,
-        };
+        let max_ms = self.integer_setting("alluvium.ddl_max_pause")?;
+        let patience = Patience { first_ms: PATIENCE_MS, max_ms, total_ms };
         let mut step = |step: LockStep| match step {
             LockStep::Waiting => {
                 self.report_phase(Phase::WaitingForWriters);

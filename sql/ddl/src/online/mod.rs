@@ -24,7 +24,7 @@ pub(crate) mod locking;
 mod obstacles;
 pub(crate) mod plan;
 mod policy;
-mod premises;
+pub(crate) mod premises;
 mod rehearsal;
 mod row_function;
 mod separate;

@@ -1,11 +1,11 @@
-//! [`Premises`]: the things other than rows on which the results of online work depend.
+//! [`Premises`]: the things other than rows on which the results of a schema change depend.
 //!
-//! The weak locks of a statement do not keep a function, or an object that its body uses, from being changed. The statement
+//! The locks of a statement do not keep a function, or an object that its body uses, from being changed. The statement
 //! starts again after such a change, because its rows would have been computed under two definitions.
 
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::persistence::object::ObjectKind;
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_planner::binder::{ScalarColumns, bind_scalar};
@@ -16,6 +16,9 @@ use alluvium_types::functions::Volatility;
 use super::plan::{Pass, Plan, functions, parts_of};
 use crate::expression::domain_scope;
 use crate::transaction::DdlTransaction;
+
+/// The detail of the error that ends a blocking statement whose premises have changed.
+const CHANGED: &str = "A function or a type that the statement may use was changed while it read the rows.";
 
 /// The objects and the state of the session that the expressions of a plan use.
 pub(super) struct Premises {
@@ -55,6 +58,18 @@ impl Premises {
         Ok(Self { catalog: work.committed_catalog()?, calls_routines, types, session_function })
     }
 
+    /// Fails with 40001 if the objects that a blocking plan uses have changed since the committed catalog `before`.
+    pub fn require_kept(plan: &Plan, before: &Arc<Catalog>, work: &DdlTransaction<'_>) -> Result<()> {
+        let now = work.committed_catalog()?;
+        if now.version() == before.version()
+            || (Self { catalog: Arc::clone(before), ..Self::of(plan, work)? }).hold_in(&now)
+        {
+            return Ok(());
+        }
+        let message = "could not serialize access due to concurrent schema change";
+        Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message).with_detail(CHANGED))
+    }
+
     /// Returns whether the committed catalog `now` still has all the objects unchanged.
     pub fn hold_in(&self, now: &Catalog) -> bool {
         let Some(types) = self.types.as_ref().filter(|_| now.version() != self.catalog.version()) else { return true };
@@ -65,6 +80,18 @@ impl Premises {
             _ => false,
         })
     }
+}
+
+/// Returns whether an error is that of [`Premises::require_kept`], after which the statement can start again.
+pub(crate) fn have_changed(error: &SqlError) -> bool {
+    error.state() == SqlState::SERIALIZATION_FAILURE && error.fields().detail.as_deref() == Some(CHANGED)
+}
+
+/// Returns whether an outcome may be due to the premises. A definition that has been replaced can also cause an error in a row.
+pub(super) fn may_decide<T>(outcome: &Result<T>) -> bool {
+    let is_of_row =
+        |error: &SqlError| ["22", "23", "42", "P0", "XX"].iter().any(|class| error.code().starts_with(class));
+    outcome.as_ref().err().is_none_or(is_of_row)
 }
 
 /// Binds the checks of the domains to which some expressions may convert a value.

@@ -12,6 +12,7 @@ use alluvium_syntax::ast::{self, ConstraintKind, Ddl, ObjectKind, ReindexScope, 
 use super::catch_up::CatchUp;
 use super::plan::Plan;
 use super::policy::Policy;
+use super::premises;
 use super::rehearsal::{Actions, Rehearsal};
 use super::row_function::Counters;
 use super::submit::{Requests, Stage};
@@ -173,10 +174,7 @@ impl DdlTransaction<'_> {
     fn follow(&mut self, actions: Actions<'_>, rehearsal: Rehearsal) -> Result<bool> {
         let _progress = self.report_plan(&rehearsal.plan)?;
         let outcome = self.work_until_locked(&rehearsal);
-        // The definitions that have been replaced may also be the cause of an error in a row.
-        let is_of_row =
-            |error: &SqlError| ["22", "23", "42", "P0", "XX"].iter().any(|class| error.code().starts_with(class));
-        if outcome.as_ref().err().is_none_or(is_of_row) && !rehearsal.premises.hold_in(&*self.committed_catalog()?) {
+        if premises::may_decide(&outcome) && !rehearsal.premises.hold_in(&*self.committed_catalog()?) {
             return Ok(false);
         }
         let (trees, counters) = outcome?;

@@ -1,6 +1,6 @@
 //! The calls by which an action asks for work on existing rows. The work may run only at the end of the statement.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -9,12 +9,13 @@ use alluvium_base::store::{Direction, KeyRange, TableLockMode};
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::relations::progress::Registration;
 use alluvium_catalog::stored::{Definition, Dependency};
-use alluvium_catalog::{ForeignKey, Index, Oid, Table};
+use alluvium_catalog::{Catalog, ForeignKey, Index, Oid, Table};
 use alluvium_planner::plan::Expr;
 
 use super::follower::Follower;
 use super::obstacles::{NEW_SEQUENCE, calls_routine};
 use super::plan::{Computed, Condition, Pass, Plan, Test, columns_of, functions, volatile_function};
+use super::premises::{self, Premises};
 use super::row_function::{Counters, RowFunction};
 use crate::expression::evaluate::is_volatile;
 use crate::transaction::DdlTransaction;
@@ -49,6 +50,8 @@ pub(crate) struct Requests {
     /// Whether the statement starts again, rather than wait for a table while it stops the users of another.
     pub(super) locks_together: bool,
     pub(super) is_abandoned: Cell<bool>,
+    /// The committed catalog before the statement's first blocking pass.
+    pub(super) first_catalog: OnceCell<Arc<Catalog>>,
 }
 
 impl Requests {
@@ -75,6 +78,11 @@ impl Requests {
     }
 }
 
+/// Returns whether the build of some indexes may call a routine. Even an IMMUTABLE one may read a table.
+fn may_run_code(indexes: &[Arc<Index>]) -> bool {
+    indexes.iter().any(|index| index.definitions().any(Definition::may_run_code))
+}
+
 impl DdlTransaction<'_> {
     /// Asks for the rows of `old` to be written into the new, empty trees of `new`, with some columns computed from the old row.
     pub fn submit_rewrite(&self, old: &Arc<Table>, new: &Arc<Table>, exprs: Vec<(usize, Expr)>) -> Result<()> {
@@ -83,7 +91,9 @@ impl DdlTransaction<'_> {
             let sequence = if column < old.columns.len() { None } else { self.sequence_of_column(new, column)? };
             computed.push(Computed { column, expr, sequence, counter: None });
         }
-        self.submit(old, calls_routine(computed.iter().map(|computed| &computed.expr)), |pass| {
+        let has_routine = calls_routine(computed.iter().map(|computed| &computed.expr))
+            || computed.is_empty() && self.builds_at_once(&new.indexes);
+        self.submit(old, has_routine, |pass| {
             pass.target = Arc::clone(new);
             pass.indexes = new.indexes.clone();
             pass.computed.extend(computed);
@@ -92,7 +102,9 @@ impl DdlTransaction<'_> {
 
     /// Asks for the new, empty tree of an index to be filled, and for its constraint to be validated.
     pub fn submit_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
-        self.submit(table, false, |pass| pass.indexes.push(Arc::clone(index)))
+        self.submit(table, self.builds_at_once(std::slice::from_ref(index)), |pass| {
+            pass.indexes.push(Arc::clone(index))
+        })
     }
 
     /// Asks for a test of all rows. The statement fails with `error` if a row violates it.
@@ -112,6 +124,12 @@ impl DdlTransaction<'_> {
             return Ok(());
         }
         self.submit(table, false, |pass| pass.keys.push(key.clone()))
+    }
+
+    /// Returns whether indexes over unchanged rows are built before they enter the catalog, so that their routines can read the table.
+    /// The computation of new rows is not hastened for that, because these may obey the constraints only after further actions.
+    fn builds_at_once(&self, indexes: &[Arc<Index>]) -> bool {
+        may_run_code(indexes) && self.requests.plan.borrow().passes.iter().all(|pass| pass.computed.is_empty())
     }
 
     fn submit(&self, table: &Arc<Table>, calls_routine: bool, add: impl FnOnce(&mut Pass)) -> Result<()> {
@@ -185,7 +203,19 @@ impl DdlTransaction<'_> {
     pub(super) fn run_submitted(&self) -> Result<()> {
         let mut plan = self.requests.plan.take();
         plan.retarget(&self.catalog);
-        self.run_blocking(plan)
+        if !plan.passes.iter().any(|pass| may_run_code(&pass.indexes)) {
+            return self.run_blocking(plan);
+        }
+        // The catalog already names the new trees, which a routine would find empty.
+        let unfilled = self.context.unfilled_tables;
+        let outer = unfilled.lock().len();
+        for pass in plan.passes.iter().filter(|pass| pass.is_rewrite() || !pass.indexes.is_empty()) {
+            let ancestors = self.catalog.ancestors(pass.target.oid);
+            unfilled.lock().extend(ancestors.iter().map(|ancestor| ancestor.oid).chain([pass.target.oid]));
+        }
+        let outcome = self.run_blocking(plan);
+        unfilled.lock().truncate(outer);
+        outcome
     }
 
     fn run_blocking(&self, plan: Plan) -> Result<()> {
@@ -194,7 +224,13 @@ impl DdlTransaction<'_> {
         }
         self.admit_scans(&plan.scanned_tables())?;
         let _progress = self.report_plan(&plan)?;
-        self.refusing_nested_changes(|| self.load_passes(&plan, &mut Counters::default()))?;
+        let committed = self.committed_catalog()?;
+        let before = self.requests.first_catalog.get_or_init(|| committed);
+        let outcome = self.refusing_nested_changes(|| self.load_passes(&plan, &mut Counters::default())).map(drop);
+        if premises::may_decide(&outcome) {
+            Premises::require_kept(&plan, before, self)?;
+        }
+        outcome?;
         self.next_step_at_newest()
     }
 

@@ -260,9 +260,11 @@ impl DdlTransaction<'_> {
         let keeps_rows = keeps_values && same_values(column.data_type, target) && !is_moved;
         let is_recollated = self.catalog.column_collation(column) != self.catalog.column_collation(&table.columns[at]);
         let has_new_keys = |index: &Index| {
-            old.index(index.oid)
-                .is_some_and(|old| old.collators != index.collators || old.collator_version != index.collator_version)
-                || is_recollated && index.definitions().any(|definition| definition.reads(at))
+            old.index(index.oid).is_some_and(|old| {
+                old.columns != index.columns
+                    || old.collators != index.collators
+                    || old.collator_version != index.collator_version
+            }) || is_recollated && index.definitions().any(|definition| definition.reads(at))
         };
         if keeps_rows && !is_recollated && !table.indexes.iter().any(|index| has_new_keys(index)) {
             let rechecks = Rechecks::of_type(&table);

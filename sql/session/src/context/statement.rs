@@ -27,6 +27,8 @@ pub(crate) struct StatementState {
     pub clock_reads: AtomicU64,
     /// Whether DDL is running, so that definitions may be half changed.
     pub is_in_ddl: AtomicBool,
+    /// The tables that the running DDL is rebuilding, and that its routines therefore cannot use.
+    pub unfilled_tables: Mutex<Vec<Oid>>,
     /// Whether the replica has caught up with the log for the client's statement.
     pub(super) has_caught_up: AtomicBool,
     /// Whether work is running whose notices the client does not get.

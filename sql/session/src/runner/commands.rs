@@ -68,6 +68,7 @@ impl Runner {
             transaction: &self.transaction,
             runner: Some(&runner),
             tables_in_use: &self.context.statement.tables_in_use(),
+            unfilled_tables: &self.context.statement.unfilled_tables,
             manager: &self.context.server.catalogs,
             changes: &self.context.connection.changes,
             database: self.context.database,
