@@ -14,7 +14,10 @@ fn false_rules() -> tempfile::TempDir {
     let counts = [0, 0, 0, 0, 1, 4].map(u32::to_be_bytes).concat();
     let zone = [&b"TZif"[..], &[0; 16], &counts, &3_600_i32.to_be_bytes(), b"\0\0XYZ\0"].concat();
     fs::create_dir(directory.path().join("Asia")).expect("a new folder");
-    fs::write(directory.path().join("Asia/Tokyo"), zone).expect("a new file");
+    fs::write(directory.path().join("Asia/Tokyo"), &zone).expect("a new file");
+    // No name of a zone has more folders.
+    fs::create_dir_all(directory.path().join("America/Argentina")).expect("new folders");
+    fs::write(directory.path().join("America/Argentina/Salta"), zone).expect("a new file");
     fs::write(directory.path().join("tzdata.zi"), "# version 1999z\n").expect("a new file");
     directory
 }
@@ -45,11 +48,23 @@ async fn only_the_operator_replaces_the_bundled_rules() {
 }
 
 #[test]
-fn missing_or_damaged_rules_stop_the_start() {
+fn missing_damaged_or_excessive_rules_stop_the_start() {
     let empty = tempfile::tempdir().expect("a temporary directory");
     let damaged = false_rules();
     fs::write(damaged.path().join("Asia/Seoul"), "").expect("a new file");
+    let deep = false_rules();
+    fs::create_dir(deep.path().join("America/Argentina/North")).expect("a new folder");
+    let cyclic = false_rules();
+    std::os::unix::fs::symlink(".", cyclic.path().join("again")).expect("a new link");
+    // Each of these sparse files is within the limit of 32 MiB.
+    let large = false_rules();
+    for name in ["notes", "tables"] {
+        fs::File::create(large.path().join(name)).and_then(|file| file.set_len(16 << 20)).expect("a new file");
+    }
     for (rules, reason) in [
+        (deep.path(), "America/Argentina/North does not belong to a time zone database"),
+        (cyclic.path(), "does not belong to a time zone database"),
+        (large.path(), "the files are too large"),
         (empty.path().join("missing").as_path(), "cannot list the files"),
         (empty.path(), "there is no time zone file"),
         (damaged.path(), "\"Asia/Seoul\" is invalid"),

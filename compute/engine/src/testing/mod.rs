@@ -220,10 +220,11 @@ impl LogClient for MemoryLog {
         if let Some(delay) = self.status_delay {
             tokio::time::sleep(delay).await;
         }
+        // The state is locked first, so that no answer shows a change that was made after the cut.
+        let state = self.state.lock();
         if self.is_cut_off.load(Ordering::Acquire) {
             return Err(LogError::Unavailable { reason: "cut off".into() });
         }
-        let state = self.state.lock();
         let epoch = state.epoch;
         let durable_lsn = state.end_lsn;
         Ok(BranchStatus { epoch, durable_lsn, ..BranchStatus::default() })

@@ -309,6 +309,8 @@ fn a_commit_under_way_while_the_log_is_full_is_unknown_soon() {
 fn a_fenced_compute_never_acknowledges() {
     let world = World::new(256);
     let tree = world.tree();
+    // The compute also polls the log's status. Here it must learn of the new epoch from its append.
+    world.log.cut_off(true);
     world.runtime.block_on(world.log.acquire_epoch(BranchId(1))).expect("another primary");
     let transaction = world.begin();
     put(&transaction, tree, "a", "1");
@@ -318,6 +320,19 @@ fn a_fenced_compute_never_acknowledges() {
     put(&next, tree, "a", "1");
     assert_eq!(next.commit().expect_err("fenced").state(), SqlState::ADMIN_SHUTDOWN);
     // Reading goes on.
+    assert_eq!(rows(&world.begin(), tree), []);
+}
+
+#[test]
+fn a_compute_that_has_polled_a_newer_epoch_refuses_commits() {
+    let world = World::new(256);
+    let tree = world.tree();
+    let transaction = world.begin();
+    put(&transaction, tree, "a", "1");
+    world.runtime.block_on(world.log.acquire_epoch(BranchId(1))).expect("another primary");
+    let polled = async { tokio::time::timeout(Duration::from_secs(60), world.compute.engine().shipper.failed()).await };
+    world.runtime.block_on(polled).expect("a poll finds the new epoch");
+    assert_eq!(transaction.commit().expect_err("fenced").state(), SqlState::ADMIN_SHUTDOWN);
     assert_eq!(rows(&world.begin(), tree), []);
 }
 

@@ -125,6 +125,43 @@ fn a_volunteer_loses_a_deadlock_that_another_session_finds() {
     });
 }
 
+/// Returns the outcome of a request in the queues of two tables that meets a number of deadlocks in succession. Each time, a new user
+/// holds the table that the request takes second, and asks for the one that the request has.
+fn outcome_after_deadlocks(deadlocks: u32) -> Result<()> {
+    let world = &World::new(256);
+    let change = holding(world, 1, &[]);
+    change.interrupt().set_deadlock_timeout_ms(3_600_000);
+    let table_of = |round: u32| 2 - u64::from(round % 2);
+    scope(|scope| {
+        let mut user = holding(world, 2, &[(table_of(0), RowExclusive)]);
+        let request = scope.spawn(|| {
+            let patience = Patience { total_ms: 0, ..PATIENCE };
+            change.interrupt().losing_deadlocks(|| change.lock_yielding(&BOTH, patience, &mut |_| Ok(true)))
+        });
+        until_a_wait_shows(world);
+        for round in 1..=deadlocks {
+            user.interrupt().set_deadlock_timeout_ms(1);
+            user.lock_table(table_of(round), RowExclusive, WaitPolicy::Block).expect("the request is the victim");
+            user = holding(world, 2 + round, &[(table_of(round), RowExclusive)]);
+            // Unless the request has failed, it now gets the table that only the former user had, and waits for the other one.
+            let is_waiting = || world.compute.locks(None).iter().any(|lock| !lock.granted);
+            while !request.is_finished() && (change.table_locks().is_empty() || !is_waiting()) {
+                sleep(Duration::from_millis(1));
+            }
+        }
+        drop(user);
+        let outcome = request.join().unwrap();
+        assert_eq!(change.table_locks().len(), if outcome.is_ok() { 2 } else { 0 });
+        outcome
+    })
+}
+
+#[test]
+fn a_request_in_the_queues_changes_its_order_four_times_and_then_loses_the_deadlock() {
+    outcome_after_deadlocks(4).unwrap();
+    assert_eq!(outcome_after_deadlocks(5).unwrap_err().code(), "40P01");
+}
+
 #[test]
 fn a_tree_that_is_filled_in_slices_is_whole_and_hidden_from_snapshots_before_its_adoption() {
     let world = World::new(1024);
