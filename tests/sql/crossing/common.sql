@@ -1,6 +1,6 @@
 -- The objects that all cases share. Each case has its own objects in the schema `crossing`, whose owner is `tester`.
 CREATE ROLE tester;
-CREATE ROLE resumed ROLE tester;
+CREATE ROLE paused;
 CREATE EXTENSION citext;
 CREATE TABLE unlocked ();
 GRANT SELECT ON unlocked TO tester;
@@ -14,10 +14,10 @@ BEGIN
     RETURN n;
 END $$;
 
--- A query that asks for a lock is not forwarded. A membership is the one changing thing that a forwarded query can see.
+-- A query that asks for a lock is not forwarded. The loss of a right is the one change that a forwarded query always sees.
 CREATE FUNCTION await_role(n int) RETURNS int STABLE LANGUAGE plpgsql AS $$
 BEGIN
-    WHILE NOT pg_has_role('tester', 'resumed', 'member') LOOP
+    WHILE pg_has_role('tester', 'paused', 'member') LOOP
     END LOOP;
     RETURN n;
 END $$;

@@ -75,24 +75,37 @@ def refused_reuse_of_key(seen):
 
 def refused_own_rebuild(seen):
     """A transaction may fail if it rebuilds a table under one of its own running queries. PostgreSQL refuses that only once the query has
-    opened the table."""
-    is_affected = seen.case.timing == "own-in-caller" and seen.case.has(Trait.REWRITES | Trait.CHANGES_KEY)
+    opened the table, and refuses REINDEX only once it has opened the index."""
+    rebuilds = seen.case.has(Trait.REWRITES | Trait.CHANGES_KEY) or seen.case.entry("event").sql.startswith("REINDEX")
+    is_affected = seen.case.timing == "own-in-caller" and rebuilds
     return is_affected and (seen.has_only_failed("55006") or seen.has_only_failed("40001"))
 
 
 def rows_survive_rewrite(seen):
-    """PostgreSQL reads a table that was rewritten after the snapshot as empty, which fits neither order of the statement and the event.
-    Alluvium may answer as in one of those orders."""
-    if not seen.case.has(Trait.REWRITES) or not seen.has_older_snapshot():
+    """A routine reads the rows of its snapshot in a table that was rewritten since, as if the statement had come first. PostgreSQL reads
+    that table as empty. If it tries to inline the routine, it instead takes the snapshot after the event."""
+    case = seen.case
+    if not case.has(Trait.REWRITES) or not case.has(Trait.IN_STATEMENT) or case.has(Trait.KEEPS_SNAPSHOT):
         return False
-    outcomes = seen.serial_outcomes()
-    return seen.ours in outcomes and seen.theirs not in outcomes
+    if case.has(Trait.LOCKS_EARLY) and case.has(Trait.AWAITS_EVENT):
+        return seen.equals(STATEMENT_FIRST)
+    return seen.equals(STATEMENT_FIRST) and seen.theirs not in seen.serial_outcomes()
+
+
+def snapshot_follows_wait(seen):
+    """The first statement of a transaction takes its snapshot when it has its locks, and so sees a rewrite for which it has waited.
+    PostgreSQL takes the snapshot first, and reads the table as empty."""
+    is_affected = all(map(seen.case.has, (Trait.REWRITES, Trait.AWAITS_EVENT, Trait.KEEPS_SNAPSHOT)))
+    return is_affected and seen.equals(EVENT_FIRST) and seen.theirs not in seen.serial_outcomes()
 
 
 def replica_takes_no_locks(seen):
     """A query on a replica does not delay DDL, and may use the definitions of its snapshot. The statement and the event can therefore take
     effect in another order than on PostgreSQL's primary."""
     if seen.case.node == "primary" or not seen.has_older_snapshot():
+        return False
+    # Privileges are never those of the snapshot.
+    if seen.case.has(Trait.REVOKES) and not seen.case.has(Trait.IN_STATEMENT):
         return False
     # After DDL, the primary may run a forwarded query again, and its routines then use the new definitions.
     is_repeated = seen.case.node == "forwarded" and seen.case.has(Trait.IN_STATEMENT) and "were answered by forwarding" not in seen.ours.evidence
@@ -137,6 +150,7 @@ ACCEPTED = [
     refused_reuse_of_key,
     refused_own_rebuild,
     rows_survive_rewrite,
+    snapshot_follows_wait,
     replica_takes_no_locks,
     refused_after_forwarding,
     ddl_beside_pending_checks,

@@ -146,11 +146,11 @@ class Play:
             self.evidence.add("had a commit in the middle")
         if self.server.other.queue:
             self.evidence.add("delayed the event")
-        self.node.control.run("GRANT resumed TO tester" if self.is_forwarded else "SELECT pg_advisory_unlock(1)")
+        self.node.control.run("REVOKE paused FROM tester" if self.is_forwarded else "SELECT pg_advisory_unlock(1)")
         self.is_held = False
 
     def _hold(self):
-        self.node.control.run("REVOKE resumed FROM tester" if self.is_forwarded else "SELECT pg_advisory_lock(1)")
+        self.node.control.run("GRANT paused TO tester" if self.is_forwarded else "SELECT pg_advisory_lock(1)")
         self.is_held = True
 
     def _submit(self, sql):

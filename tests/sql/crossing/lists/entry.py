@@ -28,6 +28,10 @@ class Trait(Flag):
     CHANGES_KEY = auto()
     # The event drops or renames a table.
     REMOVES_NAME = auto()
+    # The event takes a privilege away.
+    REVOKES = auto()
+    # PostgreSQL locks the tables of the routine while it plans the caller.
+    LOCKS_EARLY = auto()
     # The event frees a unique key.
     FREES_KEY = auto()
     # The statement inserts a unique key that its snapshot has.

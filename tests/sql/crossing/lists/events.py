@@ -41,7 +41,7 @@ ON_RELATIONS = {
     "refresh-concurrently": Entry("REFRESH MATERIALIZED VIEW CONCURRENTLY child", excludes=Trait.TABLE),
     "vacuum-full": alone("VACUUM FULL child"),
     "analyze": Entry("ANALYZE child"),
-    "revoke-select": Entry("REVOKE SELECT ON child FROM tester", excludes=Trait.TABLE),
+    "revoke-select": Entry("REVOKE SELECT ON child FROM tester", Trait.REVOKES, Trait.TABLE),
 }
 
 ON_TABLES = {
@@ -59,6 +59,12 @@ ON_TABLES = {
     "add-primary-key": Entry("ALTER TABLE child ADD PRIMARY KEY (id)", Trait.CHANGES_KEY, Trait.KEYED),
     "drop-primary-key": Entry("ALTER TABLE child DROP CONSTRAINT child_pkey", Trait.CHANGES_KEY, Trait.KEYLESS),
     "change-primary-key": Entry("ALTER TABLE child DROP CONSTRAINT child_pkey, ADD PRIMARY KEY (label, id)", Trait.CHANGES_KEY, Trait.KEYLESS),
+    "collate-and-add-key": Entry(
+        'ALTER TABLE child ALTER label TYPE varchar(9) COLLATE "en-x-icu"; ALTER TABLE child ADD PRIMARY KEY (id)',
+        Trait.CHANGES_KEY | Trait.REWRITES,
+        Trait.KEYED,
+        "CREATE INDEX ON child (label)",
+    ),
     "add-unique": Entry("ALTER TABLE child ADD UNIQUE (amount)"),
     "add-exclusion": Entry("ALTER TABLE child ADD EXCLUDE (amount WITH =)"),
     "add-check": Entry("ALTER TABLE child ADD CHECK (amount < 90)"),

@@ -72,7 +72,7 @@ PLACES = {
     # Without SECURITY DEFINER, PostgreSQL would try to inline these two, and would lock their tables before the pause.
     "volatile-sql": routine("VOLATILE", "SECURITY DEFINER LANGUAGE sql AS $$ {value} $$"),
     "stable-sql": routine("STABLE", "SECURITY DEFINER LANGUAGE sql AS $$ {value} $$"),
-    "atomic": routine("STABLE", "BEGIN ATOMIC {value}; END"),
+    "atomic": routine("STABLE", "BEGIN ATOMIC {value}; END", traits=Trait.LOCKS_EARLY),
     "dynamic": routine("STABLE", "LANGUAGE plpgsql AS $$ DECLARE v text; BEGIN EXECUTE $q$ {value} $q$ INTO v; RETURN v; END $$"),
     "loop": routine("STABLE", "LANGUAGE plpgsql AS $$ DECLARE v text; BEGIN FOR v IN {value} LOOP END LOOP; RETURN v; END $$"),
     "handler": routine(
