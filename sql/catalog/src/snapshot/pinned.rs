@@ -2,15 +2,15 @@
 //!
 //! No lock keeps the primary from changing tables that the transaction reads again, so definitions are those of its snapshot.
 //! Roles, owners and privileges are the newest ones: a revoked right ends at once, as on the primary.
-//! But a new right may have been given only because a new policy or a narrower view limits it. New rights are therefore withheld
-//! once a table's policies, a view or a routine of the snapshot has been changed or dropped.
+//! But a new right may have been given only because a policy was added, a view was narrowed or a column was dropped. New rights and
+//! new owners are therefore withheld once a relation or a routine of the snapshot has been changed or dropped.
 
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
 
 use crate::persistence::object::{Object, ObjectKey, ObjectKind};
-use crate::{Catalog, Database, Function, Grant, Oid, Role, Schema, Sequence, Table, View};
+use crate::{Catalog, Database, Function, Grant, Oid, Privilege, Role, Schema, Sequence, Table, View};
 
 /// A catalog that has the definitions of a snapshot, but the newest roles, owners and privileges.
 pub(crate) struct PinnedCatalog {
@@ -33,7 +33,7 @@ impl PinnedCatalog {
             update_cluster(&mut catalog, &self.catalog, newest);
             update_privileges(&mut catalog, &self.catalog, newest);
             update_routine_privileges(&mut catalog, &self.catalog, newest);
-            if !catalog.has_same_guards(newest) {
+            if !has_current_definitions(&catalog, newest) {
                 withhold_new_rights(&mut catalog, &self.catalog, newest);
             }
             *self = Self { catalog: Arc::new(catalog), rights_version: newest.version() };
@@ -89,28 +89,62 @@ fn update_routine_privileges(catalog: &mut Catalog, old: &Catalog, newest: &Cata
     }
 }
 
-/// Takes back all privileges and memberships that `catalog` has gained over `old`. Any of them, such as the use of a schema, can be
-/// the last one that a role lacked to read through an old definition.
+/// Returns whether the schemas, tables, views and routines of a catalog that has the newest rights are still as in `newest`.
+fn has_current_definitions(catalog: &Catalog, newest: &Catalog) -> bool {
+    let is_current = |kind, oid, object_in: &dyn Fn(&Catalog) -> Option<Object>| {
+        let version = catalog.row_version(kind, oid);
+        if version.is_some() && version == newest.row_version(kind, oid) {
+            return true;
+        }
+        let stored = |catalog| object_in(catalog).and_then(|object| object.encode().ok());
+        stored(catalog).zip(stored(newest)).is_some_and(|(own, new)| own == new)
+    };
+    let schema = |oid| move |catalog: &Catalog| Some(Object::Schema(Schema::clone(catalog.schema(oid)?)));
+    let table = |oid| move |catalog: &Catalog| Some(Object::Table(Table::clone(catalog.table(oid)?)));
+    let view = |oid| move |catalog: &Catalog| Some(Object::View(View::clone(catalog.view(oid)?)));
+    let function = |oid| move |catalog: &Catalog| Some(Object::Function(Function::clone(catalog.function(oid)?)));
+    catalog.schemas().all(|own| is_current(ObjectKind::Schema, own.oid, &schema(own.oid)))
+        && catalog.tables().all(|own| is_current(ObjectKind::Table, own.oid, &table(own.oid)))
+        && catalog.views().all(|own| is_current(ObjectKind::View, own.oid, &view(own.oid)))
+        && catalog.functions().all(|own| is_current(ObjectKind::Function, own.oid, &function(own.oid)))
+}
+
+/// Takes back all privileges, ownerships and memberships that `catalog` has gained over `old`. Any of them, such as the use of a
+/// schema, can be the last one that a role lacked to read through an old definition.
 fn withhold_new_rights(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
     let granted = catalog.clone();
     for (before, now) in old.schemas().filter_map(|before| Some((before, granted.schema(before.oid)?))) {
-        if let Some(privileges) = held_earlier(&now.privileges, &before.privileges, now.owner) {
-            catalog.insert(Object::Schema(Schema { privileges, ..Schema::clone(now) }));
+        if (now.owner, &now.privileges) != (before.owner, &before.privileges) {
+            let privileges = held_earlier(&now.privileges, &before.privileges, before.owner);
+            catalog.insert(Object::Schema(Schema { privileges, ..Schema::clone(before) }));
         }
     }
     for (before, now) in old.tables().filter_map(|before| Some((before, granted.table(before.oid)?))) {
-        if let Some(privileges) = held_earlier(&now.privileges, &before.privileges, now.owner) {
-            catalog.insert(Object::Table(Table { privileges, ..Table::clone(now) }));
+        if (now.owner, &now.privileges) != (before.owner, &before.privileges) {
+            let privileges = held_earlier(&now.privileges, &before.privileges, before.owner);
+            catalog.insert(Object::Table(Table { privileges, ..Table::clone(before) }));
         }
     }
     for (before, now) in old.views().filter_map(|before| Some((before, granted.view(before.oid)?))) {
-        if let Some(privileges) = held_earlier(&now.privileges, &before.privileges, now.owner) {
-            catalog.insert(Object::View(View { privileges, ..View::clone(now) }));
+        if now.privileges != before.privileges {
+            let privileges = held_earlier(&now.privileges, &before.privileges, before.owner);
+            catalog.insert(Object::View(View { privileges, ..View::clone(before) }));
         }
     }
     for (before, now) in old.functions().filter_map(|before| Some((before, granted.function(before.oid)?))) {
-        if let Some(privileges) = held_earlier(&now.privileges, &before.privileges, now.owner) {
-            catalog.insert(Object::Function(Function { privileges, ..Function::clone(now) }));
+        // Every role may call a function whose list is empty. No right on it can then be new, and the result must not be empty.
+        if now.privileges != before.privileges && !before.privileges.is_empty() {
+            let mut privileges = held_earlier(&now.privileges, &before.privileges, before.owner);
+            if privileges.is_empty() {
+                let execute = vec![(Privilege::Execute, false)];
+                privileges.push(Grant {
+                    grantee: before.owner,
+                    grantor: before.owner,
+                    privileges: execute,
+                    column: None,
+                });
+            }
+            catalog.insert(Object::Function(Function { privileges, ..Function::clone(before) }));
         }
     }
     // A new membership can bring a right on any object.
@@ -130,20 +164,16 @@ fn withhold_new_rights(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
     }
 }
 
-/// Returns the grants without the privileges that their grantees did not have in `earlier`, or `None` if the grants are unchanged.
-/// The owner keeps its own.
-fn held_earlier(grants: &[Grant], earlier: &[Grant], owner: Oid) -> Option<Vec<Grant>> {
-    if grants == earlier {
-        return None;
-    }
+/// Returns the grants without the privileges that their grantees did not have in `earlier`. The owner's entry stays as it is.
+fn held_earlier(grants: &[Grant], earlier: &[Grant], owner: Oid) -> Vec<Grant> {
     let mut grants = grants.to_vec();
     for Grant { grantee, column, privileges, .. } in grants.iter_mut().filter(|grant| grant.grantee != owner) {
         let covers = |old: &&Grant| old.grantee == *grantee && (old.column.is_none() || old.column == *column);
         let held: Vec<_> = earlier.iter().filter(covers).flat_map(|old| &old.privileges).map(|old| old.0).collect();
         privileges.retain(|(privilege, _)| held.contains(privilege));
     }
-    grants.retain(|grant| !grant.privileges.is_empty());
-    Some(grants)
+    grants.retain(|grant| grant.grantee == owner || !grant.privileges.is_empty());
+    grants
 }
 
 /// The grants without those on columns that were added later.
