@@ -147,6 +147,10 @@ fn withhold_new_rights(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
             catalog.insert(Object::Function(Function { privileges, ..Function::clone(before) }));
         }
     }
+    // The owner of a database is a member of `pg_database_owner`.
+    for (before, now) in old.databases().filter_map(|before| Some((before, granted.database(before.oid)?))) {
+        catalog.insert(Object::Database(Database { owner: before.owner, ..Database::clone(now) }));
+    }
     // A new membership can bring a right on any object.
     for new in newest.roles() {
         let before = old.role(new.oid).map_or(&[][..], |role| &role.member_of);
