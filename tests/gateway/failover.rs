@@ -88,10 +88,10 @@ fn a_lost_block_fails_and_its_connection_stays() {
     wait_for("the first commit", || site.connect().text("TABLE t") == "2");
     site.crash();
 
-    for (sql, state) in [("SELECT 1", "40001"), ("SELECT 1", "25P02"), ("ROLLBACK TO s", "40001")] {
-        assert_eq!((continuing.run(sql).state(), continuing.status), (Some(state), b'E'), "{sql}");
+    for sql in ["DEALLOCATE ALL", "SELECT 1", "no SQL", "ROLLBACK TO s"] {
+        assert_eq!((continuing.run(sql).state(), continuing.status), (Some("40001"), b'E'), "{sql}");
     }
-    continuing.text("ROLLBACK");
+    assert_eq!((continuing.run("COMMIT").state(), continuing.status), (Some("40001"), b'I'));
     assert_eq!((committing.run("COMMIT").state(), committing.status), (Some("40001"), b'I'));
     leaving.text("ROLLBACK");
     copying.send(b"d\0\0\0\x064\nc\0\0\0\x04");

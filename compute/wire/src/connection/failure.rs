@@ -18,7 +18,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 return Err(End::Closed);
             }
             // The portals of a lost block are gone too, and the client must hear of the cause instead.
-            let error = self.session.untold_loss().filter(|_| !ends_session(&error)).unwrap_or(error);
+            let error = self.session.error_of_lost_block().filter(|_| !ends_session(&error)).unwrap_or(error);
             self.session.fail_request(&error);
             crate::logins::count_error(&error);
             // An error can tell of any commit that the session has seen, also in a transaction that holds locks.

@@ -98,7 +98,7 @@ fn no_transaction(statement: &str) -> SqlError {
 }
 
 impl Session {
-    /// Fails with 25P02 in a failed transaction block, and with 40001 if the client must learn that its work was lost.
+    /// Fails with 25P02 in a failed transaction block, and with 40001 in a block or a request that was lost.
     pub fn check_not_failed(&self) -> Result<()> {
         if self.refuses_statements { Err(lost_request()) } else { self.check_block() }
     }
@@ -106,7 +106,7 @@ impl Session {
     /// Like [`Session::check_not_failed`], for BEGIN, to which [`Session::refuse_statements`] does not apply.
     pub(super) fn check_block(&self) -> Result<()> {
         match self.block {
-            Block::Failed(_) if self.loss == Some(Loss::Untold) => Err(lost_request()),
+            Block::Failed(_) if self.loss.is_some() => Err(lost_request()),
             Block::Failed(_) => Err(SqlError::new(
                 SqlState::IN_FAILED_SQL_TRANSACTION,
                 "current transaction is aborted, commands ignored until end of transaction block",
@@ -321,14 +321,14 @@ impl Session {
         self.context.pin_catalog(transaction)
     }
 
-    /// Runs COMMIT, and returns the command tag. The tag is ROLLBACK if the transaction had failed.
+    /// Runs COMMIT, and returns the command tag. The tag is ROLLBACK if the transaction had failed. A lost block ends with 40001.
     pub(crate) fn commit(&mut self, chain: bool) -> Result<&'static str> {
         let modes = self.chain_modes("COMMIT AND CHAIN", chain)?;
-        if let Some(error) = self.untold_loss() {
+        if let Some(error) = self.error_of_lost_block() {
+            self.loss = None;
             self.abort_transaction();
             return Err(error);
         }
-        self.loss = None;
         self.has_open_work = false;
         if chain {
             self.note_block_modes();
@@ -492,7 +492,9 @@ impl Session {
     /// transaction block is marked as failed.
     pub fn statement_failed(&mut self) {
         self.has_open_work = false;
-        self.loss = self.loss.filter(|_| matches!(self.block, Block::Failed(_))).and(Some(Loss::Told));
+        let is_lost = self.loss.is_some() || self.refuses_statements;
+        let loss = if self.loss == Some(Loss::AfterError) { Loss::AfterError } else { Loss::Told };
+        self.loss = (is_lost && self.block.status() != TransactionStatus::Idle).then_some(loss);
         self.in_pipeline = false;
         self.count_without_commit();
         self.copy_in = None;
@@ -540,11 +542,16 @@ impl Session {
 
     /// Runs ROLLBACK TO SAVEPOINT, which also makes a failed transaction usable again.
     pub(crate) fn rollback_to_savepoint(&mut self, name: &str) -> Result<()> {
+        if self.loss == Some(Loss::AfterError) {
+            self.loss = Some(Loss::Untold);
+            return Ok(());
+        }
+        self.error_of_lost_block().map_or(Ok(()), Err)?;
         let mut open = match std::mem::take(&mut self.block) {
             Block::Explicit(open) | Block::Failed(Some(open)) => open,
             Block::Failed(None) => {
                 self.block = Block::Failed(None);
-                return Err(if self.loss.is_some() { lost_request() } else { missing_savepoint(name) });
+                return Err(missing_savepoint(name));
             }
             other => {
                 self.block = other;

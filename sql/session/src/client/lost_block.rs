@@ -1,7 +1,11 @@
 //! Transaction blocks and requests that were lost with another compute.
 //!
-//! A lost block is a failed block whose client may not know of the failure yet. Until it has been told, the block has the status
-//! of a running one, and answers 40001 to everything but ROLLBACK.
+//! A lost block answers 40001 to everything but a full ROLLBACK, and every form of COMMIT fails in it. One error would not be enough.
+//! On PostgreSQL a lost connection stays lost, so drivers ignore the errors of their own housekeeping, such as DEALLOCATE.
+//!
+//! There is one exception. If the block had failed before it was lost, its client may be about to roll back to a savepoint. That
+//! one rollback succeeds, as if the loss had come a moment later. An error at that point would do harm: Django would swallow it and
+//! end the block without a COMMIT that could fail, and Laravel would never end the block.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TransactionOptions;
@@ -15,7 +19,9 @@ use crate::format::isolation_name;
 pub(super) enum Loss {
     /// The client believes that the block is running.
     Untold,
-    /// The client has got an error in the block.
+    /// The client has got an ordinary error before the loss, and has not rolled back to a savepoint since.
+    AfterError,
+    /// The client has got 40001 in the block.
     Told,
 }
 
@@ -27,15 +33,15 @@ pub fn lost_request() -> SqlError {
 }
 
 impl Session {
-    /// Puts the session into a transaction block that was lost. `is_told` says that the client knows that the block has failed.
-    pub fn enter_lost_block(&mut self, is_told: bool) -> Result<()> {
+    /// Puts the session into a transaction block that was lost. `had_failed` says that it had failed before.
+    pub fn enter_lost_block(&mut self, had_failed: bool) -> Result<()> {
         self.abort_transaction();
         let context = &self.context;
         let options = TransactionOptions { read_only: true, ..TransactionOptions::default() };
         context.begin_transaction(context.server.store.begin(options, context.interrupt.clone())?);
         context.abort();
         self.block = Block::Failed(None);
-        self.loss = Some(if is_told { Loss::Told } else { Loss::Untold });
+        self.loss = Some(if had_failed { Loss::AfterError } else { Loss::Untold });
 
         // AND CHAIN reads the modes of a failed block from the settings.
         let modes = *context.mobility().modes.lock();
@@ -49,10 +55,14 @@ impl Session {
         Ok(())
     }
 
-    /// Returns the error of a lost block that the client has not got yet. It must replace any other error.
-    /// [`Session::statement_failed`] and ROLLBACK end this state.
-    pub fn untold_loss(&self) -> Option<SqlError> {
-        (self.loss == Some(Loss::Untold)).then(lost_request)
+    /// Returns the error of a lost block, until the block ends. It must replace any other error.
+    pub fn error_of_lost_block(&self) -> Option<SqlError> {
+        self.loss.map(|_| lost_request())
+    }
+
+    /// Notes that the statement which fails next has been lost. If it is in a transaction block, that block is lost with it.
+    pub fn lose_statement(&mut self) {
+        self.loss = Some(Loss::Told);
     }
 
     /// Makes every statement but BEGIN, COMMIT and ROLLBACK fail with [`lost_request`], or ends that.

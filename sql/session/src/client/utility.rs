@@ -164,7 +164,7 @@ impl Session {
             // Whatever its outcome, it ends the transaction block.
             Statement::Unsupported(statement) if statement.feature == Unsupported::PREPARE_TRANSACTION => {
                 self.abort_transaction();
-                Err(statement.error())
+                Err(self.error_of_lost_block().unwrap_or_else(|| statement.error()))
             }
             Statement::Unsupported(statement) => Err(statement.error()),
         }

@@ -68,6 +68,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         if message_type == b'P' {
             self.session.close_statement("");
         }
+        self.session.lose_statement();
         self.fail_request(lost_request(), ends_request).await
     }
 }

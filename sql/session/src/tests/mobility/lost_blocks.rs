@@ -5,26 +5,38 @@ use crate::TransactionStatus::{Failed, Idle, InTransaction};
 use crate::tests::query;
 
 #[test]
-fn a_lost_block_answers_40001_until_the_client_knows() {
+fn a_lost_block_answers_40001_until_it_ends() {
     let mut own = Carried::new();
     own.run("BEGIN ISOLATION LEVEL SERIALIZABLE; SAVEPOINT s");
-    for (is_told, steps) in [
-        (false, &[("SELECT 1", "40001", Failed), ("SELECT 1", "25P02", Failed), ("COMMIT", "ROLLBACK", Idle)][..]),
+    for (had_failed, steps) in [
+        (false, &[("SELECT 1", "40001", Failed), ("SELECT 1", "40001", Failed), ("COMMIT", "40001", Idle)][..]),
+        (false, &[("DEALLOCATE ALL", "40001", Failed), ("COMMIT AND CHAIN", "40001", Idle)]),
+        (false, &[("RELEASE s", "40001", Failed), ("PREPARE TRANSACTION 'p'", "40001", Idle)]),
         (false, &[("BEGIN", "40001", Failed), ("ROLLBACK TO s", "40001", Failed), ("ROLLBACK TO s", "40001", Failed)]),
         (false, &[("COMMIT AND CHAIN", "40001", Idle), ("BEGIN; ROLLBACK TO s", "3B001", Failed)]),
         (false, &[("ROLLBACK", "ROLLBACK", Idle), ("SHOW transaction_isolation", "read committed SHOW", Idle)]),
         (false, &[("ROLLBACK AND CHAIN; SHOW transaction_isolation", "serializable SHOW", InTransaction)]),
-        (true, &[("SHOW role", "25P02", Failed), ("ROLLBACK TO s", "40001", Failed), ("END", "ROLLBACK", Idle)]),
+        (true, &[("SHOW role", "40001", Failed), ("END", "40001", Idle)]),
+        (
+            true,
+            &[
+                ("DEALLOCATE ALL", "40001", Failed),
+                ("ROLLBACK TO s", "ROLLBACK", InTransaction),
+                ("END", "40001", Idle),
+            ],
+        ),
+        (true, &[("ROLLBACK TO s; RELEASE s", "40001", Failed), ("ROLLBACK TO s", "40001", Failed)]),
     ] {
         own.resume().unwrap();
         let session = &mut own.session;
-        session.enter_lost_block(is_told).unwrap();
-        assert_eq!(session.transaction_status(), if is_told { Failed } else { InTransaction });
-        assert_eq!(session.untold_loss().is_none(), is_told);
+        session.enter_lost_block(had_failed).unwrap();
+        assert_eq!(session.transaction_status(), if had_failed { Failed } else { InTransaction });
         for (text, answer, status) in steps {
             assert_eq!((query(session, text).as_str(), session.transaction_status()), (*answer, *status), "{text}");
-            assert!(session.untold_loss().is_none(), "{text}");
         }
+        // A failure in the next block is an ordinary one.
+        assert_eq!(query(session, "ROLLBACK; BEGIN; SELECT 1 / 0"), "22012");
+        assert_eq!(query(session, "COMMIT"), "ROLLBACK");
     }
 }
 
@@ -44,6 +56,8 @@ fn a_refused_request_still_begins_and_ends_blocks() {
     ] {
         assert_eq!((query(session, text).as_str(), session.transaction_status()), (answer, status), "{text}");
     }
+    assert_eq!(query(session, "BEGIN; SELECT 1"), "40001");
     session.refuse_statements(false);
+    assert_eq!(query(session, "COMMIT"), "40001");
     assert_eq!(query(session, "SELECT 1"), "1 SELECT 1");
 }
