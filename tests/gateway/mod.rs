@@ -2,6 +2,7 @@
 
 mod failover;
 mod hostile;
+mod masked_pages;
 mod parking;
 mod routing;
 mod signals;

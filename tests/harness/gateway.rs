@@ -30,7 +30,7 @@ pub struct Site {
     pub reads: SocketAddr,
     /// Each compute with its command line, which has fixed ports.
     computes: Vec<(Tier, String)>,
-    _pages: Tier,
+    pub pages: Tier,
     log: TestLog,
     pub runtime: Runtime,
     pub directory: TempDir,
@@ -66,7 +66,7 @@ impl Site {
         let [writes, reads] = [(); 2].map(|()| free_address());
         let own = format!("--listen {writes} --read-listen {reads} --gateway-token-file {root}/token");
         let gateway = start_gateway(&computes, &own);
-        let site = Site { gateway, writes, reads, computes, _pages: pages, log, runtime, directory };
+        let site = Site { gateway, writes, reads, computes, pages, log, runtime, directory };
         site.find("/primary");
         site
     }

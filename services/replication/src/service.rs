@@ -82,6 +82,14 @@ impl Service for ReplicationService {
             registry.fixed_setting("max_slot_wal_keep_size", (slots.config().max_retained_bytes >> 20).to_string());
         }
     }
+
+    /// Removes the changes that no slot needs, as PostgreSQL removes such WAL at a checkpoint.
+    fn checkpoint(&self, server: &Server) -> Result<()> {
+        let Some(slots) = &self.slots else { return Ok(()) };
+        // Only durable changes can be removed.
+        server.store.block_until_durable(server.store.visible_lsn())?;
+        slots.trim()
+    }
 }
 
 fn call_other_function(context: &SessionContext, function: F, args: &[Datum]) -> Result<Datum> {

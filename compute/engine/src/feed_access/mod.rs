@@ -95,6 +95,10 @@ impl ChangeFeed for Feed {
         self.floor()
     }
 
+    fn end_segment(&self) {
+        self.0.sequencer.end_segment();
+    }
+
     fn append(&self, change: NewChange<'_>) -> Result<Lsn> {
         let transaction = EngineTransaction::begin(self.0.clone(), TransactionOptions::default(), Arc::default())?;
         transaction.commit_standalone(change)

@@ -76,6 +76,13 @@ impl Sequencer {
         Ok(())
     }
 
+    /// Treats the open segment as full. It stays open, because a commit may have chosen it already.
+    pub(crate) fn end_segment(&self) {
+        if let Some(open) = &mut self.feed.lock().open {
+            open.bytes = open.bytes.max(SEGMENT_BYTES);
+        }
+    }
+
     /// Runs `change`, and appends a commit's changes in the same batch. They are prepared first, so an error before the first record
     /// still leaves no trace.
     pub(super) fn with_changes(

@@ -137,6 +137,8 @@ pub trait ChangeFeed: Send + Sync {
     /// Drops the change feed's segments that lie entirely below `below`, and returns the lowest LSN that is still
     /// readable. Nothing is written if there is no such segment. Fails with 25006 on a replica.
     fn trim(&self, below: Lsn) -> Result<Lsn>;
+    /// Makes later commits begin a new segment. [`ChangeFeed::trim`] otherwise keeps the last segment while that is small.
+    fn end_segment(&self);
     /// Commits one change outside any transaction, and returns its position. It may not be durable yet. Fails with
     /// 25006 on a replica.
     fn append(&self, change: NewChange<'_>) -> Result<Lsn>;

@@ -105,7 +105,9 @@ impl Follower {
 
     /// Computes and tests the new rows of a rewrite. If only the key changes, rows keep their stored form.
     fn copy_rows(&self, work: &DdlTransaction<'_>, counters: &mut Counters, visit: EachRow<'_>) -> Result<()> {
-        let Pass { source, target, computed, .. } = &self.pass;
+        let Pass { source, target, computed, reencodes, .. } = &self.pass;
+        let may_keep = computed.is_empty() && !reencodes;
+        let mut row_id = 0_u64;
         let statement = work.statement();
         let whole = RowDecoder::new(source, source.live_columns().map(|(at, _)| at));
         let partial = RowDecoder::new(source, self.read_columns.iter().copied());
@@ -117,7 +119,7 @@ impl Follower {
             statement.interrupt().check()?;
             work.report_row(&mut rows);
             let stored = cursor.value();
-            let is_kept = computed.is_empty() && (shares_long_values || whole.codec.out_of_line(stored)?.is_empty());
+            let is_kept = may_keep && (shares_long_values || whole.codec.out_of_line(stored)?.is_empty());
             let decoder = if is_kept { &partial } else { &whole };
             decoder.decode_into(stored, &statement, &mut row)?;
             self.function.compute(&self.pass, &mut row, None, counters)?;
@@ -125,7 +127,10 @@ impl Follower {
                 require_values(target, &row)?;
             }
             self.function.check(&self.pass, &row)?;
-            visit(cursor.key(), &row, is_kept.then_some(stored))?;
+            row_id += 1;
+            let new_key = row_id.to_be_bytes();
+            let key = if *reencodes { &new_key } else { cursor.key() };
+            visit(key, &row, is_kept.then_some(stored))?;
         }
         // The transaction's own writes are counted only as rows of the new tree.
         if computed.is_empty() && work.can_build_elsewhere(source) {

@@ -32,6 +32,8 @@ pub(crate) struct Pass {
     pub conditions: Vec<Condition>,
     /// The foreign keys of `target` that must be validated.
     pub keys: Vec<ForeignKey>,
+    /// Whether a rewrite must keep neither the stored form of a row nor its row id.
+    pub reencodes: bool,
 }
 
 /// A column that a rewrite computes.
@@ -136,6 +138,7 @@ impl Pass {
             indexes: Vec::new(),
             conditions: Vec::new(),
             keys: Vec::new(),
+            reencodes: false,
         }
     }
 
@@ -208,7 +211,8 @@ impl Pass {
 
     /// Describes everything on which the results of the pass depend. Expressions have no equality, so the description is a text.
     fn signature(&self) -> String {
-        let Self { source, target, computed, indexes, conditions, keys } = self;
+        // A pass that encodes its rows anew never runs online.
+        let Self { source, target, computed, indexes, conditions, keys, reencodes: _ } = self;
         let layout = |table: &Table| {
             let columns = table
                 .columns

@@ -42,6 +42,8 @@ impl<'s> Subject<'s> {
             Ddl::Reindex(reindex) if matches!(reindex.scope, ReindexScope::Index | ReindexScope::Table) => {
                 ("REINDEX", reindex.name.as_ref()?)
             }
+            // The changes of other transactions could not be followed, because the rows get new keys.
+            Ddl::Cluster(cluster) if crate::tables::reencode::reencodes(cluster) => return None,
             Ddl::Cluster(cluster) => ("CLUSTER", cluster.table.as_ref()?),
             _ => return None,
         };

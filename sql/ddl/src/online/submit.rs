@@ -100,6 +100,16 @@ impl DdlTransaction<'_> {
         })
     }
 
+    /// Writes the visible values of `old` into the new, empty trees of `new`, at once.
+    pub fn submit_reencoding(&self, old: &Arc<Table>, new: &Arc<Table>) -> Result<()> {
+        assert!(self.requests.stage == Stage::Immediate, "rows that get new keys cannot be copied online");
+        self.submit(old, false, |pass| {
+            pass.target = Arc::clone(new);
+            pass.indexes = new.indexes.clone();
+            pass.reencodes = true;
+        })
+    }
+
     /// Asks for the new, empty tree of an index to be filled, and for its constraint to be validated.
     pub fn submit_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
         self.submit(table, self.builds_at_once(std::slice::from_ref(index)), |pass| {

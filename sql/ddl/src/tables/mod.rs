@@ -14,6 +14,7 @@ pub(crate) mod like;
 pub(crate) mod lock_level;
 pub(crate) mod options;
 pub(crate) mod recluster;
+pub(crate) mod reencode;
 pub(crate) mod relabel;
 pub(crate) mod retyped;
 mod storage_key;

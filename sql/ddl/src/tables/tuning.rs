@@ -8,6 +8,7 @@ use alluvium_catalog::{Column, Oid, Privilege, Relation, ReplicaIdentity, Table,
 use alluvium_syntax::ast::{Cluster, Ident};
 use alluvium_types::functions::EvalContext;
 
+use crate::tables::reencode::{REENCODE, reencodes};
 use crate::transaction::{DdlTransaction, QualifiedName, qualified};
 
 const MAX_STATISTICS_TARGET: i32 = 10_000;
@@ -246,11 +247,19 @@ impl DdlTransaction<'_> {
 
 /// CLUSTER.
 pub(crate) fn cluster(work: &mut DdlTransaction<'_>, statement: &Cluster) -> Result<()> {
-    if let Some(option) = statement.options.iter().find(|option| option.name.name != "verbose") {
+    if let Some(option) = statement.options.iter().find(|option| !["verbose", REENCODE].contains(&&*option.name.name)) {
         return Err(SqlError::new(
             SqlState::SYNTAX_ERROR,
             format!("unrecognized CLUSTER option \"{}\"", option.name.name),
         ));
+    }
+    statement
+        .options
+        .iter()
+        .filter(|option| option.name.name == REENCODE)
+        .try_for_each(|option| option.boolean().map(drop))?;
+    if reencodes(statement) && (statement.table.is_none() || statement.index.is_some()) {
+        return Err(not_supported("CLUSTER (REENCODE) takes one table and no index".to_owned()));
     }
     let Some(name) = &statement.table else {
         let may_maintain = |oid| work.catalog.has_privilege(work.context.role, oid, Privilege::Maintain);
@@ -263,6 +272,12 @@ pub(crate) fn cluster(work: &mut DdlTransaction<'_>, statement: &Cluster) -> Res
         crate::transaction::stored_relation(work.lock_maintained(&name, TableLockMode::ShareUpdateExclusive)?, &name)?;
     if !work.is_temporary(table.schema) {
         work.require_primary()?;
+    }
+    if reencodes(statement) {
+        if table.is_partitioned() {
+            return Err(not_supported("CLUSTER (REENCODE) of a partitioned table is not supported".to_owned()));
+        }
+        return work.reencode(table.oid);
     }
     if let Some(index) = statement.index.as_ref().filter(|_| table.is_partitioned()) {
         // A partitioned table does not remember its index.

@@ -104,6 +104,16 @@ impl Slots {
         Ok(())
     }
 
+    /// Trims the captured changes at once, as far as the slots allow. It does nothing on a replica.
+    pub fn trim(&self) -> Result<()> {
+        if !self.config.is_primary {
+            return Ok(());
+        }
+        self.feed.end_segment();
+        let floor = self.update(|table| self.raise_floor(table).map(|()| table.floor))?;
+        self.feed.trim(Lsn(floor)).map(drop)
+    }
+
     fn raise_floor(&self, table: &mut SlotTable) -> Result<()> {
         let mut floor = self.feed.end()?.0;
         for (name, slot) in table.slots.iter_mut().filter(|(_, slot)| slot.lost.is_none()) {

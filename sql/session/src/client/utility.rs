@@ -307,7 +307,9 @@ impl Session {
             let detail = "Only roles with privileges of the \"pg_checkpoint\" role may execute this command.";
             return Err(alluvium_catalog::denied_action("execute CHECKPOINT command", detail));
         }
-        let message = "CHECKPOINT has nothing to do: a restart replays nothing";
+        let server = &self.context.server;
+        server.services.iter().try_for_each(|service| service.checkpoint(server))?;
+        let message = "CHECKPOINT has no pages to write: a restart replays nothing";
         let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
             .with_detail("Commits are durable in the WAL; page servers apply it in the background.");
         self.notify(Severity::Notice, notice);

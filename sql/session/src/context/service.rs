@@ -28,6 +28,7 @@ use parking_lot::Mutex;
 
 use super::SessionContext;
 use super::budget::Workload;
+use super::server::Server;
 use crate::plans::prepared::Prepared;
 
 /// A part of the server that another crate implements. The value holds the state that all sessions share.
@@ -48,6 +49,11 @@ pub trait Service: Any + Send + Sync {
 
     /// Receives one of the first few executions of a client's statement, after it has been counted.
     fn observe_execution(&self, _context: &SessionContext, _execution: &EarlyExecution<'_>) {}
+
+    /// Runs at CHECKPOINT. It may block.
+    fn checkpoint(&self, _server: &Server) -> Result<()> {
+        Ok(())
+    }
 
     /// Runs after a call of `pg_stat_statements_reset`. Its arguments are a role, a database and a statement, where 0
     /// means all.

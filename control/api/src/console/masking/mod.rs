@@ -101,6 +101,8 @@ impl Staging<'_> {
                 Step { sql: SETTINGS, purpose: "rebuilding derived data" },
                 Step { sql: include_str!("trees.sql"), purpose: "rebuilding tables and indexes" },
                 Step { sql: include_str!("derived.sql"), purpose: "rebuilding derived data" },
+                // The change feed has old rows, and the branch has no slot that needs them.
+                Step { sql: "CHECKPOINT", purpose: "emptying the change feed" },
             ];
             self.run(database, &steps).await?;
         }

@@ -149,6 +149,8 @@ impl ChangeFeed for World {
         Ok(Lsn(self.state().trimmed))
     }
 
+    fn end_segment(&self) {}
+
     fn trim(&self, below: Lsn) -> Result<Lsn> {
         self.request()?;
         let floor = self.floor()?.max(below);
