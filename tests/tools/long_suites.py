@@ -110,6 +110,16 @@ def crossing(builds, seeds):
         builds.run("tests/sql/crossing/run", "--binary", builds.debug, "--seed", seed)
 
 
+def drivers(*options):
+    """The suite that loses computes under real drivers."""
+
+    def run(builds, seeds):
+        for seed in seeds:
+            builds.run("tests/gateway/drivers/run", "--binary", builds.debug, "--seed", seed, *options)
+
+    return Suite(run, ("drivers", "debug"), seeds=1)
+
+
 def benchmarks(builds, _):
     builds.run("benches/smallest", "--binary", builds.shipped)
 
@@ -147,6 +157,8 @@ SUITES = {
     "sim-branch-computes": single_simulations(60, "--branch-computes"),
     "differential": search(20, "test(differential::statements)", "ALLUVIUM_DIFFERENTIAL_SEED"),
     "crossing": Suite(crossing, seeds=1),
+    "drivers": drivers(),
+    "drivers-kills": drivers("--kills=100", "pdo", "laravel"),
     "lock-oracle": search(2_000, "test(lock_oracle::)", "ALLUVIUM_SCHEDULES_SEED"),
     "analytic": streams("test(analytic::random_queries)", "ALLUVIUM_ANALYTIC_SEED", ALLUVIUM_ANALYTIC_QUERIES=300),
     "patterns": streams("test(patterns::patterns_match)", "ALLUVIUM_SEED", ALLUVIUM_PATTERNS=2000),
