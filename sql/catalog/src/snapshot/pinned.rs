@@ -155,6 +155,8 @@ fn withhold_new_rights(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
     for new in newest.roles() {
         let before = old.role(new.oid).map_or(&[][..], |role| &role.member_of);
         let mut role = Role::clone(new);
+        role.superuser &= old.role(new.oid).is_some_and(|role| role.superuser);
+        role.bypass_rls &= old.role(new.oid).is_some_and(|role| role.bypass_rls);
         role.member_of.retain_mut(|membership| {
             let earlier = || before.iter().filter(|earlier| earlier.role == membership.role);
             let inherited = earlier().any(|earlier| earlier.inherit_option);
