@@ -28,14 +28,14 @@ const SETUP: &str = "CREATE TYPE pair AS (shown text, hidden text);
     CREATE TABLE keyless AS SELECT id, 'HIDDEN_keyless' AS dropped FROM people;
     CREATE TABLE rekeyed (code text PRIMARY KEY, id int UNIQUE); INSERT INTO rekeyed SELECT 'HIDDEN_key ' || id, id FROM people;
     CREATE TABLE parted (id int, dropped text) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF parted DEFAULT;
-    INSERT INTO parted SELECT id, 'HIDDEN_partition' FROM people;
+    INSERT INTO parted SELECT id, 'HIDDEN_partition' FROM people; ALTER TABLE parted ADD added text DEFAULT 'HIDDEN_parent';
     CREATE TABLE emptied AS SELECT id, 'HIDDEN_delete' AS note FROM people;
     CREATE MATERIALIZED VIEW notes AS SELECT note || id AS note FROM emptied;
     SELECT lo_from_bytea(7, 'HIDDEN_object'), lo_from_bytea(8, 'stays'), pg_logical_emit_message(true, 'p', 'HIDDEN_feed');
     ANALYZE";
 const SCRIPT: &str = "UPDATE people SET name = 'masked';
     ALTER TABLE people DROP dropped, DROP long, DROP added; ALTER TYPE pair DROP ATTRIBUTE hidden;
-    ALTER TABLE keyless DROP dropped; ALTER TABLE rekeyed DROP code; ALTER TABLE parted DROP dropped;
+    ALTER TABLE keyless DROP dropped; ALTER TABLE rekeyed DROP code; ALTER TABLE parted DROP dropped, DROP added;
     DELETE FROM emptied WHERE id > 1; UPDATE emptied SET note = ''; SELECT lo_unlink(7)";
 
 /// The pages of a branch at one LSN.
@@ -144,6 +144,12 @@ fn no_reachable_page_of_a_masked_branch_has_an_old_value() {
         let rows = format!("SELECT md5(string_agg(t::text, '' ORDER BY id)) FROM {table} t");
         assert_eq!(trial.text(&rows), main.text(&rows), "{table}");
     }
+    // An older snapshot must not read the old rows without the default of a column that was added.
+    let mut reader = site.connect();
+    reader.text("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
+    main.text("CLUSTER (REENCODE) people");
+    assert_eq!(reader.run("SELECT count(kept) FROM people").state(), Some("40001"));
+
     trial.text("INSERT INTO rekeyed VALUES (0); INSERT INTO keyless VALUES (0)");
     assert_eq!(trial.text("SELECT count(*) FROM rekeyed JOIN keyless USING (id)"), "301");
     assert_eq!(trial.text("SELECT count(*) FROM alluvium_check()"), "0");

@@ -22,20 +22,25 @@ pub(crate) fn reencodes(statement: &Cluster) -> bool {
 }
 
 impl DdlTransaction<'_> {
-    /// Writes a table that is not partitioned into new trees, with all its indexes and long values. It blocks the table's users.
+    /// Writes a table into new trees, with all its indexes and long values. It blocks the table's users. The partitions of a
+    /// partitioned table stay as they are.
     pub(crate) fn reencode(&mut self, table: Oid) -> Result<()> {
         self.lock(table, TableLockMode::AccessExclusive)?;
         self.refresh()?;
         let old = Arc::clone(self.catalog.table(table).expect("the statement has locked the table before"));
-        assert!(!old.is_partitioned(), "table {} stores no rows", old.name);
         self.require_unused(&old, "CLUSTER")?;
         self.next_step_at_newest()?;
 
-        let mut new = self.with_new_trees(&old)?;
-        new.has_opaque_keys = false;
+        let mut new = Table::clone(&old);
         // Each new row stores all its columns, so none needs the default with which a column was added.
         new.columns.iter_mut().for_each(|column| column.missing = Datum::Null);
-        let new = Arc::new(new);
+        // The old rows do need those defaults, so an older snapshot must not read them with the new descriptor.
+        new.rewrites += 1;
+        if new.is_partitioned() {
+            return self.put_table(new);
+        }
+        new.has_opaque_keys = false;
+        let new = Arc::new(self.with_new_trees(&new)?);
         self.submit_reencoding(&old, &new)?;
         self.put_table(Table::clone(&new))
     }

@@ -274,9 +274,6 @@ pub(crate) fn cluster(work: &mut DdlTransaction<'_>, statement: &Cluster) -> Res
         work.require_primary()?;
     }
     if reencodes(statement) {
-        if table.is_partitioned() {
-            return Err(not_supported("CLUSTER (REENCODE) of a partitioned table is not supported".to_owned()));
-        }
         return work.reencode(table.oid);
     }
     if let Some(index) = statement.index.as_ref().filter(|_| table.is_partitioned()) {

@@ -7,7 +7,7 @@ DO $$
 DECLARE
     relation regclass;
 BEGIN
-    FOR relation IN SELECT oid FROM pg_class WHERE relkind = 'r' AND relpersistence <> 't' AND oid >= 16384 LOOP
+    FOR relation IN SELECT oid FROM pg_class WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND oid >= 16384 LOOP
         EXECUTE format('CLUSTER (REENCODE) %s', relation);
         COMMIT;
     END LOOP;
