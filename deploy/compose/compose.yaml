@@ -57,8 +57,8 @@ x-alluvium: &alluvium
     # For the connection strings of branches.
     ALLUVIUM_WRITE_ADDRESS: 127.0.0.1:${ALLUVIUM_WRITE_PORT:-5432}
     ALLUVIUM_READ_ADDRESS: 127.0.0.1:${ALLUVIUM_READ_PORT:-5433}
-    # These pass clients on, and name their addresses: the gateways, the console's SQL editor, and computes for other branches.
-    ALLUVIUM_TRUSTED_PROXIES: gateway1,gateway2,control,compute1,compute2,compute3,compute4
+    # These pass clients on, and name their addresses: the gateways, and the console's SQL editor.
+    ALLUVIUM_TRUSTED_PROXIES: gateway1,gateway2,control
     ALLUVIUM_LOG_SLOW_STATEMENTS: ${ALLUVIUM_LOG_SLOW_STATEMENTS:-1s}
     ALLUVIUM_LOG_FORMAT: ${ALLUVIUM_LOG_FORMAT:-text}
     ALLUVIUM_ADMIN_LISTEN: 0.0.0.0:8432
@@ -182,8 +182,8 @@ services:
       ALLUVIUM_BACKUP_RETENTION: ${ALLUVIUM_BACKUP_RETENTION:-7d}
     ports: ["127.0.0.1:${ALLUVIUM_CONTROL_PORT:-8430}:8430"]
 
-  # Port 5432 leads to the primary of a branch, and 5433 to its read pool `reads`, or else to its standby. Containers reach both
-  # gateways by the name `gateway`.
+  # Port 5432 leads to the primary of a branch, and 5433 to its read pool `reads`, or else to its standby. Ports 4444 and 4445 do
+  # the same for SQL over HTTPS and WebSocket. Containers reach both gateways by the name `gateway`.
   gateway1: &gateway-service
     <<: *alluvium
     command: gateway --computes compute1:8432,compute2:8432,compute3:8432,compute4:8432 --listen 0.0.0.0:5432 --read-listen 0.0.0.0:5433 --memory 256MiB
@@ -197,14 +197,25 @@ services:
       ALLUVIUM_TLS_CLIENT_AUTHORITY:
       ALLUVIUM_TLS_CLIENT_CRL:
       ALLUVIUM_DOMAIN:
+      ALLUVIUM_HTTP_LISTEN: 0.0.0.0:4444
+      ALLUVIUM_HTTP_READ_LISTEN: 0.0.0.0:4445
+      ALLUVIUM_HTTP_ORIGINS:
       ALLUVIUM_LOG_FORMAT: ${ALLUVIUM_LOG_FORMAT:-text}
       ALLUVIUM_ADMIN_LISTEN: 0.0.0.0:8432
     volumes: [*gateway, *clients, *access]
-    ports: ["127.0.0.1:${ALLUVIUM_WRITE_PORT:-5432}:5432", "127.0.0.1:${ALLUVIUM_READ_PORT:-5433}:5433"]
+    ports:
+      - 127.0.0.1:${ALLUVIUM_WRITE_PORT:-5432}:5432
+      - 127.0.0.1:${ALLUVIUM_READ_PORT:-5433}:5433
+      - 127.0.0.1:${ALLUVIUM_HTTP_PORT:-4444}:4444
+      - 127.0.0.1:${ALLUVIUM_HTTP_READ_PORT:-4445}:4445
   gateway2:
     <<: *gateway-service
     hostname: gateway2
-    ports: ["127.0.0.1:${ALLUVIUM_SECOND_WRITE_PORT:-5434}:5432", "127.0.0.1:${ALLUVIUM_SECOND_READ_PORT:-5435}:5433"]
+    ports:
+      - 127.0.0.1:${ALLUVIUM_SECOND_WRITE_PORT:-5434}:5432
+      - 127.0.0.1:${ALLUVIUM_SECOND_READ_PORT:-5435}:5433
+      - 127.0.0.1:${ALLUVIUM_SECOND_HTTP_PORT:-4446}:4444
+      - 127.0.0.1:${ALLUVIUM_SECOND_HTTP_READ_PORT:-4447}:4445
 
   prometheus:
     image: docker.io/prom/prometheus:v3.5.0

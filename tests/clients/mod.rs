@@ -6,7 +6,7 @@ pub(crate) mod drivers;
 pub(crate) mod dump;
 pub(crate) mod dump_views;
 mod fixtures;
-mod http;
+pub(crate) mod http;
 pub(crate) mod large_objects;
 mod packages;
 pub(crate) mod prompt;

@@ -119,7 +119,7 @@ async fn the_budget_of_a_branch_binds_its_superuser() {
     let large = "SELECT cardinality(array_agg(repeat(g::text, 200))) FROM generate_series(1, 40000) g";
     assert_eq!(state(client.batch_execute(large).await), "53200");
     at(&trial, "CREATE ROLE free LOGIN; ALTER ROLE free SET alluvium.budget_time = '1h'");
-    let free = connect(config(&trial).user("free")).await;
+    let free = connect(&config(&trial.replace("postgres@", "free@"))).await;
     ctl.run("branch limit trial --statement-time 200ms");
     wait_for("the new limit", || fails(&trial, "SELECT pg_sleep(1)", "cancel"));
     for session in [&client, &free] {

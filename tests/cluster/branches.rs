@@ -303,8 +303,10 @@ async fn a_cluster_has_the_same_branches() {
     };
     let rescue = bring_back_a_table(&ctl, primary());
 
-    // A branch that gets an instance of its own keeps its connection string.
+    // Without a gateway, a branch that gets an instance of its own has the address of that instance.
     ctl.run("instance create rescue --type primary --branch rescue --wait");
+    assert!(try_at(&rescue, "SELECT 1").is_err_and(|error| error.contains("is served by its own instance")));
+    let rescue = ctl.run("branch connection-string rescue");
     assert_ne!(at(&rescue, "SELECT inet_server_port()"), primary().port().to_string());
     assert_eq!(at(&rescue, "SELECT count(*) FROM orders"), "10");
     cancels(&rescue).await;

@@ -52,6 +52,35 @@ fn the_program_knows_every_option_and_variable() {
 }
 
 #[test]
+fn clients_reach_every_port_at_which_a_gateway_serves_them() {
+    let gateway = read("templates/gateway.yaml");
+    let addresses = gateway.clone() + &read("templates/_settings.tpl");
+    let policies = read("templates/network.yaml");
+    let policy: Value = policies
+        .lines()
+        .find_map(|line| serde_yaml_ng::from_str(line.strip_prefix("gateway: ")?).ok())
+        .expect("a policy");
+    for (setting, name) in [
+        ("--listen=", "writes"),
+        ("--read-listen=", "reads"),
+        ("ALLUVIUM_HTTP_LISTEN: ", "web-writes"),
+        ("ALLUVIUM_HTTP_READ_LISTEN: ", "web-reads"),
+    ] {
+        let (_, rest) = addresses.split_once(&format!("{setting}0.0.0.0:")).expect(setting);
+        let port: u16 = rest.lines().next().and_then(|port| port.parse().ok()).expect(setting);
+        assert!(gateway.contains(&format!("{{name: {name}, containerPort: {port}}}")), "{name}");
+        assert!(
+            gateway.contains(&format!(
+                "targetPort: {}}}",
+                name.replace("writes", "reads").replace("reads", "{{ $port }}")
+            )),
+            "{name}"
+        );
+        assert!(policy["clients"].as_array().expect("ports").contains(&port.into()), "{name}");
+    }
+}
+
+#[test]
 fn the_secrets_that_pods_mount_are_generated() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut ctl = Command::new(binary());

@@ -17,6 +17,7 @@ use serde_yaml_ng::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::clients::http::client::Client;
 use crate::harness::api::Api;
 use crate::harness::namespaces::Network;
 use crate::harness::s3::{Fault, Honesty, S3Server};
@@ -244,6 +245,16 @@ async fn the_compose_file_brings_up_a_cluster() {
         tools::succeeded("the read address", read.expect("psql starts")).trim(),
         format!("t|{}", network.gateway())
     );
+    std::os::unix::fs::symlink("secrets-clients", directory.path().join("tls")).expect("the directory can be written");
+    let url = format!("postgresql://postgres:{}@localhost/postgres", password.trim());
+    let web_port = |port: u16| format!("{}:{port}", network.host(nodes["gateway2"])).parse().expect("an address");
+    let facts = "SELECT concat_ws('|', pg_is_in_recovery(), ssl, host(inet_client_addr())) FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
+    for (port, is_replica) in [(4444, "f"), (4445, "t")] {
+        let found = Client::connect_tls(web_port(port), directory.path()).run(&url, facts);
+        assert_eq!(found, format!("{is_replica}|t|{}", network.gateway()));
+    }
+    let refusal = Client::connect(web_port(4444)).post("", r#"{"query": "SELECT 1"}"#).json;
+    assert_eq!(refusal["message"], "a client that is not on loopback must use HTTPS");
     let mut session = client("gateway2", 5432, "verify-full");
     session.env("PGCHANNELBINDING", "require").stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut session = session.spawn().expect("psql starts");

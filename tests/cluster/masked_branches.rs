@@ -80,7 +80,7 @@ fn a_superuser_cannot_read_masked_values() {
     refused(&as_guest(&main), "SELECT 1", "password authentication failed");
     assert_eq!(at(&guest, "SELECT rolname FROM pg_authid WHERE rolpassword IS NOT NULL"), "guest");
     assert_eq!(at(&guest, "SELECT datname FROM pg_database ORDER BY 1"), "postgres\ntemplate1");
-    refused(&format!("{guest}&dbname=template1"), "TABLE t", "does not exist");
+    refused(&format!("{guest}?dbname=template1"), "TABLE t", "does not exist");
     assert_eq!(at(&guest, "SELECT DISTINCT name FROM reader"), "masked");
     let dump = client_program("pg_dump", program.address).arg(&guest).output().unwrap();
     assert!(!succeeded("pg_dump", dump).contains("secret"));
@@ -164,7 +164,7 @@ async fn an_unfinished_script_leaves_nothing_open() {
     ctl.refuses("branch connection-string outside", "no branch");
     ctl.refuses(&format!("branch create child --parent {name}"), "staging branch");
     let uri = ctl.run(&format!("branch connection-string {name}"));
-    assert_eq!(state(config(&uri).user("app").connect(NoTls).await.map(drop)), "28000");
+    assert_eq!(state(config(&uri.replace("postgres@", "app@")).connect(NoTls).await.map(drop)), "28000");
     connect(&config(&uri)).await;
     let api = Api { address: program.address_of("watch"), token: "" };
     assert!(api.get(&format!("/v1/clusters/dev/branches/{name}"))["expireTime"].is_string());

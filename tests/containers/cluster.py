@@ -25,7 +25,8 @@ class Cluster(Clients):
         self.override = engine.directory / "override.json"
         self.override.write_text('{"services": {}}')
         with contextlib.ExitStack() as held:
-            listeners = {name: held.enter_context(socket.create_server(("127.0.0.1", 0))) for name in ("write", "read", "second_write", "second_read", "control")}
+            names = [prefix + name for prefix in ("", "second_") for name in ("write", "read", "http", "http_read")] + ["control"]
+            listeners = {name: held.enter_context(socket.create_server(("127.0.0.1", 0))) for name in names}
             self.ports = {name: listener.getsockname()[1] for name, listener in listeners.items()}
         self.hosts = dict.fromkeys(self.ports, "127.0.0.1")
         os.environ.update({f"ALLUVIUM_{name.upper()}_PORT": str(port) for name, port in self.ports.items()})

@@ -6,7 +6,7 @@ use crate::harness::gateway::{Site, knock};
 use crate::harness::tools::client_program;
 use crate::harness::wait_for;
 
-const TRIAL: &str = "user\0postgres\0options\0-c alluvium.branch=trial\0";
+const TRIAL: &str = "user\0pg_branch.trial.postgres\0";
 
 #[test]
 fn a_session_follows_its_branch_to_an_instance() {
@@ -75,7 +75,9 @@ fn tls_binds_the_channel_and_names_the_branch() {
         ("host=main.db.test sslnegotiation=direct", "main|t\nmain|t"),
         ("host=trial.db.test", "trial|t\ntrial|t"),
         ("host=localhost options=-calluvium.branch=trial", "trial|t\ntrial|t"),
+        ("host=localhost user=pg_branch.trial.guarded", "trial|t\ntrial|t"),
         ("host=trial.db.test options=-calluvium.branch=main", "FATAL"),
+        ("host=main.db.test user=pg_branch.trial.guarded", "but the server name selects branch \"main\""),
         ("host=missing.db.test sslmode=prefer sslrootcert=none channel_binding=prefer", "must connect with TLS"),
         ("host=localhost password=wrong", "password authentication failed"),
     ] {
@@ -91,13 +93,14 @@ fn branches_leave_the_connections_of_a_gateway_to_main() {
     let site = Site::start(1, "");
     site.ctl("branch create trial --connections 1");
     let token = site.directory.path().join("token");
-    let (_gateway, address) =
+    let (gateway, address) =
         site.another_gateway(&format!("--max-connections 12 --gateway-token-file {}", token.display()));
     // The sessions take turns in the branch's one slot.
     let mut pool: Vec<_> = (0..3).map(|_| Conversation::begin(knock(address, TRIAL))).collect();
     for session in &mut pool {
-        assert_eq!(session.text("SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'"), "1");
+        assert_eq!(session.text("SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'"), "3");
     }
+    assert_eq!(crate::harness::cluster::metric(&gateway, "alluvium_gateway_resumes_total"), 3.0);
     for _ in 0..30 {
         let refusal = stranger(knock(address, TRIAL)).reply();
         assert!(refusal.error.as_ref().is_some_and(|error| error.contains("too many")), "{refusal:?}");

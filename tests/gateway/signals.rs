@@ -1,6 +1,6 @@
 //! Cancel requests, termination and timeouts, for sessions that have moved.
 
-use super::{assert_ended, await_sessions, await_sleepers};
+use super::{assert_ended, await_parked, await_sessions, await_sleepers};
 use crate::harness::cluster::signal;
 use crate::harness::conversation::{Conversation, query};
 use crate::harness::gateway::{Site, knock, open};
@@ -54,7 +54,7 @@ fn a_held_request_ends_by_a_cancel_or_by_the_hold_timeout() {
     let key = login.read_until(b'K');
     let mut session = Conversation::begin(login.0);
     session.text("SET application_name = held");
-    await_sessions(&site, "application_name = 'held'", 0);
+    await_parked(&site, 1);
     signal(site.primary().id(), libc::SIGKILL);
     std::thread::scope(|scope| {
         let held = scope.spawn(|| session.run("SELECT 1"));

@@ -2,7 +2,7 @@
 
 use alluvium_wire::gateway::protocol::WINDOW_BYTES;
 
-use super::{assert_ended, await_sessions};
+use super::{assert_ended, await_parked};
 use crate::harness::conversation::{Conversation, SYNC, execute, parse};
 use crate::harness::gateway::{Site, knock};
 use crate::harness::{config, connect, state, wait_for};
@@ -106,21 +106,25 @@ fn a_session_is_not_resumed_after_its_role_has_changed() {
     let site = Site::start(1, "--park-after 0");
     let mut admin = site.connect_directly();
     let create = "DROP ROLE IF EXISTS guarded; CREATE ROLE guarded LOGIN PASSWORD 'old'";
-    for change in ["ALTER ROLE guarded PASSWORD 'new'", "ALTER ROLE guarded NOLOGIN", create] {
+    let expire = "ALTER ROLE guarded VALID UNTIL '2001-01-01'";
+    for change in ["ALTER ROLE guarded PASSWORD NULL", expire, "ALTER ROLE guarded NOLOGIN", create] {
         admin.text(create);
         let client = site.runtime.block_on(connect(config(site.writes).user("guarded").password("old")));
-        for _ in 0..2 {
+        // As in PostgreSQL, a new password ends no session.
+        for password in ["old", "new"] {
+            await_parked(&site, 1);
+            admin.text(&format!("ALTER ROLE guarded PASSWORD '{password}'"));
             site.runtime.block_on(client.batch_execute("SELECT 1")).unwrap();
-            await_sessions(&site, "usename = 'guarded'", 0);
         }
         admin.text(change);
         assert_eq!(state(site.runtime.block_on(client.batch_execute("SELECT 1"))), "57P01", "{change}");
+        await_parked(&site, 0);
     }
 
     admin.text("CREATE ROLE trusted LOGIN");
     let mut session = Conversation::begin(knock(site.writes, "user\0trusted\0"));
     session.text("SELECT 1");
-    await_sessions(&site, "usename = 'trusted'", 0);
+    await_parked(&site, 1);
     admin.text("DROP ROLE trusted; CREATE ROLE trusted LOGIN");
     assert_ended(&session.run("SELECT 1"), "57P01", "another role of the same name");
 }

@@ -61,10 +61,10 @@ fn a_flushed_call_that_has_committed_in_part_is_not_reported_as_rolled_back() {
 fn the_rest_of_a_failed_copy_leaves_the_window() {
     let site = Site::start(1, "--park-after 1s");
     let mut session = site.connect();
-    session.text("CREATE TABLE t (a int); SET application_name = copier");
+    session.text("CREATE TABLE t (a int)");
     session.send(&query("COPY t FROM STDIN"));
     session.read_until(b"G");
     session.send(&[frame(b'd', b"x\n"), frame(b'c', b"")].concat());
     assert_eq!(session.reply().state(), Some("22P02"));
-    super::await_sessions(&site, "application_name = 'copier'", 0);
+    super::await_parked(&site, 1);
 }

@@ -87,7 +87,7 @@ pub struct FrontArguments {
     pub initial_password_file: Option<PathBuf>,
 
     /// Maximum number of branches without an instance that the primary of main serves at once; 0 disables this. Clients select
-    /// a branch with the startup option `-c alluvium.branch=NAME`.
+    /// a branch with the user name `pg_branch.BRANCH.ROLE`.
     #[arg(long, env = "ALLUVIUM_BRANCH_COMPUTES", default_value_t = 8)]
     pub branch_computes: usize,
 
@@ -117,6 +117,16 @@ struct SlotArguments {
     /// Size of the changes that a replication slot may retain in the object store. A slot that falls further behind is lost.
     #[arg(long, env = "ALLUVIUM_MAX_SLOT_WAL_KEEP_SIZE", default_value = "100GiB", value_parser = size::parse)]
     max_slot_wal_keep_size: u64,
+}
+
+/// Fails if the HTTP port that `option` names would take passwords from other machines in clear text.
+pub fn check_http_address(address: SocketAddr, option: &str, has_tls: bool) -> Result<(), CommandError> {
+    if !address.ip().is_loopback() && !has_tls {
+        return Err(command_error!(
+            "{option} needs a loopback address or --tls-certificate, because requests carry passwords"
+        ));
+    }
+    Ok(())
 }
 
 impl FrontArguments {
@@ -177,11 +187,7 @@ impl FrontArguments {
     /// Opens the port of `--http-listen`, if that option is given. The result has the address that was bound.
     pub async fn bind_http(&self, settings: &FrontSettings) -> Result<Option<Port>, CommandError> {
         let Some(wanted) = self.http_listen else { return Ok(None) };
-        if !wanted.ip().is_loopback() && settings.access.tls.is_none() {
-            return Err(command_error!(
-                "--http-listen needs a loopback address or --tls-certificate, because requests carry passwords"
-            ));
-        }
+        check_http_address(wanted, "--http-listen", settings.access.tls.is_some())?;
         let (listener, address) = shell::bind(wanted, "--http-listen").await?;
         Ok(Some(Port { address, is_shared: false, listener: Mutex::new(Some(listener)) }))
     }

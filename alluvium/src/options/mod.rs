@@ -6,6 +6,7 @@ pub mod backpressure;
 pub mod certificates;
 pub mod exports;
 pub mod front;
+pub mod gateway_http;
 pub mod gateways;
 pub mod headings;
 pub mod tiers;

@@ -16,6 +16,7 @@ use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::options::certificates::TlsArguments;
+use crate::options::gateway_http::GatewayHttpOptions;
 
 /// Settings of `alluvium gateway`.
 #[derive(Args)]
@@ -43,6 +44,9 @@ pub struct GatewayArguments {
     /// Address for PostgreSQL clients, which leads to a read replica or the standby of their branch. Default: off.
     #[arg(long, env = "ALLUVIUM_READ_LISTEN")]
     read_listen: Option<SocketAddr>,
+
+    #[command(flatten)]
+    http: GatewayHttpOptions,
 
     /// Address for /metrics, /healthz and /readyz. It has no TLS, and needs no token.
     #[arg(long, env = "ALLUVIUM_ADMIN_LISTEN", default_value = "127.0.0.1:8435")]
@@ -105,9 +109,10 @@ pub struct GatewayArguments {
 /// Runs until Ctrl-C or SIGTERM.
 pub fn run(arguments: GatewayArguments) -> Result<(), CommandError> {
     let half = std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2));
-    // The lookup of each name may block a thread.
-    let blocking_threads = arguments.computes.len() + arguments.trusted_proxies.len() + 4;
-    shell::run_with(arguments.threads.map_or(half, usize::from), blocking_threads, serve(arguments))
+    let workers = arguments.threads.map_or(half, usize::from);
+    // The lookup of each name may block a thread, and so may the decoding of a large HTTP request on each worker.
+    let blocking_threads = arguments.computes.len() + arguments.trusted_proxies.len() + workers + 4;
+    shell::run_with(workers, blocking_threads, serve(arguments))
 }
 
 async fn serve(arguments: GatewayArguments) -> Result<(), CommandError> {
@@ -133,7 +138,10 @@ async fn serve(arguments: GatewayArguments) -> Result<(), CommandError> {
     let shown = token.clone();
     let sessions = Sessions::new(Arc::new(move || shown.text()), limits);
     let branch_connections = arguments.branch_connections.unwrap_or(arguments.max_connections / 4);
+    let has_tls = ports.tls.is_some();
     let gateway = Gateway::new(sessions, ports, arguments.max_connections, branch_connections);
+    let (entrance, arrivals) = gateway.web_entrance();
+    let http = arguments.http.open(entrance, has_tls, arguments.max_connections as usize).await?;
     let watcher = Watcher {
         gateway: gateway.clone(),
         name: shell::own_name(address),
@@ -149,14 +157,21 @@ async fn serve(arguments: GatewayArguments) -> Result<(), CommandError> {
     if let Some(address) = read_address {
         say!("    reads  postgresql://postgres@{address}/postgres");
     }
+    for (label, url) in &http.urls {
+        say!("    {label:<6} {url}");
+    }
     say!("    watch  http://{admin_address}/\n");
+    let stop_http = http.stop.clone();
     let stop = async move {
         let signal = signals.next().await;
         tracing::info!("received {signal}: shutting down");
+        stop_http.send_replace(Some(arguments.drain_timeout));
         arguments.drain_timeout
     };
     // On a worker, accepting a connection wakes no other thread.
-    tokio::spawn(gateway.serve(writes, reads, Box::pin(stop))).await.context("the listener ended abnormally")?;
+    let serving = tokio::spawn(gateway.serve(writes, reads, arrivals, Box::pin(stop)));
+    serving.await.context("the listener ended abnormally")?;
+    http.finish().await?;
     tracing::info!("gateway stopped");
     Ok(())
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::{Computes, InstanceStatus, InstanceType, NodeState};
+use alluvium_cluster::{Computes, InstanceStatus, InstanceType};
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_pageserver::cluster::directory::Snapshot;
 use alluvium_pageserver::cluster::terms::BranchKind;
@@ -143,14 +143,9 @@ impl<H: BranchHost> BranchComputes<H> {
         (BranchComputes { shared: shared.clone(), logins, restarts }, shared.run(queue, restart_queue))
     }
 
-    /// The address of the primary of a branch's own instance; none if the branch has no instance or does not exist.
-    pub async fn instance_address(&self, name: &str) -> Result<Option<String>, OpenError> {
-        let Some((_, Some(instance))) = self.shared.find(name).await? else { return Ok(None) };
-        let takes_writes = |state| matches!(state, NodeState::Primary | NodeState::Suspended);
-        match instance.nodes.iter().find(|found| found.is_present && takes_writes(found.node.state)) {
-            Some(primary) => Ok(Some(primary.node.address.clone())),
-            None => Err(unavailable(format!("its instance {} has no primary now", instance.id))),
-        }
+    /// Whether a branch exists and has a primary instance.
+    pub async fn has_instance(&self, name: &str) -> Result<bool, OpenError> {
+        Ok(matches!(self.shared.find(name).await?, Some((_, Some(_)))))
     }
 
     /// The kind of a branch; none if the branch does not exist.
@@ -178,6 +173,11 @@ impl<H: BranchHost> BranchComputes<H> {
     pub fn in_use(&self) -> Vec<Arc<H::Server>> {
         let running = self.shared.running.lock();
         running.values().filter(|running| running.is_in_use()).map(|running| running.server.clone()).collect()
+    }
+
+    /// Returns a part of each front end that runs, with the name of its branch. This does not count as a use.
+    pub fn each<T>(&self, part: impl Fn(&H::Server) -> T) -> Vec<(String, T)> {
+        self.shared.running.lock().values().map(|running| (running.name.clone(), part(&running.server))).collect()
     }
 
     /// Ends the sessions of one branch, and stops its compute if it has one. The next login starts a new compute.

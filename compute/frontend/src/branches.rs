@@ -1,8 +1,8 @@
-//! The SQL front ends of [`alluvium_failover::BranchComputes`]. Connections to a branch with a primary instance are relayed to that.
+//! The SQL front ends of [`alluvium_failover::BranchComputes`].
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_admin::Registration;
@@ -16,7 +16,7 @@ use alluvium_pageserver::config::WallClock;
 use alluvium_process::Context;
 use alluvium_process::memory::Extra;
 use alluvium_storage::BranchId;
-use alluvium_wire::{Destination, Hosted, Logins, OtherBranches};
+use alluvium_wire::{Hosted, Logins, OtherBranches};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
@@ -153,8 +153,6 @@ fn logins_of(kind: BranchKind) -> Logins {
 pub struct Branches {
     computes: BranchComputes<SqlHost>,
     max_computes: usize,
-    /// The addresses that connections are relayed to.
-    remotes: Mutex<HashMap<String, Weak<str>>>,
 }
 
 impl Branches {
@@ -167,7 +165,7 @@ impl Branches {
         let (computes, task) = BranchComputes::new(host, clients, WallClock::default(), limits);
         // UNSUPERVISED: the task belongs to the host of the branches.
         tokio::spawn(task);
-        Arc::new(Branches { computes, max_computes, remotes: Mutex::default() })
+        Arc::new(Branches { computes, max_computes })
     }
 
     /// Ends all sessions and stops all computes.
@@ -197,22 +195,11 @@ impl Branches {
             }
         }
     }
-
-    fn remote(&self, address: String) -> Arc<str> {
-        let mut remotes = self.remotes.lock();
-        remotes.retain(|_, remote| remote.strong_count() > 0);
-        let remote = remotes.get(&address).and_then(Weak::upgrade).unwrap_or_else(|| Arc::from(address.as_str()));
-        remotes.insert(address, Arc::downgrade(&remote));
-        remote
-    }
 }
 
 impl OtherBranches for Branches {
-    fn instance<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<str>>, SqlError>> {
-        Box::pin(async move {
-            let address = self.computes.instance_address(name).await.map_err(|error| self.refusal(name, error))?;
-            Ok(address.map(|address| self.remote(address)))
-        })
+    fn has_instance<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<bool, SqlError>> {
+        Box::pin(async move { self.computes.has_instance(name).await.map_err(|error| self.refusal(name, error)) })
     }
 
     fn logins<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Logins, SqlError>> {
@@ -226,8 +213,11 @@ impl OtherBranches for Branches {
         Box::pin(async move { self.computes.connect(name).await.map_err(|error| self.refusal(name, error)) })
     }
 
-    fn in_use(&self) -> Vec<Destination> {
-        let remotes: Vec<_> = self.remotes.lock().values().filter_map(Weak::upgrade).map(Destination::Remote).collect();
-        remotes.into_iter().chain(self.computes.in_use().into_iter().map(Destination::Hosted)).collect()
+    fn in_use(&self) -> Vec<Arc<Hosted>> {
+        self.computes.in_use()
+    }
+
+    fn running(&self) -> Vec<(String, Arc<alluvium_session::Server>)> {
+        self.computes.each(|hosted| hosted.server.clone())
     }
 }

@@ -242,7 +242,8 @@ impl FrontEnd for Front {
     fn sessions(&self) -> Sessions {
         let (any_open, opened) = self.server.activity.connections();
         let has_others = self.branches.as_ref().is_some_and(|branches| !branches.in_use().is_empty());
-        Sessions { any_open: any_open || self.services.has_work() || has_others, opened }
+        let is_awaited = self.server.activity.roster().is_in_demand();
+        Sessions { any_open: any_open || is_awaited || self.services.has_work() || has_others, opened }
     }
 
     async fn stop(self, drain_timeout: Duration) -> Result<(), HostError> {

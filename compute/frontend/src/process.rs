@@ -94,6 +94,9 @@ impl ComputeProcess {
         #[cfg(feature = "columnar")]
         let server = crate::columnar::add_engine(server, self, settings, peers.clone())?;
         let server = server.with_read_pool(Arc::new(Pool::new(peers, *self.node.timeline.lineage())));
+        if self.settings.gateways.is_some() {
+            server.serve_gateways();
+        }
         self.budgets
             .govern(server, &settings.branch.name, settings.is_hosted)
             .map_err(HostError::context("cannot start the scheduler of budgets"))

@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use crate::core::{Machine, Stage};
+use crate::directory::Listing;
 use crate::sessions::{Member, Sessions};
 
 /// The maximum time that a client may take to authenticate, as on a compute.
@@ -73,6 +74,7 @@ impl Sessions {
         let mut carrier = Carrier {
             machine,
             member: self.enter(),
+            listing: self.directory.list(&client),
             client,
             dialer,
             front: Side::new(stream),
@@ -84,6 +86,8 @@ impl Sessions {
         };
         if std::future::poll_fn(|task| carrier.poll(task)).await.is_ok() {
             carrier.back = None;
+            // A client that does not read must not keep its session listed.
+            drop(carrier.listing);
             let farewell = async {
                 carrier.front.stream.write_all(&carrier.machine.buffers.to_client).await?;
                 carrier.front.stream.shutdown().await
@@ -147,6 +151,7 @@ struct Search<'a, S> {
 struct Carrier<'a, C, D: Dialer> {
     machine: Machine,
     member: Member<'a>,
+    listing: Listing<'a>,
     client: Client,
     dialer: &'a D,
     front: Side<C>,
@@ -166,7 +171,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin, D: Dialer> Carrier<'_, C, D> {
         self.member.register(task.waker());
         loop {
             let has_read = self.read(task);
+            self.listing.enforce(&mut self.machine, task.waker());
             self.machine.advance();
+            self.listing.publish(&mut self.machine);
             self.member.synchronize(&mut self.machine);
             if self.machine.stage() == Stage::Ended {
                 return Poll::Ready(Ok(()));
@@ -251,7 +258,11 @@ impl<C: AsyncRead + AsyncWrite + Unpin, D: Dialer> Carrier<'_, C, D> {
         search.dialing = None;
         search.error = dialed.as_ref().err().map(io::Error::to_string);
         if let Ok(Upstream { stream, cut }) = dialed {
-            let hello = Hello { client: self.client.clone(), purpose: self.machine.connected() };
+            if self.machine.stage() == Stage::Login {
+                self.listing.renumber();
+            }
+            let bearer = Some(self.listing.bearer());
+            let hello = Hello { client: self.client.clone(), purpose: self.machine.connected(), bearer };
             hello.encode(&(self.member.sessions.token)(), &mut self.machine.buffers.to_compute);
             self.back = Some((Side::new(stream), cut));
         }
@@ -317,6 +328,7 @@ mod tests {
             encryption: None,
             binding: None,
             may_be_trusted: false,
+            is_web: false,
             branch: String::new(),
             is_reader: false,
             startup: Vec::new(),

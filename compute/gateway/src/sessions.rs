@@ -9,6 +9,7 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 
 use crate::core::{Events, Machine, Stage};
+use crate::directory::Directory;
 
 /// The size up to which a session's state is always kept. The limit on connections bounds the sum of such states.
 const SMALL_STATE_BYTES: usize = 4 << 10;
@@ -59,6 +60,7 @@ struct Shared {
 pub struct Sessions {
     pub(crate) token: Arc<dyn Fn() -> Arc<str> + Send + Sync>,
     pub(crate) limits: Limits,
+    pub(crate) directory: Directory,
     all: Mutex<BTreeMap<u64, Arc<Shared>>>,
     /// The sessions that wait for a compute, by their cancel keys.
     waiting: Mutex<std::collections::HashMap<Vec<u8>, Arc<Shared>>>,
@@ -73,6 +75,7 @@ impl Sessions {
         Arc::new(Sessions {
             token,
             limits,
+            directory: Directory::new(alluvium_wire::gateway::random_id()),
             all: Mutex::default(),
             waiting: Mutex::default(),
             last_number: AtomicU64::new(0),

@@ -12,7 +12,6 @@ use http::{HeaderValue, Method, Request, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
@@ -21,7 +20,9 @@ use tokio::time::timeout;
 
 use crate::body::RequestBody;
 use crate::failure::{Failure, Reply, violation};
+use crate::memory::Memory;
 use crate::transport::Transport;
+use crate::websocket::Upgrade;
 use crate::{Answering, Endpoint, limits, origins, sql, websocket};
 
 /// The state that the requests of one connection share.
@@ -35,7 +36,7 @@ pub(crate) struct Connection<'a> {
     /// Set by the first attempt to log in. It lasts between requests too, because a stop closes an idle connection at once.
     answering: Mutex<Option<Answering>>,
     /// Set by the handshake of a WebSocket.
-    upgrade: Mutex<Option<OnUpgrade>>,
+    upgrade: Mutex<Option<Upgrade>>,
 }
 
 /// Serves a connection from its first byte to its end.
@@ -80,8 +81,8 @@ async fn converse(endpoint: &Endpoint, socket: TcpStream, opening: &Opened) -> i
     served.map_err(io::Error::other)?;
 
     let Some(upgrade) = connection.upgrade.lock().take() else { return Ok(()) };
-    let stream = TokioIo::new(upgrade.await.map_err(io::Error::other)?);
-    let session = connection.connect().await.map_err(io::Error::other)?;
+    let stream = TokioIo::new(upgrade.stream.await.map_err(io::Error::other)?);
+    let session = connection.connect(upgrade.named_host.as_deref()).await.map_err(io::Error::other)?;
     // From here on, the limits of the PostgreSQL port apply to the connection, also before its login.
     opening.release();
     let _counted = Counted::new(metrics::gauge!("alluvium_http_websockets"));
@@ -90,10 +91,15 @@ async fn converse(endpoint: &Endpoint, socket: TcpStream, opening: &Opened) -> i
 }
 
 impl Connection<'_> {
-    /// Opens a connection to the SQL server for this client.
-    pub(crate) async fn connect(&self) -> Result<WebConnection, SqlError> {
+    /// Opens a connection to the SQL server for this client, whose connection string has the host `named_host`.
+    pub(crate) async fn connect(&self, named_host: Option<&str>) -> Result<WebConnection, SqlError> {
         self.answering.lock().get_or_insert_with(|| self.endpoint.answering());
-        self.endpoint.entrance.connect(&self.client).await
+        self.endpoint.entrance.connect(&self.client, named_host).await
+    }
+
+    /// Opens the memory account of a request.
+    pub(crate) fn memory(&self) -> Memory {
+        Memory::new(self.endpoint.config.memory.clone())
     }
 
     /// Notes a successful login. A flood of new connections can no longer displace this one.
@@ -124,7 +130,7 @@ impl Connection<'_> {
         reply
     }
 
-    /// Answers a request whose origin is allowed. The query string is ignored, and with it the `address` that the driver puts there.
+    /// Answers a request whose origin is allowed.
     async fn route(&self, head: &mut Parts, body: &mut RequestBody) -> Result<Reply, Failure> {
         match (&head.method, head.uri.path()) {
             (&Method::POST, "/sql") => sql::respond(self, &head.headers, body).await,

@@ -94,6 +94,16 @@ impl Failure {
         Failure::new(status, &error.with_hint("Use several requests, or connect by WebSocket."))
     }
 
+    /// Whether the error says that a gateway has lost the work together with its compute. A conflict has the same SQLSTATE.
+    pub fn is_loss(&self) -> bool {
+        let loss = alluvium_wire::gateway::loss();
+        self.has_field("code", loss.code()) && self.has_field("message", loss.message())
+    }
+
+    fn has_field(&self, name: &str, value: &str) -> bool {
+        self.fields.iter().any(|field| field.0 == name && field.1 == value)
+    }
+
     /// The response that reports the error.
     pub fn into_reply(self) -> Reply {
         json_reply(self.status, Value::from_iter(self.fields).to_string().into())

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! This crate is a client of `alluvium-wire`, and knows no sessions or catalogs. Access rules, limits, the audit log and branches
-//! therefore have no second implementation here.
+//! therefore have no second implementation here. The entrance leads either into the listener of a compute, or into that of a gateway,
+//! which then carries the session from one compute to the next.
 //!
 //! # Invariants
 //!
@@ -15,7 +16,7 @@
 //! - Each request has a new session, so nothing passes from one caller to the next.
 //! - A client that has not logged in has only buffers of a fixed size. A body is read after the login, and frames are never collected.
 //! - The commit of a request is sent only when its whole answer is in memory, and the answer leaves only after that commit is durable.
-//! - A connection belongs to one role of the compute. A kept connection thus never reaches a branch that the compute serves later.
+//! - On a compute, a connection belongs to one role. A kept connection thus never reaches a branch that the compute serves later.
 //! - The connection string is in no log and in no error message.
 
 mod body;
@@ -33,6 +34,7 @@ use std::time::Duration;
 
 use alluvium_wire::{Openings, WebEntrance};
 use futures::future::BoxFuture;
+pub use memory::MemoryLimit;
 pub use origins::{AllowedOrigin, InvalidOrigin};
 pub use sql::login::login_messages;
 pub use sql::queries::{Queries, Query};
@@ -44,6 +46,7 @@ pub use websocket::frames::{FrameDecoder, Received};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The configuration of the HTTP port.
+#[derive(Clone)]
 pub struct HttpConfig {
     /// The origins of the web pages that may use the port.
     pub origins: Vec<AllowedOrigin>,
@@ -54,6 +57,8 @@ pub struct HttpConfig {
     pub timeout: Duration,
     /// The longest time for which a stop waits for the last answers to be written.
     pub stop_timeout: Duration,
+    /// The limit on the bodies and answers of all requests, in addition to the memory limit of the process.
+    pub memory: Option<Arc<MemoryLimit>>,
 }
 
 impl HttpConfig {
@@ -64,6 +69,7 @@ impl HttpConfig {
             kept_connections: max_connections * limits::KEPT_PER_SESSION,
             timeout: limits::TIMEOUT,
             stop_timeout: limits::STOP_TIMEOUT,
+            memory: None,
         }
     }
 

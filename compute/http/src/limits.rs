@@ -18,5 +18,7 @@ pub const KEPT_PER_SESSION: usize = 8;
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 /// The usual value of [`crate::HttpConfig::stop_timeout`]. It is short, because a promotion waits for the stop.
 pub const STOP_TIMEOUT: Duration = Duration::from_millis(250);
+/// The memory of a request that does not count against a [`crate::MemoryLimit`], so that large requests cannot lock out small ones.
+pub const UNCOUNTED_BYTES: usize = 32 << 10;
 /// The room for one read from a session or from a WebSocket.
 pub const READ_BYTES: usize = 16 << 10;

@@ -209,6 +209,11 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
         }
     }
 
+    /// Returns the offset after the output that this stream has taken, if the peer is a gateway.
+    pub fn transcript_end(&self) -> Option<u64> {
+        self.0.lock().transcript.as_ref().map(Transcript::end)
+    }
+
     /// Whether answers wait for a flush or a release.
     pub fn is_holding(&self) -> bool {
         self.0.lock().is_holding

@@ -16,11 +16,11 @@
 //!   Point work that runs long without saying so is told to (`compute/wire/src/watchdog.rs`).
 //! - A large read-only query continues on a thread of low priority. A transaction that has locked or written rows keeps its
 //!   priority, because others may wait for it.
-//! - The start-up option `alluvium.branch` chooses the server. A client of a branch without an instance authenticates
-//!   against `main` before any compute starts, unless the branch is masked (`compute/wire/src/branches.rs`).
-//! - Every session and every relayed connection has passed the access rules, and a session is in the audit log before its client
+//! - A connection that names a branch reaches that branch or fails (`compute/wire/src/selector/mod.rs`). A client of a branch without
+//!   an instance authenticates against `main` before any compute starts, unless the branch is masked (`compute/wire/src/branches.rs`).
+//! - Every session has passed the access rules, and is in the audit log before its client
 //!   hears of it (`compute/wire/src/access/mod.rs`).
-//! - A client that comes by HTTP or WebSocket always needs a password, also after a relay (`compute/wire/src/web.rs`).
+//! - A client that comes by HTTP or WebSocket always needs a password, also through a gateway (`compute/wire/src/web.rs`).
 //! - Every commit of a gateway's session has a receipt in the log, and the client sees no answer before the gateway has the state
 //!   that the answer implies (`compute/wire/src/gateway/mod.rs`).
 
@@ -45,6 +45,7 @@ mod placement;
 mod proxy;
 mod rows;
 mod scram;
+mod selector;
 mod slots;
 mod socket;
 mod startup;
@@ -66,8 +67,7 @@ use alluvium_base::error::{SqlError, SqlState};
 use alluvium_catalog::POSTGRES_DATABASE_OID;
 use alluvium_monitoring::audit::AuditEvent;
 use alluvium_session::{ConnectionRequest, Server};
-use branches::{BRANCH_SETTING, Relay};
-pub use branches::{Destination, Hosted, Logins, OtherBranches};
+pub use branches::{Hosted, Logins, OtherBranches};
 use bytes::BytesMut;
 use client_gone::Watchers;
 use connection::{Connection, End};
@@ -79,8 +79,9 @@ pub use memory_listener::MemoryListener;
 pub use openings::{Opened, Openings};
 pub use proxy::proxy_header;
 use rand::Rng;
+use selector::{BRANCH_SETTING, Selector};
 pub use slots::ConnectionLimit;
-use slots::{Counter, Slot, Slots};
+use slots::{Counter, Slots};
 use socket::ClientStream;
 use startup::{Opening, OpeningError, Startup};
 use tls::Stream;
@@ -92,8 +93,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use trusted_proxies::TrustedProxies;
 pub use trusted_proxies::{InvalidProxy, TrustedProxy};
-use web::Arrival;
-pub use web::{Interest, WebClient, WebConnection, WebEntrance};
+pub use web::{Arrival, Interest, WebClient, WebConnection, WebEntrance, WebStream};
 
 /// The policy of a listener without access rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,23 +177,23 @@ struct Front {
     sessions: Counter,
     /// The part of `sessions` that belongs to hosted branches.
     hosted_sessions: Counter,
-    /// Relayed connections. They have not authenticated here, so they must not use up the slots of `sessions`.
-    relays: Counter,
     opening: Openings,
     attachments: Attachments,
+    /// The random number by which gateways know the port.
+    id: u64,
     clear_passwords: ClearPasswords,
     watchers: Arc<Watchers>,
     proxies: Arc<TrustedProxies>,
     stop: watch::Receiver<Option<Duration>>,
 }
 
-/// The outcome of a start-up.
-#[expect(clippy::large_enum_variant, reason = "it is returned once and taken apart")]
-enum Admitted<'a> {
-    /// An authenticated session, with the first messages to send to its client.
-    Session(Vec<u8>, alluvium_session::Session, Option<Attached>, Place<'a>),
-    /// A connection for another compute.
-    Relay(Relay, Slot),
+/// An authenticated session, which is the outcome of a start-up.
+struct Admitted<'a> {
+    /// The first messages to send to the client.
+    output: Vec<u8>,
+    session: alluvium_session::Session,
+    attached: Option<Attached>,
+    place: Place<'a>,
 }
 
 /// The things that a session holds until it has ended. A login that waits for the registration's end finds the slot free.
@@ -222,7 +222,8 @@ pub fn serve_with_entrance(
     stop: watch::Receiver<Option<Duration>>,
 ) -> (futures::future::BoxFuture<'static, ()>, WebEntrance) {
     let front = Front::new(server, config, listener.local_addr().ok(), stop);
-    let (entrance, arrivals) = WebEntrance::new(&front);
+    let (entrance, arrivals) =
+        WebEntrance::new(front.proxies.clone(), front.config.proxy_protocol, front.config.tls.clone());
     (Box::pin(accept(listener, arrivals, front)), entrance)
 }
 
@@ -237,6 +238,11 @@ async fn accept(listener: TcpListener, mut arrivals: mpsc::Receiver<Arrival>, fr
         let front = front.clone();
         // UNSUPERVISED: the task watches all sessions.
         tokio::spawn(async move { front.watchers.watch().await })
+    };
+    let tending = {
+        let front = front.clone();
+        // UNSUPERVISED: the task keeps the rosters of all servers.
+        tokio::spawn(async move { front.tend_rosters().await })
     };
     let mut connections = JoinSet::new();
     let patience = loop {
@@ -271,6 +277,8 @@ async fn accept(listener: TcpListener, mut arrivals: mpsc::Receiver<Arrival>, fr
     watching.abort();
     resolving.abort();
     front.end_connections(connections, patience).await;
+    // A login may have waited for the ticks of a roster until now.
+    tending.abort();
 }
 
 async fn all_ended(connections: &mut JoinSet<()>) {
@@ -289,6 +297,9 @@ impl Front {
         address: Option<SocketAddr>,
         stop: watch::Receiver<Option<Duration>>,
     ) -> Arc<Front> {
+        if config.gateways.is_some() {
+            server.serve_gateways();
+        }
         Arc::new(Front {
             proxies: Arc::new(TrustedProxies::new(&config.trusted_proxies)),
             server,
@@ -296,9 +307,9 @@ impl Front {
             address,
             sessions: Counter::default(),
             hosted_sessions: Counter::default(),
-            relays: Counter::default(),
             opening: Openings::default(),
             attachments: Attachments::default(),
+            id: gateway::random_id(),
             clear_passwords: ClearPasswords::default(),
             watchers: Arc::default(),
             stop,
@@ -338,7 +349,7 @@ impl Front {
     /// Serves a connection from its first byte to its end. `reached` is the address to which the client has connected.
     async fn connection(&self, mut stream: Stream, peer: SocketAddr, reached: String) {
         let mut input = BytesMut::with_capacity(limits::IDLE_BUFFER_BYTES / 4);
-        let mut attempt = Attempt { client: peer, names: None, branch: None, entrance: Entrance::Direct };
+        let mut attempt = Attempt { client: peer, names: None, branch: None, entrance: Entrance::Direct, link: None };
         let opening = self.opening.take();
         let mut stop = self.stop.clone();
         let opened = tokio::select! {
@@ -350,24 +361,25 @@ impl Front {
             () = opening.displaced() => {
                 return tracing::debug!(%peer, "closed an unauthenticated connection to free its slot");
             }
-            // A promotion waits for the end of all connections, so a slow login must not hold it up.
+            // A promotion waits for the end of all connections, so a slow login must not hold it up. A gateway repeats the login.
             _ = asked_to_stop(&mut stop) => return tell_fatal(&mut stream, &shutting_down()).await,
         };
         drop(opening);
         let peer = attempt.client;
         let (connection_output, session, attached, _place) = match opened {
             // The listener may have ended all sessions just before this one began.
-            Ok(Ok(Some(Admitted::Session(..)))) if stop.borrow().is_some() => {
+            Ok(Ok(Some(_))) if stop.borrow().is_some() => {
                 return tell_fatal(&mut stream, &shutting_down()).await;
             }
-            Ok(Ok(Some(Admitted::Session(output, session, attached, place)))) => (output, session, attached, place),
-            Ok(Ok(Some(Admitted::Relay(relay, _slot)))) => {
+            Ok(Ok(Some(Admitted { output, session, attached, place }))) => (output, session, attached, place),
+            Ok(Ok(None)) => {
+                let Some(gateway) = attempt.link else { return };
                 return tokio::select! {
-                    () = relay.run(stream, &input) => {}
+                    biased;
                     _ = asked_to_stop(&mut stop) => {}
+                    () = Box::pin(self.serve_link(gateway, stream, input)) => {}
                 };
             }
-            Ok(Ok(None)) => return,
             Ok(Err(OpeningError::Tell(error))) => {
                 if !self.is_retried(attempt.entrance, &error) {
                     attempt.refused(&self.server, &error);
@@ -429,6 +441,7 @@ impl Front {
             let Some(greeted) = Box::pin(self.greet_gateway(token, stream, input, attempt)).await? else {
                 return Ok(None);
             };
+            gateway::admission::check_link(stream, peer)?;
             greeted.describe(&mut origin, peer);
             opening = Opening::Startup(greeted.startup()?);
             visit = Some(greeted);
@@ -448,34 +461,26 @@ impl Front {
                     Some(cancel) => cancel(process, &secret),
                     None => self.server.activity.cancel(process, &secret),
                 }
-                if let Some(others) = &self.config.other_branches {
-                    branches::cancel(others.in_use(), origin.client, process, &secret).await;
+                // The request names no branch. Only the intended session matches the secret.
+                for hosted in self.config.other_branches.iter().flat_map(|others| others.in_use()) {
+                    hosted.server.activity.cancel(process, &secret);
                 }
                 return Ok(None);
             }
             Opening::Closed | Opening::Encryption | Opening::DirectEncryption | Opening::Gateway(_) => return Ok(None),
         };
         origin.check_branch(&self.config.branch)?;
-        attempt.branch = branches::take_option(&mut startup);
+        let routed = visit.as_ref().map(|visit| Selector::Gateway(visit.client.branch.clone()));
+        attempt.branch = selector::take_branch(&mut startup, routed)?;
+        attempt.names = Some((startup.user.clone(), startup.database.clone()));
         let branch = attempt.branch.clone().unwrap_or_else(|| self.config.branch.clone());
         let demand = self.demand(stream, &origin, &startup)?;
         let ordinary_limit = self.config.max_connections - self.config.reserved_connections;
         let others = self.other_branches(&branch)?;
         if let Some(others) = others
-            && let Some(address) = others.instance(&branch).await?
+            && others.has_instance(&branch).await?
         {
-            if visit.is_some() {
-                return Err(gateway::admission::has_instance(&branch).into());
-            }
-            // The instance may see this compute's address instead of the client's, and so apply another rule.
-            if demand.needs_certificate {
-                let error = SqlError::unsupported("relaying a connection that requires a client certificate");
-                return Err(error.with_hint("Connect to the address of the branch's own instance.").into());
-            }
-            let slot = self.relays.take(ordinary_limit).ok_or_else(slots::too_many_clients)?;
-            let tls = self.config.tls.as_ref().filter(|_| stream.is_encrypted()).map(|tls| tls.borrow().clone());
-            let relay = Relay::open(address, &origin, &branch, &startup, tls).await?;
-            return Ok(Some(Admitted::Relay(relay, slot)));
+            return Err(branches::served_elsewhere(&branch).into());
         }
         let minor_version = startup.minor_version.min(startup::NEWEST_MINOR_VERSION);
         if !is_resume && (minor_version != startup.minor_version || !startup.unknown_options.is_empty()) {
@@ -487,10 +492,13 @@ impl Front {
         let authority = self.authority(others, &branch).await?;
         // The credential is read first, so that a change during the exchange counts as a later one.
         let credential =
-            if visit.is_some() { demand.credential(&authority.server, &startup.user)? } else { String::new() };
+            if visit.is_some() { demand.credential(&authority.server, &startup.user)? } else { Default::default() };
         match &visit {
             Some(visit) if is_resume => visit.check_credential(&credential)?,
-            _ => self.authenticate(stream, input, &authority.server, &startup.user, &demand).await?,
+            _ => {
+                let nonce = visit.as_ref().and_then(Visit::nonce);
+                self.authenticate(stream, input, &authority.server, &startup.user, &demand, nonce).await?
+            }
         }
         #[expect(clippy::disallowed_methods, reason = "a secret must not repeat, also not in tests")]
         let secret = rand::rng().random_iter().take(startup.cancel_key_bytes()).collect();
@@ -529,8 +537,14 @@ impl Front {
             encryption,
             system_user,
             process: None,
+            ticket: None,
         };
-        let is_quick = !is_resume && has_catalogs_at_hand(target, &request.database);
+        // A connection of replication is never parked.
+        if let Some(visit) = visit.as_mut().filter(|_| !is_replication) {
+            visit.enroll(target)?;
+        }
+        let is_settled = target.activity.roster().is_settled();
+        let is_quick = !is_resume && is_settled && has_catalogs_at_hand(target, &request.database);
         let connect = || match &visit {
             Some(visit) => visit.connect(target, request),
             None => target.connect(request),
@@ -588,7 +602,7 @@ impl Front {
             backend::backend_key_data(&mut out, activity.process, &activity.secret);
         }
         let place = Place { _slots: slots, _hosted: hosted, _registration: registration };
-        Ok(Some(Admitted::Session(out, session, attached, place)))
+        Ok(Some(Admitted { output: out, session, attached, place }))
     }
 
     /// Returns the access to the branch that a connection asks for, or `None` if that is the port's own branch.
@@ -598,8 +612,9 @@ impl Front {
             Some(others) => Ok(Some(&**others)),
             None => {
                 let message = format!("this compute node does not serve branch {branch:?}");
-                Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message)
-                    .with_hint("Other branches are reached through the primary of the branch main."))
+                Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).with_hint(
+                    "Other branches are reached through a gateway, or through the primary of the branch main.",
+                ))
             }
         }
     }

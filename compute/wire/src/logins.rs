@@ -19,6 +19,8 @@ pub(crate) struct Attempt {
     /// The branch that the packet asks for.
     pub(crate) branch: Option<String>,
     pub(crate) entrance: Entrance,
+    /// The ID of the gateway whose link the connection is. Such a connection has no session.
+    pub(crate) link: Option<u64>,
 }
 
 /// The way in which a connection asks for a session.

@@ -36,6 +36,13 @@ impl MemoryListener {
         let front = Front::new(server, config, None, stop.clone());
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         Box::pin(async move {
+            // The rosters are tended until this handle is dropped.
+            let tending = front.config.gateways.is_some().then(|| {
+                let front = front.clone();
+                let (tend, handle) = async move { front.tend_rosters().await }.remote_handle();
+                (self.run_on_thread)(tend.boxed());
+                handle
+            });
             let mut connections = JoinSet::new();
             let patience = loop {
                 tokio::select! {
@@ -52,6 +59,7 @@ impl MemoryListener {
                 }
             };
             drop(self);
+            drop(tending);
             front.end_connections(connections, patience).await;
         })
     }

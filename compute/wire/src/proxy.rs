@@ -23,8 +23,6 @@ const BRANCH_PREFIX: &[u8] = b"alluvium-branch=";
 /// The type of an empty field which says that the client must not be trusted because of its address. The type is from
 /// the range for applications.
 const NEEDS_PASSWORD: u8 = 0xE0;
-/// The type of an empty field which says that the client has come by HTTP or WebSocket.
-const FROM_WEB: u8 = 0xE1;
 
 /// The origin of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +45,7 @@ pub enum Channel {
         /// Whether the address is the client's own, so that a rule with the method `trust` may rely on it.
         may_be_trusted: bool,
     },
-    /// HTTP or WebSocket, to this compute or to one that relays the connection. The client's address proves nothing, because any
+    /// HTTP or WebSocket, to this process or to a gateway. The client's address proves nothing, because any
     /// web page can make a browser connect from there.
     Web {
         /// Whether the peer is not on loopback, so that a password in clear text needs TLS.
@@ -59,6 +57,15 @@ impl Channel {
     /// The channel of a web client whose bytes come from `peer`.
     pub fn web(peer: SocketAddr) -> Channel {
         Channel::Web { needs_tls: !is_loopback(peer) }
+    }
+
+    /// Fails with 28000 if the client's password would cross the network in clear text.
+    pub fn check_encryption(self, is_encrypted: bool) -> Result<(), SqlError> {
+        if self == (Channel::Web { needs_tls: true }) && !is_encrypted {
+            let message = "a client that is not on loopback must use HTTPS";
+            return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message));
+        }
+        Ok(())
     }
 }
 
@@ -79,30 +86,16 @@ pub struct Policy {
 /// The header with which a process connects on behalf of a client. Without `is_local`, the client needs a password even where
 /// loopback is trusted.
 pub fn proxy_header(client: SocketAddr, branch: &str, is_local: bool) -> Vec<u8> {
-    header_with(client, branch, if is_local { &[] } else { &[NEEDS_PASSWORD] })
-}
-
-/// Builds a header with an empty field of each type in `marks`.
-fn header_with(client: SocketAddr, branch: &str, marks: &[u8]) -> Vec<u8> {
     let client = SocketAddr::new(client.ip().to_canonical(), client.port());
     // The destination is not used.
     Builder::with_addresses(Version::Two | Command::Proxy, Protocol::Stream, (client, client))
         .write_tlv(UNIQUE_ID, &[BRANCH_PREFIX, branch.as_bytes()].concat())
-        .and_then(|header| marks.iter().try_fold(header, |header, mark| header.write_tlv(*mark, &[])))
+        .and_then(|header| if is_local { Ok(header) } else { header.write_tlv(NEEDS_PASSWORD, &[]) })
         .and_then(Builder::build)
         .expect("a branch's name is shorter than 64 KiB")
 }
 
 impl Origin {
-    /// The header with which this connection is relayed to the compute of `branch`. That compute never trusts the client.
-    pub fn relay_header(&self, branch: &str) -> Vec<u8> {
-        match self.channel {
-            Channel::Native { .. } => header_with(self.client, branch, &[NEEDS_PASSWORD]),
-            // A compute of an older release knows only the first of these fields.
-            Channel::Web { .. } => header_with(self.client, branch, &[NEEDS_PASSWORD, FROM_WEB]),
-        }
-    }
-
     /// Refuses a connection that was meant for another branch than `served`.
     pub fn check_branch(&self, served: &str) -> Result<(), SqlError> {
         let Some(wanted) = self.branch.as_ref().filter(|wanted| *wanted != served) else { return Ok(()) };
@@ -152,14 +145,12 @@ pub async fn origin<S: AsyncRead + Unpin>(
     };
     let mut branch = None;
     let mut needs_password = false;
-    let mut is_from_web = false;
     for field in TypeLengthValues::from(fields) {
         let field = field.map_err(|_| violation("a field of the PROXY header is truncated"))?;
         if let Some(name) = field.value.strip_prefix(BRANCH_PREFIX).filter(|_| field.kind == UNIQUE_ID) {
             branch = Some(String::from_utf8_lossy(name).into_owned());
         }
         needs_password |= field.kind == NEEDS_PASSWORD;
-        is_from_web |= field.kind == FROM_WEB;
     }
     if !is_trusted && (is_required || branch.is_none()) {
         return Err(violation("this server accepts client addresses only from its --trusted-proxies"));
@@ -168,8 +159,7 @@ pub async fn origin<S: AsyncRead + Unpin>(
         !needs_password && if is_loopback(client) { is_loopback(peer) } else { is_trusted && client != peer };
     let client = if is_trusted { client } else { peer };
     let is_local = peer.ip().is_loopback() && client.ip().is_loopback() && !needs_password;
-    let channel = if is_from_web { Channel::web(peer) } else { Channel::Native { is_local, may_be_trusted } };
-    Ok(Some(Origin { client, branch, channel }))
+    Ok(Some(Origin { client, branch, channel: Channel::Native { is_local, may_be_trusted } }))
 }
 
 #[cfg(test)]
@@ -209,18 +199,6 @@ mod tests {
             assert_eq!((found.client, is_local), expected, "{peer} {is_trusted} {named} {may_be_local}");
             assert_eq!(may_be_trusted, peer == near && is_trusted, "{peer} {is_trusted} {named}");
             assert!(found.check_branch("main").is_ok() && found.check_branch("other").is_err());
-        }
-    }
-
-    #[tokio::test]
-    async fn a_relayed_web_client_stays_one() {
-        let near = SocketAddr::from(([127, 0, 0, 1], 9));
-        let far = SocketAddr::from(([203, 0, 113, 7], 9));
-        let header = Origin { client: near, branch: None, channel: Channel::web(near) }.relay_header("main");
-        for (peer, is_trusted) in [(near, true), (near, false), (far, true), (far, false)] {
-            let policy = Policy { is_trusted, is_required: false };
-            let found = origin(&mut &header[..], &mut BytesMut::new(), peer, policy).await.unwrap().unwrap();
-            assert_eq!(found.channel, Channel::Web { needs_tls: peer == far }, "{peer} {is_trusted}");
         }
     }
 

@@ -8,9 +8,9 @@ use super::frontend::{Fields, Malformed};
 use super::gateway::protocol::GATEWAY_REQUEST;
 use super::limits;
 
-pub const SSL_REQUEST: u32 = 80_877_103;
+const SSL_REQUEST: u32 = 80_877_103;
 const GSSENC_REQUEST: u32 = 80_877_104;
-pub const CANCEL_REQUEST: u32 = 80_877_102;
+const CANCEL_REQUEST: u32 = 80_877_102;
 /// The newest minor version of protocol 3. It differs from 3.0 only in the length of the key for cancel requests.
 pub const NEWEST_MINOR_VERSION: u16 = 2;
 /// The first byte of a TLS handshake. No start-up packet is long enough to begin with it.
@@ -40,8 +40,10 @@ pub enum Opening {
 /// A start-up packet.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Startup {
-    /// Role.
+    /// The user name. It is the name of a role once [`crate::selector::take_branch`] has removed a branch from it.
     pub user: String,
+    /// Whether a branch has been removed from `user`.
+    pub has_branch_in_user: bool,
     /// Database; the role's name when not given.
     pub database: String,
     /// Settings, in the order given; those of `options` first.

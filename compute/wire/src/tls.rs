@@ -15,7 +15,6 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, DigitallySignedStruct, ProtocolVersion, RootCertStore, SignatureScheme};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -104,12 +103,6 @@ impl Tls {
 
     pub(crate) fn verifies_clients(&self) -> bool {
         self.verifies_clients
-    }
-
-    /// Encrypts a connection to another compute, which must have this certificate. Only then does a relayed client's channel
-    /// binding hold there.
-    pub(crate) async fn connect(&self, socket: TcpStream) -> io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
-        pinned_connector(&self.fingerprint).connect(ServerName::from(socket.peer_addr()?.ip()), socket).await
     }
 
     /// Returns the acceptor for a port other than the PostgreSQL port.
@@ -207,8 +200,11 @@ impl Stream {
 
     /// The host name that the client has sent in its TLS handshake, in lower case.
     pub(super) fn server_name(&self) -> Option<&str> {
-        let Stream::Encrypted(encrypted, _) = self else { return None };
-        encrypted.get_ref().1.server_name()
+        match self {
+            Stream::Encrypted(encrypted, _) => encrypted.get_ref().1.server_name(),
+            Stream::Web(web) => web.client.server_name(),
+            _ => None,
+        }
     }
 
     /// The channel binding data of the server's certificate.

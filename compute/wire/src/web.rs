@@ -3,6 +3,8 @@
 //! The HTTP server owns such a client's socket, and speaks PostgreSQL's protocol for it over a stream in memory. The facts that the
 //! access rules need are in a [`WebClient`]. Only this file can make one, and its channel is always [`Channel::Web`]. So no caller of the
 //! entrance can obtain a session without a password.
+//!
+//! The listener is either a compute's or a gateway's. A gateway carries such a connection like one over TCP.
 
 use std::io;
 use std::net::SocketAddr;
@@ -26,11 +28,13 @@ use crate::{Front, limits, shutting_down};
 const QUEUED_ARRIVALS: usize = 64;
 
 /// The way into one listener for web clients. It may outlive the listener, and does not keep the SQL server alive.
+#[derive(Clone)]
 pub struct WebEntrance {
     arrivals: mpsc::Sender<Arrival>,
     proxies: Arc<TrustedProxies>,
     requires_proxy: bool,
     tls: Option<watch::Receiver<Arc<Tls>>>,
+    is_read_port: bool,
 }
 
 /// The client of one TCP connection to the HTTP port.
@@ -39,6 +43,8 @@ pub struct WebClient {
     /// The address to which the client has connected.
     reached: SocketAddr,
     encryption: Option<Encryption>,
+    /// The host name in the TLS handshake.
+    server_name: Option<String>,
     socket: Arc<Socket>,
 }
 
@@ -58,28 +64,37 @@ pub struct Interest {
 }
 
 /// The server's end of a [`WebConnection`].
-pub(crate) struct WebStream {
+pub struct WebStream {
     pub(crate) bytes: DuplexStream,
     pub(crate) interest: Weak<()>,
     pub(crate) client: Arc<WebClient>,
+    /// The host of the client's connection string, in lower case, if its request reveals that.
+    pub(crate) named_host: Option<String>,
 }
 
 /// A connection on its way to the listener's task.
-pub(crate) struct Arrival {
-    stream: WebStream,
-    ended: oneshot::Sender<()>,
+pub struct Arrival {
+    /// The connection.
+    pub stream: WebStream,
+    /// Whether the client has connected to a gateway's address for reads.
+    pub is_read_port: bool,
+    /// The sender of [`WebConnection::ended`]. It must be kept until the session has ended.
+    pub ended: oneshot::Sender<()>,
 }
 
 impl WebEntrance {
-    pub(crate) fn new(front: &Front) -> (WebEntrance, mpsc::Receiver<Arrival>) {
+    pub(crate) fn new(
+        proxies: Arc<TrustedProxies>,
+        requires_proxy: bool,
+        tls: Option<watch::Receiver<Arc<Tls>>>,
+    ) -> (WebEntrance, mpsc::Receiver<Arrival>) {
         let (arrivals, receiver) = mpsc::channel(QUEUED_ARRIVALS);
-        let entrance = WebEntrance {
-            arrivals,
-            proxies: front.proxies.clone(),
-            requires_proxy: front.config.proxy_protocol,
-            tls: front.config.tls.clone(),
-        };
-        (entrance, receiver)
+        (WebEntrance { arrivals, proxies, requires_proxy, tls, is_read_port: false }, receiver)
+    }
+
+    /// Returns the entrance to the same gateway whose sessions belong on replicas.
+    pub fn for_reads(&self) -> WebEntrance {
+        WebEntrance { is_read_port: true, ..self.clone() }
     }
 
     /// Reads the PROXY header and runs the TLS handshake of a new connection, if it begins with them. Returns the stream that
@@ -108,17 +123,21 @@ impl WebEntrance {
             Some(acceptor) => Stream::Encrypted(Box::new(acceptor.accept(plain).await?), None),
             None => Stream::Plain(plain),
         };
-        let client = WebClient { origin, reached, encryption: stream.encryption(), socket };
+        let server_name = stream.server_name().map(str::to_owned);
+        let client = WebClient { origin, reached, encryption: stream.encryption(), server_name, socket };
         Ok((stream, Arc::new(client)))
     }
 
-    /// Opens a connection for a client. Fails with 57P03 if the listener has stopped.
-    pub async fn connect(&self, client: &Arc<WebClient>) -> Result<WebConnection, SqlError> {
+    /// Opens a connection for a client. `named_host` is the host of its connection string, which can select a branch at a gateway.
+    /// Fails with 57P03 if the listener has stopped.
+    pub async fn connect(&self, client: &Arc<WebClient>, named_host: Option<&str>) -> Result<WebConnection, SqlError> {
         let (stream, bytes) = tokio::io::duplex(limits::OUTPUT_FLUSH_BYTES);
         let (sender, ended) = oneshot::channel();
         let counted = Arc::new(());
-        let served = WebStream { bytes, interest: Arc::downgrade(&counted), client: client.clone() };
-        self.arrivals.send(Arrival { stream: served, ended: sender }).await.map_err(|_| shutting_down())?;
+        let named_host = named_host.map(str::to_ascii_lowercase);
+        let served = WebStream { bytes, interest: Arc::downgrade(&counted), client: client.clone(), named_host };
+        let arrival = Arrival { stream: served, is_read_port: self.is_read_port, ended: sender };
+        self.arrivals.send(arrival).await.map_err(|_| shutting_down())?;
         Ok(WebConnection { stream, interest: Interest { _counted: counted }, ended })
     }
 }
@@ -132,13 +151,21 @@ impl WebClient {
         self.encryption.as_ref()
     }
 
+    pub(crate) fn reached(&self) -> SocketAddr {
+        self.reached
+    }
+
+    pub(crate) fn server_name(&self) -> Option<&str> {
+        self.server_name.as_deref()
+    }
+
     pub(crate) fn socket(&self) -> &Arc<Socket> {
         &self.socket
     }
 }
 
 impl Arrival {
-    /// Serves the connection to its end.
+    /// Serves the connection to its end, on a compute.
     pub(crate) async fn serve(self, front: Arc<Front>) {
         let peer = self.stream.client.origin.client;
         let reached = self.stream.client.reached.to_string();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_base::interrupt::{InterruptReason, Wait};
+use alluvium_base::interrupt::Wait;
 use alluvium_base::store::CatalogVersions;
 use alluvium_base::usage::Counter;
 use alluvium_cluster::health::damage::Affected;
@@ -30,6 +30,8 @@ use crate::Observatory;
 /// Limits of one answer.
 const MAX_HISTORY_TIMES: usize = 30;
 const MAX_LOCKS: usize = 1000;
+/// The maximum number of parked sessions that one compute lists. The censuses of the gateways count all of them.
+const MAX_PARKED: usize = 1000;
 const MAX_TABLES: usize = 2000;
 /// The search for the tables of damaged pages ends after this time. The next one finds more of its pages in the cache.
 const SEARCH_FOR: Duration = Duration::from_secs(2);
@@ -87,9 +89,13 @@ pub async fn answer(
     }
 }
 
-/// Starts the compute of a branch whose tables or roles are asked for, if that is this process's task. It runs while the result is held.
+/// Starts the compute of a branch whose tables or roles are asked for, or whose session is to be signalled, if that is this process's
+/// task. It runs while the result is held.
 async fn host(observatory: &Observatory, question: &Question) -> Result<Option<Arc<Hosted>>, SqlError> {
-    let (Question::Tables { branch, .. } | Question::Roles { branch }) = question else { return Ok(None) };
+    let (Question::Tables { branch, .. } | Question::Roles { branch } | Question::Signal { branch, .. }) = question
+    else {
+        return Ok(None);
+    };
     host_branch(observatory, branch).await
 }
 
@@ -102,7 +108,7 @@ pub(super) async fn host_branch(observatory: &Observatory, branch: &str) -> Resu
         .filter(|found| *found.branch != *branch)
         .find_map(|found| found.other_branches.clone());
     match others {
-        Some(others) if matches!(others.instance(branch).await, Ok(None)) => others.host(branch).await.map(Some),
+        Some(others) if matches!(others.has_instance(branch).await, Ok(false)) => others.host(branch).await.map(Some),
         _ => Ok(None),
     }
 }
@@ -184,7 +190,8 @@ impl Observed {
         let mut locks = alluvium_inspection::named_locks(&self.server)?;
         locks.sort_by_key(|lock| (lock.granted, lock.process));
         let awaited = &locks[..locks.partition_point(|lock| !lock.granted)];
-        for session in self.server.activity.sessions() {
+        let parked: Vec<_> = self.server.activity.roster().parked().take(MAX_PARKED).cloned().collect();
+        for session in self.server.activity.sessions().into_iter().chain(parked) {
             let blocked_by =
                 awaited.iter().find(|lock| lock.process == session.process).map(|lock| lock.blocked_by.clone());
             all.sessions.push(Session { blocked_by: blocked_by.unwrap_or_default(), ..self.session(&session) });
@@ -201,7 +208,10 @@ impl Observed {
     }
 
     fn signal(&self, signal: &Signal, terminate: bool) -> bool {
-        let found = self.server.activity.session(signal.pid).filter(|session| signal.means(&self.session(session)));
+        if self.server.activity.find(signal.pid).is_none() && self.server.await_gateways(&Default::default()).is_err() {
+            return false;
+        }
+        let found = self.server.activity.find(signal.pid).filter(|session| signal.means(&self.session(session)));
         let Some(session) = found else { return false };
         tracing::info!(
             pid = signal.pid,
@@ -210,10 +220,9 @@ impl Observed {
             "interrupting a session on request of the admin API"
         );
         if terminate {
-            session.interrupt.raise(InterruptReason::Shutdown);
-        } else {
-            self.server.activity.cancel(session.process, &session.secret);
+            return self.server.terminate(&[session], &Default::default()).unwrap_or(false);
         }
+        self.server.activity.cancel(session.process, &session.secret);
         true
     }
 

@@ -127,6 +127,8 @@ fn publish_sessions(all: &[Arc<Observed>]) {
         let count = states.iter().filter(|(found, _)| *found == state).count();
         metrics::gauge!("alluvium_sql_sessions", "state" => state.as_str()).set(count as f64);
     }
+    let parked: usize = all.iter().map(|observed| observed.server.activity.roster().parked().count()).sum();
+    metrics::gauge!("alluvium_sql_parked_sessions").set(parked as f64);
     let oldest_us = states.iter().filter_map(|(_, started_us)| *started_us).min();
     let age_us = oldest_us.map_or(0, |started_us| (shell::clock() - started_us).max(0));
     metrics::gauge!("alluvium_sql_oldest_transaction_seconds").set(age_us as f64 / 1e6);

@@ -7,7 +7,7 @@ const quoted = text => `'${text.replaceAll("'", "'\\''")}'`;
 const FORMATS = {
   URL: url => url.href,
   psql: url => `psql ${quoted(url.href)}`,
-  JDBC: url => `jdbc:postgresql://${url.host}${url.pathname}?user=${url.username}${url.search.replace("?", "&")}`,
+  JDBC: url => `jdbc:postgresql://${url.host}${url.pathname}?user=${url.username}`,
   ".env": url => `DATABASE_URL=${quoted(url.href)}`,
 };
 
@@ -22,11 +22,12 @@ export async function connectionPanel(branch) {
   const result = h("div");
   const update = () => {
     const url = new URL(address.value);
-    url.username = encodeURIComponent(role.value);
+    // The role is the end of the user name. The part before it selects the branch, and must stay.
+    url.username = url.username.replace(/postgres$/, () => encodeURIComponent(role.value));
     url.pathname = encodeURIComponent(database.value);
     fill(result, copyable(FORMATS[format.value](url)));
   };
-  const [role, database] = [0, 1].map(() => h("input", { value: "postgres", spellcheck: false, oninput: update }));
+  const [role, database] = ["role", "database"].map(name => h("input", { name, value: "postgres", spellcheck: false, oninput: update }));
   const address = select("Endpoint", addresses, found.connectionString, update);
   const format = select("Format", Object.keys(FORMATS), "URL", update);
   update();

@@ -14,8 +14,9 @@ impl Address {
     pub fn parse(text: &str) -> Result<Self> {
         let given = Self(ConnectionString::parse(text)?);
         let user = given.get("user").unwrap_or("postgres");
+        let (_, role) = split_user(user);
         let mut address = given.clone();
-        for (keyword, default) in [("host", "localhost"), ("port", "5432"), ("user", user), ("dbname", user)] {
+        for (keyword, default) in [("host", "localhost"), ("port", "5432"), ("user", user), ("dbname", role)] {
             address = address.with(keyword, given.get(keyword).unwrap_or(default));
         }
         Ok(address)
@@ -31,6 +32,17 @@ impl Address {
         let mut changed = self.clone();
         changed.0.set(keyword, value);
         changed
+    }
+
+    /// The role of the user name, without a branch.
+    pub(crate) fn role(&self) -> &str {
+        split_user(self.get("user").unwrap_or_default()).1
+    }
+
+    /// A copy for another role in the same branch.
+    pub(crate) fn with_role(&self, role: &str) -> Self {
+        let (branch, _) = split_user(self.get("user").unwrap_or_default());
+        self.with("user", &format!("{branch}{role}"))
     }
 
     pub(crate) fn database(&self) -> &str {
@@ -73,4 +85,10 @@ impl Address {
         }
         Ok(string)
     }
+}
+
+/// Splits the user name `pg_branch.BRANCH.ROLE` before its role. Any other user name is a role as a whole.
+fn split_user(user: &str) -> (&str, &str) {
+    let role = user.strip_prefix("pg_branch.").and_then(|rest| rest.split_once('.')).map_or(user, |(_, role)| role);
+    user.split_at(user.len() - role.len())
 }

@@ -89,7 +89,7 @@ impl Globals {
                 let managed = if needs_admin { "only the roles on which it has ADMIN" } else { "all ordinary roles" };
                 globals.warn(&label, &format!("has CREATEROLE, with which it manages {managed} at the target"));
             }
-            let own = address.get("password").filter(|_| address.get("user") == Some(name));
+            let own = address.get("password").filter(|_| address.role() == name);
             // The importing role's own password is known, so it gets a SCRAM verifier in place of its MD5 hash.
             let hash = stored.filter(|stored| is_md5_hash(stored) && own.is_none());
             let verifier = stored.filter(|stored| stored.starts_with("SCRAM-SHA-256$")).or(hash);

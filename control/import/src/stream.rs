@@ -71,7 +71,7 @@ impl Stream<'_> {
             escape_literal(&scram_sha_256(password.as_bytes())),
             escape_identifier(publisher.database())
         ))?;
-        Ok(publisher.with("user", role).with("password", &password).with("sslcert", "").with("sslkey", ""))
+        Ok(publisher.with_role(role).with("password", &password).with("sslcert", "").with("sslkey", ""))
     }
 
     /// Creates the subscription, unless it exists.

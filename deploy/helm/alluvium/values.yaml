@@ -142,7 +142,7 @@ gateway:
   memory: 256MiB
   # With db.example, the server name trial.db.example selects the branch trial. The generated certificate gets these names.
   domain: ""
-  # The Services RELEASE, for writes, and RELEASE-reads.
+  # The Services RELEASE, for writes, and RELEASE-reads. Both have port 5432, and port 4444 for SQL over HTTPS and WebSocket.
   service: {type: ClusterIP, annotations: {}}
   # host:port in the connection strings of branches. Default: the names of those Services.
   writeAddress: ""

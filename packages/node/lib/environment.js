@@ -33,7 +33,6 @@ function pointAt(url) {
     PGUSER: parts.username,
     PGPASSWORD: parts.password,
     PGDATABASE: parts.pathname.slice(1),
-    PGOPTIONS: String(parts.searchParams.get("options")),
     PGSSLMODE: "disable",
   };
   if (overrides.size === 0) {

@@ -16,12 +16,12 @@ async function start(options = []) {
 }
 
 /**
- * Returns the URL of a branch. The URL of `main` names its branch too, because PGOPTIONS would otherwise choose the branch.
+ * Returns the URL of a branch, whose name must need no escapes. The user name selects the branch.
  * @param {string} serverUrl
  * @param {string} branch
  */
 function branchUrl(serverUrl, branch) {
-  return `${serverUrl}?options=-c%20alluvium.branch%3D${branch}`;
+  return branch === "main" ? serverUrl : serverUrl.replace("://", `://pg_branch.${branch}.`);
 }
 
 class Server {
@@ -141,4 +141,4 @@ class Server {
   }
 }
 
-module.exports = { branchUrl, start };
+module.exports = { start };

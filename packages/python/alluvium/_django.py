@@ -20,6 +20,8 @@ from ._server import Database, Server, Template
 
 # The keys of a database's OPTIONS that choose a server, or the way to log in to it.
 _CONNECTION_OPTION = re.compile(r"host|port|user|pass|dbname|service|ssl|gss|require|channel_binding|target_session_attrs")
+# A start-up option that selects a branch of the project's own server. It would contradict the user name of a copy.
+_BRANCH_OPTION = re.compile(r"(-c\s*|--)alluvium\.branch=\S+")
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -41,6 +43,9 @@ def _alluvium_django_settings(alluvium_server: Server, django_db_modify_db_setti
         settings["NAME"] = name_of_alias[settings["TEST"]["MIRROR"] or connection.alias]
         settings["TEST"] = {**settings["TEST"], "NAME": settings["NAME"]}
         settings["OPTIONS"] = {key: value for key, value in settings["OPTIONS"].items() if not _CONNECTION_OPTION.match(key)}
+        if "options" in settings["OPTIONS"]:
+            # The project's other start-up options, such as a search path, stay in force.
+            settings["OPTIONS"]["options"] = _BRANCH_OPTION.sub("", settings["OPTIONS"]["options"])
 
 
 @pytest.fixture(scope="session")
@@ -93,17 +98,15 @@ def alluvium_database(
 def _connected_to(url: str) -> Iterator[None]:
     """Moves all aliases to the branch of a URL for the duration of a block."""
     _disconnect()
-    previous = {connection: connection.settings_dict["OPTIONS"] for connection in connections.all()}
-    for connection, options in previous.items():
-        # The project's own start-up options, such as a search path, stay in force.
-        own = re.sub(r"-c alluvium\.branch=\S+", "", options.get("options", ""))
-        connection.settings_dict["OPTIONS"] = {**options, "options": f"{own} {variables_for(url)['PGOPTIONS']}"}
+    previous = {connection: connection.settings_dict["USER"] for connection in connections.all()}
+    for connection in previous:
+        connection.settings_dict["USER"] = variables_for(url)["PGUSER"]
     try:
         yield
     finally:
         _disconnect()
-        for connection, options in previous.items():
-            connection.settings_dict["OPTIONS"] = options
+        for connection, user in previous.items():
+            connection.settings_dict["USER"] = user
 
 
 def _disconnect() -> None:

@@ -9,7 +9,7 @@ import re
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import urlsplit
 
 _CONNECTION_VARIABLE = re.compile(
     r"DATABASE_URL$|PG(HOST|PORT|USER|PASS|DATABASE|SERVICE|OPTIONS|SSL|GSS|REQUIRE|CHANNELBINDING|TARGETSESSIONATTRS)"
@@ -32,7 +32,6 @@ def variables_for(url: str) -> dict[str, str]:
         "PGUSER": str(parts.username),
         "PGPASSWORD": str(parts.password),
         "PGDATABASE": parts.path.removeprefix("/"),
-        "PGOPTIONS": parse_qs(parts.query)["options"][0],
         "PGSSLMODE": "disable",
     }
 

@@ -106,8 +106,9 @@ class Server:
         self.close()
 
     def _url(self, branch: str, endpoint: str = "url") -> str:
-        # The URL of `main` names its branch too, because PGOPTIONS would otherwise choose the branch.
-        return f"{self._description[endpoint]}?options=-c%20alluvium.branch%3D{branch}"
+        url: str = self._description[endpoint]
+        # The user name selects the branch. The names of our branches need no escapes.
+        return url if branch == "main" else url.replace("://", f"://pg_branch.{branch}.", 1)
 
     def _replica(self, branch: str) -> str:
         self._admin.start_read_pool()
@@ -118,7 +119,7 @@ class Database:
     """A private copy of a template, from `Server.copy` or from the fixture `alluvium_database`."""
 
     url: str
-    """The URL for a driver. Its parameter `options` selects the copy."""
+    """The URL for a driver. Its user name selects the copy."""
     branch: str
     """The name of the branch that holds the copy."""
 

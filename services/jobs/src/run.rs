@@ -266,6 +266,10 @@ fn run_command(mut session: Session, command: &str, receipt: &Receipt) -> Result
         }
         expect(Progress::Complete(message.clone()));
         session.end_statement_group()?;
+        // A job has no client that could miss an answer. Its work has committed, so an error must not fail the run.
+        if let Err(error) = session.confirm_delivery() {
+            tracing::warn!(%error, "cannot store the position of a replication slot");
+        }
         session.failed_files_error(&message).map_or(Ok(message), Err)
     })
 }

@@ -19,6 +19,7 @@ use hashbrown::HashMap;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::locks::wait_event;
+use crate::roster::{Roster, Summary, Ticket};
 
 /// The greatest process number of a client. Drivers read the numbers as signed, and the workers of services have the next ones.
 pub const LAST_CLIENT_PROCESS: u32 = 0x7FFF_0000;
@@ -184,6 +185,26 @@ pub struct OpenTransaction {
 }
 
 impl Now {
+    /// Returns the state of a session that has run nothing.
+    pub fn idle(application_name: Arc<str>, now_us: i64) -> Now {
+        Now {
+            state: ActivityState::Idle,
+            state_changed_us: now_us,
+            query: Default::default(),
+            query_started_us: now_us,
+            transaction_started_us: None,
+            transaction_number: None,
+            is_aborted: false,
+            has_ended_transaction: false,
+            committing: Default::default(),
+            application_name,
+            transactions: TransactionCounts::default(),
+            sender: None,
+            has_gateway: false,
+            pin: None,
+        }
+    }
+
     /// Begins a transaction. As in PostgreSQL, the query that begins it has the same start. A query that has already ended a
     /// transaction, as a procedure can, keeps its start.
     pub fn begin_transaction(&mut self, now_us: i64) {
@@ -250,13 +271,15 @@ impl TransactionCounts {
     }
 }
 
-/// All sessions of a compute.
+/// All sessions of a compute. A session is *connected* while it runs here, and *parked* while only its gateway has it.
 #[derive(Default)]
 pub struct Activity {
     /// The map is ordered, so that a stop ends the sessions in an order that a simulation can repeat.
     sessions: Mutex<BTreeMap<u32, Arc<SessionActivity>>>,
     /// The sessions that have ended before their last commit was visible. This is locked after `sessions`.
     departed: Mutex<Vec<Arc<SessionActivity>>>,
+    /// The sessions of gateways. This is locked after `sessions` and `departed`.
+    roster: Mutex<Roster>,
     last_process: AtomicU32,
     /// The transaction counts of sessions that have ended, by database.
     ended: Mutex<HashMap<u32, TransactionCounts>>,
@@ -282,19 +305,44 @@ impl Activity {
         let sessions = self.sessions.lock();
         loop {
             let process = next_candidate();
-            if !sessions.contains_key(&process) {
+            if !sessions.contains_key(&process) && !self.roster().is_taken(process, None) {
                 return process;
             }
         }
     }
 
-    /// Registers a resumed session, to which no connection limit applies. Fails with 57P03 if its process number is in use.
+    /// Locks the roster. No other method may be called while the guard exists.
+    pub fn roster(&self) -> MutexGuard<'_, Roster> {
+        self.roster.lock()
+    }
+
+    /// Registers a session that has begun on another compute, to which no connection limit applies. Fails with 57P03 if its process
+    /// number is in use.
     pub fn enter_again(&self, session: Arc<SessionActivity>) -> Result<()> {
         let mut sessions = self.sessions.lock();
-        if sessions.contains_key(&session.process) {
-            let message = format!("process number {} is in use", session.process);
-            return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message));
+        require_free(&sessions, &self.roster(), session.process, None)?;
+        self.last_process.fetch_add(1, Ordering::Relaxed);
+        sessions.insert(session.process, session);
+        Ok(())
+    }
+
+    /// Registers a resumed session that has a ticket. `is_listed` is false if it has got that ticket only now. Fails with 57P01 if
+    /// it may not resume, with 57P03 if its process number is in use, and with 53300 if it is new to a replica that is at a limit.
+    pub fn resume(
+        &self,
+        session: Arc<SessionActivity>,
+        ticket: Ticket,
+        is_listed: bool,
+        role: &Role,
+        database: &Database,
+    ) -> Result<()> {
+        let mut sessions = self.sessions.lock();
+        let mut roster = self.roster();
+        if roster.admit(ticket, is_listed)? {
+            check_limits(&sessions, &roster, role, database)?;
         }
+        require_free(&sessions, &roster, session.process, Some(ticket))?;
+        roster.attach(session.process, ticket)?;
         self.last_process.fetch_add(1, Ordering::Relaxed);
         sessions.insert(session.process, session);
         Ok(())
@@ -303,29 +351,52 @@ impl Activity {
     /// Registers a session. Fails with 53300 beyond the connection limit of its role or database. Superusers are
     /// exempt.
     pub fn enter(&self, session: Arc<SessionActivity>, role: &Role, database: &Database) -> Result<()> {
+        self.enter_with_ticket(session, None, role, database)
+    }
+
+    /// Like [`Activity::enter`], but a session with a ticket also gets an entry in the roster.
+    pub fn enter_with_ticket(
+        &self,
+        session: Arc<SessionActivity>,
+        ticket: Option<Ticket>,
+        role: &Role,
+        database: &Database,
+    ) -> Result<()> {
         let mut sessions = self.sessions.lock();
-        let check = |kind: &str, name: &str, limit: i32, counts: &dyn Fn(&SessionActivity) -> bool| {
-            if usize::try_from(limit)
-                .is_ok_and(|limit| sessions.values().filter(|other| counts(other)).count() >= limit)
-            {
-                let message = format!("too many connections for {kind} \"{name}\"");
-                return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
-            }
-            Ok(())
-        };
-        if !role.superuser {
-            check("role", &role.name, role.connection_limit, &|other| other.role_oid == role.oid)?;
-            check("database", &database.name, database.connection_limit, &|other| other.database_oid == database.oid)?;
+        let mut roster = self.roster();
+        check_limits(&sessions, &roster, role, database)?;
+        if let Some(ticket) = ticket {
+            require_free(&sessions, &roster, session.process, None)?;
+            roster.attach(session.process, ticket)?;
         }
         sessions.insert(session.process, session);
         Ok(())
     }
 
-    /// Unregisters a session. Its number may belong to a resumed session by now, which stays.
+    /// Adds a parked session whose description its gateway has supplied. The caller must have verified its origin.
+    pub fn supply(&self, ticket: Ticket, summary: Summary, now_us: i64) {
+        let sessions = self.sessions.lock();
+        if !sessions.contains_key(&summary.process) {
+            self.roster().supply(ticket, summary, now_us);
+        }
+    }
+
+    /// Terminates a session, whether it is connected or parked by now. Returns its ticket if its gateway has to hear of that.
+    pub fn terminate(&self, session: &SessionActivity) -> Option<Ticket> {
+        let sessions = self.sessions.lock();
+        let ticket = self.roster().terminate(session.process);
+        let resumed = sessions.get(&session.process).filter(|_| ticket.is_some());
+        resumed.map_or(session, |resumed| &**resumed).interrupt.raise(InterruptReason::Shutdown);
+        ticket
+    }
+
+    /// Unregisters a session, which is then parked if it has an entry in the roster. Its number may belong to a resumed session by
+    /// now, which stays.
     pub fn leave(&self, session: &Arc<SessionActivity>, visible: Lsn) {
         let mut sessions = self.sessions.lock();
         if sessions.get(&session.process).is_some_and(|known| Arc::ptr_eq(known, session)) {
             sessions.remove(&session.process);
+            self.roster().park(session);
             let mut departed = self.departed.lock();
             departed.push(Arc::clone(session));
             departed.retain(|session| session.now.lock().has_commit_after(visible));
@@ -357,22 +428,37 @@ impl Activity {
         counts
     }
 
-    /// Sessions by process number.
+    /// Returns the connected sessions, and then the parked ones.
+    pub fn with_parked(&self) -> Vec<Arc<SessionActivity>> {
+        let sessions = self.sessions.lock();
+        let roster = self.roster();
+        sessions.values().chain(roster.parked()).cloned().collect()
+    }
+
+    /// Returns a connected or parked session.
+    pub fn find(&self, process: u32) -> Option<Arc<SessionActivity>> {
+        let sessions = self.sessions.lock();
+        sessions.get(&process).cloned().or_else(|| self.roster().parked_session(process))
+    }
+
+    /// The connected sessions by process number.
     pub fn sessions(&self) -> Vec<Arc<SessionActivity>> {
         let mut sessions: Vec<_> = self.sessions.lock().values().cloned().collect();
         sessions.sort_by_key(|session| session.process);
         sessions
     }
 
-    /// The sessions that system views show: the connected ones, and those that have left a commit after the `visible` LSN.
+    /// The sessions that system views show: the connected and parked ones, and those that have left a commit after the `visible` LSN.
     pub fn shown_sessions(&self, visible: Lsn) -> Vec<Arc<SessionActivity>> {
         let sessions = self.sessions.lock();
         let mut departed = self.departed.lock();
         departed.retain(|session| session.now.lock().has_commit_after(visible));
-        sessions.values().chain(departed.iter()).cloned().collect()
+        let roster = self.roster();
+        let parked = roster.parked().filter(|parked| departed.iter().all(|other| other.process != parked.process));
+        sessions.values().chain(departed.iter()).chain(parked).cloned().collect()
     }
 
-    /// A session by its process number.
+    /// A connected session by its process number.
     pub fn session(&self, process: u32) -> Option<Arc<SessionActivity>> {
         self.sessions.lock().get(&process).cloned()
     }
@@ -405,8 +491,40 @@ impl Activity {
         busy.len()
     }
 
-    /// Asks every session to end.
+    /// Asks every connected session to end.
     pub fn terminate_all(&self) {
         self.sessions.lock().values().for_each(|session| session.interrupt.raise(InterruptReason::Shutdown));
     }
+}
+
+type Connected = BTreeMap<u32, Arc<SessionActivity>>;
+
+/// Fails with 57P03 if a process number belongs to a connected session, or to a parked one with another ticket.
+fn require_free(sessions: &Connected, roster: &Roster, process: u32, ticket: Option<Ticket>) -> Result<()> {
+    if sessions.contains_key(&process) || roster.is_taken(process, ticket) {
+        return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, format!("process number {process} is in use")));
+    }
+    Ok(())
+}
+
+/// Whether a connection limit applies to a role in a database.
+pub fn is_limited(role: &Role, database: &Database) -> bool {
+    !role.superuser && (role.connection_limit >= 0 || database.connection_limit >= 0)
+}
+
+/// Fails with 53300 if the connected and the parked sessions have reached the limit of a role or a database.
+fn check_limits(sessions: &Connected, roster: &Roster, role: &Role, database: &Database) -> Result<()> {
+    let check = |kind: &str, name: &str, limit: i32, counts: &dyn Fn(&SessionActivity) -> bool| {
+        let count = || sessions.values().chain(roster.parked()).filter(|other| counts(other)).count();
+        if usize::try_from(limit).is_ok_and(|limit| count() >= limit) {
+            let message = format!("too many connections for {kind} \"{name}\"");
+            return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
+        }
+        Ok(())
+    };
+    if is_limited(role, database) {
+        check("role", &role.name, role.connection_limit, &|other| other.role_oid == role.oid)?;
+        check("database", &database.name, database.connection_limit, &|other| other.database_oid == database.oid)?;
+    }
+    Ok(())
 }

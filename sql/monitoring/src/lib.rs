@@ -7,6 +7,7 @@
 //! | [`copies`] | the running COPY statements | `pg_stat_progress_copy` |
 //! | [`locks`] | the locks of the store | `pg_locks` |
 //! | [`plan_history`] | the plans with which statements have run | `alluvium_statement_plans` |
+//! | [`roster`] | the sessions of gateways, including the parked ones | `pg_stat_activity` |
 //! | [`statement_statistics`] | the executions of statements | `pg_stat_statements` |
 //! | [`usage`] | the use of tables, indexes and databases | `pg_stat_user_tables` and related views |
 //!
@@ -22,5 +23,6 @@ pub mod copies;
 pub mod fair_share;
 pub mod locks;
 pub mod plan_history;
+pub mod roster;
 pub mod statement_statistics;
 pub mod usage;

@@ -97,7 +97,8 @@ pub use context::connection::ConnectionState;
 pub use context::frames::{FrameGuard, FrameKind, FrameRole};
 pub use context::host::{AccessFile, History, NamedStores, PoolCall, ReadPool};
 pub use context::lifecycle::Savepoint;
-pub use context::mobility::{CommitKind, MAX_STATE_BYTES, ReceiptWriter, StateChanges};
+pub use context::mobility::effects::Effect;
+pub use context::mobility::{CommitKind, MAX_STATE_BYTES, ReceiptWriter, Repetition, StateChanges};
 pub use context::server::Server;
 pub use context::service::{
     DdlCall, EarlyExecution, Registry, Service, ServiceCall, ServiceWorker, SessionExtension, TransactionExtension,

@@ -1,4 +1,4 @@
-//! Access rules and the limit on failed logins, for direct, proxied and relayed clients.
+//! Access rules and the limit on failed logins, for direct and proxied clients, and for those of a gateway.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -61,6 +61,18 @@ fn rules_choose_the_method_and_are_reloaded() {
             ("user=nobody password=n", WRONG_PASSWORD),
             ("user=stale password=o", WRONG_PASSWORD),
             ("user=guest", ""),
+        ],
+    );
+    // The rules and the passwords are those of the role in a user name.
+    check(
+        address,
+        &[
+            ("user=pg_branch.main.ann password=a", rejected),
+            ("user=pg_branch.main.ann password=a sslmode=require channel_binding=require", ""),
+            ("user=pg_branch.main.old password=o sslmode=require", ""),
+            ("user=pg_branch.main.old password=o", "MD5 authentication with a branch in the user name"),
+            ("user=pg_branch.main.new password=n", ""),
+            ("user=pg_branch.main.new password=x", WRONG_PASSWORD),
         ],
     );
     assert!(told(address, "", &["ALTER ROLE old RENAME TO renamed"]).contains("MD5 password cleared"));
@@ -138,12 +150,14 @@ async fn rules_and_the_limit_go_by_the_address_that_a_trusted_proxy_names() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_is_relayed_to_an_instance_with_tls_and_under_the_rules() {
+async fn a_gateway_leads_to_an_instance_with_tls_and_under_its_rules() {
     let files = Files::new();
     files.set_rules("hostssl all +certified all trust clientcert=verify-ca\nhostssl all app,former all scram-sha-256");
     let tls = files.path("tls");
     let own = files.options();
-    let options = format!("{own} --tls-client-authority {tls}/authority.pem");
+    std::fs::write(files.path("token"), "the-token-of-the-gateway").unwrap();
+    let shared = format!("--tls-client-authority {tls}/authority.pem --gateway-token-file {}", files.path("token"));
+    let options = format!("{own} {shared}");
     let root = files.path("");
     let log = TestLog::start(files.path("log").as_ref()).await;
     let common = format!("--log {} --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --memory 64MiB", log.address);
@@ -171,39 +185,43 @@ async fn a_client_is_relayed_to_an_instance_with_tls_and_under_the_rules() {
     let other = start(format!("compute --pool --temp-dir {root}b {options}"));
     ctl("instance create trial --type primary --branch trial --wait");
 
-    let relayed = "user=app options=-calluvium.branch=trial";
-    let bound = format!("{relayed} password=right sslmode=require channel_binding=require");
-    let query = "SELECT inet_server_port(), ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
-    wait_for("the instance", || told(address, &bound, &[query]) == format!("{}|t", other.address("psql").port()));
-    check(
-        address,
-        &[
-            (&format!("{relayed} password=wrong sslmode=require"), WRONG_PASSWORD),
-            (&format!("{relayed} password=right"), "no pg_hba.conf entry"),
-            // A setting must not become the role, for which the relay has not looked up a rule.
-            (
-                "user=app password=right sslmode=require options='-calluvium.branch=trial -cuser=former'",
-                "unrecognized configuration parameter \"user\"",
-            ),
-            // The instance sees the address of the relay, for which `postgres` has the method `trust`.
-            ("options=-calluvium.branch=trial", "no password supplied"),
-        ],
+    let line = format!(
+        "gateway --computes {},{} --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 {shared} \
+         --tls-certificate {tls}/certificate.pem --tls-key {tls}/key.pem",
+        main.address("watch"),
+        other.address("watch")
     );
-    // A certificate admits its client only at the instance's own address, whichever of the two computes requires it.
+    let gateway = Tier::start(&Vec::from_iter(line.split(' ')));
+
+    let app = "user=pg_branch.trial.app";
+    let bound = format!("{app} password=right sslmode=require channel_binding=require");
+    let query = "SELECT current_setting('port'), ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
+    assert_eq!(told(gateway.address("psql"), &bound, &[query]), format!("{}|t", other.address("psql").port()));
+    // The instance has its own roles, so the membership in `main` does not matter.
     admin(address, "REVOKE certified FROM former", "");
     let certified = |user: &str| {
-        format!(
-            "user={user} options=-calluvium.branch=trial sslmode=require sslcert={tls}/certificate.pem sslkey={tls}/key.pem"
-        )
+        format!("user=pg_branch.trial.{user} sslmode=require sslcert={tls}/certificate.pem sslkey={tls}/key.pem")
     };
-    check(other.address("psql"), &[(&certified("ann"), ""), (&certified("former"), "")]);
-    check(
-        address,
-        &[
-            (&certified("ann"), "relaying a connection that requires a client certificate"),
-            (&certified("former"), "connection requires a valid client certificate"),
-        ],
-    );
+    for address in [gateway.address("psql"), other.address("psql")] {
+        check(
+            address,
+            &[
+                (&format!("{app} password=wrong sslmode=require"), WRONG_PASSWORD),
+                (&format!("{app} password=right"), "no pg_hba.conf entry"),
+                // A setting must not become the role, for which no rule has been looked up.
+                (
+                    &format!("{app} password=right sslmode=require options=-cuser=former"),
+                    "unrecognized configuration parameter \"user\"",
+                ),
+                (&certified("ann"), ""),
+                (&certified("former"), ""),
+                ("user=pg_branch.trial.former sslmode=require", "connection requires a valid client certificate"),
+            ],
+        );
+    }
+    // The primary of `main` passes no connection on, and serves none in the place of the instance.
+    let elsewhere = "is served by its own instance";
+    check(address, &[(&bound, elsewhere), ("options=-calluvium.branch=trial", elsewhere)]);
     drop((main, other));
     log.store.shutdown();
 }

@@ -1,8 +1,9 @@
 //! SQL over HTTP and WebSocket, with a client that can break the protocol, and with Neon's own driver.
 
 mod access;
-mod client;
+pub(crate) mod client;
 mod driver;
+mod gateway;
 mod limits;
 mod roles;
 mod timeouts;

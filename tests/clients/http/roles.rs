@@ -10,7 +10,7 @@ use crate::harness::cluster::{metric, query};
 use crate::harness::tier::{TestLog, Tier};
 use crate::harness::wait_for;
 
-const TRIAL: &str = "postgresql://app:right@host/postgres?options=-calluvium.branch%3Dtrial";
+const TRIAL: &str = "postgresql://pg_branch.trial.app:right@host/postgres";
 
 /// Whether a compute answers a query so. While its role changes, it may refuse or close the connection.
 fn answers(compute: &Tier, sql: &str, expected: &str) -> bool {
@@ -44,7 +44,7 @@ fn dev_serves_its_branches_and_goes_on_after_a_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_promotes_relays_and_wakes() {
+async fn a_cluster_promotes_refuses_and_wakes() {
     let files = tempfile::tempdir().unwrap();
     let options = secured(files.path(), "host all all all trust");
     let root = files.path().display();
@@ -53,7 +53,7 @@ async fn a_cluster_promotes_relays_and_wakes() {
     let start = |line: String| Tier::start(&format!("{line} {common}").split(' ').collect::<Vec<_>>());
     let compute = |name: &str| {
         start(format!(
-            "compute --pool --http-listen 127.0.0.1:0 --trusted-proxies 127.0.0.1 --takeover-after 3s \
+            "compute --pool --http-listen 127.0.0.1:0 --takeover-after 3s \
              --temp-dir {root}/{name} {options}"
         ))
     };
@@ -77,15 +77,14 @@ async fn a_cluster_promotes_relays_and_wakes() {
     ctl("branch create trial");
     let other = compute("c");
     ctl("instance create trial --type primary --branch trial --wait");
-    let relay = || Client::connect_tls(main.address("http"), files.path());
-    let place = "SELECT inet_server_port() || ' ' || ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
+    let secure = || Client::connect_tls(other.address("http"), files.path());
+    let place = "SELECT current_setting('port') || ' ' || ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
     let port = other.address("psql").port();
-    wait_for("the instance", || relay().run(TRIAL, place) == format!("{port} true"));
-    assert_eq!(log_in_and_run(&mut relay().upgrade("/v2"), TRIAL, place), format!("{port} true"));
-    assert_eq!(Client::connect(main.address("http")).run(TRIAL, place), format!("{port} false"));
-    assert_eq!(relay().run(&TRIAL.replace("right", "wrong"), "SELECT 1"), "400 28P01");
+    wait_for("the instance", || secure().run(TRIAL, place) == format!("{port} true"));
+    assert_eq!(Client::connect(main.address("http")).run(TRIAL, place), "400 57P03");
+    assert_eq!(log_in_and_run(&mut Client::connect(main.address("http")).upgrade("/v2"), TRIAL, place), "57P03");
 
-    let mut leaving = relay();
+    let mut leaving = secure();
     leaving.send(request(TRIAL, "", &single("SELECT pg_sleep(600)")));
     wait_for_sleepers(other.address("psql"), 1);
     drop(leaving);

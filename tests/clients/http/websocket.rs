@@ -11,7 +11,7 @@ use super::client::Stream;
 use super::{APP, Server, wait_for_sleepers};
 use crate::harness::raw::frame;
 
-type Socket = WebSocket<Box<dyn Stream>>;
+pub type Socket = WebSocket<Box<dyn Stream>>;
 
 /// The start-up packet, the password and a query, which the driver sends without waiting.
 fn pipeline(url: &str, sql: &str) -> Vec<u8> {
@@ -21,6 +21,12 @@ fn pipeline(url: &str, sql: &str) -> Vec<u8> {
 /// Returns the value of a query with one column, or the SQLSTATE of the error.
 pub fn log_in_and_run(socket: &mut Socket, url: &str, sql: &str) -> String {
     socket.send(Message::binary(pipeline(url, sql))).expect("the server reads");
+    outcome(socket)
+}
+
+/// Like [`log_in_and_run`], for a session that has logged in.
+pub fn run(socket: &mut Socket, sql: &str) -> String {
+    socket.send(Message::binary(frame(b'Q', format!("{sql}\0").as_bytes()))).expect("the server reads");
     outcome(socket)
 }
 

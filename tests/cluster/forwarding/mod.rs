@@ -1,6 +1,7 @@
 //! The forwarding of queries to the read pool. Each check also says whether a replica must have run the query.
 
 mod failures;
+mod fixed;
 mod sessions;
 
 use std::time::Duration;

@@ -58,7 +58,7 @@ def defaults(cluster, _):
 def network(cluster, _):
     """Other pods reach only the ports that the network policies open to them."""
     cluster.start()
-    ports = {"log": [6300, 8432], "pages": [6400, 8432], "compactor": [8432], "compute": [5432, 6500, 8432], "control": [8430], "gateway": [5432, 5433], "store": [9000]}
+    ports = {"log": [6300, 8432], "pages": [6400, 8432], "compactor": [8432], "compute": [5432, 6500, 8432], "control": [8430], "gateway": [5432, 5433, 4444, 4445], "store": [9000]}
     # An idle compute does not listen for clients.
     primary, standby = (cluster.pods()[cluster.node("primary", state)] for state in ("PRIMARY", "STANDBY"))
     chosen = {tier: next(iter(cluster.pods(tier).values())) for tier in ports} | {"compute": primary}
@@ -79,12 +79,13 @@ def network(cluster, _):
         run("kubectl", f"--namespace={namespace}", "wait", "--for=condition=Ready", "--timeout=2m", "pod/stranger")
         return cluster.machines.get(f"/api/v1/namespaces/{namespace}/pods/stranger")
 
+    of_clients = {("gateway", port) for port in ports["gateway"]}
     cases = {
         "another namespace": (stranger("default"), set()),
-        "the same namespace": (stranger(NAMESPACE), {("gateway", 5432), ("gateway", 5433)}),
+        "the same namespace": (stranger(NAMESPACE), of_clients),
         "monitoring": (stranger("monitoring"), {target for target in targets if target[1] in (8430, 8432)}),
         "a compute": (standby, set(targets) - {("control", 8430)}),
-        "a gateway": (list(cluster.pods("gateway").values())[-1], {("compute", 5432), ("compute", 8432), ("gateway", 5432), ("gateway", 5433)}),
+        "a gateway": (list(cluster.pods("gateway").values())[-1], {("compute", 5432), ("compute", 8432)} | of_clients),
     }
     for name, (pod, allowed) in cases.items():
         expect((found := reached(pod)) == allowed, f"{name} reaches {sorted(found)} instead of {sorted(allowed)}")

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::load::Load;
 use super::{Move, signal};
+use crate::harness::api::Api;
 use crate::replication::{error_of, run};
 
 const START: [&str; 4] = ["--unkeyed", "full", "--trust-role", "shop"];
@@ -44,6 +45,17 @@ fn an_application_moves_out_under_load() {
     assert_eq!(export.at_target(definitions), run(export.source, definitions));
     assert!(error_of(export.source, "BEGIN READ WRITE; DELETE FROM prices").contains("25006"));
     assert_eq!(run(export.source, LEFTOVERS) + &export.at_target(LEFTOVERS), "");
+}
+
+#[test]
+fn the_subscription_of_an_export_reads_the_branch_of_its_user_name() {
+    let export = Move::in_direction("export", "pg_branch.trial.postgres", "app");
+    let api = Api { address: export._servers.1.address_of("watch"), token: "" };
+    assert_eq!(api.call("POST", "/v1/clusters/dev/branches?branchId=trial", "").0, 200);
+    run(export.source, "DELETE FROM customers WHERE id > 5");
+    export.ctl(&START);
+    export.ctl(&["verify"]);
+    assert_eq!(run(export.source, LEFTOVERS), "");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use alluvium_wire::gateway::protocol::{Checkpoint, HEADER_BYTES, MAX_STATE_FRAME
 use bytes::Buf;
 
 use super::requests::Large;
-use super::{MAX_OUTPUT_BYTES, Machine, Stage, violation};
+use super::{Card, MAX_OUTPUT_BYTES, Machine, Stage, violation};
 
 /// The amount of held answers that is released without a checkpoint.
 pub(super) const MAX_HELD_BYTES: usize = 64 << 10;
@@ -56,8 +56,10 @@ impl Machine {
             };
             let asks_password =
                 frame_type == b'R' && !FINAL_AUTHENTICATION_CODES.iter().any(|code| body.starts_with(code));
-            self.awaits_password |= asks_password;
             self.held_bytes += size;
+            if asks_password && self.stage == Stage::Login && !self.take_challenge()? {
+                continue;
+            }
             if Report::is_staying(frame_type) && self.large == Large::Announced {
                 self.large = Large::Allowed;
             }
@@ -96,6 +98,11 @@ impl Machine {
             }
             self.released += size as u64;
         }
+        // A command cannot interrupt a large message. Another checkpoint follows that message.
+        let may_send = self.stage == Stage::Attached && !matches!(self.large, Large::Passing(_));
+        if self.checkpoint.wants_acknowledgement && may_send {
+            self.acknowledge();
+        }
         Ok(())
     }
 
@@ -107,11 +114,13 @@ impl Machine {
             }
             (Report::Tunnel, Stage::Login) => {
                 self.stage = Stage::Tunnel;
+                self.login = Default::default();
                 self.state.pin = Some("replication".to_owned());
             }
             (Report::Attached(attachment), Stage::Login | Stage::Parked) => {
                 self.events.resumes += u64::from(self.stage == Stage::Parked);
                 self.stage = Stage::Attached;
+                self.login = Default::default();
                 self.attachment = attachment;
                 self.checkpoint.messages = 0;
                 self.released = 0;
@@ -125,6 +134,7 @@ impl Machine {
             | (_, Stage::Login | Stage::Parked | Stage::Tunnel | Stage::Ended) => {
                 return Err(malformed());
             }
+            (Report::Card(port, sealed), _) => self.card = Some(Card { port, sealed: sealed.to_vec() }),
             (Report::Entry(key, value), _) => self.state.set(key, value),
             (Report::Seal(seal), _) => seal.clone_into(&mut self.state.seal),
             (Report::Pin(reason), _) => self.state.pin = reason.map(str::to_owned),

@@ -8,6 +8,7 @@
 //! 4. It reports the end of that connection, and closes the connection when the machine no longer [has one](Machine::is_connected).
 
 mod answers;
+mod login;
 mod requests;
 mod state;
 #[cfg(test)]
@@ -18,9 +19,10 @@ use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_wire::gateway::fatal;
-use alluvium_wire::gateway::protocol::{Attachment, Checkpoint, Command, Purpose, Resolve, Resume};
+use alluvium_wire::gateway::protocol::{Attachment, Block, Checkpoint, Command, Purpose, Resolve, Resume};
 use bytes::BytesMut;
 
+use self::login::Login;
 use self::requests::Large;
 use self::state::State;
 use self::window::Window;
@@ -69,6 +71,14 @@ pub struct Events {
     pub recovered_answers: u64,
 }
 
+/// The description of a session from which a compute can list it.
+pub struct Card {
+    /// The number of the port that has reported it.
+    pub port: u64,
+    /// The contents, which only computes can read.
+    pub sealed: Vec<u8>,
+}
+
 /// The state machine of one session.
 #[derive(Default)]
 pub struct Machine {
@@ -76,6 +86,9 @@ pub struct Machine {
     pub buffers: Buffers,
     /// The events since the host has last reset them.
     pub events: Events,
+    /// The last card, until the host takes it.
+    pub card: Option<Card>,
+    login: Login,
     stage: Stage,
     is_connected: bool,
     /// The present or last attachment, and its last checkpoint.
@@ -85,6 +98,8 @@ pub struct Machine {
     window: Window,
     /// The progress of a client's message that is too large for the window.
     large: Large,
+    /// Whether the last such message is a Query.
+    is_large_query: bool,
     /// The size of the whole frames at the start of `from_compute` that wait for their release.
     held_bytes: usize,
     /// The rest of a large answer that is being passed on.
@@ -146,7 +161,7 @@ impl Machine {
     /// Whether the session cannot go on before a compute has accepted it. It may already have a connection.
     pub fn needs_compute(&self) -> bool {
         match self.stage {
-            Stage::Login => !self.has_shown,
+            Stage::Login => !self.awaits_password,
             Stage::InDoubt => true,
             Stage::Parked => !self.window.is_empty() || self.has_waiting_request(),
             Stage::Attached | Stage::Tunnel | Stage::Ended => false,
@@ -198,6 +213,7 @@ impl Machine {
                 unnamed: self.state.unnamed().map(<[u8]>::to_vec),
                 was_lost: self.was_lost,
                 refused_messages: self.window.lost_twice(),
+                repeated_messages: self.window.lost_once(),
             }),
         }
     }
@@ -212,12 +228,8 @@ impl Machine {
             Stage::Tunnel => self.stage = Stage::Ended,
             Stage::Attached if self.is_terminating => self.stage = Stage::Ended,
             Stage::Attached => self.lose_attachment(),
-            Stage::Login if self.has_shown => {
-                let message =
-                    self.refusal.take().unwrap_or_else(|| "the compute node was lost during the login".to_owned());
-                self.end(&SqlError::new(SqlState::CANNOT_CONNECT_NOW, message));
-            }
-            Stage::Login | Stage::InDoubt | Stage::Parked | Stage::Ended => {}
+            Stage::Login => self.interrupt_login(),
+            Stage::InDoubt | Stage::Parked | Stage::Ended => {}
         }
     }
 
@@ -226,6 +238,10 @@ impl Machine {
         self.was_lost = true;
         self.is_behind |= self.is_blocked;
         self.window.note_loss();
+        // The rest of the text has not been seen.
+        if self.is_large_query && matches!(self.large, Large::Discarding(_)) {
+            self.window.note_script();
+        }
         let may_have_committed = !self.window.is_empty() || self.checkpoint.unconfirmed.is_some();
         // A pinned session ends too, but its client first learns the outcome of its last commit.
         if self.attachment.epoch.is_some() && may_have_committed {
@@ -251,6 +267,10 @@ impl Machine {
         } else if self.is_behind {
             let detail = "The client was behind in reading its answers, so the session may have been terminated.";
             self.end(&shutdown("its connection to the compute node has ended").with_detail(detail));
+        } else if self.window.may_hide_begin(self.checkpoint.phase.block != Block::None) {
+            // A client that ignored an ordinary error would go on outside the block, and its COMMIT would succeed.
+            let detail = "The request was too large to be kept, and may have begun a transaction block.";
+            self.end(&alluvium_wire::gateway::loss().with_detail(detail));
         }
         self.window.shrink();
     }
@@ -283,6 +303,17 @@ impl Machine {
     pub fn stop_if_idle(&mut self) {
         if self.is_idle() || self.stage == Stage::Tunnel {
             self.end(&shutdown("the gateway is stopping"));
+        }
+    }
+
+    /// Ends a session that a compute has terminated. The session first learns the outcome of its last commit. `is_own_compute` says
+    /// whether it was last attached to that compute, which then ends it with the same error.
+    pub fn terminate(&mut self, is_own_compute: bool) {
+        match self.stage {
+            Stage::Attached if is_own_compute => {}
+            Stage::InDoubt | Stage::Ended => {}
+            _ => self
+                .end(&SqlError::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command")),
         }
     }
 

@@ -12,6 +12,8 @@ use super::{MAX_OUTPUT_BYTES, Machine, Stage, violation};
 
 /// The amount of input that is read for a session without a compute. It is also the limit for a message of the authentication.
 pub(super) const MAX_WAITING_BYTES: usize = 16 << 10;
+/// The length of the shortest end of a Query message that could begin a block: a semicolon, BEGIN and the zero byte, less one.
+const QUERY_END_BYTES: usize = ";BEGIN\0".len() - 1;
 /// The types of the messages that a client may send after its login.
 const CLIENT_TYPES: &[u8] = b"QPBDECdfFcHSX";
 /// The Query messages with which pools test their connections.
@@ -82,6 +84,11 @@ impl Machine {
                 (Stage::Login, _) => self.take_password()?,
                 (Stage::Tunnel, _) => self.pass(usize::MAX) > 0,
                 (_, Large::Passing(bytes)) => {
+                    // A semicolon at the end of the text separates no statements.
+                    let mut text = self.buffers.from_client.iter().take(bytes.saturating_sub(QUERY_END_BYTES));
+                    if self.is_large_query && text.any(|byte| *byte == b';') {
+                        self.window.note_script();
+                    }
                     let left = bytes - self.pass(bytes);
                     self.large = if left == 0 { Large::None } else { Large::Passing(left) };
                     true
@@ -122,6 +129,7 @@ impl Machine {
             return Err(violation("invalid message length"));
         }
         if self.buffers.from_client.len() >= size {
+            self.note_answer(size);
             self.pass(size);
             self.awaits_password = false;
         }
@@ -171,11 +179,14 @@ impl Machine {
         self.window.push(&substitute);
         self.acknowledge();
         self.large = Large::Passing(size);
+        self.is_large_query = message_type == b'Q';
     }
 
     /// Tells a primary how much of its output has arrived. This travels with the next message, and so costs no write of its own.
-    fn acknowledge(&mut self) {
-        if self.acknowledged < self.released && self.attachment.epoch.is_some() {
+    /// Any compute can also ask for it in a checkpoint.
+    pub(super) fn acknowledge(&mut self) {
+        let is_wanted = self.attachment.epoch.is_some() || self.checkpoint.wants_acknowledgement;
+        if self.acknowledged < self.released && is_wanted {
             self.acknowledged = self.released;
             Command::Acknowledge(self.released).encode(&mut self.buffers.to_compute);
         }

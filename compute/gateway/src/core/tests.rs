@@ -5,6 +5,7 @@ use std::sync::Arc;
 use alluvium_wire::gateway::protocol::{MAX_STATE_FRAME_BYTES, Report, WINDOW_BYTES, header};
 
 use super::answers::{MAX_HELD_BYTES, MAX_WHOLE_FRAME_BYTES};
+use super::login::{MAX_CHALLENGES, MAX_INTERRUPTIONS};
 use super::requests::MAX_WAITING_BYTES;
 use super::*;
 use crate::{Limits, Sessions};
@@ -165,6 +166,23 @@ fn a_large_message_waits_for_a_promise_and_is_not_sent_again() {
 }
 
 #[test]
+fn a_large_script_that_may_have_begun_a_block_ends_its_session() {
+    for (before, after, is_script) in [("", ";\n", false), ("BEGIN; ", "", true), ("", ";BEGIN", true)] {
+        let mut machine = Machine::attached();
+        machine.ask(&message(b'Q', format!("{before}SELECT '{}'{after}\0", "x".repeat(WINDOW_BYTES)).as_bytes()));
+        machine.answer(&report(Report::Staying));
+        machine.disconnected();
+        machine.connected();
+        machine.answer(&report(Report::Detach));
+        assert_eq!(
+            (machine.stage() == Stage::Ended, machine.has_told("40001")),
+            (is_script, is_script),
+            "{before}{after}"
+        );
+    }
+}
+
+#[test]
 fn malformed_input_ends_the_session() {
     let mut command = Vec::new();
     Command::Acknowledge(1).encode(&mut command);
@@ -237,4 +255,59 @@ fn sessions_beyond_the_memory_are_pinned() {
     assert!(machine.has_told("57P01") && sessions.census().state_bytes <= limits.state_bytes);
     drop(all);
     assert_eq!(sessions.census(), Default::default());
+}
+
+fn challenge(text: &str) -> Vec<u8> {
+    message(b'R', format!("\0\0\0\x0b{text}").as_bytes())
+}
+
+#[test]
+fn a_login_is_repeated_only_with_the_same_challenges() {
+    for (second, is_same) in [("nonce", true), ("another nonce", false)] {
+        let mut machine = Machine::default();
+        machine.connected();
+        machine.answer(&challenge("mechanisms"));
+        machine.ask(&message(b'p', b"first"));
+        machine.answer(&challenge("nonce"));
+        machine.disconnected();
+        machine.ask(&message(b'p', b"proof"));
+        machine.buffers.to_client.clear();
+        assert!(matches!(machine.connected(), Purpose::Login));
+        machine.answer(&challenge("mechanisms"));
+        assert_eq!(std::mem::take(&mut machine.buffers.to_compute), message(b'p', b"first"));
+        machine.answer(&challenge(second));
+        assert_eq!(machine.buffers.to_compute == message(b'p', b"proof"), is_same);
+        assert_eq!((machine.buffers.to_client.is_empty(), machine.has_told("57P03")), (is_same, !is_same));
+    }
+}
+
+#[test]
+fn the_repetition_of_a_login_is_bounded() {
+    let mut machine = Machine::default();
+    for _ in 0..=MAX_INTERRUPTIONS {
+        machine.connected();
+        machine.answer(&challenge("nonce"));
+        machine.disconnected();
+    }
+    assert!(machine.has_told("57P03"));
+    let mut machine = Machine::default();
+    machine.connected();
+    machine.answer(&challenge("nonce").repeat(MAX_CHALLENGES + 1));
+    assert!(machine.has_told("08P01"));
+}
+
+#[test]
+fn a_terminated_session_learns_the_outcome_of_its_request_and_never_resumes() {
+    let mut machine = Machine::attached();
+    machine.ask(&message(b'Q', b"x\0"));
+    machine.terminate(true);
+    machine.disconnected();
+    machine.terminate(true);
+    assert!(matches!(machine.connected(), Purpose::Resolve(_)));
+    machine.answer(&report(Report::Detach));
+    machine.terminate(true);
+    assert!(machine.stage() == Stage::Ended && machine.has_told("57P01"));
+    let mut elsewhere = Machine::attached();
+    elsewhere.terminate(false);
+    assert!(elsewhere.has_told("57P01"));
 }

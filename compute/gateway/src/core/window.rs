@@ -12,6 +12,8 @@ pub(super) struct Window {
     /// The numbers of leading messages that have been on a lost compute at least once, and at least twice.
     lost_once: u64,
     lost_twice: u64,
+    /// The number of leading messages up to the last substitute for a Query that may have several statements.
+    until_script: u64,
 }
 
 impl Window {
@@ -40,6 +42,7 @@ impl Window {
         self.count -= 1;
         self.lost_once = self.lost_once.saturating_sub(1);
         self.lost_twice = self.lost_twice.saturating_sub(1);
+        self.until_script = self.until_script.saturating_sub(1);
         Some(())
     }
 
@@ -47,6 +50,21 @@ impl Window {
     pub fn note_loss(&mut self) {
         self.lost_twice = self.lost_once;
         self.lost_once = self.count;
+    }
+
+    /// Notes that the last message is the substitute for a Query that may have several statements.
+    pub fn note_script(&mut self) {
+        self.until_script = self.count;
+    }
+
+    /// Whether a message that cannot be sent again may have begun a transaction block. `is_in_block` refers to the checkpoint.
+    pub fn may_hide_begin(&self, is_in_block: bool) -> bool {
+        // If the script is the first message in a block, that block is lost in any case.
+        self.until_script > u64::from(is_in_block)
+    }
+
+    pub fn lost_once(&self) -> u64 {
+        self.lost_once
     }
 
     pub fn lost_twice(&self) -> u64 {

@@ -80,7 +80,11 @@ async fn deliver(report: Arc<Report>, sender: SocketAddr, request: &[u8]) -> io:
 }
 
 /// Opens a connection. Its header names the branch of the route, so that a compute that has changed its branch refuses it.
-async fn connect(report: &Report, client: SocketAddr, may_be_trusted: bool) -> io::Result<Box<dyn Transport>> {
+pub(super) async fn connect(
+    report: &Report,
+    client: SocketAddr,
+    may_be_trusted: bool,
+) -> io::Result<Box<dyn Transport>> {
     let mut socket = timeout(CONNECT_TIMEOUT, TcpStream::connect(report.address)).await??;
     tune(&socket)?;
     let header = proxy_header(client, &report.branch, may_be_trusted);

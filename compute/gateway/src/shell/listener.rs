@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_wire::gateway::acceptor::{Acceptor, AcceptorConfig, DEFAULT_BRANCH, Request};
+use alluvium_wire::gateway::acceptor::{Acceptor, AcceptorConfig, DEFAULT_BRANCH, Incoming, Request};
 use alluvium_wire::gateway::fatal;
-use alluvium_wire::{Opened, Openings};
+use alluvium_wire::{Arrival, Opened, Openings, WebEntrance};
 use futures::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::net::TcpListener;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -65,12 +65,18 @@ impl Gateway {
         *self.is_stopping.borrow()
     }
 
+    /// Returns the entrance for an HTTP port, and its receiver for [`Gateway::serve`].
+    pub fn web_entrance(&self) -> (WebEntrance, mpsc::Receiver<Arrival>) {
+        self.acceptor.web_entrance()
+    }
+
     /// Serves clients until `stop` gives a grace period. Sessions then end at their next idle point, or after that period.
     /// The future is boxed so that it is compiled in this crate.
     pub fn serve(
         self: Arc<Self>,
         writes: TcpListener,
         reads: Option<TcpListener>,
+        arrivals: mpsc::Receiver<Arrival>,
         stop: BoxFuture<'static, Duration>,
     ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
@@ -80,8 +86,14 @@ impl Gateway {
                     self.routes.tick();
                 }
             };
+            let listening = async {
+                self.listen(writes, reads, arrivals, stop).await;
+                // The links tell the computes that the last sessions have ended.
+                sleep(HEARTBEAT).await;
+            };
             tokio::select! {
-                () = self.listen(writes, reads, stop) => {}
+                () = listening => {}
+                () = super::links::keep(&self.routes, &self.sessions) => {}
                 () = self.acceptor.resolve_proxies() => {}
                 () = ticking => {}
             }
@@ -92,6 +104,7 @@ impl Gateway {
         self: &Arc<Self>,
         writes: TcpListener,
         reads: Option<TcpListener>,
+        mut arrivals: mpsc::Receiver<Arrival>,
         mut stop: BoxFuture<'static, Duration>,
     ) {
         let mut connections = JoinSet::new();
@@ -100,6 +113,11 @@ impl Gateway {
                 patience = &mut stop => break patience,
                 accepted = writes.accept() => (accepted, false),
                 Some(accepted) = async { Some(reads.as_ref()?.accept().await) } => (accepted, true),
+                Some(arrival) = arrivals.recv() => {
+                    // UNSUPERVISED: a gateway runs no statement.
+                    connections.spawn(self.clone().web_connection(arrival));
+                    continue;
+                }
                 Some(_) = connections.join_next() => continue,
             };
             match accepted {
@@ -108,7 +126,7 @@ impl Gateway {
                     let opened = self.openings.take();
                     // UNSUPERVISED: a gateway runs no statement.
                     connections.spawn(async move {
-                        if let Err(error) = gateway.connection(socket, is_read_port, opened).await {
+                        if let Err(error) = gateway.connection(Incoming::Tcp(socket), is_read_port, opened).await {
                             tracing::debug!(%peer, %error, "connection lost before startup");
                         }
                     });
@@ -119,7 +137,7 @@ impl Gateway {
                 }
             }
         };
-        drop((writes, reads));
+        drop((writes, reads, arrivals));
         self.is_stopping.send_replace(true);
         self.sessions.stop();
         if timeout(patience, async { while connections.join_next().await.is_some() {} }).await.is_err() {
@@ -130,8 +148,16 @@ impl Gateway {
         }
     }
 
-    async fn connection(&self, socket: TcpStream, is_read_port: bool, opened: Opened) -> io::Result<()> {
-        let Some(accepted) = self.while_opening(&opened, || self.acceptor.accept(socket, is_read_port)).await else {
+    async fn web_connection(self: Arc<Self>, Arrival { stream, is_read_port, ended }: Arrival) {
+        if let Err(error) = self.connection(Incoming::Web(stream), is_read_port, self.openings.take()).await {
+            tracing::debug!(%error, "connection of a web client lost before startup");
+        }
+        // There is no receiver if the client has left.
+        let _ = ended.send(());
+    }
+
+    async fn connection(&self, incoming: Incoming, is_read_port: bool, opened: Opened) -> io::Result<()> {
+        let Some(accepted) = self.while_opening(&opened, || self.acceptor.accept(incoming, is_read_port)).await else {
             return Ok(());
         };
         let Some((mut stream, request)) = accepted? else { return Ok(()) };

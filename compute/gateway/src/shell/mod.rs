@@ -10,6 +10,7 @@
 //! refuses a session that it must not serve, and the log fences a primary that has been replaced.
 
 mod dialer;
+mod links;
 mod listener;
 mod report;
 mod routes;

@@ -25,6 +25,9 @@ pub struct Report {
     pub duty: Duty,
     /// The writer epoch of a primary. Only epochs of the same branch number can be compared.
     pub epoch: Option<u64>,
+    /// Whether the compute accepts the links of gateways. Version 0.4.0 does not.
+    #[serde(default)]
+    pub takes_links: bool,
 }
 
 /// The role of a compute, as far as it decides routes.

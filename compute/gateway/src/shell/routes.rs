@@ -5,7 +5,7 @@
 //!
 //! Silence is counted in the gateway's own ticks. A gateway that was paused therefore does not take all computes for lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -142,6 +142,27 @@ impl Routes {
         let mut tried = wanted.tried.lock();
         tried.retain(|earlier| *earlier != source);
         tried.push(source);
+        self.lease_node(&mut table, source)
+    }
+
+    /// Counts a connection to each compute that needs a link and is not among `linked`. A suspended compute must not be woken.
+    pub(super) fn lease_links(self: &Arc<Self>, linked: &BTreeSet<SocketAddr>) -> Vec<(SocketAddr, Lease)> {
+        let mut table = self.table.lock();
+        let needs_link = |node: &Node| {
+            let serves = !matches!(node.report.duty, Duty::Suspended | Duty::Draining | Duty::Idle);
+            serves && node.report.takes_links && node.is_sound()
+        };
+        let due = table.nodes.iter().filter(|(source, node)| !linked.contains(*source) && needs_link(node));
+        let due: Vec<SocketAddr> = due.map(|(source, _)| *source).collect();
+        due.into_iter().filter_map(|source| Some((source, self.lease_node(&mut table, source)?))).collect()
+    }
+
+    /// Resolves when a route has changed.
+    pub(super) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    fn lease_node(self: &Arc<Self>, table: &mut Table, source: SocketAddr) -> Option<Lease> {
         table.next_lease += 1;
         let id = table.next_lease;
         let node = table.nodes.get_mut(&source)?;

@@ -21,7 +21,17 @@ const CANCEL: &[u8] = b"\0\0\0\x10\x04\xd2\x16\x2e\0\0\0\x01keys";
 
 fn report(port: u16, duty: Duty, epoch: Option<u64>) -> Report {
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    Report { address, certificate: None, branch: "main".to_owned(), branch_id: 5, instance: String::new(), duty, epoch }
+    let branch = "main".to_owned();
+    Report {
+        address,
+        certificate: None,
+        branch,
+        branch_id: 5,
+        instance: String::new(),
+        duty,
+        epoch,
+        takes_links: false,
+    }
 }
 
 fn hear(routes: &Routes, report: Report) {
@@ -118,7 +128,8 @@ async fn start() -> std::io::Result<(SocketAddr, TcpListener)> {
     hear(&gateway.routes, report(compute.local_addr()?.port(), Duty::Primary, Some(1)));
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
-    tokio::spawn(gateway.serve(listener, None, Box::pin(std::future::pending())));
+    let (_, arrivals) = gateway.web_entrance();
+    tokio::spawn(gateway.serve(listener, None, arrivals, Box::pin(std::future::pending())));
     Ok((address, compute))
 }
 

@@ -56,6 +56,11 @@ impl Answer {
         Answer { json: Vec::new(), withheld_bytes: 0, memory }
     }
 
+    /// Discards the result of a single query.
+    pub fn clear(&mut self) {
+        self.json.clear();
+    }
+
     /// Begins the list of a batch's results.
     pub fn begin_batch(&mut self) -> io::Result<()> {
         self.withheld_bytes = BATCH_END.len();

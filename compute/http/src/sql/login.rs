@@ -23,7 +23,7 @@ const STARTUP_PARAMETERS: [&str; 7] = [
     "idle_in_transaction_session_timeout",
 ];
 
-/// Returns the start-up packet and the PasswordMessage for a `postgresql://` URL. The host and the port of the URL are ignored.
+/// Returns the start-up packet and the PasswordMessage for a `postgresql://` URL. They contain neither its host nor its port.
 ///
 /// Fails with 08P01 if the text is no such URL, or if one of its parts has a zero byte, which would begin another parameter.
 pub fn login_messages(connection_string: &str) -> Result<Bytes> {
@@ -50,6 +50,12 @@ pub fn login_messages(connection_string: &str) -> Result<Bytes> {
     frontend::startup_message(parameters, &mut messages).map_err(|_| invalid())?;
     frontend::password_message(password.as_bytes(), &mut messages).map_err(|_| invalid())?;
     Ok(messages.freeze())
+}
+
+/// Returns the host of a URL, if it has one.
+pub(super) fn host(connection_string: &str) -> Result<Option<String>> {
+    let url = Url::parse(connection_string).map_err(|_| invalid())?;
+    url.host_str().map(|host| decoded(host).map(Cow::into_owned)).transpose()
 }
 
 fn decoded(part: &str) -> Result<Cow<'_, str>> {

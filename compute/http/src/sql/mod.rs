@@ -6,6 +6,11 @@
 //! ```
 //!
 //! After any failure the session is closed without the last step, which rolls its transaction back.
+//!
+//! A gateway repeats a lost request only if its client has seen nothing of it. Here the rows arrive before the commit, so the gateway
+//! answers 40001 to the Sync. The HTTP client has still seen nothing, and a single query is therefore repeated in this file. That is
+//! harmless: after an effect that must not be repeated, a primary's session ends with another error. A lost batch gets the 40001, like
+//! any transaction block.
 
 mod answer;
 mod headers;
@@ -37,8 +42,9 @@ pub(crate) async fn respond(
 ) -> Result<Reply, Failure> {
     let options = Options::read(headers)?;
     let login = login::login_messages(options.connection_string)?;
-    let memory = Memory::default();
-    let mut session = Session::new(connection.connect().await?, memory.clone());
+    let host = login::host(options.connection_string)?;
+    let memory = connection.memory();
+    let mut session = Session::new(connection.connect(host.as_deref()).await?, memory.clone());
     let mut answer = Answer::new(memory.clone());
     let work = async {
         session.log_in(login).await?;
@@ -54,12 +60,26 @@ pub(crate) async fn respond(
 }
 
 fn decode(body: Vec<u8>, memory: &Memory) -> Result<Queries, SqlError> {
-    process(body.len(), || memory.allocate(DECODING_FACTOR * body.len(), || Queries::decode(&body)))?
+    // The messages take the place of the body.
+    process(body.len(), || memory.allocate(DECODING_FACTOR * body.len(), 0, || Queries::decode(&body)))?
 }
 
 async fn run_single(session: &mut Session, query: Query, answer: &mut Answer) -> Result<(), Failure> {
-    session.execute(query, answer).await?;
-    match session.sync().await? {
+    session.execute(query.clone(), answer).await?;
+    let status = match session.sync().await {
+        // A replica has nothing to commit, so the rows are the whole answer. It would not have recorded an effect such as an export.
+        Err(failure) if failure.is_loss() && session.is_on_replica() => session.ready().await?,
+        // This happens only once, because the query may be the cause of the loss.
+        Err(failure) if failure.is_loss() => {
+            session.ready().await?;
+            metrics::counter!("alluvium_http_repeated_queries_total").increment(1);
+            answer.clear();
+            session.execute(query, answer).await?;
+            session.sync().await?
+        }
+        outcome => outcome?,
+    };
+    match status {
         Status::Idle => Ok(()),
         // The query was BEGIN. A success would let the caller believe that its next requests are atomic.
         Status::InBlock => {

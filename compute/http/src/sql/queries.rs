@@ -22,6 +22,7 @@ pub enum Queries {
 }
 
 /// A statement with its parameters.
+#[derive(Clone)]
 pub struct Query {
     /// The messages Parse, Bind, Describe, Execute and Flush. There is no Sync, so they commit no implicit transaction.
     pub messages: Bytes,

@@ -10,7 +10,7 @@ use alluvium_wire::WebConnection;
 use bytes::{Buf, Bytes, BytesMut};
 use postgres_protocol::message::backend::{Header, Message};
 use postgres_protocol::message::frontend;
-use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::answer::{self, Answer};
 use super::queries::Query;
@@ -21,6 +21,7 @@ use crate::memory::{Memory, process};
 /// The longest time for which a response waits for the end of its session.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const SYNC: &[u8] = b"S\0\0\0\x04";
+const TERMINATE: &[u8] = b"X\0\0\0\x04";
 
 /// The state of a session's transaction after a successful statement.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,16 +32,22 @@ pub enum Status {
     InBlock,
 }
 
-/// A session of the SQL server. After any error, it can only be closed.
+/// A session of the SQL server. After any error but a loss at [`Session::sync`], it can only be closed.
 pub struct Session {
     connection: WebConnection,
     input: BytesMut,
     /// The messages that have not been written yet.
     output: Bytes,
     memory: Memory,
+    /// The largest size for which `input` has been counted in `memory`.
+    input_bytes: usize,
     is_logged_in: bool,
+    /// Whether the last message of the server has ended a statement, so that none is running.
+    is_at_rest: bool,
     /// Whether the server has reported that `client_encoding` is UTF-8.
     is_utf8: bool,
+    /// Whether the server has reported that it is a replica.
+    is_on_replica: bool,
 }
 
 impl Session {
@@ -51,8 +58,11 @@ impl Session {
             input: BytesMut::new(),
             output: Bytes::new(),
             memory,
+            input_bytes: 0,
             is_logged_in: false,
+            is_at_rest: false,
             is_utf8: false,
+            is_on_replica: false,
         }
     }
 
@@ -60,12 +70,16 @@ impl Session {
     pub async fn log_in(&mut self, messages: Bytes) -> Result<(), Failure> {
         self.send(messages);
         if !matches!(self.receive().await?, Message::AuthenticationCleartextPassword) {
-            // The connection was relayed to a compute of an older release, which asks for SCRAM.
-            return Err(SqlError::unsupported("HTTP access to a branch whose compute has an older version").into());
+            return Err(unexpected());
         }
         self.ready().await?;
         self.is_logged_in = true;
         Ok(())
+    }
+
+    /// Whether the session runs on a replica. A gateway never moves it to a primary.
+    pub fn is_on_replica(&self) -> bool {
+        self.is_on_replica
     }
 
     /// Runs a query, and adds its result to the answer. An implicit transaction stays open until [`Session::sync`].
@@ -109,19 +123,30 @@ impl Session {
     /// Ends the session, which rolls back an open transaction. It waits for that end, so that the caller's next request meets neither
     /// the locks of this session nor its share of a connection limit.
     pub async fn close(self) {
-        let WebConnection { stream, interest, ended } = self.connection;
-        drop(stream);
-        drop(interest);
-        let _ = tokio::time::timeout(CLOSE_TIMEOUT, ended).await;
+        let WebConnection { mut stream, interest, ended } = self.connection;
+        // A gateway whose client vanishes does not wait for its compute. After Terminate it does, but it cancels no statement then.
+        let terminates = self.is_logged_in && self.is_at_rest && self.output.is_empty();
+        let closing = async move {
+            if terminates && stream.write_all(TERMINATE).await.is_ok() {
+                // An error also means that the session has ended.
+                let _ = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await;
+            }
+            drop(stream);
+            drop(interest);
+            ended.await
+        };
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
     }
 
     /// Queues messages. They are written during the wait for their answer.
     fn send(&mut self, messages: Bytes) {
+        self.is_at_rest = false;
         // The server can answer an Execute before the Flush behind it has been written.
         self.output = if self.output.is_empty() { messages } else { [&self.output[..], &messages].concat().into() };
     }
 
-    async fn ready(&mut self) -> Result<Status, Failure> {
+    /// Waits for the end of a request.
+    pub async fn ready(&mut self) -> Result<Status, Failure> {
         loop {
             match self.receive().await? {
                 Message::AuthenticationOk | Message::BackendKeyData(_) | Message::CommandComplete(_) => {}
@@ -136,10 +161,15 @@ impl Session {
     async fn receive(&mut self) -> Result<Message, Failure> {
         loop {
             self.buffer_message().await?;
-            match Message::parse(&mut self.input)?.expect("a whole message is buffered") {
+            let message = Message::parse(&mut self.input)?.expect("a whole message is buffered");
+            self.is_at_rest = matches!(message, Message::ErrorResponse(_) | Message::ReadyForQuery(_));
+            match message {
                 Message::ErrorResponse(response) => return Err(Failure::of_session(&response)?),
                 Message::ParameterStatus(status) if status.name()? == "client_encoding" => {
                     self.is_utf8 = status.value()? == "UTF8"
+                }
+                Message::ParameterStatus(status) if status.name()? == "in_hot_standby" => {
+                    self.is_on_replica = status.value()? == "on"
                 }
                 // An answer has no place for these.
                 Message::ParameterStatus(_) | Message::NoticeResponse(_) | Message::NotificationResponse(_) => {}
@@ -159,7 +189,9 @@ impl Session {
             }
             if self.input.capacity() < wanted_bytes {
                 let room_bytes = wanted_bytes.max(limits::READ_BYTES);
-                self.memory.allocate(room_bytes, || self.input.reserve(room_bytes))?;
+                let kept_bytes = room_bytes.saturating_sub(self.input_bytes);
+                self.memory.allocate(room_bytes, kept_bytes, || self.input.reserve(room_bytes))?;
+                self.input_bytes += kept_bytes;
             }
             if self.exchange().await? == 0 {
                 return Err(self.lost().into());
@@ -186,7 +218,7 @@ impl Session {
         .await
     }
 
-    /// The error for a session that has ended without giving a reason, as a relayed one does when its compute fails.
+    /// The error for a session that has ended without giving a reason, as a gateway's does if its compute fails within a large row.
     fn lost(&self) -> SqlError {
         if self.is_logged_in {
             SqlError::new(

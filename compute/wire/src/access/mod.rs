@@ -69,12 +69,21 @@ pub(crate) struct Demand {
     proof: Proof,
     /// Whether the rule requires a certificate for this role, and the client's certificate is for another role.
     has_foreign_certificate: bool,
-    /// The rule requires a certificate, which a relay cannot pass on.
-    pub(crate) needs_certificate: bool,
     address: IpAddr,
+    /// Whether the client's user name differs from the name of its role, because it selects a branch.
+    has_branch_in_user: bool,
     /// Whether the client may log in as any role of any branch. This holds for a loopback client if loopback is trusted
     /// and there are no rules.
     pub(crate) is_unrestricted: bool,
+}
+
+/// Two descriptions of what a client must prove. A session may resume as long as the one that binds it stays the same.
+#[derive(Default)]
+pub(crate) struct Credential {
+    /// The method and the stored password.
+    pub with_password: String,
+    /// The method, and the identity of the role if that has a usable password.
+    pub without_password: String,
 }
 
 impl Demand {
@@ -90,13 +99,20 @@ impl Demand {
         method.name()
     }
 
-    /// Describes what a client must prove now. A session may resume as long as this description stays the same.
-    pub(crate) fn credential(&self, server: &Server, user: &str) -> Result<String, SqlError> {
+    /// Describes what a client must prove now.
+    pub(crate) fn credential(&self, server: &Server, user: &str) -> Result<Credential, SqlError> {
         let verifier = match self.proof {
             Proof::Nothing | Proof::Certificate => None,
             Proof::Scram | Proof::Md5 | Proof::ClearPassword { .. } => server.verifier(user)?,
         };
-        Ok(format!("{} {} {}", self.method(), self.has_foreign_certificate, verifier.unwrap_or_default()))
+        // The server may be that of another branch than the session's, so the session's own state cannot show a replaced role.
+        let catalog = server.catalogs.committed(alluvium_catalog::POSTGRES_DATABASE_OID)?;
+        let role = verifier.as_ref().and_then(|_| catalog.role_by_name(user)).map_or(0, |role| role.oid);
+        let method = format!("{} {}", self.method(), self.has_foreign_certificate);
+        Ok(Credential {
+            with_password: format!("{method} {}", verifier.unwrap_or_default()),
+            without_password: format!("{method} role {role}"),
+        })
     }
 
     /// The value of `system_user` for a client that has met the requirements.
@@ -120,13 +136,10 @@ impl Front {
         let user = &*startup.user;
         let database = &*startup.database;
         let address = origin.client.ip().to_canonical();
-        if let Channel::Web { needs_tls } = origin.channel {
-            if needs_tls && !stream.is_encrypted() {
-                return Err(refusal("a client that is not on loopback must use HTTPS"));
-            }
-            if startup.is_replication {
-                return Err(SqlError::unsupported("replication over HTTP or WebSocket"));
-            }
+        let has_branch_in_user = startup.has_branch_in_user;
+        origin.channel.check_encryption(stream.is_encrypted())?;
+        if matches!(origin.channel, Channel::Web { .. }) && startup.is_replication {
+            return Err(SqlError::unsupported("replication over HTTP or WebSocket"));
         }
         let Some(file) = &self.config.rules else {
             let trusts_loopback = self.config.authentication == Authentication::TrustLoopback;
@@ -136,13 +149,7 @@ impl Front {
                 Channel::Web { .. } => Proof::ClearPassword { accepts_md5: false },
             };
             let is_unrestricted = proof == Proof::Nothing;
-            return Ok(Demand {
-                proof,
-                has_foreign_certificate: false,
-                needs_certificate: false,
-                address,
-                is_unrestricted,
-            });
+            return Ok(Demand { proof, has_foreign_certificate: false, address, has_branch_in_user, is_unrestricted });
         };
         let rules = file.in_force();
         let is_encrypted = stream.is_encrypted();
@@ -165,12 +172,11 @@ impl Front {
             let certificate = certificate.ok_or_else(|| refusal("connection requires a valid client certificate"))?;
             has_foreign_certificate = check == ClientCheck::Full && certificate.common_name.as_deref() != Some(user);
         }
-        let needs_certificate = rule.client_check.is_some();
-        Ok(Demand { proof, has_foreign_certificate, needs_certificate, address, is_unrestricted: false })
+        Ok(Demand { proof, has_foreign_certificate, address, has_branch_in_user, is_unrestricted: false })
     }
 
     /// Authenticates the client against the roles of `server`. A role that is unknown, or has no usable password, fails like
-    /// a wrong password.
+    /// a wrong password. `nonce` replaces the random challenge.
     pub(crate) async fn authenticate(
         &self,
         stream: &mut Stream,
@@ -178,6 +184,7 @@ impl Front {
         server: &Server,
         user: &str,
         demand: &Demand,
+        nonce: Option<[u8; 18]>,
     ) -> Result<(), OpeningError> {
         if matches!(demand.proof, Proof::Nothing | Proof::Certificate) {
             let name = if demand.proof == Proof::Nothing { "\"trust\"" } else { "certificate" };
@@ -191,8 +198,13 @@ impl Front {
         let challenge = passwords::Challenge { user, stored: stored.as_deref(), secret: &(self.config.secret)() };
         let confirmation = match demand.proof {
             Proof::Nothing | Proof::Certificate => unreachable!("these need no password"),
-            Proof::Scram => challenge.scram(stream, input).await?,
-            Proof::Md5 => challenge.md5(stream, input).await?,
+            Proof::Scram => challenge.scram(stream, input, nonce.unwrap_or_else(random)).await?,
+            // The client would salt the password with its whole user name, but the stored hash has only the role's name.
+            Proof::Md5 if demand.has_branch_in_user && challenge.stored.is_some_and(is_md5_hash) => {
+                let error = SqlError::unsupported("MD5 authentication with a branch in the user name");
+                return Err(error.with_hint("Set the role's password anew, which stores a SCRAM verifier.").into());
+            }
+            Proof::Md5 => challenge.md5(stream, input, nonce.unwrap_or_else(random)).await?,
             Proof::ClearPassword { .. } => {
                 let password = passwords::ask_clear(stream, input).await?;
                 let limit = self.config.login_limit.as_deref();

@@ -30,9 +30,14 @@ pub(super) struct Challenge<'a> {
 
 impl Challenge<'_> {
     /// Runs the MD5 exchange if the role's password is stored as an MD5 hash, and else [`Challenge::scram`]. The result is the same.
-    pub(super) async fn md5(&self, stream: &mut Stream, input: &mut BytesMut) -> Result<Option<Vec<u8>>, OpeningError> {
-        let Some(hash) = self.stored_md5() else { return self.scram(stream, input).await };
-        let salt: [u8; 4] = random();
+    pub(super) async fn md5(
+        &self,
+        stream: &mut Stream,
+        input: &mut BytesMut,
+        nonce: [u8; 18],
+    ) -> Result<Option<Vec<u8>>, OpeningError> {
+        let Some(hash) = self.stored_md5() else { return self.scram(stream, input, nonce).await };
+        let salt = [nonce[0], nonce[1], nonce[2], nonce[3]];
         let mut out = Vec::new();
         backend::authentication_md5(&mut out, salt);
         let expected = md5_hash(&hash.as_bytes()["md5".len()..], &salt);
@@ -60,6 +65,7 @@ impl Challenge<'_> {
         &self,
         stream: &mut Stream,
         input: &mut BytesMut,
+        nonce: [u8; 18],
     ) -> Result<Option<Vec<u8>>, OpeningError> {
         let binding = stream.binding().map(<[u8]>::to_vec);
         let mut out = Vec::new();
@@ -79,7 +85,7 @@ impl Challenge<'_> {
             return Err(violation("malformed SCRAM message").into());
         }
         let malformed = |scram::Malformed(reason)| violation(format!("malformed SCRAM message: {reason}"));
-        let nonce = base64::engine::general_purpose::STANDARD.encode(random::<18>());
+        let nonce = base64::engine::general_purpose::STANDARD.encode(nonce);
         let exchange =
             Exchange::begin(fields.rest, self.verifier(), &nonce, binding.as_deref(), binds).map_err(malformed)?;
         out.clear();

@@ -12,6 +12,7 @@ mod attached;
 mod commit;
 mod copy;
 mod current_reads;
+mod delivery;
 mod dependencies;
 mod execute;
 mod failure;
@@ -41,6 +42,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::Notify;
 
 use self::attached::Attachment;
+use self::delivery::Delivery;
 use super::client_gone::Watched;
 use super::frontend::{self, Bind, Frontend, Malformed, Target};
 use super::gateway::journal::LastCommit;
@@ -106,6 +108,7 @@ pub struct Connection<S> {
     sender: Option<Box<alluvium_replication::Sender>>,
     /// The attachment, if the peer is a gateway.
     attachment: Option<Box<Attachment>>,
+    delivery: Delivery,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
@@ -132,6 +135,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             is_replication: alluvium_replication::is_replication(&session),
             sender: None,
             attachment: None,
+            delivery: Delivery::default(),
             session,
             mode,
             script,
@@ -195,6 +199,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             tokio::task::yield_now().await;
         }
         let (message_type, body_bytes) = self.next_frame().await?;
+        if message_type == b'X' && self.session.awaits_delivery() {
+            Box::pin(self.deliver_before_leaving()).await?;
+            return Err(End::Closed);
+        }
         match self.attachment {
             Some(_) => self.serve_gateway_frame(message_type, body_bytes).await,
             None => self.serve_frame(message_type, body_bytes).await,
@@ -267,7 +275,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             }
             self.report_before_wait();
             self.flush().await?;
-            self.read_more().await?;
+            if !self.session.awaits_delivery() {
+                self.read_more().await?;
+                continue;
+            }
+            Box::pin(self.read_after_delivery()).await?;
         }
     }
 
@@ -413,7 +425,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 Ok(())
             }
             Frontend::Flush => self.flush().await,
-            Frontend::Terminate => Err(End::Closed),
+            Frontend::Terminate => {
+                self.leave_roster();
+                Err(End::Closed)
+            }
             // Left over from a COPY that failed.
             Frontend::CopyData(_) | Frontend::CopyDone | Frontend::CopyFail(_) => Ok(()),
             Frontend::Password(_) => Err(End::Fatal(violation("unexpected password message"))),

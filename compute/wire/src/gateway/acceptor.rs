@@ -9,17 +9,19 @@ use alluvium_settings::TcpSettings;
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use super::Client;
 use crate::keepalive::Keepalive;
 use crate::proxy::{self, Channel};
+use crate::selector::{self, REJECTED, Selector};
 use crate::socket::ClientStream;
 use crate::startup::{self, Opening, OpeningError};
 use crate::tls::{Stream, Tls};
 use crate::trusted_proxies::{TrustedProxies, TrustedProxy};
-use crate::{branches, limits, tell_fatal};
+use crate::web::{Arrival, WebEntrance, WebStream};
+use crate::{limits, tell_fatal};
 
 /// The branch of a client that names none.
 pub const DEFAULT_BRANCH: &str = "main";
@@ -30,8 +32,6 @@ const FIRST_READ_BYTES: usize = 512;
 /// The probes of a silent connection. They find a vanished peer within two minutes.
 const KEEPALIVE: TcpSettings =
     TcpSettings { keepalive_idle_s: 60, keepalive_interval_s: 10, keepalive_count: 6, user_timeout_ms: 0 };
-/// The condition `sqlserver_rejected_establishment_of_sqlconnection`.
-const REJECTED: SqlState = SqlState::new("08004");
 
 /// The settings of a gateway's ports.
 #[derive(Default)]
@@ -46,6 +46,14 @@ pub struct AcceptorConfig {
     pub trusted_proxies: Vec<TrustedProxy>,
     /// The domain below which a TLS server name selects a branch. It implies `requires_tls`.
     pub domain: Option<String>,
+}
+
+/// A new connection that speaks PostgreSQL's protocol.
+pub enum Incoming {
+    /// A connection to a PostgreSQL port.
+    Tcp(TcpStream),
+    /// A request or a WebSocket of an HTTP port.
+    Web(WebStream),
 }
 
 /// The first request of a connection.
@@ -88,16 +96,24 @@ impl Acceptor {
         std::future::pending().await
     }
 
+    /// Returns an entrance for web clients with the same certificate and proxies, and the receiver of its connections.
+    pub fn web_entrance(&self) -> (WebEntrance, mpsc::Receiver<Arrival>) {
+        WebEntrance::new(self.proxies.clone(), self.config.proxy_protocol, self.config.tls.clone())
+    }
+
     /// Reads a connection up to its first request. The result is `None` if the client has left, or has been sent a refusal.
     pub async fn accept(
         &self,
-        socket: TcpStream,
+        incoming: Incoming,
         is_read_port: bool,
     ) -> io::Result<Option<(impl AsyncRead + AsyncWrite + Unpin + Send + use<>, Request)>> {
-        tune(&socket)?;
-        let peer = socket.peer_addr()?;
-        let reached = socket.local_addr()?;
-        let mut stream = Stream::Plain(ClientStream::new(socket)?);
+        let (peer, reached, mut stream) = match incoming {
+            Incoming::Tcp(socket) => {
+                tune(&socket)?;
+                (socket.peer_addr()?, socket.local_addr()?, Stream::Plain(ClientStream::new(socket)?))
+            }
+            Incoming::Web(web) => (web.client.origin().client, web.client.reached(), Stream::Web(web)),
+        };
         match timeout(limits::AUTHENTICATION_TIMEOUT, self.open(&mut stream, peer, reached, is_read_port)).await? {
             Ok(request) => Ok(request.map(|request| (stream, request))),
             Err(OpeningError::Io(error)) => Err(error),
@@ -119,7 +135,12 @@ impl Acceptor {
         let mut input = BytesMut::with_capacity(FIRST_READ_BYTES);
         let policy =
             proxy::Policy { is_trusted: self.proxies.contains(peer.ip()), is_required: self.config.proxy_protocol };
-        let Some(origin) = proxy::origin(stream, &mut input, peer, policy).await? else { return Ok(None) };
+        let origin = match stream {
+            // The PROXY header is outside of HTTP. Inside, the client itself could have written one.
+            Stream::Web(web) => Some(web.client.origin().clone()),
+            _ => proxy::origin(stream, &mut input, peer, policy).await?,
+        };
+        let Some(origin) = origin else { return Ok(None) };
         let mut startup = match self.negotiate(stream, &mut input).await? {
             Opening::Startup(startup) => startup,
             Opening::Cancel { process, secret } => {
@@ -128,6 +149,7 @@ impl Acceptor {
             Opening::Closed => return Ok(None),
             _ => return Err(startup::violation("unexpected request in place of a startup packet").into()),
         };
+        origin.channel.check_encryption(stream.is_encrypted())?;
         // With sslmode=prefer, a client that its branch has refused comes again without TLS. It would then reach `main`.
         if (self.config.requires_tls || self.config.domain.is_some()) && !stream.is_encrypted() {
             let message = format!("role \"{}\" must connect with TLS: sslmode=require", startup.user);
@@ -135,8 +157,12 @@ impl Acceptor {
         }
         // As on a compute, a balancer's address admits only the branch in its header, unless that is `main`.
         let proxied = origin.branch.filter(|proxied| proxied != DEFAULT_BRANCH);
-        let option = branches::take_option(&mut startup);
-        let branch = choose_branch(self.config.domain.as_deref(), stream.server_name(), option)?;
+        let named = branch_of_server_name(self.config.domain.as_deref(), stream.server_name());
+        // A web client connects to an endpoint of its own, and not to the host of its connection string. That host must count too.
+        let host = if let Stream::Web(web) = stream { web.named_host.as_deref() } else { None };
+        let host = branch_of_server_name(self.config.domain.as_deref(), host).map(Selector::ConnectionString);
+        let branch = selector::take_branch(&mut startup, named.map(Selector::ServerName).into_iter().chain(host))?;
+        let branch = branch.unwrap_or_else(|| DEFAULT_BRANCH.to_owned());
         if let Some(proxied) = proxied.filter(|proxied| *proxied != branch) {
             let message = format!("the PROXY header names branch {proxied:?}, but the client selects {branch:?}");
             return Err(SqlError::new(REJECTED, message).into());
@@ -148,6 +174,7 @@ impl Acceptor {
             encryption: stream.encryption(),
             binding: stream.binding().map(<[u8]>::to_vec),
             may_be_trusted: matches!(origin.channel, Channel::Native { may_be_trusted: true, .. }),
+            is_web: matches!(origin.channel, Channel::Web { .. }),
             branch,
             is_reader: is_read_port || instance.is_some(),
             startup: startup.packet,
@@ -157,7 +184,9 @@ impl Acceptor {
 
     /// Encrypts the connection if the client asks for that, and reads the request that follows.
     async fn negotiate(&self, stream: &mut Stream, input: &mut BytesMut) -> Result<Opening, OpeningError> {
-        let opening = startup::open(stream, input, self.config.tls.is_some()).await?;
+        // The TLS of a web client is outside of HTTP.
+        let offers_tls = self.config.tls.is_some() && !matches!(stream, Stream::Web(_));
+        let opening = startup::open(stream, input, offers_tls).await?;
         let (Opening::Encryption | Opening::DirectEncryption, Some(tls)) = (&opening, &self.config.tls) else {
             return Ok(opening);
         };
@@ -178,20 +207,10 @@ pub fn tune(socket: &TcpStream) -> io::Result<()> {
     Keepalive::default().apply(socket, KEEPALIVE)
 }
 
-/// Returns the branch that the server name or the option selects. A name outside of `domain` selects none.
-fn choose_branch(domain: Option<&str>, server_name: Option<&str>, option: Option<String>) -> Result<String, SqlError> {
-    let named = domain.zip(server_name).and_then(|(domain, name)| {
-        let domain = domain.trim_matches('.').to_ascii_lowercase();
-        name.trim_end_matches('.').strip_suffix(&domain)?.strip_suffix('.')
-    });
-    match (named, option) {
-        (Some(named), Some(option)) if named != option => {
-            let message = format!("the server name selects branch {named:?}, but alluvium.branch selects {option:?}");
-            Err(SqlError::new(REJECTED, message))
-        }
-        (_, Some(option)) => Ok(option),
-        (named, None) => Ok(named.unwrap_or(DEFAULT_BRANCH).to_owned()),
-    }
+/// Returns the branch that a server name selects. A name outside of `domain` selects none.
+fn branch_of_server_name(domain: Option<&str>, server_name: Option<&str>) -> Option<String> {
+    let domain = domain?.trim_matches('.').to_ascii_lowercase();
+    server_name?.trim_end_matches('.').strip_suffix(&domain)?.strip_suffix('.').map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -200,19 +219,15 @@ mod tests {
 
     #[test]
     fn only_a_name_below_the_domain_selects_a_branch() {
-        for (name, option, expected) in [
-            ("trial.db.example", None, Some("trial")),
-            ("trial.db.example", Some("trial"), Some("trial")),
-            ("trial.db.example", Some("main"), None),
-            ("x.trial.db.example.", None, Some("x.trial")),
-            ("otherdb.example", None, Some("main")),
-            ("db.example", None, Some("main")),
-            ("db.example", Some("trial"), Some("trial")),
-            ("localhost", None, Some("main")),
+        for (name, expected) in [
+            ("trial.db.example", Some("trial")),
+            ("x.trial.db.example.", Some("x.trial")),
+            ("otherdb.example", None),
+            ("db.example", None),
+            ("localhost", None),
         ] {
-            let chosen = choose_branch(Some("DB.example"), Some(name), option.map(str::to_owned));
-            assert_eq!(chosen.ok().as_deref(), expected, "{name} with {option:?}");
+            assert_eq!(branch_of_server_name(Some("DB.example"), Some(name)).as_deref(), expected, "{name}");
         }
-        assert_eq!(choose_branch(None, Some("trial.db.example"), None).unwrap(), "main");
+        assert_eq!(branch_of_server_name(None, Some("trial.db.example")), None);
     }
 }

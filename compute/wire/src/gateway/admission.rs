@@ -8,18 +8,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_monitoring::roster::Ticket;
 use alluvium_session::{ConnectionRequest, Resumption, Server, Session};
 use bytes::BytesMut;
 use tokio::io::AsyncWriteExt;
 
-use super::GatewayConfig;
 use super::attachments::{Handle, Registration};
+use super::card::Issuer;
 use super::protocol::{
-    self, Attachment, Client, HEADER_BYTES, Hello, MAX_STATE_FRAME_BYTES, Purpose, Report, Resolve, Resume,
+    self, Attachment, Bearer, Client, HEADER_BYTES, Hello, MAX_STATE_FRAME_BYTES, Purpose, Report, Resolve, Resume,
 };
 use super::receipt::{in_doubt, missing_output};
-use super::seal::{HEAD_KEY, Head, Sealer, client_hash, credential_hash};
-use crate::access::random;
+use super::seal::{Enrollment, HEAD_KEY, Head, Sealer, client_hash, credential_hash, login_nonce};
+use super::{GatewayConfig, random_id};
+use crate::access::{Credential, random};
 use crate::logins::{Attempt, Entrance};
 use crate::proxy::{Channel, Origin, is_loopback};
 use crate::startup::{self, OpeningError, Startup, fill, violation};
@@ -36,6 +38,16 @@ pub(crate) struct Visit<'a> {
     config: &'a GatewayConfig,
     pub client: Arc<Client>,
     resumed: Option<Resumed>,
+    bearer: Option<Bearer>,
+    /// The session's ticket, once it has been enrolled.
+    ticket: Option<Ticket>,
+}
+
+/// The first frame of a gateway's connection.
+enum Greeting {
+    Session(Box<Hello>),
+    /// The link of the gateway with this ID.
+    Link(u64),
 }
 
 /// A request to resume, whose seal has been verified.
@@ -53,6 +65,10 @@ pub(crate) struct Attached {
     pub resume: Option<Resume>,
     pub park_after: Duration,
     pub hosted: Option<Arc<Hosted>>,
+    /// The source of the session's cards, if it is in the roster.
+    pub issuer: Option<Issuer>,
+    /// Whether the roster could not take the session, which must therefore stay on this compute.
+    pub is_unlisted: bool,
 }
 
 fn refusal(message: &str) -> SqlError {
@@ -69,7 +85,7 @@ fn cannot_resume(reason: &str) -> SqlError {
     SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
 }
 
-async fn read_hello(stream: &mut Stream, input: &mut BytesMut) -> Result<Hello, OpeningError> {
+async fn read_hello(stream: &mut Stream, input: &mut BytesMut) -> Result<Greeting, OpeningError> {
     let closed = || std::io::Error::from(std::io::ErrorKind::UnexpectedEof);
     let malformed = || violation("invalid first message of a gateway");
     fill(stream, input, HEADER_BYTES).await?;
@@ -80,7 +96,23 @@ async fn read_hello(stream: &mut Stream, input: &mut BytesMut) -> Result<Hello, 
     if !fill(stream, input, size).await? {
         return Err(closed().into());
     }
-    Ok(Hello::decode(frame_type, &input.split_to(size)[HEADER_BYTES..]).ok_or_else(malformed)?)
+    let frame = input.split_to(size);
+    let body = &frame[HEADER_BYTES..];
+    Ok(match protocol::link::decode_opening(frame_type, body) {
+        Some(gateway) => Greeting::Link(gateway),
+        None => Greeting::Session(Box::new(Hello::decode(frame_type, body).ok_or_else(malformed)?)),
+    })
+}
+
+/// Fails if the password of a web client would cross the network in clear text, on its way from the gateway at `peer`.
+pub(crate) fn check_link(stream: &Stream, peer: SocketAddr) -> Result<()> {
+    match stream {
+        Stream::Gateway(link, client) if client.is_web && !link.is_encrypted() && !is_loopback(peer) => {
+            let error = refusal("a gateway on another machine must use TLS for a client of HTTP or WebSocket");
+            Err(error.with_hint("Start the compute nodes with --tls-certificate."))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Verifies that a compute has made the state, and has made it for this client.
@@ -91,7 +123,8 @@ pub(super) fn unseal(keys: Vec<Arc<str>>, client: &Client, request: &Resume) -> 
 }
 
 impl Front {
-    /// Checks a gateway's token, and reads its request. Returns `None` if that has been a request to resolve, which is answered.
+    /// Checks a gateway's token, and reads its request. Returns `None` if that has been a request to resolve, which is answered, or
+    /// the opening of a link, which is noted in `attempt`.
     pub(crate) async fn greet_gateway(
         &self,
         token: &[u8],
@@ -108,7 +141,13 @@ impl Front {
         if self.config.requires_tls && !stream.is_encrypted() {
             return Err(refusal("a gateway must connect to this compute node with TLS").into());
         }
-        let Hello { client, purpose } = read_hello(stream, input).await?;
+        let Hello { client, purpose, bearer } = match read_hello(stream, input).await? {
+            Greeting::Session(hello) => *hello,
+            Greeting::Link(gateway) => {
+                attempt.link = Some(gateway);
+                return Ok(None);
+            }
+        };
         attempt.client = client.address;
         if client.is_reader != self.server.store.is_standby() || self.server.store.is_unavailable() {
             return Err(try_elsewhere("this compute node no longer has the role for which it was chosen").into());
@@ -140,15 +179,15 @@ impl Front {
         };
         let client = Arc::new(client);
         *stream = Stream::Gateway(Box::new(std::mem::replace(stream, Stream::Lost)), client.clone());
-        Ok(Some(Visit { config, client, resumed }))
+        Ok(Some(Visit { config, client, resumed, bearer, ticket: None }))
     }
 
     /// Returns the server of the client's branch, provided that it continues the history which an attachment has seen.
     async fn successor(&self, client: &Client, earlier: &Attachment) -> Result<Arc<Server>> {
         let server = match self.other_branches(&client.branch)? {
             None => self.server.clone(),
-            Some(others) if others.instance(&client.branch).await?.is_some() => {
-                return Err(has_instance(&client.branch));
+            Some(others) if others.has_instance(&client.branch).await? => {
+                return Err(branches::served_elsewhere(&client.branch));
             }
             Some(others) => others.host(&client.branch).await?.server.clone(),
         };
@@ -201,11 +240,6 @@ impl Front {
     }
 }
 
-/// The error for a gateway whose routes do not yet show the instance of a branch.
-pub(crate) fn has_instance(branch: &str) -> SqlError {
-    try_elsewhere(format!("branch {branch:?} is served by its own instance"))
-}
-
 impl<'a> Visit<'a> {
     pub fn is_resume(&self) -> bool {
         self.resumed.is_some()
@@ -217,30 +251,74 @@ impl<'a> Visit<'a> {
         // A loopback address means nothing if the gateway is on another machine.
         let may_be_trusted = self.client.may_be_trusted && (!is_on_loopback || is_loopback(peer));
         origin.client = self.client.address;
-        origin.channel = Channel::Native { is_local: may_be_trusted && is_on_loopback, may_be_trusted };
+        origin.channel = match self.client.is_web {
+            // Only the gateway knows its own peer, and it has refused a client that lacks the TLS which that peer needs.
+            true => Channel::Web { needs_tls: false },
+            false => Channel::Native { is_local: may_be_trusted && is_on_loopback, may_be_trusted },
+        };
     }
 
-    /// Returns the client's start-up packet, with the branch that the gateway has chosen.
+    /// Returns the client's start-up packet, without the option that only the gateway reads.
     pub fn startup(&self) -> Result<Startup> {
         let parts = self.client.startup.split_first_chunk();
         let (version, rest) = parts.ok_or_else(|| violation("invalid length of startup packet"))?;
         let mut startup = startup::parse(u32::from_be_bytes(*version), rest)?;
         startup.settings.retain(|(name, _)| !name.eq_ignore_ascii_case(INSTANCE_OPTION));
-        startup.settings.push((branches::BRANCH_SETTING.to_owned(), self.client.branch.clone()));
         Ok(startup)
     }
 
+    /// Returns the challenge for the client's password. Another compute gives the same one if this one is lost during the login.
+    pub fn nonce(&self) -> Option<[u8; 18]> {
+        Some(login_nonce(&self.key(), self.bearer?, &self.client))
+    }
+
+    fn key(&self) -> Arc<str> {
+        (self.config.keys)().into_iter().next().expect("there is a key for seals")
+    }
+
+    fn enrollment(&self) -> Option<&Enrollment> {
+        self.resumed.as_ref()?.head.enrollment.as_ref()
+    }
+
     /// Fails unless the session has logged in with the credential that the access rules and the role demand now.
-    pub fn check_credential(&self, credential: &str) -> Result<()> {
-        match &self.resumed {
-            Some(Resumed { head, key, .. }) if head.credential == credential_hash(key, credential) => Ok(()),
-            _ => Err(cannot_resume("its role, password or method of authentication has changed")),
+    pub fn check_credential(&self, credential: &Credential) -> Result<()> {
+        let fits = |Resumed { head, key, .. }: &Resumed| match &head.enrollment {
+            Some(enrollment) => enrollment.method == credential_hash(key, &credential.without_password),
+            None => head.credential == credential_hash(key, &credential.with_password),
+        };
+        match self.resumed.as_ref().is_some_and(fits) {
+            true => Ok(()),
+            false => Err(cannot_resume("its role, password or method of authentication has changed")),
         }
+    }
+
+    /// Gives the session its ticket, unless its gateway is of version 0.4.0. A session that can get none is pinned.
+    pub fn enroll(&mut self, server: &Server) -> Result<()> {
+        if let Some(ticket) = self.enrollment().map(|enrollment| enrollment.ticket) {
+            // The gateway would not heed orders about another number.
+            if self.bearer.is_none_or(|bearer| (bearer.gateway, bearer.number) != (ticket.gateway, ticket.number)) {
+                return Err(cannot_resume("another gateway has carried it"));
+            }
+            self.ticket = Some(ticket);
+            return Ok(());
+        }
+        let Some(Bearer { gateway, number, .. }) = self.bearer else { return Ok(()) };
+        self.ticket = server.activity.roster().ticket(gateway, number);
+        if self.ticket.is_none() {
+            match tokio::task::block_in_place(|| server.enroll(gateway, number, random_id())) {
+                Ok(ticket) => self.ticket = Some(ticket),
+                Err(error) if server.store.is_unavailable() => return Err(try_elsewhere(error.message())),
+                // An administrator must be able to log in when the log is full.
+                Err(error) => tracing::warn!(%error, "cannot list the session of a gateway, which is therefore pinned"),
+            }
+        }
+        Ok(())
     }
 
     /// Begins or resumes the session. This may block.
     pub fn connect(&self, server: &Arc<Server>, mut request: ConnectionRequest) -> Result<Session> {
         request.server = self.client.reached.clone();
+        request.ticket = self.ticket;
         let Some(Resumed { request: resume, head, .. }) = &self.resumed else {
             request.process = Some(u32::from_le_bytes(random()));
             return server.connect(request);
@@ -252,7 +330,7 @@ impl<'a> Visit<'a> {
         request.secret = head.secret.clone();
         let entries = resume.entries.iter().filter(|(key, _)| *key != HEAD_KEY);
         let entries = entries.map(|(key, value)| (key.clone(), value.clone())).collect();
-        server.resume(request, Resumption { process: head.process, entries })
+        server.resume(request, Resumption { process: head.process, entries, is_listed: head.enrollment.is_some() })
     }
 
     /// Returns whether the client must be told the values of the reported settings.
@@ -265,13 +343,14 @@ impl<'a> Visit<'a> {
         self,
         front: &'a Front,
         session: &Session,
-        credential: &str,
+        credential: &Credential,
         hosted: Option<Arc<Hosted>>,
         out: &mut Vec<u8>,
     ) -> (Attached, Registration<'a>) {
         let context = session.context();
         let store = &context.server.store;
-        let key = (self.config.keys)().into_iter().next().expect("there is a key for seals");
+        let key = self.key();
+        let method = credential_hash(&key, &credential.without_password);
         let id = u64::from_le_bytes(random());
         let head = Head {
             session: self.resumed.as_ref().map_or(id, |resumed| resumed.head.session),
@@ -279,16 +358,27 @@ impl<'a> Visit<'a> {
             secret: context.activity.secret.clone(),
             branch: store.branch(),
             client: client_hash(&key, &self.client),
-            credential: credential_hash(&key, credential),
+            credential: credential_hash(&key, &credential.with_password),
+            enrollment: self.ticket.map(|ticket| Enrollment { ticket, method }),
         };
+        let issuer =
+            |ticket| Issuer { key: key.clone(), port: front.id, branch: store.branch(), ticket, reported: None };
+        let mut issuer = self.ticket.map(issuer);
+        let is_unlisted = self.bearer.is_some() && self.ticket.is_none();
         let mut resume = self.resumed.map(|resumed| resumed.request);
         let entries = resume.as_mut().map(|resume| std::mem::take(&mut resume.entries)).unwrap_or_default();
         let mut sealer = Sealer::new(key, &entries);
         Report::Attached(Attachment { id, epoch: store.writer_epoch(), branch: store.branch() }).encode(out);
         sealer.report(&[(HEAD_KEY.to_vec(), Some(head.encode()))], out);
+        if let Some(issuer) = &mut issuer {
+            issuer.report(&context.activity, out);
+        }
         let registration =
             front.attachments.register(id, head.session, self.client.branch.clone(), context.interrupt.clone());
         let handle = registration.handle.clone();
-        (Attached { handle, sealer, resume, park_after: self.config.park_after, hosted }, registration)
+        (
+            Attached { handle, sealer, resume, park_after: self.config.park_after, hosted, issuer, is_unlisted },
+            registration,
+        )
     }
 }

@@ -1,7 +1,7 @@
 //! [`Journal`]: the part of an attachment that its session needs during a commit, in order to write the receipt.
 
 use alluvium_base::store;
-use alluvium_session::{CommitKind, ReceiptWriter, StateChanges};
+use alluvium_session::{CommitKind, ReceiptWriter, Repetition, StateChanges};
 use parking_lot::Mutex;
 
 use super::protocol::{Report, Unnamed};
@@ -46,6 +46,8 @@ pub(crate) struct Notes {
     pub commit_lsn: u64,
     /// The number of the message that has caused that commit.
     pub commit_message: u64,
+    /// The number of the last message that a lost replica may have run already.
+    pub doubtful_messages: u64,
     /// The offset after the output in the receipt of the running commit, if that receipt has an answer.
     composed_end: Option<u64>,
     /// The offset after the output in the last receipt that has been committed.
@@ -66,8 +68,16 @@ pub(crate) struct Journal {
 impl Journal {
     pub fn new(attachment: u64, sealer: Sealer, output: OutputSource) -> Journal {
         let message = Message::default();
-        let notes =
-            Notes { sealer, pin: None, message, commit_lsn: 0, commit_message: 0, composed_end: None, secured: 0 };
+        let notes = Notes {
+            sealer,
+            pin: None,
+            message,
+            commit_lsn: 0,
+            commit_message: 0,
+            doubtful_messages: 0,
+            composed_end: None,
+            secured: 0,
+        };
         Journal { attachment, output, notes: Mutex::new(notes) }
     }
 }
@@ -116,6 +126,17 @@ impl ReceiptWriter for Journal {
                 notes.message.is_answered_in_log = true;
             }
             None => notes.message.has_partial_commit = true,
+        }
+    }
+
+    fn repetition(&self) -> Repetition {
+        let notes = self.notes.lock();
+        if (1..=notes.doubtful_messages).contains(&notes.message.number) {
+            Repetition::InDoubt
+        } else if notes.message.has_partial_commit {
+            Repetition::Forbidden { lsn: notes.commit_lsn }
+        } else {
+            Repetition::Possible
         }
     }
 }

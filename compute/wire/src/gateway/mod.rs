@@ -3,6 +3,7 @@
 //! An *attachment* is one connection of such a session to a compute. With its answers, the compute reports the changes of the
 //! session's state, and *checkpoints*. A checkpoint says how many messages of the client have been processed. Each commit carries
 //! a *receipt* in the log, with the output that the gateway may not have received. See `docs/internals/gateway.md`.
+//! A session that is not attached stays in its compute's roster, which the gateway keeps true through a *link*.
 //!
 //! ```text
 //! log in ──► attached ──► Detach ────────────────────► parked ──► resume ──► attached
@@ -12,7 +13,9 @@
 pub mod acceptor;
 pub(crate) mod admission;
 pub(crate) mod attachments;
+pub(crate) mod card;
 pub(crate) mod journal;
+mod link;
 pub mod protocol;
 pub(crate) mod receipt;
 pub(crate) mod seal;
@@ -39,6 +42,16 @@ pub struct GatewayConfig {
     pub keys: Arc<dyn Fn() -> Vec<Arc<str>> + Send + Sync>,
     /// The idle time after which a session is parked. With zero, it is parked after every exchange.
     pub park_after: Duration,
+}
+
+/// Returns the error for work that was lost with its compute. Such work has committed nothing.
+pub fn loss() -> SqlError {
+    alluvium_session::lost_request()
+}
+
+/// Returns a random number that is not zero, by which a gateway, a port or a link is known.
+pub fn random_id() -> u64 {
+    u64::from_le_bytes(crate::access::random()) | 1
 }
 
 /// Encodes the ErrorResponse that ends a session.

@@ -161,7 +161,7 @@ impl Answer<'_> {
         }
         out.extend_from_slice(self.reports);
         let phase = Phase { block: if self.is_chained { Block::Open } else { Block::None }, ..Phase::default() };
-        Report::Checkpoint(Checkpoint { messages, phase, position, unnamed: self.unnamed, unconfirmed: None })
+        Report::Checkpoint(Checkpoint { messages, phase, position, unnamed: self.unnamed, ..Checkpoint::default() })
             .encode(out);
     }
 }
@@ -189,7 +189,9 @@ pub(crate) fn missing_output(resolve: &Resolve, receipts: &[Vec<u8>]) -> Result<
     let Some(last) = receipts.last() else { return Ok(Vec::new()) };
     let last_answer = match &last.outcome {
         Outcome::Partial => {
-            return Err(in_doubt("The request can commit several times, and has run at least in part."));
+            return Err(in_doubt(
+                "The request can commit several times or has an effect outside its transaction, and has run in part.",
+            ));
         }
         Outcome::TooLarge => return Err(too_large()),
         Outcome::Answered(answer) => answer,

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_base::scram::hmac;
+use alluvium_monitoring::roster::Ticket;
 
 use super::protocol::codec::{Reader, Writer};
-use super::protocol::{Client, Report};
+use super::protocol::{Bearer, Client, Report};
 
 /// The key of the entry that holds the [`Head`]. The keys of the session's own entries are not empty.
 pub(crate) const HEAD_KEY: &[u8] = b"";
@@ -95,8 +96,32 @@ pub(crate) struct Head {
     pub branch: String,
     /// The [`client_hash`], which covers the names of the role and the database.
     pub client: [u8; 16],
-    /// The [`credential_hash`] of the login.
+    /// The [`credential_hash`] of the login, with the stored password. It binds a session without an enrollment.
     pub credential: [u8; 16],
+    /// The place of the session in rosters. It has none if its gateway or its last compute is of version 0.4.0.
+    pub enrollment: Option<Enrollment>,
+}
+
+/// The part of a [`Head`] that only a session in a roster has. Such a session can be terminated, so it survives a new password.
+pub(crate) struct Enrollment {
+    pub ticket: Ticket,
+    /// The [`credential_hash`] of the login, without the stored password.
+    pub method: [u8; 16],
+}
+
+pub(crate) fn write_ticket(out: &mut Writer<'_>, ticket: Ticket) {
+    [ticket.gateway, ticket.tenure, ticket.number].into_iter().for_each(|field| out.number(field));
+}
+
+pub(crate) fn read_ticket(fields: &mut Reader<'_>) -> Option<Ticket> {
+    Some(Ticket { gateway: fields.number()?, tenure: fields.number()?, number: fields.number()? })
+}
+
+/// Derives the challenge of a login, which is thus the same on all computes. The key prevents a gateway from choosing it.
+pub(crate) fn login_nonce(key: &str, bearer: Bearer, client: &Client) -> [u8; 18] {
+    let login = [bearer.gateway.to_le_bytes(), bearer.login.to_le_bytes()].concat();
+    let hash = hmac(key.as_bytes(), &[b"login nonce:", &login, &client_hash(key, client)]);
+    *hash.first_chunk().expect("the hash has 32 bytes")
 }
 
 /// Hashes all that a gateway has said about a client.
@@ -121,6 +146,10 @@ impl Head {
         out.bytes(&self.branch);
         out.bytes(self.client);
         out.bytes(self.credential);
+        if let Some(enrollment) = &self.enrollment {
+            write_ticket(&mut out, enrollment.ticket);
+            out.bytes(enrollment.method);
+        }
         bytes
     }
 
@@ -133,6 +162,12 @@ impl Head {
             branch: fields.string()?,
             client: fields.bytes()?.try_into().ok()?,
             credential: fields.bytes()?.try_into().ok()?,
+            enrollment: match fields.0.is_empty() {
+                true => None,
+                false => {
+                    Some(Enrollment { ticket: read_ticket(&mut fields)?, method: fields.bytes()?.try_into().ok()? })
+                }
+            },
         })
     }
 }

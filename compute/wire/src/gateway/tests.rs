@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use alluvium_base::store::MAX_RECEIPT_BYTES;
 
-use super::admission::unseal;
+use super::admission::{check_link, unseal};
 use super::attachments::{Attachments, MAX_TERMINATED};
+use super::protocol::codec::{Reader, Writer};
 use super::protocol::{Checkpoint, Client, Report, Resolve, Resume, header};
 use super::receipt::{Answer, COMMIT_TAG, MAX_ANSWER_BYTES, Outcome, Receipt, USUAL_OUTPUT, missing_output};
 use super::seal::{HEAD_KEY, Head, Sealer, client_hash};
 use super::transcript::Transcript;
+use crate::tls::Stream;
 
 fn client(user: &str) -> Client {
     Client {
@@ -18,6 +20,7 @@ fn client(user: &str) -> Client {
         encryption: None,
         binding: None,
         may_be_trusted: false,
+        is_web: false,
         branch: "main".to_owned(),
         is_reader: false,
         startup: user.into(),
@@ -27,7 +30,9 @@ fn client(user: &str) -> Client {
 /// Returns the state that a gateway has for a session of `user`.
 fn sealed(user: &str) -> Resume {
     let client = client_hash("key", &client(user));
-    let head = Head { session: 1, process: 2, secret: Vec::new(), branch: String::new(), client, credential: [0; 16] };
+    let branch = String::new();
+    let head =
+        Head { session: 1, process: 2, secret: Vec::new(), branch, client, credential: [0; 16], enrollment: None };
     let changes = [(HEAD_KEY.to_vec(), Some(head.encode())), (b"role".to_vec(), Some(user.into()))];
     let mut sealer = Sealer::new("key".into(), &BTreeMap::new());
     let mut predicted = Vec::new();
@@ -66,6 +71,39 @@ fn only_the_unchanged_state_of_the_same_client_resumes() {
         let mut state = sealed("ann");
         forge(&mut state);
         assert!(!resumes("ann", &state) && !resumes("postgres", &state), "{number}");
+    }
+}
+
+#[test]
+fn a_web_client_stays_one_and_its_password_needs_a_safe_link() {
+    let web = Client { is_web: true, ..client("ann") };
+    let mut bytes = Vec::new();
+    web.write(&mut Writer(&mut bytes));
+    // This is how a compute of version 0.4.0 reads the fields up to `may_be_trusted`.
+    let mut old = Reader(&bytes);
+    assert!(old.text().and(old.text()).and(old.flag()).and(old.flag()).is_some() && old.flag().is_none());
+    assert_ne!(client_hash("key", &web), client_hash("key", &client("ann")));
+
+    let admits = |client: &Client, peer: [u8; 4]| {
+        let stream = Stream::Gateway(Box::new(Stream::Lost), client.clone().into());
+        check_link(&stream, (peer, 9).into()).is_ok()
+    };
+    assert!(admits(&web, [127, 0, 0, 1]) && admits(&client("ann"), [192, 0, 2, 1]) && !admits(&web, [192, 0, 2, 1]));
+}
+
+#[test]
+fn only_the_unchanged_card_of_the_same_branch_is_read() {
+    let ticket = alluvium_monitoring::roster::Ticket { gateway: 1, tenure: 3, number: 5 };
+    let summary = alluvium_monitoring::roster::Summary { user: "ann".to_owned(), started_us: -1, ..Default::default() };
+    let card = super::card::seal("key", "7", ticket, &summary);
+    let keys = ["newer".into(), "key".into()];
+    let (read_ticket, read) = super::card::unseal(&keys, "7", &card).unwrap();
+    assert_eq!((read_ticket, &*read.user, read.started_us), (ticket, "ann", -1));
+    assert!(super::card::unseal(&keys, "8", &card).is_none() && super::card::unseal(&keys[..1], "7", &card).is_none());
+    for position in 0..card.len() {
+        let mut forged = card.clone();
+        forged[position] ^= 1;
+        assert!([&forged[..], &card[..position]].iter().all(|card| super::card::unseal(&keys, "7", card).is_none()));
     }
 }
 

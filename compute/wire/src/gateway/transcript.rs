@@ -23,6 +23,11 @@ impl Transcript {
         }
     }
 
+    /// Returns the offset after the recorded output.
+    pub fn end(&self) -> u64 {
+        self.end
+    }
+
     /// Notes that no later receipt needs the output before `offset`.
     pub fn secure(&mut self, offset: u64) {
         self.secured = self.secured.max(offset);

@@ -79,6 +79,7 @@ impl Feed {
             instance: served.instance,
             duty,
             epoch: compute.and_then(|compute| compute.epoch()).map(|epoch| epoch.0),
+            takes_links: true,
         };
         format!("{}\n", serde_json::json!(report))
     }

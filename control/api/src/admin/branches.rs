@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use alluvium_cluster::branches::deleted::Kind;
 use alluvium_cluster::health::actor;
-use alluvium_cluster::{BranchStatus, Expiry, NodeState, Source};
+use alluvium_cluster::{BranchStatus, Expiry, InstanceStatus, InstanceType, NodeState, Source};
 use alluvium_pageserver::cluster::branches::BranchPoint;
 use alluvium_pageserver::cluster::terms::{ResourceLimits, Terms};
 use axum::body::Bytes;
@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::connection_string::connection_string;
 use super::error::ErrorBody;
 use super::query::Query;
 use super::resource::{Branch, time};
@@ -117,20 +118,6 @@ pub fn percent_encoded(text: &str) -> String {
     text.bytes().map(encoded).collect()
 }
 
-/// The start-up option that selects a branch. Without its escapes, a name with a blank or a backslash would select another one.
-pub fn branch_option(branch: &str) -> String {
-    let escaped = |one: char| (one == '\\' || one.is_whitespace()).then_some('\\').into_iter().chain([one]);
-    "-c alluvium.branch=".chars().chain(branch.chars().flat_map(escaped)).collect()
-}
-
-fn connection_string(address: &str, branch: &str) -> String {
-    let server = format!("postgresql://postgres@{address}/postgres");
-    if branch == MAIN {
-        return server;
-    }
-    format!("{server}?options={}", percent_encoded(&branch_option(branch)))
-}
-
 /// Returns the expiry that the fields `expireTime` and `ttl` specify.
 pub(super) fn expiry(expire_time: Option<&str>, ttl: Option<&str>) -> Result<Expiry, ErrorBody> {
     match (expire_time, ttl) {
@@ -159,25 +146,45 @@ impl Creation {
     }
 }
 
-impl Admin {
-    async fn client_address(&self) -> Option<String> {
-        if self.write_address.is_some() {
-            return self.write_address.clone();
-        }
-        let (instances, _) = self.computes.instances().await.ok()?;
-        let mut nodes = instances.into_iter().filter(|found| found.branch_name == MAIN).flat_map(|found| found.nodes);
+/// The addresses that connection strings name.
+enum ClientAddresses {
+    /// The address of `--write-address`, which leads to every branch.
+    Common(String),
+    /// The primaries of these instances. That of `main` also serves the branches without an instance, but no others.
+    OfPrimaries(Vec<InstanceStatus>),
+}
+
+impl ClientAddresses {
+    fn of(&self, branch: &str) -> Option<&str> {
+        let instances = match self {
+            ClientAddresses::Common(address) => return Some(address),
+            ClientAddresses::OfPrimaries(instances) => instances,
+        };
+        let primaries = instances.iter().filter(|found| found.instance.instance_type == InstanceType::Primary);
+        let of = |branch: &str| primaries.clone().find(|found| found.branch_name == branch);
         let takes_writes = |state| matches!(state, NodeState::Primary | NodeState::Suspended);
-        nodes.find(|found| found.is_present && takes_writes(found.node.state)).map(|found| found.node.address)
+        let mut nodes = of(branch).or_else(|| of(MAIN))?.nodes.iter();
+        nodes.find(|found| found.is_present && takes_writes(found.node.state)).map(|found| found.node.address.as_str())
+    }
+}
+
+impl Admin {
+    async fn client_addresses(&self) -> ClientAddresses {
+        match &self.write_address {
+            Some(address) => ClientAddresses::Common(address.clone()),
+            // If the instances cannot be read, branches are shown without connection strings.
+            None => ClientAddresses::OfPrimaries(self.computes.instances().await.unwrap_or_default().0),
+        }
     }
 
-    async fn show_branch(&self, found: &BranchStatus, address: Option<&str>) -> Branch {
+    async fn show_branch(&self, found: &BranchStatus, addresses: &ClientAddresses) -> Branch {
         let shown = Branch::of(&self.cluster, found);
         if found.deleting {
             return shown;
         }
         Branch {
             earliest_restore_time: self.storage.earliest_time_us(found).await.map(time),
-            connection_string: address.map(|address| connection_string(address, &found.name)),
+            connection_string: addresses.of(&found.name).map(|address| connection_string(address, &found.name)),
             // The log has just answered with the branch. Without this field, clients expect less of a restore than it does.
             former_name: self.storage.former_name(found.number).await.ok().flatten().filter(|name| *name != found.name),
             ..shown
@@ -185,7 +192,7 @@ impl Admin {
     }
 
     pub(super) async fn answer_branch(&self, found: &BranchStatus) -> Answer {
-        Ok(json(&self.show_branch(found, self.client_address().await.as_deref()).await))
+        Ok(json(&self.show_branch(found, &self.client_addresses().await).await))
     }
 }
 
@@ -199,8 +206,8 @@ pub(super) async fn list_branches(
 ) -> Answer {
     admin.check(&headers, Scope::Read, &cluster)?;
     let (branches, _) = admin.storage.load().await?;
-    let address = admin.client_address().await;
-    let branches = join_all(branches.iter().map(|found| admin.show_branch(found, address.as_deref()))).await;
+    let addresses = admin.client_addresses().await;
+    let branches = join_all(branches.iter().map(|found| admin.show_branch(found, &addresses))).await;
     Ok(json(&openapi::Branches { branches }))
 }
 
@@ -312,9 +319,9 @@ pub(super) async fn restore_branch(
         tokio::spawn(actor::carry(async move { storage.restore(&name, &source, given.save_as.as_deref()).await }));
     let failed = |_| ErrorBody::new(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", "the restore has ended abnormally");
     let (branch, saved) = restoring.await.map_err(failed)??;
-    let address = admin.client_address().await;
-    let branch = admin.show_branch(&branch, address.as_deref()).await;
-    Ok(json(&Restored { branch, saved: admin.show_branch(&saved, address.as_deref()).await }))
+    let addresses = admin.client_addresses().await;
+    let branch = admin.show_branch(&branch, &addresses).await;
+    Ok(json(&Restored { branch, saved: admin.show_branch(&saved, &addresses).await }))
 }
 
 /// Deletes a branch and its restore points. They can be brought back until they are purged. Its descendants keep the history that they

@@ -7,6 +7,7 @@ mod access;
 mod backup_resources;
 mod backups;
 mod branches;
+mod connection_string;
 mod deleted;
 mod error;
 mod limits;
@@ -44,7 +45,7 @@ pub use backups::{
     Archive, ArchivedBranch, BackupRetentionRequest, DisasterRecovery, DisasterRecoveryRequest, RecoveredBranch,
 };
 pub(crate) use branches::Creation;
-pub use branches::{RestoreRequest, Restored, branch_option, percent_encoded};
+pub use branches::{RestoreRequest, Restored, percent_encoded};
 pub use deleted::{DeletedResource, DeletedResources, UndeleteRequest, Undeleted};
 pub use error::{ErrorAnswer, ErrorBody};
 pub use limits::BranchLimits;

@@ -142,12 +142,15 @@ impl Console {
         let branch = self.branch(headers, Scope::Operate, path).await?;
         let wanted: Signal =
             serde_json::from_slice(body).map_err(|error| invalid(format!("invalid request body: {error}")))?;
-        let mut found = Vec::new();
-        for (process, sessions) in self.sessions(&branch).await? {
-            let meant = sessions.into_iter().flat_map(|found| found.sessions).filter(|session| wanted.means(session));
-            found.extend(meant.map(|session| (process.clone(), session)));
+        let mut found = self.find_sessions(&branch, &wanted).await?;
+        if found.is_empty() {
+            self.gather_parked_sessions(&branch).await?;
+            found = self.find_sessions(&branch, &wanted).await?;
         }
-        let gone = || not_found(format!("branch {branch} has no such session {}", wanted.pid));
+        let gone = || {
+            let advice = "A suspended instance lists no sessions, but pg_terminate_backend wakes it";
+            not_found(format!("branch {branch} has no such session {}. {advice}", wanted.pid))
+        };
         let (process, session) = match found.as_slice() {
             [] => return Err(gone()),
             [one] => one,
@@ -157,6 +160,32 @@ impl Console {
             Signal { pid: session.pid, node: Some(session.node.clone()), start_time: Some(session.start_time.clone()) };
         let question = Question::Signal { branch: branch.clone(), session: signal, terminate };
         if self.ask::<bool>(process, &question).await? { Ok(json(session)) } else { Err(gone()) }
+    }
+
+    /// Returns the sessions that a signal means, each with its compute process.
+    async fn find_sessions(
+        &self,
+        branch: &str,
+        wanted: &Signal,
+    ) -> Result<Vec<(alluvium_cluster::NodeStatus, Session)>, ErrorBody> {
+        let mut found = Vec::new();
+        for (process, sessions) in self.sessions(branch).await? {
+            let meant = sessions.into_iter().flat_map(|found| found.sessions).filter(|session| wanted.means(session));
+            found.extend(meant.map(|session| (process.clone(), session)));
+        }
+        Ok(found)
+    }
+
+    /// Starts the compute of a hosted branch, and waits until the gateways have supplied its parked sessions. The search for the
+    /// target of a signal does both, and no session has the process number zero.
+    async fn gather_parked_sessions(&self, branch: &str) -> Result<(), ErrorBody> {
+        let session = Signal { pid: 0, node: None, start_time: None };
+        let question = Question::Signal { branch: branch.to_owned(), session, terminate: false };
+        let processes = self.processes().await?;
+        let asked: Vec<_> = processes.iter().map(|process| self.ask::<bool>(process, &question)).collect();
+        // A process that does not answer lists no sessions either.
+        join_all(asked).await;
+        Ok(())
     }
 
     /// The answer of each compute process; `None` if it gave none.

@@ -17,7 +17,6 @@ use tokio_postgres::{AsyncMessage, Client, Config, Connection, NoTls, SimpleQuer
 use utoipa::ToSchema;
 
 use super::Backend;
-use crate::admin::branch_option;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 const RUN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -224,6 +223,13 @@ pub(super) async fn run_steps(
     tokio::join!(running, receiving).0
 }
 
+/// The start-up option that selects a branch. Unlike a user name with a branch, it also works with MD5 passwords and with computes of
+/// version 0.4.0. Without its escapes, a name with a blank or a backslash would select another branch.
+fn branch_option(branch: &str) -> String {
+    let escaped = |one: char| (one == '\\' || one.is_whitespace()).then_some('\\').into_iter().chain([one]);
+    "-c alluvium.branch=".chars().chain(branch.chars().flat_map(escaped)).collect()
+}
+
 async fn log_in(
     backend: &dyn Backend,
     target: &SqlTarget,
@@ -236,9 +242,8 @@ async fn log_in(
     if let Some(password) = &request.password {
         config.password(password);
     }
-    if target.branch != target.port_branch {
-        config.options(branch_option(&target.branch));
-    }
+    // The option is also sent for the port's own branch, so that a user name cannot select another one.
+    config.options(branch_option(&target.branch));
     let login = async {
         let stream = backend.connect(target, MAX_READ_BYTES).await;
         let stream =

@@ -334,11 +334,19 @@ impl Computes {
         }
     }
 
-    /// The serving nodes of a branch's read pools that run fragments of queries: their names and peer addresses.
+    /// The names and peer addresses of the replicas that run forwarded queries and fragments for a branch: the serving nodes of its
+    /// read pools, and its replicas with a fixed role.
     pub async fn query_peers(&self, branch: BranchId) -> Result<Vec<(String, String)>, Refusal> {
-        let (mut pools, _) = self.instances().await?;
+        let (mut pools, mut fixed) = self.instances().await?;
         pools.retain(|found| found.instance.instance_type == InstanceType::ReadPool && found.branch == branch);
-        let nodes = pools.into_iter().flat_map(|pool| pool.nodes).filter(|node| !node.node.peer_address.is_empty());
+        // A replica with a fixed role has no slot, and its record names no branch. The log knows which branch it follows.
+        fixed.retain(|node| node.node.state == NodeState::Replica);
+        if !fixed.is_empty() {
+            let following = self.log.status(branch).await?.replicas;
+            fixed.retain(|node| following.iter().any(|replica| replica.report.name == node.name));
+        }
+        let nodes = pools.into_iter().flat_map(|pool| pool.nodes).chain(fixed);
+        let nodes = nodes.filter(|node| !node.node.peer_address.is_empty());
         let serving = nodes.filter(|node| node.is_present && node.node.state == NodeState::Replica);
         Ok(serving.map(|node| (node.name, node.node.peer_address)).collect())
     }

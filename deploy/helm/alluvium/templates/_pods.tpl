@@ -45,7 +45,7 @@ metadata:
     {{- if has .tier (list "log" "pages" "compactor" "cache" "compute" "replica" "control") }}
     alluvium/member: "true"
     {{- end }}
-    {{- if has .tier (list "gateway" "control" "compute" "replica") }}
+    {{- if has .tier (list "gateway" "control") }}
     alluvium/proxy: "true"
     {{- end }}
     {{- if has .tier (list "compute" "replica") }}

@@ -61,6 +61,12 @@ ALLUVIUM_TLS_CLIENT_CRL: /secrets/client-authority/ca.crl
 {{- end }}
 {{- end }}
 
+{{- /* These are variables and not options, because a gateway with an older tag ignores a variable that it does not know. */}}
+{{- if eq .tier "gateway" }}
+ALLUVIUM_HTTP_LISTEN: 0.0.0.0:4444
+ALLUVIUM_HTTP_READ_LISTEN: 0.0.0.0:4445
+{{- end }}
+
 {{- if eq .tier "control" }}
 ALLUVIUM_WRITE_ADDRESS: {{ .Values.gateway.writeAddress | default (printf "%s.%s.svc:5432" .Release.Name .Release.Namespace) | quote }}
 ALLUVIUM_READ_ADDRESS: {{ .Values.gateway.readAddress | default (printf "%s-reads.%s.svc:5432" .Release.Name .Release.Namespace) | quote }}

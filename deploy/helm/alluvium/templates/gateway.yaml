@@ -16,7 +16,10 @@ spec:
   externalTrafficPolicy: Local
   {{- end }}
   selector: {{- include "alluvium.labels" $tier | nindent 4 }}
-  ports: [{name: postgres, port: 5432, targetPort: {{ $port }}}]
+  ports:
+    - {name: postgres, port: 5432, targetPort: {{ $port }}}
+    {{- /* SQL over HTTPS and WebSocket. The gateway ends TLS itself, so a mesh or a balancer must pass it on as TCP. */}}
+    - {name: tcp-web, port: 4444, targetPort: web-{{ $port }}}
 ---
 {{- end }}
 apiVersion: apps/v1
@@ -45,7 +48,12 @@ spec:
             - --domain={{ . }}
             {{- end }}
           env: {{- include "alluvium.env" $tier | nindent 12 }}
-          ports: [{name: writes, containerPort: 5432}, {name: reads, containerPort: 5433}, {name: status, containerPort: 8432}]
+          ports:
+            - {name: writes, containerPort: 5432}
+            - {name: reads, containerPort: 5433}
+            - {name: web-writes, containerPort: 4444}
+            - {name: web-reads, containerPort: 4445}
+            - {name: status, containerPort: 8432}
           readinessProbe: {httpGet: {path: /readyz, port: status}, periodSeconds: 2, timeoutSeconds: 2}
           livenessProbe: {httpGet: {path: /healthz, port: status}, periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 6}
           {{- /* Connections arrive until every machine has removed the pod from the Services. */}}

@@ -17,7 +17,7 @@ cache:     {members: [6600, 8432], monitors: [8432]}
 compute:   {members: [5432, 6500, 8432], gateway: [5432, 8432], monitors: [8432]}
 replica:   {members: [5432, 6500, 8432], gateway: [5432, 8432], monitors: [8432]}
 control:   {operators: [8430], monitors: [8430]}
-gateway:   {members: [5432, 5433], clients: [5432, 5433], monitors: [8432]}
+gateway:   {members: [5432, 5433, 4444, 4445], clients: [5432, 5433, 4444, 4445], monitors: [8432]}
 store:     {members: [9000], bucket: [9000]}
 ` }}
 {{- range $name, $admitted := fromYaml $ports }}

@@ -12,6 +12,7 @@ use alluvium_types::functions::system::replication::ReplicationFunction as F;
 use alluvium_types::functions::{EvalContext, FunctionRows};
 use alluvium_types::{Datum, Row};
 
+use super::consumed::consume;
 use super::control::{control_checkpoint, control_system};
 use super::slots::{ReplicationAction, acquire_slot, create_slot, drop_slot, open_decoder, require_replication_role};
 
@@ -113,7 +114,7 @@ fn advance_slot(context: &SessionContext, name: &str, upto: &Datum) -> Result<Ls
         let message = format!("cannot advance replication slot to {target}, minimum is {confirmed}");
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
-    slot.advance(target).map(|()| target)
+    consume(context, &slot, confirmed..target).map(|()| target)
 }
 
 fn changes_of_slot(
@@ -129,6 +130,8 @@ fn changes_of_slot(
     let max_rows = if args[2].is_null() { 0 } else { i64::from(int4(&args[2])?) };
     let options = plugin_options(&args[3..])?;
     let slot = acquire_slot(context, string(&args[0])?)?;
+    // The decoder may begin earlier if an advance is withdrawn meanwhile, but never later.
+    let start = Lsn(slot.readable()?.confirmed);
     let mut decoder = open_decoder(context, &slot, Lsn::ZERO..end_of_decoding(context, &args[1])?, &options, eval)?;
     if !is_binary && slot.readable()?.plugin == OutputPlugin::Pgoutput {
         let message = "logical decoding output plugin \"pgoutput\" produces binary output";
@@ -147,7 +150,7 @@ fn changes_of_slot(
     }
     slot.count(result.totals);
     if consumes {
-        slot.advance(decoder.position())?;
+        consume(context, &slot, start..decoder.position())?;
     }
     Ok(Box::new(result.rows))
 }

@@ -4,7 +4,7 @@ use alluvium_base::budget::Need;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::NewChange;
 use alluvium_catalog::changes::{MessageSizes, encode_message};
-use alluvium_session::SessionContext;
+use alluvium_session::{Effect, SessionContext};
 use alluvium_types::Datum;
 
 /// A message may be as large as the maximum value size divided by this number. Any role can emit a message, and JSON
@@ -13,6 +13,7 @@ const VALUE_SHARE: usize = 8;
 
 /// Emits a logical decoding message, and returns its LSN. A transactional message has no LSN before its commit, so a
 /// lower LSN is returned.
+#[expect(clippy::disallowed_methods, reason = "it passes as `Effect::Message`")]
 pub(crate) fn emit_message(
     context: &SessionContext,
     is_transactional: bool,
@@ -40,6 +41,7 @@ pub(crate) fn emit_message(
     let change = NewChange { database: context.database, xid: 0, descriptions: &[], bytes: &bytes, message_bytes };
     if !is_transactional {
         context.interrupt.await_budget(Need::Log)?;
+        context.before_effect(Effect::Message)?;
         // After a failover, an undurable position would belong to another change.
         let position = store.change_feed().append(change)?;
         return store.block_until_durable(position).map(|()| Datum::PgLsn(position.0));

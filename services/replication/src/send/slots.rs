@@ -11,7 +11,7 @@ use alluvium_catalog::{Oid, denied_action};
 use alluvium_decoding::command::NewSlot;
 use alluvium_decoding::slots::HeldSlot;
 use alluvium_decoding::{Decoder, PluginOption};
-use alluvium_session::{SessionContext, SessionExtension, SnapshotExports};
+use alluvium_session::{Effect, SessionContext, SessionExtension, SnapshotExports};
 use alluvium_storage::Lsn;
 use alluvium_types::functions::EvalContext;
 use parking_lot::Mutex;
@@ -108,6 +108,7 @@ pub(super) fn require_replication_role(context: &SessionContext, role: Oid, acti
 
 /// Creates a slot, and returns its consistent point. If `reader` is given, that point becomes its snapshot, so `reader`
 /// must not have a snapshot yet.
+#[expect(clippy::disallowed_methods, reason = "it passes as `Effect::SlotChange`")]
 pub(super) fn create_slot(
     context: &SessionContext,
     new: &NewSlot,
@@ -122,6 +123,7 @@ pub(super) fn create_slot(
     let slots = slots_of(&context.server)?;
     let store = &context.server.store;
     slots.keep_databases(&known_databases(&context.server)?)?;
+    context.before_effect(Effect::SlotChange)?;
     let (slot, mut point) = slots.reserve(name, plugin, context.database, store.durable_lsn(), &context.interrupt)?;
     if plugin.needs_all_tables() {
         point = point.max(context.server.catalogs.start_capturing_all(context.database, &context.interrupt)?);
@@ -154,6 +156,7 @@ pub(super) fn alter_slot(context: &SessionContext, name: &str, failover: Option<
     let slot = when_free(context, u64::MAX, || any_slot(context, name))?;
     let Some(failover) = failover else { return Ok(()) };
     check_failover(slot.readable()?.is_temporary, failover)?;
+    context.before_effect(Effect::SlotChange)?;
     slot.set_failover(failover)
 }
 
@@ -209,7 +212,9 @@ pub(super) fn require_publications(context: &SessionContext, decoder: &mut Decod
     decoder.require_publications(&catalog)
 }
 
+#[expect(clippy::disallowed_methods, reason = "it passes as `Effect::SlotChange`")]
 pub(super) fn drop_slot(context: &SessionContext, name: &str, waits: bool) -> Result<()> {
+    context.before_effect(Effect::SlotChange)?;
     when_free(context, if waits { u64::MAX } else { RETRIES }, || any_slot(context, name)?.remove())?;
     context.extension::<SessionSlots>().temporary.lock().retain(|slot| slot.name() != name);
     Ok(())

@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::InterruptReason;
 use alluvium_catalog::{Oid, Privilege, Relation, Subscription, Table};
 use alluvium_ddl::{SubscriptionSteps, update_subscription};
-use alluvium_session::{Runner, Severity, setval};
+use alluvium_session::{Effect, Runner, Severity, setval};
 use alluvium_storage::Lsn;
 use alluvium_syntax::ast::{Ddl, ObjectAddress, ObjectKind, SubscriptionAction};
 
@@ -67,6 +67,7 @@ pub(crate) fn with_subscription_steps<T>(
     if steps.alter_slot
         && let Some(slot) = &subscription.slot_name
     {
+        runner.context.before_effect(Effect::SlotChange)?;
         connect_to_publisher(runner, &subscription)?.alter_slot(slot, subscription.failover)?;
     }
     if steps.refresh {
@@ -75,6 +76,7 @@ pub(crate) fn with_subscription_steps<T>(
         if steps.create_slot
             && let Some(slot) = &subscription.slot_name
         {
+            runner.context.before_effect(Effect::SlotChange)?;
             let origin = publisher.create_slot(slot, subscription.failover)?;
             with_progress(runner, subscription.oid, |rows| rows.put_origin(origin))?;
             report_slot(runner, "created", slot);
@@ -219,6 +221,7 @@ fn drop_subscription<T>(
 
 fn drop_remote_slot(runner: &Runner, subscription: &Subscription, slot: &str) -> Result<()> {
     let server = &runner.context.server;
+    runner.context.before_effect(Effect::SlotChange)?;
     // The worker's next attempt waits for the lock of the subscription.
     let process = ReplicationService::of(server).monitors.of(subscription.oid).lock().statistics.process;
     if let Some(worker) = process.and_then(|process| server.activity.session(process)) {

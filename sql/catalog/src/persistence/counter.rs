@@ -24,6 +24,7 @@ impl Counter {
     }
 
     /// Reserves the OIDs below `end`. A commit that uses one of them comes later in the log.
+    #[expect(clippy::disallowed_methods, reason = "a repeated request only leaves a gap")]
     pub fn write(&self, store: &dyn ImmediateRows, counters: TreeId, end: Oid) -> Result<()> {
         store.put_immediate(counters, self.0, Bytes::copy_from_slice(&end.to_be_bytes())).map(drop)
     }

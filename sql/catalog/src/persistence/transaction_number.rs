@@ -190,6 +190,7 @@ impl TransactionNumbers {
     /// Reserves the next block of transaction IDs, unless it is already reserved. The lock of the counter's key admits
     /// one transaction at a time.
     #[cold]
+    #[expect(clippy::disallowed_methods, reason = "a repeated request only leaves a gap")]
     fn reserve(&self, NumberSource { transaction, store, counters }: NumberSource<'_>) -> Result<()> {
         let counters = counters()?;
         let mut reserve = || -> Result<bool> {

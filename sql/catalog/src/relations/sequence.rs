@@ -150,6 +150,7 @@ impl Sequences {
     }
 
     /// `setval`: not undone by a rollback, as in Postgres.
+    #[expect(clippy::disallowed_methods, reason = "it passes as `Effect::Setval`")]
     pub fn setval(
         &self,
         store: &dyn ImmediateRows,
@@ -174,6 +175,7 @@ impl Sequences {
     }
 
     /// Writes the initial position of a sequence whose new state no session uses yet.
+    #[expect(clippy::disallowed_methods, reason = "no session uses the row before the commit")]
     pub fn prepare(
         &self,
         store: &dyn ImmediateRows,
@@ -312,6 +314,7 @@ impl State {
     }
 
     /// Gives out the next value, reserving a block first when none is left.
+    #[expect(clippy::disallowed_methods, reason = "it passes as `Effect::Nextval`")]
     fn advance(&mut self, store: &dyn ImmediateRows, counters: TreeId, sequence: &Sequence) -> Result<i64> {
         let position = self.position(store, counters, sequence)?;
         let value = step(sequence, position)?;

@@ -1,12 +1,13 @@
 //! [`HeldSlot`]: the use of a slot by one session.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{ChangeFeed, Interrupt};
 use alluvium_storage::Lsn;
 
-use super::{Claim, Holder, Loss, Slot, SlotTable, Slots, Totals};
+use super::{Claim, Consumption, Holder, Loss, Slot, SlotTable, Slots, Totals};
 use crate::OutputPlugin;
 
 /// A replication slot that no other session of this compute can use. Dropping this handle never blocks. The slot table
@@ -188,9 +189,11 @@ impl HeldSlot {
         self.with_claim(|claim| claim.confirmed = claim.confirmed.max(position));
     }
 
-    /// Stores the consumer's position at once.
-    pub fn advance(&self, position: Lsn) -> Result<()> {
-        self.change(|slot| slot.confirmed = slot.confirmed.max(position.0))
+    /// Advances the slot for the sessions of this compute. The result can store the position when the consumer has the changes.
+    /// `range` must begin at the position that the slot had before the changes were read.
+    pub fn consume(&self, range: Range<Lsn>) -> Result<Consumption> {
+        self.readable()?;
+        Ok(Consumption::new(&self.slots, self.id, range))
     }
 
     /// Adds to the slot's statistics.

@@ -4,6 +4,7 @@
 //! write that failed, or whose outcome is unknown, is mended by the next one. The claims of another compute end when a later primary
 //! exists, or when its heartbeats stop.
 
+mod consumption;
 mod held;
 mod maintenance;
 mod table;
@@ -11,6 +12,7 @@ mod table;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -19,6 +21,7 @@ use alluvium_storage::Lsn;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+pub use self::consumption::Consumption;
 pub use self::held::HeldSlot;
 pub use self::maintenance::{Databases, SlotStatus, Totals};
 use self::table::SlotTable;
@@ -67,6 +70,8 @@ pub struct Slots {
 struct Local {
     /// The claim of each [`HeldSlot`], by slot name.
     claims: BTreeMap<String, Claim>,
+    /// The [`Slot::id`] and the range of each [`Consumption`], by its ticket.
+    consumed: BTreeMap<u64, (u64, Range<Lsn>)>,
     last_ticket: u64,
     /// For each other compute node that holds slots, the number of consecutive maintenance passes without its
     /// heartbeat.
@@ -137,8 +142,15 @@ impl Slots {
         Ok(table)
     }
 
+    /// Returns the table as this compute's sessions see it. It has the positions that are not stored yet, so it must not be stored.
     fn read(&self) -> Result<SlotTable> {
-        self.reconcile(self.load()?.1)
+        // They are taken first, because a position leaves the list only after it has been stored.
+        let consumed = Vec::from_iter(self.local.lock().consumed.values().cloned());
+        let mut table = self.reconcile(self.load()?.1)?;
+        for (slot, range) in &consumed {
+            table.advance(*slot, range);
+        }
+        Ok(table)
     }
 
     /// Applies `change` to the stored table of replication slots, and skips the write if nothing changed. `change` may

@@ -91,6 +91,7 @@ impl Attempts {
         Ok(())
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the row counts attempts, and a repeated request is one")]
     fn write(&mut self) -> Result<Lsn> {
         let lsn = self.store.put_immediate(self.tree, &self.key, encode(&self.files).into())?;
         self.is_changed = false;

@@ -140,6 +140,10 @@ impl SystemInformation for SessionContext {
     }
 
     fn activity(&self) -> Vec<Activity> {
+        // An interrupt stays raised, and ends the statement at its next poll.
+        if let Err(error) = self.server.await_gateways(&self.interrupt) {
+            tracing::debug!(%error, "the wait for the sessions of gateways has failed");
+        }
         let visible = self.server.store.visible_lsn();
         let clients = self.server.activity.shown_sessions(visible);
         let workers = self.server.services.workers();

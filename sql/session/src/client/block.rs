@@ -579,6 +579,7 @@ impl Session {
         bridge.delay_handover()?;
         // The portal of the running statement is among those that have no state yet.
         let unstarted = self.portals.extract_if(|portal| matches!(portal.state, State::New));
+        let has_written = self.block.runner().is_some_and(|runner| runner.transaction.has_logged_writes());
         let ended = if commit {
             self.commit_implicit(CommitKind::Inner)
         } else {
@@ -594,7 +595,12 @@ impl Session {
         let next = self.start_transaction(modes)?;
         let delayed = next.runner.transaction.delay_handover();
         self.block = Block::Implicit(next);
-        ended.and(durable).and(delayed)
+        ended.and(durable).and(delayed)?;
+        if commit && has_written {
+            let extensions = self.context.connection.extensions.list();
+            extensions.iter().try_for_each(|extension| extension.after_inner_commit(&self.context))?;
+        }
+        Ok(())
     }
 
     /// Makes the running transaction read at the time in `alluvium.as_of`, if that setting has a value and no statement

@@ -6,7 +6,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_base::supervision::supervise;
 use alluvium_catalog::{Catalog, Database, Oid, POSTGRES_DATABASE_OID, Privilege, Role, denied};
-use alluvium_monitoring::activity::{ActivityState, Now, SessionActivity, TransactionCounts};
+use alluvium_monitoring::activity::{Now, SessionActivity, is_limited};
+use alluvium_monitoring::roster::Ticket;
 use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment, budget};
 use alluvium_types::functions::system::access::Encryption;
 use parking_lot::Mutex;
@@ -38,6 +39,8 @@ pub struct ConnectionRequest {
     pub system_user: Option<String>,
     /// Random bits from which the process number is derived, for a session that may move to another compute.
     pub process: Option<u32>,
+    /// The ticket of a session that stays in the roster while it is parked.
+    pub ticket: Option<Ticket>,
 }
 
 /// The facts that the server adds to a request when it begins a session.
@@ -81,6 +84,10 @@ impl Server {
         let process =
             request.process.map_or_else(|| self.activity.next_process(), |bits| self.activity.random_process(bits));
         let interrupt = Arc::new(Interrupt::of_process(process));
+        if is_limited(role, database) {
+            self.await_gateways(&interrupt)?;
+        }
+        let ticket = request.ticket;
         let (mut settings, mut invalid) = supervise(&interrupt, || self.server_settings(&own));
         let login_role = SettingRole { oid: role.oid, superuser: role.superuser };
         set_role(&mut settings, &own, login_role, "session_authorization", &request.user, Scope::Startup)?;
@@ -112,7 +119,7 @@ impl Server {
         let mut session = self.new_session(request, settings, login_role, database, beginning)?;
         session.settings_version = own.version();
         session.has_login_triggers = own.has_login_triggers();
-        self.activity.enter(session.context.activity.clone(), role, database)?;
+        self.activity.enter_with_ticket(session.context.activity.clone(), ticket, role, database)?;
         self.usage.enter(&session.context.connection.usage, &self.catalogs);
         invalid.into_iter().for_each(|error| session.notify(Severity::Warning, error));
         Ok(session)
@@ -199,22 +206,7 @@ impl Server {
             system_user: request.system_user,
             started_us,
             interrupt,
-            now: Mutex::new(Now {
-                state: ActivityState::Idle,
-                state_changed_us: now_us,
-                query: Default::default(),
-                query_started_us: now_us,
-                transaction_started_us: None,
-                transaction_number: None,
-                is_aborted: false,
-                has_ended_transaction: false,
-                committing: Default::default(),
-                application_name: Arc::from(application_name),
-                transactions: TransactionCounts::default(),
-                sender: None,
-                has_gateway: false,
-                pin: None,
-            }),
+            now: Mutex::new(Now::idle(Arc::from(application_name), now_us)),
         });
         let context = Arc::new_cyclic(|own| {
             SessionContext::new(self.clone(), settings, activity, login_role, database, is_client, own.clone())

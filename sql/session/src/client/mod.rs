@@ -102,6 +102,18 @@ impl Session {
         }
     }
 
+    /// Whether some work waits until the client has its answers, such as the storing of a replication slot's position.
+    #[inline]
+    pub fn awaits_delivery(&self) -> bool {
+        self.context.connection.extensions.list().iter().any(|extension| extension.awaits_delivery())
+    }
+
+    /// Does that work. It may block. The caller must know that the client has received all answers so far.
+    pub fn confirm_delivery(&self) -> alluvium_base::error::Result<()> {
+        let extensions = self.context.connection.extensions.list();
+        extensions.iter().try_for_each(|extension| extension.confirm_delivery(&self.context))
+    }
+
     /// Ends the session: rolls back, drops its temporary objects and leaves the activity table.
     pub fn close(&mut self) {
         self.count_without_commit();

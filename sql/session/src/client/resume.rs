@@ -23,15 +23,20 @@ pub struct Resumption {
     pub process: u32,
     /// All entries that the session has exported and not forgotten, in any order. The caller must have verified their origin.
     pub entries: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Whether the session has had its ticket before. It has not if it comes from a compute of version 0.4.0.
+    pub is_listed: bool,
 }
 
 impl Server {
-    /// Continues a session. It may block. The settings of `request` are ignored, no connection limit applies, and no login trigger
-    /// is due. The entries count as exported.
+    /// Continues a session. It may block. The settings of `request` are ignored, and no login trigger is due. The entries
+    /// count as exported.
     ///
-    /// Fails with 57P01 if the session may not or cannot go on, and with 57P03 if its process number is in use.
+    /// Fails with 57P01 if the session may not or cannot go on, with 57P03 if its process number is in use, and with 53300 if it is
+    /// new to a replica that is at a connection limit.
     pub fn resume(self: &Arc<Self>, request: ConnectionRequest, resumption: Resumption) -> Result<Session> {
-        let Resumption { process, entries } = resumption;
+        let Resumption { process, entries, is_listed } = resumption;
+        let ticket = request.ticket;
+        self.read_roster()?;
         let interrupt = Arc::new(Interrupt::of_process(process));
         let mut state = supervise(&interrupt, || CarriedState::decode(&entries)).map_err(|error| ended(error.0))?;
         let identity = state.scalars.identity.ok_or_else(|| ended("its state is incomplete"))?;
@@ -55,7 +60,11 @@ impl Server {
         session.settings_version = own.version();
         state.statements.iter_mut().for_each(|(_, statement)| share_plans(&session.context, statement));
         session.context.take_over(state, entries);
-        self.activity.enter_again(session.context.activity.clone())?;
+        let activity = session.context.activity.clone();
+        match ticket {
+            Some(ticket) => self.activity.resume(activity, ticket, is_listed, role, database)?,
+            None => self.activity.enter_again(activity)?,
+        }
         self.usage.enter(&session.context.connection.usage, &self.catalogs);
         invalid.into_iter().for_each(|error| session.notify(Severity::Log, error));
         Ok(session)

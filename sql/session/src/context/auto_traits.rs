@@ -26,6 +26,7 @@ const _: fn(&Server) = check_fields!(
     catalogs,
     row_ids,
     activity,
+    roster_writer,
     clock,
     operator_memory,
     temporary_directory,

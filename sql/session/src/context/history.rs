@@ -16,6 +16,7 @@ use alluvium_types::{DataType, Datum};
 use parking_lot::Mutex;
 
 use super::SessionContext;
+use crate::Effect;
 
 /// The state of the database at one value of `alluvium.as_of`. A session keeps the last such state, so that all its
 /// transactions read the same data.
@@ -132,8 +133,10 @@ impl SessionContext {
     }
 
     /// Implements `pg_create_restore_point`.
+    #[expect(clippy::disallowed_methods, reason = "it passes as `Effect::RestorePoint`")]
     pub(crate) fn create_restore_point(&self, name: &str) -> Result<Datum> {
         self.catalog()?.require_built_in_call(self.role(), "pg_create_restore_point", 1)?;
+        self.before_effect(Effect::RestorePoint)?;
         // The point must hold the asynchronous commits before it.
         self.server.store.block_until_durable(self.server.store.visible_lsn())?;
         Ok(Datum::PgLsn(self.server.history("pg_create_restore_point")?.create_restore_point(name)?.0))

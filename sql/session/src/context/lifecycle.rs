@@ -385,7 +385,12 @@ impl SessionContext {
         }
         advisory_locks.unlock_all();
         listener.stop_listening_to_all();
-        drop(self.activity.enter_state(alluvium_monitoring::activity::ActivityState::Idle, (self.server.clock)()));
+        // A session that is parked remains idle since its last request.
+        let idle = alluvium_monitoring::activity::ActivityState::Idle;
+        let idle_since_us =
+            Some(self.activity.now.lock()).filter(|now| now.state == idle).map(|now| now.state_changed_us);
+        let now_us = (self.server.clock)();
+        self.activity.enter_state(idle, now_us).state_changed_us = idle_since_us.unwrap_or(now_us);
         self.server.usage.leave(usage, &self.server.catalogs);
         self.server.activity.leave(&self.activity, self.server.store.visible_lsn());
         self.interrupt.budget.note(Event::SessionEnds);

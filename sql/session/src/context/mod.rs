@@ -24,6 +24,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod mobility;
 mod nonconforming;
 mod recovery;
+mod roster;
 pub(crate) mod server;
 pub(crate) mod service;
 mod statement;

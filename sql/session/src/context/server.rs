@@ -34,6 +34,8 @@ pub struct Server {
     pub row_ids: Arc<RowIds>,
     /// Connected sessions.
     pub activity: Activity,
+    /// The lock of the thread that writes the record of the roster.
+    pub(super) roster_writer: parking_lot::Mutex<()>,
     /// The clock, which returns microseconds since 2000-01-01 UTC.
     pub clock: Arc<dyn Fn() -> i64 + Send + Sync>,
     /// The memory budget for the hash tables of all statements.
@@ -74,6 +76,7 @@ impl Server {
             row_ids: Arc::default(),
             operator_memory: Arc::default(),
             activity: Activity::default(),
+            roster_writer: Default::default(),
             started_us: clock(),
             plans: PlanCache::default(),
             statements: StatementStatistics::default(),

@@ -86,6 +86,22 @@ pub trait SessionExtension: Any + Send + Sync {
         Ok(None)
     }
 
+    /// Whether [`SessionExtension::confirm_delivery`] has work to do. It must not wait.
+    fn awaits_delivery(&self) -> bool {
+        false
+    }
+
+    /// Runs when the client has received all answers so far. It may block. After an error, it is called again later. A session can
+    /// end without this call.
+    fn confirm_delivery(&self, _context: &SessionContext) -> Result<()> {
+        Ok(())
+    }
+
+    /// Runs after a procedure has committed writes. Its statement can then no longer be repeated. It may block.
+    fn after_inner_commit(&self, _context: &SessionContext) -> Result<()> {
+        Ok(())
+    }
+
     /// Runs at DISCARD ALL.
     fn discard(&self) {}
 

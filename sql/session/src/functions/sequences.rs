@@ -9,6 +9,7 @@ use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Privilege, Relation, Sequence};
 use alluvium_types::functions::system::information::SequencePosition;
 
+use crate::Effect;
 use crate::context::SessionContext;
 
 pub(crate) fn sequence(context: &SessionContext, oid: u32) -> Result<Arc<alluvium_catalog::Sequence>> {
@@ -56,6 +57,7 @@ pub(crate) fn nextval(context: &SessionContext, oid: u32) -> Result<i64> {
             .nextval(&sequence, &mut context.connection.sequences.lock());
     }
     context.require_writable("nextval()")?;
+    context.before_effect(Effect::Nextval)?;
     let server = &context.server;
     let mut session = context.connection.sequences.lock();
     server.catalogs.sequences().nextval(&*server.store, catalog.counters(), &sequence, &mut session)
@@ -75,6 +77,7 @@ pub fn setval(context: &SessionContext, oid: u32, position: SequencePosition) ->
     context.require_writable("setval()")?;
     // Each call writes to the log, outside the transaction.
     context.interrupt.await_budget(Need::Log)?;
+    context.before_effect(Effect::Setval)?;
     let server = &context.server;
     let mut session = context.connection.sequences.lock();
     server.catalogs.sequences().setval(&*server.store, catalog.counters(), &sequence, position, &mut session)

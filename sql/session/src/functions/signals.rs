@@ -21,16 +21,29 @@ const VACATE_MS: u64 = 5_000;
 /// Implements `pg_cancel_backend` and `pg_terminate_backend`.
 pub(crate) fn signal(context: &SessionContext, process: i32, reason: InterruptReason) -> Result<Datum> {
     let workers = || context.server.services.workers().into_iter().map(|worker| worker.activity);
-    let find =
-        |process| context.server.activity.session(process).or_else(|| workers().find(|own| own.process == process));
-    let session = u32::try_from(process).ok().and_then(find);
+    let find = || {
+        let process = u32::try_from(process).ok()?;
+        context.server.activity.find(process).or_else(|| workers().find(|own| own.process == process))
+    };
+    let mut session = find();
+    if session.is_none() {
+        context.server.await_gateways(&context.interrupt)?;
+        session = find();
+    }
     let Some(session) = session else {
         let message = format!("PID {process} is not a PostgreSQL backend process");
         context.notify(Severity::Warning, SqlError::new(SqlState::WARNING, message));
         return Ok(Datum::Bool(false));
     };
     require_may_signal(context, &session, reason)?;
-    session.interrupt.raise(reason);
+    if reason != InterruptReason::Shutdown {
+        session.interrupt.raise(reason);
+    } else if !context.server.terminate(&[session], &context.interrupt)? {
+        let message = format!("the gateway of the backend with PID {process} has not acknowledged its termination");
+        let detail = "The session cannot go on on this compute node, but it may resume on another one.";
+        context.notify(Severity::Warning, SqlError::new(SqlState::WARNING, message).with_detail(detail));
+        return Ok(Datum::Bool(false));
+    }
     // It may have been this one.
     context.interrupt.check()?;
     Ok(Datum::Bool(true))
@@ -74,17 +87,20 @@ pub(crate) fn terminate(context: &SessionContext, process: i32, wait_ms: i64) ->
 
 /// Waits for the sessions of a database to end, terminating them if `force`. Returns how many remain.
 pub(crate) fn vacate(context: &SessionContext, database: Oid, force: bool) -> Result<usize> {
+    context.server.await_gateways(&context.interrupt)?;
     if force {
-        let mut sessions = context.server.activity.sessions();
+        let mut sessions = context.server.activity.with_parked();
         sessions.retain(|session| session.database_oid == database);
         sessions.iter().try_for_each(|session| require_may_signal(context, session, InterruptReason::Shutdown))?;
-        sessions.iter().for_each(|session| session.interrupt.raise(InterruptReason::Shutdown));
+        if !context.server.terminate(&sessions, &context.interrupt)? {
+            return Ok(sessions.len());
+        }
     }
     await_end(context, VACATE_MS, |session| session.database_oid == database)
 }
 
 fn await_end(context: &SessionContext, wait_ms: u64, is_awaited: impl Fn(&SessionActivity) -> bool) -> Result<usize> {
-    let remaining = || context.server.activity.sessions().iter().filter(|session| is_awaited(session)).count();
+    let remaining = || context.server.activity.with_parked().iter().filter(|session| is_awaited(session)).count();
     for _ in 0..wait_ms.div_ceil(POLL_MS) {
         if remaining() == 0 {
             break;

@@ -45,6 +45,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             return Err(self.end_by_interrupt());
         }
         self.await_own_commits().await?;
+        if self.session.awaits_delivery() {
+            self.deliver_before_leaving().await?;
+        }
         Report::Detach.encode(&mut self.output);
         self.flush().await?;
         // Closing a socket with unread input resets the connection, which discards the output that is still on its way.
@@ -71,6 +74,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             && !self.must_abandon(&shutdown_error())
         {
             attachment.handle.forbid_resume();
+            self.leave_roster();
+        }
+    }
+
+    /// Keeps a session that ends from being listed as parked until its gateway has said that it is gone.
+    pub(in crate::connection) fn leave_roster(&self) {
+        if self.attachment.is_some() {
+            let context = self.session.context();
+            context.server.activity.roster().forget(context.activity.process);
         }
     }
 

@@ -22,6 +22,7 @@ use super::{Connection, End, Mode, violation};
 use crate::Hosted;
 use crate::gateway::admission::Attached;
 use crate::gateway::attachments::{Handle, Standing};
+use crate::gateway::card::Issuer;
 use crate::gateway::journal::{Journal, LastCommit, Message};
 use crate::gateway::protocol::{self, Block, Checkpoint, Command, Phase, Report, Resume, Unnamed, WINDOW_BYTES};
 
@@ -34,6 +35,9 @@ pub(super) struct Attachment {
     handle: Arc<Handle>,
     journal: Arc<Journal>,
     hosted: Option<Arc<Hosted>>,
+    issuer: Option<Issuer>,
+    /// Whether the roster could not take the session.
+    is_unlisted: bool,
     park_after: Duration,
     /// The request that has resumed the session, until the session begins.
     resume: Option<Resume>,
@@ -86,8 +90,11 @@ impl Attachment {
         self.is_pinned_by_gateway || self.journal.notes.lock().pin.is_some()
     }
 
-    /// Returns the reason for a pin if the session has an unnamed statement that the gateway lacks.
-    fn pin_of_unnamed(&self, session: &Session) -> Option<&'static str> {
+    /// Returns the reason for a pin if the roster lacks the session, or the gateway lacks its unnamed statement.
+    fn own_pin(&self, session: &Session) -> Option<&'static str> {
+        if self.is_unlisted {
+            return Some("no room in the roster");
+        }
         (self.is_unnamed_large && session.unnamed_signature().is_some()).then_some("a large unnamed statement")
     }
 
@@ -98,13 +105,16 @@ impl Attachment {
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Makes this the connection of a gateway, before it runs.
-    pub(crate) fn attach(&mut self, Attached { handle, sealer, resume, park_after, hosted }: Attached) {
+    pub(crate) fn attach(&mut self, attached: Attached) {
+        let Attached { handle, sealer, resume, park_after, hosted, issuer, is_unlisted } = attached;
         let journal = Arc::new(Journal::new(handle.id, sealer, self.stream.begin_transcript()));
         self.session.make_movable(journal.clone());
         self.attachment = Some(Box::new(Attachment {
             handle,
             journal,
             hosted,
+            issuer,
+            is_unlisted,
             park_after,
             is_resumed: resume.is_some(),
             resume,
@@ -156,7 +166,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     async fn obey(&mut self, command: Command) -> Result<(), End> {
         match command {
-            Command::Acknowledge(offset) => self.stream.acknowledge(offset),
+            Command::Acknowledge(offset) => {
+                self.acknowledge(offset);
+                if self.session.awaits_delivery() {
+                    Box::pin(self.confirm_delivery()).await;
+                }
+            }
             Command::Stay => {
                 self.attachment().is_staying = true;
                 Report::Staying.encode(&mut self.output);
@@ -244,7 +259,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         message.last_commit = last_commit();
         message.ends_request = ends_request;
         message.unnamed = self.unnamed(attachment);
-        message.pin = attachment.pin_of_unnamed(&self.session);
+        message.pin = attachment.own_pin(&self.session);
     }
 
     fn unnamed(&self, attachment: &Attachment) -> Option<Unnamed> {
@@ -260,9 +275,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
         let changes = self.session.export_changes();
         let pin = changes.pin.or(attachment.is_pinned_by_request.then_some("a partly committed request"));
-        let pin = pin.or(attachment.pin_of_unnamed(&self.session));
+        let pin = pin.or(attachment.own_pin(&self.session));
         if pin != changes.pin {
             self.session.context().activity.now.lock().pin = pin;
+        }
+        if let Some(issuer) = attachment.issuer.as_mut().filter(|_| !changes.entries.is_empty()) {
+            issuer.report(&self.session.context().activity, &mut self.output);
         }
         let notes = &mut *attachment.journal.notes.lock();
         notes.sealer.report(&changes.entries, &mut self.output);
@@ -290,7 +308,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let unconfirmed = (notes.commit_lsn > position).then_some(notes.commit_message);
         drop(notes);
         let unnamed = self.unnamed(attachment);
-        let checkpoint = Checkpoint { messages: attachment.messages, phase, position, unnamed, unconfirmed };
+        let messages = attachment.messages;
+        let wants_acknowledgement = self.session.awaits_delivery();
+        let checkpoint = Checkpoint { messages, phase, position, unnamed, unconfirmed, wants_acknowledgement };
         let attachment = self.attachment();
         if phase.is_idle() {
             attachment.progress = Progress::None;

@@ -34,6 +34,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             self.attachment().unfinished = Some(phase);
         }
         self.attachment().refused_messages = resume.refused_messages;
+        // The receipts of a primary would have shown an effect of these messages. A replica leaves none.
+        if resume.attachment.epoch.is_none() {
+            self.attachment().journal.notes.lock().doubtful_messages = resume.repeated_messages;
+        }
         // The client has heard the warnings of the login and of the unnamed statement before.
         self.session.take_notices();
         Ok(true)

@@ -14,6 +14,9 @@ use super::{Attachment, Checkpoint, GATEWAY_REQUEST};
 const LOGIN: u8 = 0xD0;
 const RESUME: u8 = 0xD1;
 const RESOLVE: u8 = 0xD2;
+/// The number that stands for a web client, in the place of the flag [`Client::may_be_trusted`]. A compute of version 0.4.0 would
+/// admit such a client by its certificate alone. It reads the flag as one byte, and so refuses this number.
+const WEB_CLIENT: u16 = 256;
 
 /// The facts about a client that a gateway has established.
 #[derive(Clone, Debug)]
@@ -28,6 +31,8 @@ pub struct Client {
     pub binding: Option<Vec<u8>>,
     /// Whether `address` is the client's own, so that a rule with the method `trust` may rely on it.
     pub may_be_trusted: bool,
+    /// Whether the client has come by HTTP or WebSocket, so that it always needs a password.
+    pub is_web: bool,
     /// The name of the branch.
     pub branch: String,
     /// Whether the session belongs on a replica.
@@ -53,6 +58,8 @@ pub struct Resume {
     pub was_lost: bool,
     /// The number of following messages that have been lost twice. They must not run again, since they may be the cause.
     pub refused_messages: u64,
+    /// The number of following messages that a lost compute has received. Version 0.4.0 does not send it.
+    pub repeated_messages: u64,
 }
 
 /// The request for the output of a lost attachment, up to its last commit.
@@ -77,6 +84,17 @@ pub enum Purpose {
     Resolve(Resolve),
 }
 
+/// The name under which a gateway carries a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bearer {
+    /// The random number that the gateway has drawn at its start.
+    pub gateway: u64,
+    /// The gateway's number for the session. Each attempt to log in has a new one.
+    pub number: u64,
+    /// A number that all attempts of one login have in common.
+    pub login: u64,
+}
+
 /// The first frame of a gateway's connection.
 #[derive(Clone, Debug)]
 pub struct Hello {
@@ -84,6 +102,8 @@ pub struct Hello {
     pub client: Client,
     /// The reason for the connection.
     pub purpose: Purpose,
+    /// The name of the session. Version 0.4.0 does not send it, and has no link.
+    pub bearer: Option<Bearer>,
 }
 
 impl Hello {
@@ -93,17 +113,28 @@ impl Hello {
         out.put_u32(GATEWAY_REQUEST);
         out.put_slice(token.as_bytes());
         match &self.purpose {
-            Purpose::Login => frame(out, LOGIN, |out| self.client.write(out)),
+            Purpose::Login => frame(out, LOGIN, |out| {
+                self.client.write(out);
+                self.write_bearer(out);
+            }),
             Purpose::Resume(resume) => frame(out, RESUME, |out| {
                 self.client.write(out);
                 resume.write(out);
+                self.write_bearer(out);
             }),
             Purpose::Resolve(resolve) => frame(out, RESOLVE, |out| {
-                self.client.write(out);
+                // Nothing is authenticated for this request, so a compute that knows no web clients may answer it too.
+                Client { is_web: false, ..self.client.clone() }.write(out);
                 resolve.attachment.write(out);
                 resolve.checkpoint.write(out);
                 out.number(resolve.released);
             }),
+        }
+    }
+
+    fn write_bearer(&self, out: &mut Writer<'_>) {
+        if let Some(Bearer { gateway, number, login }) = self.bearer {
+            [gateway, number, login].into_iter().for_each(|field| out.number(field));
         }
     }
 
@@ -121,7 +152,11 @@ impl Hello {
             }),
             _ => return None,
         };
-        Some(Hello { client, purpose })
+        let bearer = match fields.0.is_empty() {
+            true => None,
+            false => Some(Bearer { gateway: fields.number()?, number: fields.number()?, login: fields.number()? }),
+        };
+        Some(Hello { client, purpose, bearer })
     }
 }
 
@@ -131,19 +166,25 @@ impl Client {
         out.bytes(&self.reached);
         out.optional(self.encryption.as_ref(), write_encryption);
         out.optional(self.binding.as_ref(), Writer::bytes);
-        out.number(self.may_be_trusted);
+        out.number(if self.is_web { WEB_CLIENT } else { self.may_be_trusted.into() });
         out.bytes(&self.branch);
         out.number(self.is_reader);
         out.bytes(&self.startup);
     }
 
     fn read(fields: &mut Reader<'_>) -> Option<Client> {
+        let address = fields.text()?.parse().ok()?;
+        let reached = fields.string()?;
+        let encryption = fields.optional(read_encryption)?;
+        let binding = fields.optional(Reader::bytes)?.map(<[u8]>::to_vec);
+        let channel = fields.number().filter(|channel: &u16| matches!(*channel, 0 | 1 | WEB_CLIENT))?;
         Some(Client {
-            address: fields.text()?.parse().ok()?,
-            reached: fields.string()?,
-            encryption: fields.optional(read_encryption)?,
-            binding: fields.optional(Reader::bytes)?.map(<[u8]>::to_vec),
-            may_be_trusted: fields.flag()?,
+            address,
+            reached,
+            encryption,
+            binding,
+            may_be_trusted: channel == 1,
+            is_web: channel == WEB_CLIENT,
             branch: fields.string()?,
             is_reader: fields.flag()?,
             startup: fields.bytes()?.to_vec(),
@@ -164,6 +205,7 @@ impl Resume {
         out.optional(self.unnamed.as_ref(), Writer::bytes);
         out.number(self.was_lost);
         out.number(self.refused_messages);
+        out.number(self.repeated_messages);
     }
 
     fn read(fields: &mut Reader<'_>) -> Option<Resume> {
@@ -181,11 +223,12 @@ impl Resume {
             unnamed: fields.optional(Reader::bytes)?.map(<[u8]>::to_vec),
             was_lost: fields.flag()?,
             refused_messages: fields.number()?,
+            repeated_messages: if fields.0.is_empty() { 0 } else { fields.number()? },
         })
     }
 }
 
-fn write_encryption(out: &mut Writer<'_>, encryption: &Encryption) {
+pub(crate) fn write_encryption(out: &mut Writer<'_>, encryption: &Encryption) {
     out.bytes(encryption.version);
     out.bytes(&encryption.cipher);
     out.number(encryption.bits.unsigned_abs());
@@ -198,7 +241,7 @@ fn write_encryption(out: &mut Writer<'_>, encryption: &Encryption) {
     });
 }
 
-fn read_encryption(fields: &mut Reader<'_>) -> Option<Encryption> {
+pub(crate) fn read_encryption(fields: &mut Reader<'_>) -> Option<Encryption> {
     let version = fields.text()?;
     Some(Encryption {
         version: ["TLSv1.2", "TLSv1.3"].into_iter().find(|known| *known == version)?,

@@ -6,10 +6,12 @@
 pub(crate) mod codec;
 mod command;
 mod hello;
+pub mod link;
 mod report;
 
 pub use command::Command;
-pub use hello::{Client, Hello, Purpose, Resolve, Resume};
+pub use hello::{Bearer, Client, Hello, Purpose, Resolve, Resume};
+pub(crate) use hello::{read_encryption, write_encryption};
 pub use report::{Attachment, Block, Checkpoint, Phase, Report, Unnamed};
 
 /// The code of a gateway's first packet, in the place of a protocol version. It would change with an incompatible protocol.

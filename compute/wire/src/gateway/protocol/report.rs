@@ -13,6 +13,10 @@ const STAYING: u8 = 0x87;
 const DETACH: u8 = 0x88;
 const END: u8 = 0x89;
 const TUNNEL: u8 = 0x8A;
+const CARD: u8 = 0x90;
+
+/// The bit of [`Checkpoint::wants_acknowledgement`] in the code of the phase. Version 0.4.0 ignores it.
+const WANTS_ACKNOWLEDGEMENT: u8 = 1 << 6;
 
 /// One connection of a session to a compute.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,6 +78,8 @@ pub struct Checkpoint {
     pub unnamed: Option<Unnamed>,
     /// The number of the last message whose asynchronous commit has been acknowledged, while that commit is not durable.
     pub unconfirmed: Option<u64>,
+    /// Whether the gateway must acknowledge the output up to here without waiting for the client's next message.
+    pub wants_acknowledgement: bool,
 }
 
 /// A frame from a compute to a gateway.
@@ -101,6 +107,8 @@ pub enum Report<'a> {
     End,
     /// The connection is one of replication. It cannot move, and has no further frames of this protocol.
     Tunnel,
+    /// The number of the compute's port, and the session's card. Only a gateway that has sent a [`super::Bearer`] gets it.
+    Card(u64, &'a [u8]),
 }
 
 impl<'a> Report<'a> {
@@ -121,6 +129,10 @@ impl<'a> Report<'a> {
             Report::Detach => frame(out, DETACH, |_| ()),
             Report::End => frame(out, END, |_| ()),
             Report::Tunnel => frame(out, TUNNEL, |_| ()),
+            Report::Card(port, card) => frame(out, CARD, |out| {
+                out.number(*port);
+                out.bytes(card);
+            }),
         }
     }
 
@@ -139,6 +151,7 @@ impl<'a> Report<'a> {
             DETACH => Report::Detach,
             END => Report::End,
             TUNNEL => Report::Tunnel,
+            CARD => Report::Card(fields.number()?, fields.bytes()?),
             _ => return None,
         })
     }
@@ -220,16 +233,19 @@ impl Unnamed {
 impl Checkpoint {
     pub(super) fn write(&self, out: &mut Writer<'_>) {
         out.number(self.messages);
-        out.number(self.phase.code());
+        out.number(self.phase.code() | if self.wants_acknowledgement { WANTS_ACKNOWLEDGEMENT } else { 0 });
         out.number(self.position);
         out.optional(self.unnamed, Unnamed::write);
         out.optional(self.unconfirmed, Writer::number);
     }
 
     pub(super) fn read(fields: &mut Reader<'_>) -> Option<Checkpoint> {
+        let messages = fields.number()?;
+        let code = fields.number()?;
         Some(Checkpoint {
-            messages: fields.number()?,
-            phase: Phase::of_code(fields.number()?)?,
+            messages,
+            phase: Phase::of_code(code)?,
+            wants_acknowledgement: code & WANTS_ACKNOWLEDGEMENT != 0,
             position: fields.number()?,
             unnamed: fields.optional(Unnamed::read)?,
             unconfirmed: fields.optional(Reader::number)?,

@@ -87,7 +87,7 @@ fn restart_lsn_follows_a_consumer_while_nothing_is_trimmed() {
     let held = create(&slots, "a", 10, false, &Arc::default()).unwrap();
     for (confirmed, restart) in [(20, 9), (MAX_RESTART_LAG_BYTES + 50, 50)] {
         world.state().end = confirmed;
-        held.advance(Lsn(confirmed)).unwrap();
+        assert!(held.consume(Lsn::ZERO..Lsn(confirmed)).unwrap().store().unwrap());
         assert_eq!(slots.statuses(&databases()).unwrap()[0].restart_lsn, Lsn(restart));
     }
 }

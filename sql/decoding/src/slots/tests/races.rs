@@ -43,7 +43,7 @@ impl World {
                 held.activate()?;
                 self.state().streams.push(held);
             }
-            10 => slots.acquire(&name, &session)?.advance(Lsn(durable))?,
+            10 => slots.acquire(&name, &session)?.consume(Lsn::ZERO..Lsn(durable))?.store().map(drop)?,
             11 => self.state().streams.iter().for_each(|held| held.confirm(Lsn(durable))),
             12 | 13 => {
                 let held = self.state().streams.pop();

@@ -15,6 +15,7 @@ use alluvium_executor::engine::ExportFile;
 
 use super::stores::StoreUrl;
 use super::to::CopyTo;
+use crate::Effect;
 use crate::client::Session;
 use crate::context::SessionContext;
 
@@ -30,6 +31,7 @@ pub(crate) struct Export {
 
 impl Export {
     /// Writes all rows, and returns the command tag.
+    #[expect(clippy::disallowed_methods, reason = "it passes as `Effect::Export`")]
     pub(crate) fn run(&mut self) -> Result<String> {
         let mut buffer = Vec::new();
         loop {
@@ -42,6 +44,8 @@ impl Export {
             self.file.write(&buffer)?;
             buffer.clear();
             if let Some(tag) = tag {
+                // Until now, a repeated request would only replace an incomplete file.
+                self.context.before_effect(Effect::Export)?;
                 return self.file.finish().map(|()| tag);
             }
         }

@@ -10,6 +10,7 @@
 //! - The patterns in `export.rs` name every field, so a new field does not compile until it is exported, pins the session, or is
 //!   declared transient.
 
+pub(crate) mod effects;
 pub(crate) mod entries;
 mod export;
 
@@ -52,6 +53,20 @@ pub enum CommitKind {
     Inner,
 }
 
+/// The answer to whether a gateway could repeat the present message of its client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Repetition {
+    /// The message would run again if its compute were lost.
+    Possible,
+    /// The message has logged a partial receipt.
+    Forbidden {
+        /// The LSN of the message's last commit, which may not be durable yet.
+        lsn: u64,
+    },
+    /// The message is being repeated after the loss of a replica, which leaves no receipts.
+    InDoubt,
+}
+
 /// The source of the receipts that a session's commits carry.
 pub trait ReceiptWriter: Send + Sync {
     /// Returns the receipt for a commit that may write to the log. It is called after the deferred triggers. `changes` has all
@@ -60,6 +75,9 @@ pub trait ReceiptWriter: Send + Sync {
 
     /// Reports that the commit of the last receipt has been logged at `lsn`. It may not be durable yet.
     fn committed(&self, lsn: u64);
+
+    /// Returns whether the present message could be repeated.
+    fn repetition(&self) -> Repetition;
 }
 
 /// The bookkeeping of a session that can move.
@@ -87,6 +105,11 @@ impl SessionContext {
         assert!(self.mobility().receipts.set(receipts).is_ok(), "session {} is movable already", self.activity.process);
     }
 
+    #[inline]
+    fn receipt_writer(&self) -> Option<&dyn ReceiptWriter> {
+        self.connection.mobility.get()?.receipts.get().map(Arc::as_ref)
+    }
+
     /// Commits a transaction of the store, with a receipt if the session can move. `announcing` has its LISTEN and UNLISTEN.
     #[inline]
     pub(crate) fn commit_with_receipt(
@@ -95,7 +118,7 @@ impl SessionContext {
         kind: CommitKind,
         announcing: Option<&Announcing<'_>>,
     ) -> Result<Option<Lsn>> {
-        let receipts = self.connection.mobility.get().and_then(|mobility| mobility.receipts.get());
+        let receipts = self.receipt_writer();
         let Some(receipts) = receipts.filter(|_| transaction.has_logged_writes()) else { return transaction.commit() };
         transaction.set_receipt(receipts.compose(kind, self.state_changes(Outcome::Committed(announcing))));
         Ok(transaction.commit()?.inspect(|lsn| receipts.committed(lsn.0)))

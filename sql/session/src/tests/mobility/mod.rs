@@ -4,6 +4,7 @@ mod kept;
 mod lost_blocks;
 mod pins;
 mod receipts;
+mod roster;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use alluvium_base::store::Receipt;
 use parking_lot::Mutex;
 
 use super::{query, server};
-use crate::{CommitKind, ConnectionRequest, ReceiptWriter, Resumption, Server, Session, StateChanges};
+use crate::{CommitKind, ConnectionRequest, ReceiptWriter, Repetition, Resumption, Server, Session, StateChanges};
 
 /// The calls of a [`ReceiptWriter`].
 #[derive(Default)]
@@ -30,6 +31,10 @@ impl ReceiptWriter for Written {
 
     fn committed(&self, lsn: u64) {
         self.committed.lock().push(lsn);
+    }
+
+    fn repetition(&self) -> Repetition {
+        Repetition::Possible
     }
 }
 
@@ -52,6 +57,7 @@ impl Carried {
             database: "postgres".into(),
             settings: settings.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
             process: Some(u32::MAX),
+            ticket: None,
             ..ConnectionRequest::default()
         };
         let written = Arc::<Written>::default();
@@ -85,7 +91,8 @@ impl Carried {
     fn successor(&self) -> Result<Session> {
         let context = self.session.context();
         let entries = self.entries.clone().into_iter().collect();
-        context.server.resume(self.request.clone(), Resumption { process: context.activity.process, entries })
+        let resumption = Resumption { process: context.activity.process, entries, is_listed: false };
+        context.server.resume(self.request.clone(), resumption)
     }
 
     /// Ends the session, and resumes it from the entries. Returns the SQLSTATE of a failure.

@@ -18,6 +18,9 @@ fn each_visible_commit_has_a_receipt_of_its_kind() {
         ("SELECT lo_create(0)", &[Group]),
         ("CREATE INDEX CONCURRENTLY i ON t (b)", &[Group]),
         ("REINDEX SCHEMA public", &[Inner]),
+        ("CREATE SEQUENCE s", &[Group]),
+        ("SELECT nextval('s')", &[]),
+        ("BEGIN; SELECT setval('s', 5); ROLLBACK", &[Inner]),
     ] {
         own.run(text);
         let kinds: Vec<_> = own.written.composed.lock().drain(..).map(|(kind, _)| kind).collect();

@@ -41,6 +41,21 @@ impl Dialer for SimDialer {
     }
 }
 
+/// Keeps a link to the newest primary. It breaks like the connections of sessions.
+pub(super) async fn keep_link(gateway: Arc<Gateway>) {
+    let dialer = SimDialer(gateway.clone());
+    loop {
+        if let Ok(Upstream { stream, cut }) = dialer.dial().await {
+            tokio::select! {
+                biased;
+                () = cut => {}
+                _ = gateway.sessions.link(stream) => {}
+            }
+        }
+        gateway.run.sim.sleep(ROUTE_INTERVAL_MS).await;
+    }
+}
+
 /// Passes bytes both ways until one side closes the connection, or until it breaks.
 async fn relay(gateway: Arc<Gateway>, mut near: DuplexStream, mut compute: DuplexStream) -> io::Result<()> {
     let run = &gateway.run;

@@ -73,6 +73,7 @@ fn operate(run: &Arc<Run>) -> GatewayEvents {
         is_ending: AtomicBool::new(false),
         events: Mutex::default(),
     });
+    tokio::spawn(dialer::keep_link(gateway.clone()));
     // This session is idle during all faults.
     let mut auditor = gateway.connect();
     auditor.text(SCHEMA);
@@ -115,6 +116,7 @@ impl Gateway {
             encryption: None,
             binding: None,
             may_be_trusted: true,
+            is_web: false,
             branch: MAIN_NAME.to_owned(),
             is_reader: false,
             startup: b"\0\x03\0\0user\0postgres\0database\0postgres\0\0".to_vec(),
