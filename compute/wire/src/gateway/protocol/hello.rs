@@ -152,6 +152,10 @@ impl Hello {
             }),
             _ => return None,
         };
+        // A request to resolve carries neither a bearer nor the mark of a web client.
+        if let Purpose::Resolve(_) = purpose {
+            return Some(Hello { client: Client { is_web: false, ..client }, purpose, bearer: None });
+        }
         let bearer = match fields.0.is_empty() {
             true => None,
             false => Some(Bearer { gateway: fields.number()?, number: fields.number()?, login: fields.number()? }),
