@@ -531,6 +531,9 @@ impl Session {
 
     /// Executes RELEASE SAVEPOINT.
     pub(crate) fn release_savepoint(&mut self, name: &str) -> Result<()> {
+        if self.is_loss_untold() {
+            return Ok(());
+        }
         self.check_not_failed()?;
         let Block::Explicit(open) = &mut self.block else { return Err(no_transaction("RELEASE SAVEPOINT")) };
         let position = position_of(&open.savepoints, name)?;

@@ -3,9 +3,9 @@
 //! A lost block answers 40001 to everything but a full ROLLBACK, and every form of COMMIT fails in it. One error would not be enough.
 //! On PostgreSQL a lost connection stays lost, so drivers ignore the errors of their own housekeeping, such as DEALLOCATE.
 //!
-//! There is one exception. If the block had failed before it was lost, its client may be about to roll back to a savepoint. That
-//! one rollback succeeds, as if the loss had come a moment later. An error at that point would do harm: Django would swallow it and
-//! end the block without a COMMIT that could fail, and Laravel would never end the block.
+//! The end of an inner transaction is the exception, and succeeds as if the loss had come a moment later. That is one ROLLBACK TO in
+//! a block that had failed before the loss, and RELEASE as long as the client has got no error. An error there would do harm: Django
+//! would swallow it and end the block without a COMMIT that could fail, and Laravel would never end the block.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TransactionOptions;
@@ -58,6 +58,11 @@ impl Session {
     /// Returns the error of a lost block, until the block ends. It must replace any other error.
     pub fn error_of_lost_block(&self) -> Option<SqlError> {
         self.loss.map(|_| lost_request())
+    }
+
+    /// Whether the block is lost, and its client believes that it is running.
+    pub(super) fn is_loss_untold(&self) -> bool {
+        self.loss == Some(Loss::Untold)
     }
 
     /// Notes that the statement which fails next has been lost. If it is in a transaction block, that block is lost with it.

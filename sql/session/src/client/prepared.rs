@@ -173,9 +173,10 @@ impl Session {
 
     /// Fails with 25P02 in a failed transaction block, unless the statement ends the block.
     pub(crate) fn check_acceptable(&self, statement: Option<&Statement>) -> Result<()> {
-        use TransactionControl::{Begin, Commit, Rollback, RollbackTo};
+        use TransactionControl::{Begin, Commit, Release, Rollback, RollbackTo};
         match statement {
             Some(Statement::Transaction(Begin { .. })) => self.check_block(),
+            Some(Statement::Transaction(Release(_))) if self.is_loss_untold() => Ok(()),
             Some(Statement::Transaction(RollbackTo(_))) if self.refuses_statements => self.check_not_failed(),
             None | Some(Statement::Transaction(Commit { .. } | Rollback { .. } | RollbackTo(_))) => Ok(()),
             Some(Statement::Unsupported(found))

@@ -11,7 +11,7 @@ fn a_lost_block_answers_40001_until_it_ends() {
     for (had_failed, steps) in [
         (false, &[("SELECT 1", "40001", Failed), ("SELECT 1", "40001", Failed), ("COMMIT", "40001", Idle)][..]),
         (false, &[("DEALLOCATE ALL", "40001", Failed), ("COMMIT AND CHAIN", "40001", Idle)]),
-        (false, &[("RELEASE s", "40001", Failed), ("PREPARE TRANSACTION 'p'", "40001", Idle)]),
+        (false, &[("RELEASE s", "RELEASE", InTransaction), ("PREPARE TRANSACTION 'p'", "40001", Idle)]),
         (false, &[("BEGIN", "40001", Failed), ("ROLLBACK TO s", "40001", Failed), ("ROLLBACK TO s", "40001", Failed)]),
         (false, &[("COMMIT AND CHAIN", "40001", Idle), ("BEGIN; ROLLBACK TO s", "3B001", Failed)]),
         (false, &[("ROLLBACK", "ROLLBACK", Idle), ("SHOW transaction_isolation", "read committed SHOW", Idle)]),
@@ -25,7 +25,7 @@ fn a_lost_block_answers_40001_until_it_ends() {
                 ("END", "40001", Idle),
             ],
         ),
-        (true, &[("ROLLBACK TO s; RELEASE s", "40001", Failed), ("ROLLBACK TO s", "40001", Failed)]),
+        (true, &[("ROLLBACK TO s; RELEASE s; SELECT 1", "40001", Failed), ("RELEASE s", "40001", Failed)]),
     ] {
         own.resume().unwrap();
         let session = &mut own.session;
