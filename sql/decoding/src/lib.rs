@@ -15,6 +15,8 @@
 //!   No slot is below the floor unless it is lost.
 //! - No change is lost if a compute is wrongly taken for dead: its consumers are disconnected, and their positions stay.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
 pub mod command;
 mod decoder;
 mod plugins;
