@@ -163,7 +163,7 @@ fn a_switchover_waits_for_a_procedure_between_its_writes() {
     session.text("CREATE TABLE t (a int)");
     site.await_standby();
     session.send(&query(
-        "DO $$BEGIN INSERT INTO t VALUES (1); COMMIT; PERFORM pg_sleep(3); INSERT INTO t VALUES (2); END$$",
+        "DO $$BEGIN INSERT INTO t VALUES (1); COMMIT; PERFORM pg_sleep(5); INSERT INTO t VALUES (2); END$$",
     ));
     wait_for("the first commit", || !site.connect().text("TABLE t").is_empty());
     site.ctl("instance switchover primary");

@@ -275,10 +275,10 @@ async fn accept(listener: TcpListener, mut arrivals: mpsc::Receiver<Arrival>, fr
     drop(listener);
     drop(arrivals);
     watching.abort();
+    // The links close at a stop. If the rosters went on counting silence, a long drain would give up all gateways.
+    tending.abort();
     resolving.abort();
     front.end_connections(connections, patience).await;
-    // A login may have waited for the ticks of a roster until now.
-    tending.abort();
 }
 
 async fn all_ended(connections: &mut JoinSet<()>) {
