@@ -39,7 +39,7 @@ pub const TICK: Duration = Duration::from_millis(100);
 pub const SILENT_TICKS: u32 = 300;
 /// The time for which a gateway is kept after its link has closed. DROP DATABASE waits longer than this.
 pub const CLOSED_TICKS: u32 = 30;
-/// The time for which awaited gateways may supply nothing, once somebody needs their sessions.
+/// The time for which awaited gateways may supply nothing, after a statement or a login has begun to wait.
 pub const DEMAND_TICKS: u32 = 50;
 /// The time for which a new replica awaits gateways. It has no record of them.
 pub const OPENING_TICKS: u32 = 10;
@@ -128,7 +128,7 @@ pub struct Roster {
     opening_ticks: u32,
     /// The version of the record in which the last tenure has ended.
     given_up_version: u64,
-    /// The ticks until the awaited gateways are given up, if somebody has waited for them.
+    /// The ticks until the awaited gateways are given up, if a statement or a login has waited for them.
     demand_ticks: Option<u32>,
     /// The number of gateways that have been given up since [`Roster::tick`] last returned it.
     given_up: u64,
@@ -155,12 +155,12 @@ impl Roster {
         !self.is_awaiting() && self.given_up_version <= self.stored_version
     }
 
-    /// Notes that somebody waits for the sessions of gateways. The time keeps running if that caller is interrupted.
+    /// Starts the deadline for the awaited gateways. It keeps running if the waiting statement is interrupted.
     pub fn demand(&mut self) {
         self.demand_ticks.get_or_insert(DEMAND_TICKS);
     }
 
-    /// Whether somebody has waited for the sessions of gateways, and their outcome is not durable yet. The compute must stay awake
+    /// Whether that deadline has been started, and the roster is not settled yet. The compute must stay awake
     /// meanwhile, or its successor would begin the same wait.
     pub fn is_in_demand(&self) -> bool {
         self.demand_ticks.is_some() && !self.is_settled()
@@ -215,7 +215,7 @@ impl Roster {
             }
             is_attached
         });
-        // The terminations stay for one more period, so that a caller who waits for them does not take them for acknowledged.
+        // The terminations stay for one more period, so that a statement that waits for them does not take them for acknowledged.
         if !gateway.processes.is_empty() || !(gateway.terminated.is_empty() || gateway.is_given_up) {
             self.gateways.insert(id, Gateway { ticks_left: SILENT_TICKS, is_given_up: true, ..gateway });
         }
