@@ -179,5 +179,6 @@ SUITES = {
     "hostile": search(100, "test(hostile::no_generated)", "ALLUVIUM_HOSTILE_SEED", build="shipped"),
     "tripwires": search(5, "test(tripwires::no_generated)", "ALLUVIUM_TRIPWIRES_SEED", build="shipped"),
     "work-oracle": search(500, "test(work_oracle::queries)", "ALLUVIUM_WORK_SEED", build="shipped"),
+    "cliffs": search(3_000, "test(work_oracle::cliffs)", "ALLUVIUM_WORK_SEED"),
     "benchmarks": Suite(benchmarks, ("tests", "shipped")),
 }

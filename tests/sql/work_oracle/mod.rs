@@ -3,6 +3,7 @@
 //!
 //! `docs/internals/generated-tests.md` describes the files of this folder and the variables for long searches.
 
+mod cliffs;
 mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,8 +28,9 @@ const COLUMNS: &str = "x.id, x.k, x.parent, x.hot, x.a, x.b, x.made, x.email, x.
 /// Plan nodes that the compared queries must have run.
 const NODES: [&str; 5] = ["Merge Join", "Memoize", "Incremental Sort", "GroupAggregate", "Merge Append"];
 /// The columnar engine counts no rows. The timeout only limits the harm of a very bad plan.
-const SESSION: &str =
-    "SET ROLE reader; SET alluvium.columnar = off; SET statement_timeout = '60s'; SET work_mem = '32MB'";
+const SESSION: &str = "SET alluvium.columnar = off; SET statement_timeout = '60s'; SET work_mem = '32MB'";
+/// PostgreSQL plans for one process, and for data in memory.
+const POSTGRES_SESSION: &str = "SET jit = off; SET max_parallel_workers_per_gather = 0; SET random_page_cost = 1.1";
 
 fn file(name: &str) -> String {
     let path = repository().join("tests/sql/work_oracle").join(name);
@@ -45,14 +47,22 @@ fn sizes(rows: u64) -> [(&'static str, u64); 3] {
     [("rows", rows), ("half", rows / 2), ("groups", rows / 10)]
 }
 
-fn for_each_table(sql: &str) -> Vec<String> {
-    let mut statements = TABLES.map(|table| sql.replace("{t}", table)).to_vec();
+fn for_each_table(sql: &str, tables: &[&str]) -> Vec<String> {
+    let mut statements: Vec<String> = tables.iter().map(|table| sql.replace("{t}", table)).collect();
     statements.dedup();
     statements
 }
 
 async fn execute(client: &Client, script: &str) {
-    for statement in script.split_terminator(";\n").flat_map(for_each_table) {
+    execute_for_tables(client, script, &TABLES).await;
+}
+
+async fn become_reader(client: &Client) {
+    execute(client, &format!("SET ROLE reader; {SESSION}")).await;
+}
+
+async fn execute_for_tables(client: &Client, script: &str, tables: &[&str]) {
+    for statement in script.split_terminator(";\n").flat_map(|sql| for_each_table(sql, tables)) {
         client.batch_execute(&statement).await.unwrap_or_else(|error| panic!("{statement}: {error:?}"));
     }
 }
@@ -65,9 +75,9 @@ async fn load(ours: &Client, theirs: &Client, rows: u64) {
     tokio::join!(execute(ours, &schema), execute(theirs, &schema));
     // With this target the sample is the whole table, so PostgreSQL's plans are the same in every run.
     execute(theirs, "ALTER TABLE {t} ALTER id SET STATISTICS 1000").await;
-    execute(theirs, "SET jit = off; SET max_parallel_workers_per_gather = 0; SET random_page_cost = 1.1").await;
+    execute(theirs, POSTGRES_SESSION).await;
     tokio::join!(execute(ours, "ANALYZE"), execute(theirs, "VACUUM ANALYZE"));
-    tokio::join!(execute(ours, SESSION), execute(theirs, SESSION));
+    tokio::join!(become_reader(ours), become_reader(theirs));
 }
 
 /// A server that reported too few rows would pass every comparison. These queries have one reasonable plan.
@@ -117,15 +127,11 @@ impl Oracle {
         }
         println!("-- {verdict:?}, {origin}: {reason}\n{sql}");
         self.findings.insert(sql.to_owned(), verdict);
-        let explain = if verdict == Verdict::TooManyRowsRead { "EXPLAIN ANALYZE" } else { "EXPLAIN" };
-        for (name, client) in [("Alluvium", &self.ours), ("PostgreSQL", &self.theirs)] {
-            let plan = work::lines(client, &format!("{explain} {sql}")).await.unwrap_or_else(|error| vec![error]);
-            println!("  {name}:\n    {}", plan.join("\n    "));
-        }
+        work::print_plans(&self.ours, &self.theirs, sql, verdict).await;
         // A panic closes its connection.
         if self.ours.batch_execute("SELECT").await.is_err() {
             self.ours = self.program.connect().await;
-            execute(&self.ours, SESSION).await;
+            become_reader(&self.ours).await;
         }
     }
 }
@@ -149,7 +155,7 @@ async fn queries_give_the_answers_of_postgresql_and_read_about_as_few_rows() {
     let mut oracle = Oracle { program, ours, theirs, findings: BTreeMap::new(), nodes: BTreeMap::new() };
     let mut shapes = Totals::default();
     let mut generated = Totals::default();
-    for sql in entries("shapes.sql").iter().map(String::as_str).flat_map(for_each_table) {
+    for sql in entries("shapes.sql").iter().flat_map(|sql| for_each_table(sql, &TABLES)) {
         oracle.check("shapes.sql", &sql, true, &mut shapes).await;
     }
     let rules = sizes(rows).map(|(name, size)| format!("{name}: {size}\n")).concat();

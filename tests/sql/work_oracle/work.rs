@@ -3,15 +3,17 @@
 use serde_json::Value;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-/// The ratio of rows read from which a query is a finding.
+/// The ratio of rows read, or of calls, from which a query is a finding.
 pub const FACTOR: u64 = 10;
-/// PostgreSQL counts as having read at least these rows: a ratio to none or one says nothing about a plan.
+/// PostgreSQL counts as having read at least these rows, and made as many calls. A ratio to none or one says nothing about a plan.
 const MIN_ROWS: u64 = 10;
 
 /// A query that has succeeded.
 pub struct Work {
     pub rows: Vec<String>,
     pub rows_read: u64,
+    /// The calls of the functions that count themselves. Only the schema of [`super::cliffs`] has such functions.
+    pub calls: u64,
     /// Types of the plan nodes that ran.
     pub nodes: Vec<String>,
 }
@@ -30,6 +32,14 @@ pub enum Verdict {
     ExtraError,
     OtherAnswer,
     TooManyRowsRead,
+    TooManyCalls,
+}
+
+impl Verdict {
+    /// Whether the answer is right, but has taken too much work.
+    pub fn is_about_work(self) -> bool {
+        matches!(self, Verdict::TooManyRowsRead | Verdict::TooManyCalls)
+    }
 }
 
 /// The rows of a statement, each as one text.
@@ -47,13 +57,23 @@ pub async fn lines(client: &Client, sql: &str) -> Result<Vec<String>, String> {
 
 /// Runs a query twice. The second run counts the rows, so that no cache miss makes it read ahead.
 pub async fn run(client: &Client, sql: &str, is_ordered: bool) -> Outcome {
-    let mut work = Work { rows: lines(client, sql).await?, rows_read: 0, nodes: Vec::new() };
+    let mut work = Work { rows: lines(client, sql).await?, rows_read: 0, calls: 0, nodes: Vec::new() };
     if !is_ordered {
         work.rows.sort_unstable();
     }
     let plan = lines(client, &format!("EXPLAIN (ANALYZE, TIMING off, FORMAT JSON) {sql}")).await?.concat();
     work.add(&serde_json::from_str::<Value>(&plan).expect("a plan in JSON")[0]["Plan"]);
     Ok(work)
+}
+
+/// Prints the plans of both servers for a query that has failed.
+pub async fn print_plans(ours: &Client, theirs: &Client, sql: &str, verdict: Verdict) {
+    let explain =
+        if verdict.is_about_work() { "EXPLAIN (ANALYZE, TIMING off, BUFFERS off, SUMMARY off)" } else { "EXPLAIN" };
+    for (name, client) in [("Alluvium", ours), ("PostgreSQL", theirs)] {
+        let plan = lines(client, &format!("{explain} {sql}")).await.unwrap_or_else(|error| vec![error]);
+        println!("  {name}:\n    {}", plan.join("\n    "));
+    }
 }
 
 impl Work {
@@ -87,6 +107,9 @@ pub fn compare(ours: &Outcome, theirs: &Outcome) -> (Verdict, String) {
             let show = |rows: &[String]| format!("{:?} of {} rows", rows.get(at), rows.len());
             (Verdict::OtherAnswer, format!("row {at} is {}, in PostgreSQL {}", show(ours), show(theirs)))
         }
+        (Ok(Work { calls: ours, .. }), Ok(Work { calls: theirs, .. })) if *ours >= FACTOR * MIN_ROWS.max(*theirs) => {
+            (Verdict::TooManyCalls, format!("{ours} calls, in PostgreSQL {theirs}"))
+        }
         (Ok(Work { rows_read: ours, .. }), Ok(Work { rows_read: theirs, .. })) => {
             let verdict =
                 if *ours < FACTOR * MIN_ROWS.max(*theirs) { Verdict::Passed } else { Verdict::TooManyRowsRead };
@@ -98,13 +121,16 @@ pub fn compare(ours: &Outcome, theirs: &Outcome) -> (Verdict, String) {
 #[test]
 fn each_kind_of_difference_is_found() {
     let done = |rows: &str, rows_read: u64| -> Outcome {
-        Ok(Work { rows: rows.split(' ').map(str::to_owned).collect(), rows_read, nodes: Vec::new() })
+        Ok(Work { rows: rows.split(' ').map(str::to_owned).collect(), rows_read, calls: 0, nodes: Vec::new() })
     };
+    let called = |calls: u64| done("1", 1).map(|work| Work { calls, ..work });
     let failed = |state: &str| -> Outcome { Err(state.to_owned()) };
     for (ours, theirs, expected) in [
         (done("1 2", 199), done("1 2", 20), Verdict::Passed),
         (done("1 2", 200), done("1 2", 20), Verdict::TooManyRowsRead),
         (done("1", 99), done("1", 0), Verdict::Passed),
+        (called(199), called(20), Verdict::Passed),
+        (called(200), called(20), Verdict::TooManyCalls),
         (done("2 1", 2), done("1 2", 2), Verdict::OtherAnswer),
         (failed("22012"), done("1", 1), Verdict::ExtraError),
         (failed("XX000"), failed("22012"), Verdict::ExtraError),
