@@ -1,6 +1,8 @@
 //! [`Collator`]: the sort keys of a locale, computed by ICU4X.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -10,6 +12,7 @@ use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVa
 use icu_collator::{CollatorBorrowed, CollatorPreferences};
 use serde::{Deserialize, Serialize};
 
+use super::ascii::AsciiWeights;
 use super::locale;
 use crate::Datum;
 
@@ -24,7 +27,20 @@ const PIECE_BYTES: usize = 64 << 10;
 /// A collator, which compares text by the rules of a locale. Clones share its state.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(try_from = "Settings", into = "Settings")]
-pub struct Collator(Arc<(Settings, CollatorBorrowed<'static>)>);
+pub struct Collator(Arc<State>);
+
+struct State {
+    settings: Settings,
+    icu: CollatorBorrowed<'static>,
+    /// The table that stands in for ICU on printable ASCII, if the locale has one.
+    ascii: Option<&'static AsciiWeights>,
+}
+
+thread_local! {
+    /// The collator that this thread has opened last, with its locale as it was written. Every statement that is bound in a
+    /// database asks for the same one.
+    static LAST_OPENED: RefCell<Option<(String, Collator)>> = const { RefCell::new(None) };
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Settings {
@@ -38,6 +54,15 @@ impl Collator {
     /// `deterministic`, texts are equal only if their bytes are equal. Fails with 22023 for an invalid locale, and with
     /// 0A000 for a keyword that ICU4X does not support.
     pub fn new(written: &str, deterministic: bool) -> Result<Self> {
+        LAST_OPENED.with_borrow_mut(|last| match last {
+            Some((locale, known)) if locale == written && known.is_deterministic() == deterministic => {
+                Ok(known.clone())
+            }
+            _ => Self::open(written, deterministic).inspect(|new| *last = Some((written.to_owned(), new.clone()))),
+        })
+    }
+
+    fn open(written: &str, deterministic: bool) -> Result<Self> {
         let tag = locale::language_tag(written);
         let invalid = || {
             let message = format!("could not open collator for locale \"{written}\"");
@@ -71,35 +96,65 @@ impl Collator {
             }
         }
         let icu = CollatorBorrowed::try_new(CollatorPreferences::from(&parsed), options).map_err(|_| invalid())?;
-        Ok(Self(Arc::new((Settings { locale: tag, deterministic }, icu))))
+        let ascii = AsciiWeights::of_locale(&tag);
+        Ok(Self(Arc::new(State { settings: Settings { locale: tag, deterministic }, icu, ascii })))
     }
 
     /// Whether texts are equal only if their bytes are.
     pub fn is_deterministic(&self) -> bool {
-        self.0.0.deterministic
+        self.0.settings.deterministic
     }
 
     /// Whether ICU takes two texts for equal.
     pub fn is_equal(&self, left: &str, right: &str) -> bool {
-        self.0.1.compare(left, right).is_eq()
+        self.0.icu.compare(left, right).is_eq()
+    }
+
+    /// Compares two texts as their sort keys would compare. Either may be a sort key already. Errors as for [`Collator::key`].
+    #[inline]
+    pub fn compare(&self, left: &Datum, right: &Datum) -> Result<Ordering> {
+        match self.compare_short(left, right) {
+            Some(order) => Ok(order),
+            None => Ok(self.key(left)?.cmp(&self.key(right)?)),
+        }
+    }
+
+    /// Compares two values like [`Collator::compare_utf8`]. Returns `None` also if one of them is no text.
+    #[inline]
+    pub fn compare_short(&self, left: &Datum, right: &Datum) -> Option<Ordering> {
+        self.compare_utf8(compared_text(left)?.as_bytes(), compared_text(right)?.as_bytes())
+    }
+
+    /// Compares two texts in UTF-8 without making their keys. Returns `None` if one is so long that the memory for the
+    /// comparison would have to be reserved.
+    #[inline]
+    pub fn compare_utf8(&self, left: &[u8], right: &[u8]) -> Option<Ordering> {
+        if left.len().max(right.len()) > PIECE_BYTES {
+            return None;
+        }
+        self.0.ascii.and_then(|ascii| ascii.compare(left, right)).or_else(|| self.compare_by_icu(left, right))
+    }
+
+    fn compare_by_icu(&self, left: &[u8], right: &[u8]) -> Option<Ordering> {
+        let order = self.0.icu.compare(str::from_utf8(left).ok()?, str::from_utf8(right).ok()?);
+        Some(if self.is_deterministic() { order.then_with(|| left.cmp(right)) } else { order })
     }
 
     /// Returns the sort key of a text, or `None` for any other value. This is ICU's sort key, which contains no zero
     /// byte. A deterministic collator appends a zero byte and the text. Only a supervised statement can get an error:
     /// 53200, or its pending interrupt.
     pub fn key(&self, value: &Datum) -> Result<Option<Bytes>> {
-        let text: Cow<'_, str> = match value {
-            Datum::Text(text) => Cow::Borrowed(text),
-            Datum::Bpchar(text) => Cow::Borrowed(text.trim_end_matches(' ')),
-            Datum::Citext(text) => Cow::Owned(text.to_lowercase()),
-            Datum::Collated(collated) => return Ok(Some(collated.key.clone())),
-            _ => return Ok(None),
-        };
+        if let Datum::Collated(collated) = value {
+            return Ok(Some(collated.key.clone()));
+        }
+        let Some(text) = compared_text(value) else { return Ok(None) };
         let key_bytes = if text.len() <= PIECE_BYTES { text.len() * 5 / 2 + 8 } else { self.measure_key(&text)? };
         // The library collects the later levels of a key in buffers of its own.
         let _reserved = memory::reserve(2 * key_bytes)?;
         let mut key = Vec::with_capacity(key_bytes);
-        let Ok(()) = self.0.1.write_sort_key_to(&text, &mut key);
+        if !self.0.ascii.is_some_and(|ascii| ascii.write_key(&text, &mut key)) {
+            let Ok(()) = self.0.icu.write_sort_key_to(&text, &mut key);
+        }
         if self.is_deterministic() {
             key.push(0);
             key.extend_from_slice(text.as_bytes());
@@ -118,7 +173,7 @@ impl Collator {
             supervision::poll()?;
             let (piece, rest) = text.split_at(text.floor_char_boundary(PIECE_BYTES));
             key.clear();
-            let Ok(()) = self.0.1.write_sort_key_to(piece, &mut key);
+            let Ok(()) = self.0.icu.write_sort_key_to(piece, &mut key);
             bytes += key.len();
             text = rest;
         }
@@ -131,9 +186,21 @@ impl Collator {
     }
 }
 
+/// Returns the characters by which a text, or the text of a sort key, is compared.
+#[inline]
+fn compared_text(value: &Datum) -> Option<Cow<'_, str>> {
+    let value = if let Datum::Collated(collated) = value { &collated.value } else { value };
+    match value {
+        Datum::Text(text) => Some(Cow::Borrowed(text)),
+        Datum::Bpchar(text) => Some(Cow::Borrowed(text.trim_end_matches(' '))),
+        Datum::Citext(text) => Some(Cow::Owned(text.to_lowercase())),
+        _ => None,
+    }
+}
+
 impl PartialEq for Collator {
     fn eq(&self, other: &Self) -> bool {
-        self.0.0 == other.0.0
+        self.0.settings == other.0.settings
     }
 }
 
@@ -141,13 +208,13 @@ impl Eq for Collator {}
 
 impl std::fmt::Debug for Collator {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}{}", self.0.0.locale, if self.is_deterministic() { "" } else { " (nondeterministic)" })
+        write!(f, "{}{}", self.0.settings.locale, if self.is_deterministic() { "" } else { " (nondeterministic)" })
     }
 }
 
 impl From<Collator> for Settings {
     fn from(collator: Collator) -> Self {
-        collator.0.0.clone()
+        collator.0.settings.clone()
     }
 }
 

@@ -2,7 +2,9 @@
 //!
 //! [`Datum::compare`] and the trees order text by its bytes. Where another collation applies, the binder replaces each operand by
 //! a [`Collated`] value: a sort key that carries its text. Sorts, hash tables and comparisons then need no knowledge of collations.
+//! Where a key would be compared only once, the executor calls [`Collator::compare`] on the texts instead.
 
+mod ascii;
 pub mod builtin;
 pub mod case;
 mod collator;

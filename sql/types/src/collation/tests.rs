@@ -1,5 +1,8 @@
 //! Tests of the stored form of sort keys. Their order is tested against PostgreSQL by `sql/tests/sessions/text/collation_*.slt`.
 
+use icu_collator::CollatorBorrowed;
+
+use super::ascii::LANGUAGES;
 use super::{Collator, VERSION};
 use crate::Datum;
 
@@ -23,4 +26,47 @@ fn a_deterministic_key_holds_its_text() {
         }
     }
     assert!(serde_json::from_str::<Collator>(r#"{"locale":"no such locale","deterministic":true}"#).is_err());
+}
+
+#[test]
+fn the_keys_of_ascii_are_those_of_the_library() {
+    let mut texts: Vec<String> = (' '..='~').flat_map(|a| (' '..='~').map(move |b| format!("{a}{b}"))).collect();
+    texts.extend((0..300).flat_map(|run| ["x".repeat(run), format!("{0}X{0}", "x".repeat(run))]));
+    for locale in LANGUAGES.into_iter().chain(["en-US", "de-AT", "pt-BR", "fr-CA", "en-US-posix", "cs", "da"]) {
+        let collator = Collator::new(locale, false).unwrap();
+        let parsed: icu_locale_core::Locale = locale.parse().unwrap();
+        let icu = CollatorBorrowed::try_new((&parsed).into(), Default::default()).unwrap();
+        for text in &texts {
+            let mut expected = Vec::new();
+            let Ok(()) = icu.write_sort_key_to(text, &mut expected);
+            assert_eq!(collator.key(&Datum::text(text.as_str())).unwrap().unwrap(), expected, "{text} in {locale}");
+        }
+    }
+}
+
+#[test]
+fn texts_compare_as_their_keys_do() {
+    let parts = ["", "n", "N", "o", "c", "h", "-", "0", "10", "é", "\u{303}", "\u{1}", "ก", "เ"];
+    let pairs = parts.iter().flat_map(|a| parts.iter().map(move |b| Datum::text(format!("{a}{b}"))));
+    let texts: Vec<Datum> = pairs.collect();
+    for locale in ["en-US", "es", "cs", "fr-CA", "th", "en-u-kn", "en-u-ka-shifted", "und-u-ks-level1-kc-true"] {
+        for deterministic in [false, true] {
+            let collator = Collator::new(locale, deterministic).unwrap();
+            let keyed: Vec<_> = texts.iter().map(|text| (text, collator.key(text).unwrap())).collect();
+            for (left, left_key) in &keyed {
+                for (right, right_key) in &keyed {
+                    let order = collator.compare(left, right).unwrap();
+                    assert_eq!(order, left_key.cmp(right_key), "{left:?} and {right:?} in {collator:?}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn long_texts_compare_by_their_keys() {
+    let collator = Collator::new("en", true).unwrap();
+    let [left, right] = ["a", "B"].map(|end| Datum::text("é".repeat(40_000) + end));
+    assert_eq!(collator.compare_short(&left, &right), None);
+    assert!(collator.compare(&left, &right).unwrap().is_lt());
 }
