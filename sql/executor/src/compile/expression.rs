@@ -13,6 +13,7 @@ use alluvium_types::{BaseType, DataType, Datum};
 use super::{Compiler, Scope};
 use crate::expr::{
     Arithmetic, CompiledExpr, CompiledSubqueryKind, ConstantList, IntegerTree, ListSource, Steps, SubqueryCode,
+    keyed_text,
 };
 
 /// Lists of constants longer than this become hash sets.
@@ -157,6 +158,14 @@ impl Compiler {
             });
         }
         self.tids.reads_ctid |= function.is(&ROW_POSITION) || function.is(&MEMBER_POSITION);
+        if let Some(comparison) = function.comparison()
+            && let [left, right] = args
+            && let Some((_, collator)) = keyed_text(left).or(keyed_text(right))
+        {
+            let left = self.compared_text(left)?;
+            let right = self.compared_text(right)?;
+            return Ok(CompiledExpr::CompareTexts { comparison, collator: collator.clone(), left, right });
+        }
         // Any function of several values may compare them.
         let mut codes = if args.len() > 1 { self.all_compared(args) } else { self.exprs(args) }?;
         if codes.len() == 2 {
@@ -192,6 +201,11 @@ impl Compiler {
         }
         self.shape.constants += 1;
         Ok(CompiledExpr::Once { slot: self.shape.constants - 1, call: Box::new(call) })
+    }
+
+    /// Compiles a sort key as an operand of [`CompiledExpr::CompareTexts`], which needs only its text.
+    fn compared_text(&mut self, key: &Expr) -> Result<Box<CompiledExpr>> {
+        self.boxed_expr(keyed_text(key).map_or(key, |(text, _)| text))
     }
 
     fn in_list(&mut self, expr: &Expr, list: &[Expr], negated: bool) -> Result<CompiledExpr> {

@@ -18,12 +18,15 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Table;
 use alluvium_planner::plan::{self, AggregateCall, Expr, JoinKind, Plan, ScanOutput, SortKey, identity};
 use alluvium_storage::key::KeyOrder;
+use alluvium_types::collation::key_holds_value;
 use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::Intrinsic;
 
 use super::RowWriter;
 use super::context::Shape;
 use super::expr::CompiledExpr;
 use super::operators::*;
+use crate::expr::{TextExtremum, keyed_text};
 use crate::table::{IndexAccess, TableAccess};
 
 /// Compiles a statement's plan.
@@ -550,10 +553,12 @@ impl Compiler {
             Ok((self.expr(&key.expr)?, KeyOrder { descending: key.descending, nulls_first: key.nulls_first }))
         });
         let order = order.collect::<Result<_>>()?;
+        let (text, text_extremum) = text_extremum(call).unzip();
         Ok(AggregateFunctionCode {
+            text_extremum,
             empty: Default::default(),
             function: self.called(&call.function),
-            args: self.exprs(&call.args)?,
+            args: self.exprs(text.map_or(&call.args, std::slice::from_ref))?,
             types: call.args.iter().map(|arg| keyed(arg).unwrap_or(arg).data_type()).collect(),
             has_keys: call.args.iter().any(|arg| keyed(arg).is_some()),
             distinct: call.distinct,
@@ -579,6 +584,18 @@ impl Compiler {
             }),
         })
     }
+}
+
+/// Returns the argument and the empty state of a call of `min` or `max` that can do without sort keys.
+fn text_extremum(call: &AggregateCall) -> Option<(&Expr, TextExtremum)> {
+    let better = match call.function.intrinsic()? {
+        Intrinsic::Min => std::cmp::Ordering::Less,
+        Intrinsic::Max => std::cmp::Ordering::Greater,
+        _ => return None,
+    };
+    let (text, collator) = keyed_text(call.args.first()?)?;
+    // Where different texts can be equal, the aggregate of their type decides which of them is the result.
+    key_holds_value(text.data_type(), Some(collator)).then(|| (text, TextExtremum::new(collator, better)))
 }
 
 /// If `expr` computes a collation sort key, returns the expression that the key is computed from.

@@ -116,6 +116,7 @@ impl CompiledExpr {
             }
             CompiledExpr::Subquery(subquery) => subquery.eval(row, cx),
             CompiledExpr::Compare { .. }
+            | CompiledExpr::CompareTexts { .. }
             | CompiledExpr::And(_)
             | CompiledExpr::Or(_)
             | CompiledExpr::Not(_)
@@ -169,6 +170,17 @@ impl CompiledExpr {
                     return Ok(None);
                 }
                 Ok(Some(comparison.holds(compare_polled(left, right)?)))
+            }
+            CompiledExpr::CompareTexts { comparison, collator, left, right } => {
+                let mut left_value = Datum::Null;
+                let mut right_value = Datum::Null;
+                let left = left.operand(row, cx, &mut left_value)?;
+                let right = right.operand(row, cx, &mut right_value)?;
+                if left.is_null() || right.is_null() {
+                    return Ok(None);
+                }
+                supervision::poll()?;
+                Ok(Some(comparison.holds(collator.compare(left, right)?)))
             }
             CompiledExpr::And(args) => junction(args, false, row, cx),
             CompiledExpr::Or(args) => junction(args, true, row, cx),

@@ -7,6 +7,7 @@
 //! Expressions of the common operators also have [`Steps`], which compute on borrowed values. A [`ScanFilter`] tests stored rows
 //! without decoding them.
 
+mod collated;
 mod compare;
 mod eval;
 mod in_set;
@@ -21,8 +22,10 @@ mod subquery;
 
 use std::sync::Arc;
 
+use alluvium_types::collation::Collator;
 use alluvium_types::functions::{Comparison, FunctionRef};
 use alluvium_types::{DataType, Datum, RowType, ValueKind};
+pub(crate) use collated::{TextExtremum, keyed_text};
 pub(crate) use compare::{compare, compare_polled};
 pub(crate) use integer::IntegerTree;
 pub(crate) use list::{ConstantList, ListSource};
@@ -42,6 +45,13 @@ pub(crate) enum CompiledExpr {
     /// A comparison of types that [`compare`] can order.
     Compare {
         comparison: Comparison,
+        left: Box<CompiledExpr>,
+        right: Box<CompiledExpr>,
+    },
+    /// A comparison under a collation. Each operand is a text or its sort key.
+    CompareTexts {
+        comparison: Comparison,
+        collator: Collator,
         left: Box<CompiledExpr>,
         right: Box<CompiledExpr>,
     },

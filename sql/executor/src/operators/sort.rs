@@ -7,6 +7,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_planner::plan::SortKey;
 use alluvium_storage::key::KeyOrder;
+use alluvium_types::collation::Collator;
 use alluvium_types::{Datum, Row};
 
 use super::distance_cutoff::ColumnDistance;
@@ -96,13 +97,13 @@ impl SortOrder {
         match (last, self.keys.first()) {
             (Some(last), Some(&(column, order))) if self.computed.is_empty() => {
                 cx.poll()?;
-                input.next_for(Need::UpTo(column, &Cutoff { value: &last[column], order }), cx, row)
+                input.next_for(Need::UpTo(column, &Cutoff { value: &last[column], order, collator: None }), cx, row)
             }
             (Some(last), Some(&(column, order)))
                 if let [key] = &self.computed[..]
                     && column == self.width
                     && let Some(distance) = ColumnDistance::of(key)
-                    && let cutoff = (Cutoff { value: &last[column], order })
+                    && let cutoff = (Cutoff { value: &last[column], order, collator: None })
                     && cutoff.rejects_null() =>
             {
                 distance.up_to(&cutoff, cx, |within| {
@@ -114,6 +115,21 @@ impl SortOrder {
                     }
                     Ok(false)
                 })
+            }
+            // Only the rows that may enter the heap get sort keys. Any other computed key may fail, so no row may skip it.
+            (Some(last), Some(&(key, order)))
+                if key == self.width
+                    && self.computed.iter().all(|code| code.keyed_column().is_some())
+                    && let Some((column, collator)) = self.computed[0].keyed_column() =>
+            {
+                let cutoff = Cutoff { value: &last[column], order, collator: Some(collator) };
+                while input.next_for(Need::UpTo(column, &cutoff), cx, row)? {
+                    cx.poll()?;
+                    if !cutoff.rejects(&row[column]) {
+                        return self.extend(row, cx).map(|()| true);
+                    }
+                }
+                Ok(false)
             }
             _ => self.read(input, row, cx),
         }
@@ -153,13 +169,21 @@ fn compare_keys(a: &Datum, b: &Datum, order: KeyOrder) -> Ordering {
 pub(crate) struct Cutoff<'a> {
     value: &'a Datum,
     order: KeyOrder,
+    /// The collator, if the rows are sorted by the sort keys of these values.
+    collator: Option<&'a Collator>,
 }
 
 impl Cutoff<'_> {
     /// Whether a row with this first key is rejected, whatever its other keys are.
     #[inline]
     pub(crate) fn rejects(&self, value: &Datum) -> bool {
-        compare_keys(value, self.value, self.order).is_gt()
+        match self.collator {
+            Some(collator) if !value.is_null() && !self.value.is_null() => {
+                let beyond = if self.order.descending { Ordering::Less } else { Ordering::Greater };
+                collator.compare_short(value, self.value) == Some(beyond)
+            }
+            _ => compare_keys(value, self.value, self.order).is_gt(),
+        }
     }
 
     /// Whether NULL can stand for the first key of a row that is rejected.

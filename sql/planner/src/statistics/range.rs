@@ -148,6 +148,9 @@ fn position_of_key(statistics: &ColumnStatistics, key: &Datum, collator: &Collat
     let each = statistics.other_share() / statistics.histogram.len().max(1) as f64;
     let bounds = statistics.histogram.iter().map(|bound| (bound, each));
     let sample = statistics.common.iter().map(|(value, share)| (value, *share)).chain(bounds);
-    let before = sample.filter(|(value, _)| collator.apply(value).is_ok_and(|own| own < *key));
+    let before = sample.filter(|(value, _)| match collator.compare_short(value, key) {
+        Some(order) => order.is_lt(),
+        None => collator.apply(value).is_ok_and(|own| own < *key),
+    });
     Position { sampled: before.map(|(_, share)| share).sum(), added: 0.0 }
 }

@@ -49,7 +49,9 @@ impl Condition {
         let is_plain = |item: &E| matches!(item.without_widening(), E::Literal(_) | E::Parameter(_));
         let on_column = match term {
             E::IsNull { inner, negated } => stored(inner).map(|column| Self::IsNull { column, negated: *negated }),
-            E::Compare { left, right, .. } => test(left, Some(right), false).or_else(|| test(right, Some(left), true)),
+            E::Compare { left, right, .. } | E::CompareTexts { left, right, .. } => {
+                test(left, Some(right), false).or_else(|| test(right, Some(left), true))
+            }
             E::Call { function, args, .. } if is_simple_like(function, args) => test(&args[0], Some(&args[1]), false),
             E::InList { inner, list, .. } if !list.is_empty() && list.iter().all(is_plain) => test(inner, None, false),
             E::InConstants { inner, .. } | E::InOnce { inner, .. } | E::Not(inner) => test(inner, None, false),
@@ -125,6 +127,20 @@ impl ColumnTest {
                 match ValueRef::of(operand.operand(left_row, cx, &mut scratch)?) {
                     Some(operand) => self.compare(comparison, operand, rows, selection),
                     None => selection.give_up(),
+                }
+            }
+            CompiledExpr::CompareTexts { comparison, collator, left, right } => {
+                let operand = if self.is_commuted { left } else { right };
+                let comparison = if self.is_commuted { comparison.commutator() } else { *comparison };
+                let operand = match operand.operand(left_row, cx, &mut scratch)? {
+                    Datum::Collated(key) => &key.value,
+                    text => text,
+                };
+                match (self.kind, operand) {
+                    (ValueKind::Text, Datum::Text(operand)) => selection.retain_values(rows, &self.column, |text| {
+                        Some(comparison.holds(collator.compare_utf8(text, operand.as_bytes())?))
+                    }),
+                    _ => selection.give_up(),
                 }
             }
             CompiledExpr::Column(_) => self.compare(Comparison::Equal, ValueRef::Bool(true), rows, selection),

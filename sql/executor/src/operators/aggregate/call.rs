@@ -12,6 +12,7 @@ use alluvium_types::functions::{AggregateRef, AggregateState, InlineState};
 use alluvium_types::value::hash::{RowSet, hash_row};
 use alluvium_types::{DataType, Datum, Row};
 
+use crate::expr::TextExtremum;
 use crate::memory::hashed_bytes;
 use crate::operators::{SortOrder, eval_into, passes};
 use crate::spill::{RowSorter, SortedRows};
@@ -28,6 +29,8 @@ pub(crate) struct AggregateFunctionCode {
     pub(crate) types: Vec<DataType>,
     /// Whether some arguments are the sort keys of values of the declared types.
     pub(crate) has_keys: bool,
+    /// The empty state of a call of `min` or `max` that gets texts in place of their sort keys.
+    pub(crate) text_extremum: Option<TextExtremum>,
     pub(crate) distinct: bool,
     pub(crate) filter: Option<CompiledExpr>,
     /// ORDER BY inside the call.
@@ -39,6 +42,9 @@ pub(crate) struct AggregateFunctionCode {
 impl AggregateFunctionCode {
     /// An empty state.
     pub(crate) fn state(&self) -> Box<dyn AggregateState> {
+        if let Some(empty) = &self.text_extremum {
+            return Box::new(empty.clone());
+        }
         let mut state = if self.has_keys { self.function.state_over_keys() } else { self.function.state() };
         state.declare(&self.types);
         state
