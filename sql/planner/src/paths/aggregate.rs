@@ -26,10 +26,8 @@ impl<'r> SortedGrouping<'r> {
         let mut keys = Vec::new();
         let mut order = Vec::new();
         for wanted in demand.order {
-            let (Scalar::Column { id, .. }, collator) = wanted.expr.ordered_by() else { break };
-            // A nondeterministic collation interleaves texts that belong to different groups.
-            let keeps_groups = collator.is_none_or(|collator| collator.is_deterministic());
-            let Some(at) = rest.iter().position(|(key, _)| key == id).filter(|_| keeps_groups) else { break };
+            let Scalar::Column { id, .. } = wanted.expr.grouped() else { break };
+            let Some(at) = rest.iter().position(|(key, _)| key == id) else { break };
             let mut wanted = wanted.clone();
             substitute(&mut wanted.expr, &rest[at..=at]);
             order.push(wanted);
@@ -39,6 +37,14 @@ impl<'r> SortedGrouping<'r> {
         order.extend(rest.iter().map(|(_, key)| ascending(key.clone())));
         keys.append(&mut rest);
         Self { grouping: Rc::new(Grouping { keys, aggregates: aggregates.to_vec(), sets: None }), order, demanded }
+    }
+
+    /// Gives the keys whose order does not matter to the parent the collations of the indexes of `input`.
+    fn collated(mut self, input: &Rel, planner: &Planner<'_>) -> Self {
+        for at in self.demanded..self.order.len() {
+            planner.collate_group_key(input, &mut self.order, at);
+        }
+        self
     }
 
     /// Returns the requirements on the input. A parent that must sort all groups does not stop early.
@@ -68,7 +74,8 @@ impl Planner<'_> {
         aggregates.iter().for_each(|(_, aggregate)| aggregate.for_each_scalar(&mut |scalar| read.push(scalar)));
         let columns = input_columns(input, &[], read);
 
-        let sorted = SortedGrouping::new(if sets.is_none() { keys.to_vec() } else { Vec::new() }, &aggregates, demand);
+        let sorted = SortedGrouping::new(if sets.is_none() { keys.to_vec() } else { Vec::new() }, &aggregates, demand)
+            .collated(input, self);
         let inputs = self.paths(input, &sorted.demand(&columns, demand))?;
         let whole = cheapest(&inputs, None);
         if keys.is_empty()
@@ -91,7 +98,8 @@ impl Planner<'_> {
     ) -> Result<Vec<PathRef<'r>>> {
         let columns = unique(columns.iter().copied());
         let sorted =
-            SortedGrouping::new(columns.iter().map(|id| (*id, self.columns.scalar(*id))).collect(), &[], demand);
+            SortedGrouping::new(columns.iter().map(|id| (*id, self.columns.scalar(*id))).collect(), &[], demand)
+                .collated(input, self);
         let inputs = self.paths(input, &sorted.demand(&columns, demand))?;
         let groups = self.groups_of(input, sorted.grouping.keys.iter().map(|(_, key)| key), inputs[0].estimate.rows);
         let hashed = inputs.iter().map(|path| hash_distinct_path(path, columns.clone(), groups));

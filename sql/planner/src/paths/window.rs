@@ -39,7 +39,12 @@ impl Planner<'_> {
         let mut read = Vec::new();
         calls.iter().for_each(|(_, call)| call.for_each_scalar(&mut |scalar| read.push(scalar)));
         let columns = input_columns(input, demand.columns, read);
-        let window = common_order(calls, demand.order).filter(|_| self.scans.index);
+        let mut window = common_order(calls, demand.order).filter(|_| self.scans.index);
+        if let Some(order) = &mut window {
+            for at in shared_keys(order, demand.order)..calls[0].1.partition_by.len() {
+                self.collate_group_key(input, order, at);
+            }
+        }
         let order = window.as_deref().unwrap_or_default();
         let shared = shared_keys(order, demand.order);
         let limit = demand.limit.filter(|_| window.is_some() && (shared > 0 || demand.order.is_empty()));
@@ -78,11 +83,15 @@ impl Planner<'_> {
 }
 
 /// Returns the sort order that the window calls need, if all share one window. The PARTITION BY keys take their
-/// directions from `wanted`.
+/// directions and deterministic collations from `wanted`.
 fn common_order(calls: &[(ColumnId, WindowCall)], wanted: &[Order]) -> Option<Vec<Order>> {
     let order_of = |call: &WindowCall| -> Vec<Order> {
         let partitions = call.partition_by.iter().map(|key| {
-            wanted.iter().find(|wanted| wanted.expr.same(key)).cloned().unwrap_or_else(|| ascending(key.clone()))
+            wanted
+                .iter()
+                .find(|wanted| wanted.expr.grouped().same(key))
+                .cloned()
+                .unwrap_or_else(|| ascending(key.clone()))
         });
         partitions.chain(call.order_by.iter().cloned()).collect()
     };

@@ -1,8 +1,9 @@
 //! Sort keys in bound expressions, as the planner recognizes them.
 
-use alluvium_types::Datum;
-use alluvium_types::collation::{Collator, Rule};
+use alluvium_types::collation::{Collator, Rule, key_type};
+use alluvium_types::functions::FunctionRef;
 use alluvium_types::functions::strings::collation::{KEY_VALUE, SORT_KEY};
+use alluvium_types::{DataType, Datum};
 
 use crate::logical::scalar::Scalar;
 
@@ -25,6 +26,20 @@ impl Scalar {
     /// unchanged, without a collator.
     pub(crate) fn ordered_by(&self) -> (&Scalar, Option<&Collator>) {
         self.as_sort_key().map_or((self, None), |(operand, collator)| (operand, Some(collator)))
+    }
+
+    /// Returns the expression that sorts this one under a collator. It is the reverse of [`Scalar::ordered_by`].
+    pub(crate) fn sorted_under(self, collator: Option<&Collator>) -> Scalar {
+        let Some(collator) = collator else { return self };
+        let rule = Scalar::Literal { value: Rule::Text(collator.clone()).constant(None), data_type: DataType::BYTEA };
+        let data_type = key_type(self.data_type());
+        Scalar::Call { function: FunctionRef::builtin(&SORT_KEY), args: vec![self, rule], data_type }
+    }
+
+    /// Returns the expression whose equal values are adjacent in rows that are sorted by this one. A nondeterministic
+    /// collation interleaves different texts, so its sort key stands only for itself.
+    pub(crate) fn grouped(&self) -> &Scalar {
+        self.as_sort_key().filter(|(_, collator)| collator.is_deterministic()).map_or(self, |(operand, _)| operand)
     }
 
     /// Returns whether this expression is the text value that represents a group of equal values. A condition on the

@@ -7,12 +7,14 @@
 //! | [`ranges`] | ranges of one index: equalities, lists, skipped columns and bounds |
 //! | [`row_searches`] | sets of row keys: by operators, by `ctid`, and from several indexes |
 //! | [`order`] | the order that an index gives, by its keys or by a distance |
+//! | [`group_order`] | the collation in which an index brings equal texts together |
 //! | [`vector`] | searches of vector indexes |
 //! | [`candidates`] | the indexes that a scan lacks, for the index advisor |
 //! | [`create`] | the plan of the path that was chosen |
 
 mod candidates;
 mod create;
+mod group_order;
 mod indexes;
 mod matcher;
 mod order;

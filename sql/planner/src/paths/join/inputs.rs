@@ -3,6 +3,8 @@
 use std::rc::Rc;
 
 use alluvium_base::error::Result;
+use alluvium_types::collation::Collator;
+use alluvium_types::functions::strings::collation::is_collatable;
 
 use super::graph::{JoinGraph, MAX_JOINS};
 use super::lookup::Lookups;
@@ -75,10 +77,11 @@ impl Planner<'_> {
         let equated =
             graph.conditions.iter().filter(|_| may_merge).filter_map(|condition| condition.columns_towards(leaf));
         let merge_keys = unique(equated.map(|(_, own)| own).filter(|id| !constants.contains(*id)));
+        let collator = merge_collator(graph, demand.order);
         let ordered_by = merge_keys
             .iter()
             .copied()
-            .find(|id| order.first().is_some_and(|key| key.same(&ascending(self.columns.scalar(*id)))));
+            .find(|id| order.first().is_some_and(|key| key.same(&ascending(self.merge_key(*id, collator)))));
 
         let fixed_keys = order.iter().take_while(|key| ColumnSet::of(&key.expr).is_subset(&constants)).count();
         let mut candidates = Vec::with_capacity(paths.len());
@@ -88,7 +91,7 @@ impl Planner<'_> {
             candidates.push(candidate(at, path, sorted_keys, ordered_by.filter(|_| sorted_keys > 0)));
         }
         for key in merge_keys.into_iter().filter(|key| nesting == 0 && Some(*key) != ordered_by) {
-            let order = [ascending(self.columns.scalar(key))];
+            let order = [ascending(self.merge_key(key, collator))];
             let paths = self.paths(leaf.rel, &Demand { order: &order, ..Demand::all(&columns) })?;
             candidates.extend(
                 paths.into_iter().filter(|path| path.sorted_keys > 0).map(|path| candidate(at, path, 0, Some(key))),
@@ -106,6 +109,13 @@ impl Planner<'_> {
         let lookups = is_searchable.then(|| Lookups::new(leaf));
         let is_single = self.is_single_row(leaf.rel);
         Ok(Input { columns, rows, table_rows, is_single, constants, whole, candidates, lookups })
+    }
+
+    /// Returns the expression by which a column is merged, given the [`merge_collator`] of the joins.
+    pub(super) fn merge_key(&self, id: ColumnId, collator: Option<&Collator>) -> Scalar {
+        let column = self.columns.scalar(id);
+        let collator = collator.filter(|_| is_collatable(column.data_type()));
+        column.sorted_under(collator)
     }
 
     /// Whether merge joins are planned for an input of so many rows.
@@ -144,13 +154,21 @@ impl Planner<'_> {
             if graph.owners(&ColumnSet::of(&key.expr)) & !(1 << at) == 0 {
                 return Some(key.clone());
             }
-            let Scalar::Column { id, .. } = &key.expr else { return None };
+            let (Scalar::Column { id, .. }, collator) = key.expr.ordered_by() else { return None };
             let class = &graph.classes.classes()[graph.classes.class_of(*id)?];
             let own = class.iter().find(|id| graph.leaves[at].columns.contains(**id))?;
-            Some(Order { expr: self.columns.scalar(*own), ..*key })
+            Some(Order { expr: self.columns.scalar(*own).sorted_under(collator), ..*key })
         };
         order.iter().map_while(own_key).collect()
     }
+}
+
+/// Returns the collator under which all texts are merged, if the joins are wanted in the deterministic collation of one of their
+/// keys. Otherwise texts are merged by their bytes, which needs no sort keys.
+pub(super) fn merge_collator<'o>(graph: &JoinGraph<'_>, wanted: &'o [Order]) -> Option<&'o Collator> {
+    let (Scalar::Column { id, .. }, collator) = wanted.first()?.expr.as_sort_key()? else { return None };
+    let mut equated = graph.conditions.iter().filter_map(|condition| condition.columns);
+    (collator.is_deterministic() && equated.any(|(left, right)| left == *id || right == *id)).then_some(collator)
 }
 
 fn candidate(at: usize, path: PathRef<'_>, sorted_keys: usize, merge_key: Option<ColumnId>) -> Candidate<'_> {

@@ -63,8 +63,17 @@ impl Planner<'_> {
         let rows = sizes.rows(&graph, graph.all());
         let share = demand.fetched(rows) / rows;
         let is_ordered = !demand.order.is_empty();
-        let mut search =
-            JoinSearch { planner: self, graph, inputs, sizes, share, is_ordered, distinct: Default::default() };
+        let merge_collator = inputs::merge_collator(&graph, demand.order).cloned();
+        let mut search = JoinSearch {
+            planner: self,
+            graph,
+            inputs,
+            sizes,
+            share,
+            is_ordered,
+            merge_collator,
+            distinct: Default::default(),
+        };
         let paths = prune(search.paths(rows)?, demand.limit);
         Ok(self.filter_each(paths, &above))
     }
@@ -163,7 +172,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 JoinMethod::Hash(keys)
             }
             Method::Merge { keys, .. } => {
-                let [left, right] = [keys.0, keys.1].map(|id| self.planner.columns.scalar(id));
+                let [left, right] = [keys.0, keys.1].map(|id| self.planner.merge_key(id, self.merge_collator.as_ref()));
                 JoinMethod::Merge(vec![JoinKey { left, right, is_null_safe: false }])
             }
             Method::SortMerge { .. } => {

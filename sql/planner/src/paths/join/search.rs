@@ -112,6 +112,8 @@ pub(super) struct JoinSearch<'p, 'c, 'r> {
     pub share: f64,
     /// Whether an order is demanded.
     pub is_ordered: bool,
+    /// The collator in whose order the inputs offer their texts to merge joins.
+    pub merge_collator: Option<alluvium_types::collation::Collator>,
     /// Estimates of distinct values that have been made.
     pub distinct: HashMap<ColumnId, f64>,
 }
