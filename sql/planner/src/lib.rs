@@ -13,8 +13,8 @@
 //! - No rewrite copies an expression of more than 1,000 nodes (`Scalar::MAX_COPIED_SIZE`). A larger operand is
 //!   evaluated once, as a volatile one is.
 //! - The planner runs no user-defined code. A call holds the function's OID and its resolved types, and the session
-//!   finds the body when the call runs. A body in SQL is inlined only in a statement's plan, and only if every role may
-//!   execute it (`sql/planner/src/binder/calls/routine_inline.rs`).
+//!   finds the body when the call runs. A body in SQL is inlined only in a statement's plan, and only if the current role
+//!   may execute it (`sql/planner/src/binder/calls/routine_inline.rs`).
 //! - A write to a view is bound over the base table. The views contribute column names, conditions on existing rows
 //!   and, with WITH CHECK OPTION, conditions on new rows (`sql/planner/src/binder/writes/write_target.rs`).
 //! - FOR UPDATE on a view or subquery locks the rows of the base tables, or is refused

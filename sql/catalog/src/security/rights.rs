@@ -18,8 +18,8 @@ use crate::{
 pub enum Access {
     /// The statement looks up an object in a schema that it names.
     Schema(Oid),
-    /// Calls a user-defined aggregate. Other routines are checked when they are called.
-    Aggregate(Oid),
+    /// Calls a user-defined aggregate or an inlined function. Other routines are checked when they are called.
+    Routine(Oid),
     /// Calls a built-in function that PUBLIC may not execute.
     BuiltInFunction(Oid),
     /// Reads or changes a relation.
@@ -320,7 +320,7 @@ impl Catalog {
             match access {
                 Access::Schema(_) if superuser => {}
                 Access::Schema(schema) => self.require_schema_privilege(caller, *schema, Privilege::Usage)?,
-                Access::Aggregate(oid) => {
+                Access::Routine(oid) => {
                     let dropped = || {
                         SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist"))
                     };

@@ -241,7 +241,7 @@ impl<'c> Binder<'c> {
             .ok_or_else(|| SqlError::internal("an aggregate has no support functions"))?
             .steps;
         self.record_routine(pos, function.oid);
-        self.accesses.add(alluvium_catalog::Access::Aggregate(function.oid));
+        self.accesses.add(alluvium_catalog::Access::Routine(function.oid));
         let actual = polymorphic(&function.argument_types(), given, catalog)?;
         let routine = resolved_call(function, &actual, catalog)?;
         let types: Vec<DataType> =

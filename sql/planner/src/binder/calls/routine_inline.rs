@@ -1,17 +1,21 @@
 //! Inlining of functions in SQL. A body that is one expression replaces its call, and a query that returns a set becomes a
 //! subquery in FROM. The planner then sees through the call, and the columnar engine can run it.
+//!
+//! An inlined body keeps the collation of its call (`binder/collation/inlined.rs`). It also keeps the rights of the call: its tables are
+//! read with the privileges and policies of the current role, even in a view or a policy, and the plan requires EXECUTE.
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::security::acl::PUBLIC_ROLE;
-use alluvium_catalog::{Dependent, Function, Language};
+use alluvium_catalog::{Access, Dependent, Function, Language};
 use alluvium_syntax::ast::{self, Dml, Expr, ExprKind, Ident, Origin, QueryBody, Select, Statement};
 use alluvium_syntax::{Visitor, VisitorMut, Walk};
-use alluvium_types::DataType;
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::Volatility;
+use alluvium_types::functions::strings::collation::is_collatable;
+use alluvium_types::{BaseType, DataType};
 
 use super::routine_call::{BoundCall, argument_name};
-use crate::binder::collation::may_hold_text;
+use crate::binder::collation::unmarked_argument;
 use crate::binder::expressions::coerce::relabel;
 use crate::binder::names::{Clause, Level, Namespace, Scope};
 use crate::binder::{Binder, fold_cast};
@@ -63,12 +67,34 @@ fn is_strict(scalar: &Scalar) -> bool {
 
 /// Whether an argument may be evaluated any number of times.
 fn may_repeat(arg: &Scalar) -> bool {
-    !arg.is_volatile()
-        && arg.size() <= Scalar::MAX_COPIED_SIZE
-        && !arg.any(&|part| match part {
-            Scalar::Call { function, .. } => !function.is_builtin(),
-            other => matches!(other, Scalar::Subquery(_)),
-        })
+    !arg.is_volatile() && arg.size() <= Scalar::MAX_COPIED_SIZE && !arg.has_subquery()
+}
+
+/// Whether an argument calls a user-defined function, which may cost more than inlining an expression saves.
+fn calls_routine(arg: &Scalar) -> bool {
+    arg.any(&|part| matches!(part, Scalar::Call { function, .. } if !function.is_builtin()))
+}
+
+/// Removes the conversions from `varchar` to `text` of the operands of a node that takes either type. The same node has none
+/// where it is written, so an index on `lower(name)` would not match otherwise.
+fn drop_relabeling(node: &mut Scalar) {
+    let unwrap = |operand: &mut Scalar| {
+        let operand = unmarked_argument(operand);
+        if let Scalar::Cast { expr, to: DataType::TEXT, explicit: false } = operand
+            && matches!(expr.data_type(), DataType { base: BaseType::Varchar | BaseType::Text, array: false, .. })
+        {
+            *operand = std::mem::replace(&mut **expr, Scalar::bool(false));
+        }
+    };
+    let is_marker = crate::binder::collation::is_marker(node);
+    match node {
+        Scalar::Call { function, args, .. } if !function.is_typed() && !is_marker => {
+            let texts = args.iter_mut().zip(function.args()).filter(|(_, declared)| **declared == DataType::TEXT);
+            texts.for_each(|(arg, _)| unwrap(arg));
+        }
+        Scalar::InList { expr, .. } | Scalar::IsNull { expr, .. } => unwrap(expr),
+        _ => {}
+    }
 }
 
 /// Returns whether the body of a function keeps its meaning when it replaces the call.
@@ -122,11 +148,13 @@ impl Binder<'_> {
     /// The only query of a function that may be inlined.
     fn inlinable_query(&self, function: &Function) -> Option<Box<ast::Query>> {
         let catalog = &self.context.catalog;
-        // Plans are shared between roles. An index matches the call, and not what it stands for.
+        let role = || self.context.eval.session.system_information().map(|session| session.current_role());
+        // An index matches the call, and not what it stands for.
         let is_candidate = self.inlining.calls_left > 0
             && is_transparent(function)
             && !self.inlining.functions.contains(&function.oid)
-            && catalog.may_execute(PUBLIC_ROLE, function)
+            && (catalog.may_execute(PUBLIC_ROLE, function)
+                || role().is_ok_and(|role| catalog.may_execute(role, function)))
             && !catalog.dependents_on_object(function.oid).iter().any(|user| matches!(user, Dependent::Index(..)));
         if is_candidate { self.only_query(function) } else { None }
     }
@@ -180,11 +208,12 @@ impl Binder<'_> {
         Ok(if value.data_type() == to { value } else { relabel(value, to) })
     }
 
-    /// Returns whether values of these types could carry a collation into or out of a function call. A call derives one
-    /// collation from all its arguments and applies it to its parameters and result, but an inlined body would not.
-    /// Call this after binding the body.
-    fn may_pass_collation(&self, mut types: impl Iterator<Item = DataType>) -> bool {
-        self.has_collations && types.any(may_hold_text)
+    /// Makes the plan require EXECUTE on an inlined function. A role can lose that privilege with a membership, which leaves its
+    /// plans valid.
+    fn require_execute(&mut self, function: &Function) {
+        if !self.context.catalog.may_execute(PUBLIC_ROLE, function) {
+            self.accesses.add(Access::Routine(function.oid));
+        }
     }
 
     /// The expression that a call of a scalar function stands for.
@@ -202,15 +231,16 @@ impl Binder<'_> {
             let value = binder.in_statement(&query.origin, |binder| binder.expr(expr, scope))?;
             binder.as_result(value, routine.result)
         })?;
-        if self.may_pass_collation(routine.args.iter().copied().chain([routine.result])) {
-            return None;
-        }
         let mut read = Vec::new();
         body.for_each_column(&mut |id| read.push(id));
         let keeps_meaning = |(id, arg): (&ColumnId, &Scalar)| match read.iter().filter(|found| *found == id).count() {
+            // An argument that is left out could not contribute its collation to the call.
+            0 if self.has_collations && is_collatable(arg.data_type()) && !matches!(arg, Scalar::Literal { .. }) => {
+                false
+            }
             0 => !function.strict && !arg.is_volatile(),
             1 => true,
-            _ => may_repeat(arg),
+            _ => may_repeat(arg) && !calls_routine(arg),
         };
         let is_as_declared = (function.volatility == Volatility::Volatile || !body.is_volatile())
             && (!function.strict || is_strict(&body));
@@ -219,16 +249,21 @@ impl Binder<'_> {
         }
         let eval = &self.context.eval;
         body.rewrite(&mut |part| {
+            drop_relabeling(part);
             *part = match std::mem::replace(part, Scalar::bool(false)) {
                 Scalar::Column { id, data_type } => match ids.iter().position(|known| *known == id) {
-                    Some(at) if args[at].data_type().same_type(data_type) => args[at].clone(),
-                    Some(at) => relabel(args[at].clone(), data_type),
+                    Some(at) if args[at].data_type().same_type(data_type) => {
+                        self.inlined_argument(args[at].clone(), function.oid)
+                    }
+                    Some(at) => self.inlined_argument(relabel(args[at].clone(), data_type), function.oid),
                     None => Scalar::Column { id, data_type },
                 },
                 other => fold_cast(self.fold_call(other), eval),
             };
         });
-        Some(if body.data_type() == routine.result { body } else { relabel(body, routine.result) })
+        self.require_execute(function);
+        let body = if body.data_type() == routine.result { body } else { relabel(body, routine.result) };
+        Some(self.inlined_body(body, function.oid, &routine.args))
     }
 
     /// The subquery that a call in FROM stands for, with columns of these types.
@@ -238,27 +273,37 @@ impl Binder<'_> {
         columns: &[(String, DataType)],
     ) -> Option<(Rel, Vec<(String, Scalar)>)> {
         let BoundCall { function, args, .. } = call;
-        // The body runs with the rights of the current role, and not with those of a view's owner.
         let is_candidate = function.returns_set
             && !function.strict
             && function.volatility != Volatility::Volatile
-            && self.views.is_empty()
-            && self.accesses.owner().is_none()
             && args.iter().all(may_repeat);
         let query = is_candidate.then(|| self.inlinable_query(function)).flatten()?;
         let wrote = std::mem::take(&mut self.writes);
-        let inlined = self.in_body(function, args.iter().cloned(), |binder, scope| {
+        let parameters: Vec<Scalar> = args.iter().map(|arg| self.collated_as(arg.clone(), args)).collect();
+        let first_column = self.columns.infos.len();
+        // The body runs with the rights of the current role, and not with those of a view's owner.
+        let caller = self.accesses.enter_definition(None);
+        let inlined = self.in_body(function, parameters.into_iter(), |binder, scope| {
             let query = binder.derived_table(&query, Some(scope))?;
             if binder.writes || query.output.len() != columns.len() {
                 return Err(SqlError::internal("the function's query cannot be inlined"));
             }
             let mut computed = Vec::new();
             let mut listed = Vec::new();
-            for (output, (name, data_type)) in query.output.iter().zip(columns) {
+            let declared = binder.context.catalog.field_collations(call.routine.result).unwrap_or_default();
+            for (at, (output, (name, data_type))) in query.output.iter().zip(columns).enumerate() {
                 let mut value = binder.columns.scalar(output.id);
                 if value.data_type() != *data_type {
+                    value = binder.as_result(value, *data_type)?;
+                }
+                // The fields of a row have the collations of their declarations, and a single value has that of the call.
+                value = match declared.get(at) {
+                    Some((_, Some(collation))) => binder.with_collation(value, *collation, false),
+                    _ => binder.collated_as(value, if call.routine.result.is_record() { &[] } else { args }),
+                };
+                if !matches!(value, Scalar::Column { .. }) {
                     let id = binder.columns.add(*data_type, name);
-                    computed.push((id, binder.as_result(value, *data_type)?));
+                    computed.push((id, value));
                     value = binder.columns.scalar(id);
                 }
                 listed.push((name.clone(), value));
@@ -266,8 +311,9 @@ impl Binder<'_> {
             Ok((query.rel.mapped(computed), listed))
         });
         self.writes = wrote;
-        let types = args.iter().map(Scalar::data_type).chain(columns.iter().map(|(_, data_type)| *data_type));
-        inlined.filter(|_| !self.may_pass_collation(types))
+        self.accesses.leave_view(caller);
+        self.inlining.columns.push(first_column..self.columns.infos.len());
+        inlined.inspect(|_| self.require_execute(function))
     }
 }
 
@@ -279,9 +325,16 @@ pub(crate) struct Inlining {
     pub calls_left: usize,
     /// The functions whose bodies are being bound.
     functions: Vec<alluvium_catalog::Oid>,
+    /// The columns of the body of each set-returning function that has been bound.
+    columns: Vec<std::ops::Range<ColumnId>>,
 }
 
 impl Inlining {
+    /// Whether a column belongs to the body of an inlined set-returning function.
+    pub fn has_column(&self, id: ColumnId) -> bool {
+        self.columns.iter().any(|body| body.contains(&id))
+    }
+
     /// Whether the body of a function is being bound.
     pub fn is_in_body(&self) -> bool {
         !self.functions.is_empty()

@@ -6,6 +6,7 @@
 //! change nothing in such a statement.
 
 mod derivation;
+mod inlined;
 mod keys;
 mod relations;
 mod scalars;
@@ -18,6 +19,7 @@ use alluvium_types::functions::strings::collation::{is_collatable, not_collatabl
 use alluvium_types::functions::{FunctionRef, ScalarFunction};
 use alluvium_types::{BaseType, DataType, Datum};
 use derivation::Derivation;
+pub(super) use inlined::unmarked_argument;
 pub(crate) use keys::is_key_of;
 
 use super::names::Scope;

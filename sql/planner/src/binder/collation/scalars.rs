@@ -47,6 +47,8 @@ pub(super) struct Pass<'a> {
     /// The collation derived for each shared operand, by slot. A shared operand is evaluated once and used several
     /// times.
     operands: HashMap<Datum, Derivation>,
+    /// The collation derived from the arguments of each inlined function whose body is being visited.
+    pub calls: HashMap<Oid, Derivation>,
     rules: HashMap<Oid, Rules>,
     /// The first error. The visitors of the tree cannot return one.
     failure: Option<SqlError>,
@@ -101,6 +103,7 @@ impl<'a> Pass<'a> {
             explicit,
             ctes,
             operands,
+            calls: HashMap::new(),
             rules,
             failure: None,
         }
@@ -248,7 +251,7 @@ impl<'a> Pass<'a> {
         let data_type = scalar.data_type();
         let input = match scalar {
             Scalar::Column { id, .. } => return self.column(*id).weakened(Strength::Passed),
-            Scalar::Call { .. } => return self.call(scalar),
+            Scalar::Call { .. } => return self.inlined(scalar).unwrap_or_else(|| self.call(scalar)),
             Scalar::Subquery(subquery) => self.subquery(subquery),
             Scalar::Record { fields, .. } => {
                 Derivation::Row(fields.iter_mut().map(|field| self.scalar(field).weakened(Strength::Passed)).collect())

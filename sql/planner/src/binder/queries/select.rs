@@ -432,7 +432,10 @@ impl Binder<'_> {
                 found = true;
                 is_derived |= !item.tables_below.is_empty();
                 let own = if let ItemColumns::Table(scan) = &item.columns { Some(scan) } else { item.renamed.as_ref() };
-                for scan in own.into_iter().chain(&item.tables_below) {
+                // As in PostgreSQL, a locking clause does not reach into a function.
+                let below: Vec<_> =
+                    item.tables_below.iter().filter(|scan| !self.inlining.has_column(scan.first)).collect();
+                for scan in own.into_iter().chain(below) {
                     if scan.table.materialized.is_some() {
                         let message = format!("cannot lock rows in materialized view \"{}\"", scan.table.name);
                         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
