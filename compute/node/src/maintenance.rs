@@ -1,9 +1,9 @@
-//! The background tasks that run the rounds of automatic ANALYZE and of the steps of vector indexes, and their metrics.
+//! The background tasks that run the rounds of automatic ANALYZE and of the upkeep of indexes, and their metrics.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_maintenance::{AutoAnalyzer, Lane, VectorStepper};
+use alluvium_maintenance::{AutoAnalyzer, Lane, OrderIndexBuilder, VectorStepper};
 use alluvium_session::Server;
 use tokio::time::{sleep, timeout};
 
@@ -15,15 +15,18 @@ const ANALYZE_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after a round of vector index maintenance that has left no work. The maintenance steps of writers are
 /// checked at least this often.
 const STEP_PAUSE: Duration = Duration::from_millis(500);
+/// The pause after a search that has found no order index to build.
+const BUILD_PAUSE: Duration = Duration::from_secs(1);
 /// The time between two checks of a running round.
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The background tasks for automatic ANALYZE and vector index maintenance. Dropping them interrupts the running
+/// The background tasks for automatic ANALYZE and the upkeep of indexes. Dropping them interrupts the running
 /// rounds.
 pub struct MaintenanceTasks {
     analyzer: Arc<AutoAnalyzer>,
     stepper: Arc<VectorStepper>,
-    _tasks: [Task; 3],
+    builder: Arc<OrderIndexBuilder>,
+    _tasks: [Task; 4],
 }
 
 impl MaintenanceTasks {
@@ -37,13 +40,23 @@ impl MaintenanceTasks {
             Task::spawn(&**environment, rounds)
         };
         let analyzing = repeat(environment.clone(), analyzer.clone(), ANALYZE_PAUSE, analyze, AutoAnalyzer::supervise);
+        let builder = Arc::new(OrderIndexBuilder::new(server.clone()));
+        let building = repeat(
+            environment.clone(),
+            builder.clone(),
+            BUILD_PAUSE,
+            OrderIndexBuilder::run_round,
+            OrderIndexBuilder::supervise,
+        );
         let _tasks = [
+            // UNSUPERVISED: the task only starts rounds.
+            Task::spawn(&**environment, building),
             // UNSUPERVISED: the task only starts rounds.
             Task::spawn(&**environment, analyzing),
             steps(|stepper| step(stepper, Lane::Quick)),
             steps(|stepper| step(stepper, Lane::Slow)),
         ];
-        Self { analyzer, stepper, _tasks }
+        Self { analyzer, stepper, builder, _tasks }
     }
 }
 
@@ -51,6 +64,7 @@ impl Drop for MaintenanceTasks {
     fn drop(&mut self) {
         self.analyzer.stop();
         self.stepper.stop();
+        self.builder.stop();
     }
 }
 

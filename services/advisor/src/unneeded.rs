@@ -38,8 +38,7 @@ pub(crate) fn unneeded_indexes(runner: &Runner, workload: &Workload) -> Result<V
     let mut found = Vec::new();
     for table in catalog.tables().filter(|table| !catalog.is_temporary(table.schema)) {
         let secondary = table
-            .indexes
-            .iter()
+            .declared_indexes()
             .filter(|index| index.valid && !index.has_stale_keys() && catalog.is_index_complete(table, index.oid));
         let all = table.primary_key.iter().map(|_| None).chain(secondary.cloned().map(Some));
         let all: Vec<TableIndex> = all.map(|index| TableIndex { table: table.clone(), index }).collect();

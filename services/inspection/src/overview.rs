@@ -178,7 +178,7 @@ pub fn table_structure(server: &Server, database: &str, table: u32) -> Result<Op
         let names: Vec<_> = key.columns.iter().map(|at| quote_identifier(&table.columns[*at].name)).collect();
         (key.oid, format!("PRIMARY KEY ({})", names.join(", ")))
     });
-    let others = table.indexes.iter().map(|index| {
+    let others = table.declared_indexes().map(|index| {
         let key = |key: &IndexColumn| {
             let name = alluvium_syntax::without_literals(&index.column_name(table, key, &eval));
             if key.descending { name + " DESC" } else { name }
@@ -199,10 +199,12 @@ fn table_size(catalog: &Catalog, table: &Table, transaction: &dyn Transaction) -
     let bytes = |tree| -> Result<u64> {
         Ok((transaction.estimated_pages(tree)?.unwrap_or(0.0) * alluvium_storage::page::PAGE_SIZE_BYTES as f64) as u64)
     };
+    let order_bytes = table.order_indexes().map(|index| bytes(index.tree())).sum::<Result<u64>>()?;
     let primary = table.primary_key.iter();
-    let mut indexes: Vec<_> =
-        primary.map(|key| IndexSize { oid: key.oid, name: key.name.clone(), bytes: 0, is_constraint: true }).collect();
-    for index in &table.indexes {
+    let mut indexes: Vec<_> = primary
+        .map(|key| IndexSize { oid: key.oid, name: key.name.clone(), bytes: order_bytes, is_constraint: true })
+        .collect();
+    for index in table.declared_indexes() {
         let is_constraint = index.unique || index.is_exclusion();
         indexes.push(IndexSize {
             oid: index.oid,

@@ -160,7 +160,7 @@ impl Table {
         for object in &self.statistics_objects {
             add(&mut edges, Dependent::Statistics(self.oid, object.oid), &object.expressions);
         }
-        for index in &self.indexes {
+        for index in self.declared_indexes() {
             let dependent = Dependent::Index(self.oid, index.oid);
             add(&mut edges, dependent, index.definitions());
             let collations = index.collations.iter().filter_map(|(_, oid)| collation::dependency(Some(*oid)));

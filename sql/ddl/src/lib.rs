@@ -70,6 +70,7 @@ pub use self::databases::extension_members::mark_extension_configuration;
 pub use self::databases::stored_extension::files::{remove_extension_file, store_extension_file};
 pub use self::drop::temporary::repair_temporary_objects;
 pub use self::indexes::hypothetical::define_hypothetical_index;
+pub use self::indexes::key_order::{OrderRepair, repair_order_index};
 pub use self::indexes::purge::{Purged, purge_index};
 pub use self::indexes::vector_steps::{count_pending, run_vector_step, settle_temporary_index};
 pub use self::maintenance::automatic::{Gathered, gather_statistics, lacks_statistics, store_statistics};

@@ -16,7 +16,7 @@ const MAX_LISTED: usize = 8;
 #[inline]
 pub(crate) fn index_path(table: &Table, index: Option<&Index>) -> AccessPath {
     let primary = || table.primary_key.as_ref().map_or(0, |key| key.oid);
-    AccessPath { table: table.oid, index: index.map_or_else(primary, |index| index.oid) }
+    AccessPath { table: table.oid, index: index.map_or_else(primary, |index| table.shown_oid(index)) }
 }
 
 /// The read and write counters of one execution, by table and index. They are added to the session's counters when the

@@ -38,7 +38,7 @@
 //!   by sort keys (`sql/planner/src/binder/collation/`). No operator knows of collations. The pass is skipped where
 //!   neither the statement nor the catalog has one.
 //! - An index holds sort keys and records their version. Rows are stored by bytes, so a primary key of collated text
-//!   gives no order.
+//!   gives its order through an index that it owns (`sql/catalog/src/descriptor/key_order.rs`).
 //! - An index can be searched by any value of the column's type family that is known when the search starts. A
 //!   condition that the search does not decide exactly is rechecked on the rows (`sql/planner/src/paths/access/`).
 //!   `tests/sql/plan_oracle.rs` fails where PostgreSQL uses an index and this planner scans the table.

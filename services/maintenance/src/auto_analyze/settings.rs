@@ -55,7 +55,7 @@ impl AutoAnalyzeSettings {
     }
 
     /// Returns the settings in force on a server, according to the newest catalog that it has loaded. No page is read.
-    pub(super) fn of(server: &Server) -> Self {
+    pub(crate) fn of(server: &Server) -> Self {
         let read = server.catalogs.databases_in_use().into_iter().filter_map(|oid| server.catalogs.last_read(oid));
         read.max_by_key(|catalog| catalog.version()).map_or(MaintenanceService::of(server).auto_analyze, |newest| {
             MaintenanceService::of(server).auto_analyze.under(&newest)

@@ -2,6 +2,7 @@
 
 mod constraint;
 pub(crate) mod derived;
+mod key_order;
 
 use std::sync::Arc;
 
@@ -56,7 +57,7 @@ pub struct Table {
     /// The secret that hides the rows' keys in `ctid` and in TABLESAMPLE. It is drawn anew whenever keys become opaque, so
     /// that not even the owner can have guessed keys encrypted with the secret of existing rows.
     pub key_secret: KeySecret,
-    /// Secondary indexes.
+    /// Secondary indexes, including the order index of the primary key (`key_order.rs`).
     pub indexes: Vec<Arc<Index>>,
     /// CHECK constraints.
     pub checks: Vec<Check>,
@@ -418,6 +419,9 @@ pub struct Index {
     /// column, which must not be empty, and `=` for the other columns.
     #[serde(default, skip_serializing_if = "is_default")]
     pub without_overlaps: bool,
+    /// Whether this is the order index of the table's primary key (`key_order.rs`).
+    #[serde(skip)]
+    pub orders_key: bool,
     /// The index's expressions and predicate, bound on first use.
     #[serde(skip)]
     pub program: super::Derived,

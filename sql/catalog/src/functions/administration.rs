@@ -111,10 +111,13 @@ fn relation_bytes(relation: &Relation, information: &dyn SystemInformation) -> f
     match relation {
         Relation::Index(index) if index.table.is_partitioned() => 0.0,
         Relation::Table(table) => table_bytes(table, information),
-        // The rows of a table are its primary key's index.
-        Relation::Index(index) => {
-            index.index.as_ref().and_then(|index| tree_bytes(information, index.tree())).unwrap_or(0.0)
-        }
+        // The rows of a table are its primary key's index, so only the order index counts for that.
+        Relation::Index(index) => index
+            .index
+            .as_ref()
+            .or(index.table.order_indexes().next())
+            .and_then(|index| tree_bytes(information, index.tree()))
+            .unwrap_or(0.0),
         _ => 0.0,
     }
 }

@@ -443,7 +443,7 @@ impl Catalog {
 /// Names and OIDs of a table's indexes, the primary key's included: they share the tables' name space.
 fn index_names(table: &Table) -> impl Iterator<Item = (&str, Oid)> {
     let primary_key = table.primary_key.iter().map(|key| (key.name.as_str(), key.oid));
-    primary_key.chain(table.indexes.iter().map(|index| (index.name.as_str(), index.oid)))
+    primary_key.chain(table.declared_indexes().map(|index| (index.name.as_str(), index.oid)))
 }
 
 /// OIDs of a table's constraints.

@@ -114,7 +114,7 @@ fn persistence(context: &SystemContext<'_>, schema: Oid, is_unlogged: bool) -> &
 /// Every index of a table, the primary key's first.
 pub(super) fn indexes_of(table: &std::sync::Arc<Table>) -> impl Iterator<Item = TableIndex> + '_ {
     let primary = table.primary_key.iter().map(|_| TableIndex { table: table.clone(), index: None });
-    let others = table.indexes.iter();
+    let others = table.declared_indexes();
     primary.chain(others.map(|index| TableIndex { table: table.clone(), index: Some(index.clone()) }))
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod build;
 mod handover;
 pub(crate) mod hypothetical;
 pub(crate) mod index;
+pub(crate) mod key_order;
 pub(crate) mod order;
 pub(crate) mod progress;
 pub(crate) mod purge;

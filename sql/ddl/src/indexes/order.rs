@@ -4,7 +4,7 @@ use alluvium_catalog::{Oid, Table};
 
 /// The OIDs of a table's indexes in the order in which they were made, with that of the primary key among them.
 pub(crate) fn oldest_first(table: &Table) -> impl Iterator<Item = Oid> + use<> {
-    let mut oids: Vec<Oid> = table.indexes.iter().map(|index| index.oid).collect();
+    let mut oids: Vec<Oid> = table.declared_indexes().map(|index| index.oid).collect();
     if let Some(key) = &table.primary_key {
         oids.insert(oids.iter().take_while(|oid| **oid < key.oid).count(), key.oid);
     }

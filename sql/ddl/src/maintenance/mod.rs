@@ -330,7 +330,10 @@ fn reindex_relation(
             let partitions = work.lock_descendants(table.oid, rebuild_lock(concurrently))?;
             partitions.into_iter().try_for_each(|partition| rebuild(work, partition, None, concurrently))
         }
-        (Relation::Index(found), ReindexScope::Index) if found.table.is_partitioned() && found.index.is_some() => {
+        (Relation::Index(found), ReindexScope::Index) if found.table.is_partitioned() => {
+            if found.index.is_none() {
+                notice_primary_key(work, &found.table);
+            }
             work.lock_descendants(found.table.oid, rebuild_lock(concurrently))?;
             let parts = work.catalog.parts_of(found.table.oid, found.oid());
             parts.into_iter().try_for_each(|(partition, part)| rebuild(work, partition, Some(part), concurrently))
@@ -343,6 +346,9 @@ fn reindex_relation(
         (found @ Relation::System(_), ReindexScope::Table) => work.require_owner(found.owner(), "table", found.name()),
         (Relation::Index(found), ReindexScope::Index) if found.index.is_none() => {
             notice_primary_key(work, &found.table);
+            if found.table.order_indexes().next().is_some() {
+                return rebuild(work, found.table.oid, Some(found.oid()), concurrently);
+            }
             work.note_reindexed(found.table.oid, Some(found.oid()));
             Ok(())
         }
@@ -356,9 +362,10 @@ fn reindex_relation(
     }
 }
 
-/// Tells the client that REINDEX skips a table's primary key, which has no other source to be rebuilt from.
+/// Tells the client that REINDEX skips a table's primary key, which has no other source to be rebuilt from. The order
+/// index of a key is rebuilt.
 fn notice_primary_key(work: &DdlTransaction<'_>, table: &Table) {
-    if let Some(key) = &table.primary_key {
+    if let Some(key) = table.primary_key.as_ref().filter(|_| table.order_indexes().next().is_none()) {
         let message = format!("index \"{}\" is not rebuilt: a primary key is the table's own storage", key.name);
         work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
     }
@@ -407,7 +414,7 @@ fn rebuild_trees(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, c
     work.require_unused_except_by_checks(&old, "REINDEX TABLE")?;
     let _progress =
         work.report_build(if concurrently { "REINDEX CONCURRENTLY" } else { "REINDEX" }, &old, only.unwrap_or(0))?;
-    let is_chosen = |index: &Index| only.is_none_or(|oid| oid == index.oid);
+    let is_chosen = |index: &Index| only.is_none_or(|oid| oid == old.shown_oid(index));
     let is_online = concurrently && work.can_build_elsewhere(&old);
     if concurrently && !is_online {
         work.lock(table, TableLockMode::AccessExclusive)?;
@@ -417,7 +424,8 @@ fn rebuild_trees(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, c
         work.context.transaction.wait_for_lockers(work.catalog.lock_key(table), TableLockMode::AccessExclusive)?;
     }
     let mut chosen = Vec::new();
-    for index in old.indexes.iter().filter(|index| is_chosen(index)) {
+    // An invalid order index may be the twin of a valid one. Background maintenance drops it.
+    for index in old.indexes.iter().filter(|index| is_chosen(index) && (index.valid || !index.orders_key)) {
         let mut index = Index { valid: true, stage: Default::default(), ..Index::clone(index) };
         work.collate_index(&old, &mut index)?;
         if is_online && work.can_exchange_tree(&old, &index) {

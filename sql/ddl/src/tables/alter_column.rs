@@ -259,8 +259,12 @@ impl DdlTransaction<'_> {
         let is_moved = self.separate_primary_key(&mut table)?;
         let keeps_rows = keeps_values && same_values(column.data_type, target) && !is_moved;
         let is_recollated = self.catalog.column_collation(column) != self.catalog.column_collation(&table.columns[at]);
+        // A rewrite provides the order index by itself.
+        if keeps_rows && is_recollated && table.primary_key.as_ref().is_some_and(|key| key.columns.contains(&at)) {
+            self.provide_order_index(&mut table)?;
+        }
         let has_new_keys = |index: &Index| {
-            old.index(index.oid).is_some_and(|old| {
+            old.index(index.oid).is_none_or(|old| {
                 old.columns != index.columns
                     || old.collators != index.collators
                     || old.collator_version != index.collator_version

@@ -91,7 +91,7 @@ pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &QualifiedName, sc
     let to = work.creation_schema(&target)?;
     let mut names = vec![found.name().to_owned()];
     if let Relation::Table(table) = &found {
-        names.extend(table.indexes.iter().map(|index| index.name.clone()));
+        names.extend(table.declared_indexes().map(|index| index.name.clone()));
         names.extend(table.primary_key.iter().map(|key| key.name.clone()));
     }
     let owned = owned_sequences(work, found.oid());

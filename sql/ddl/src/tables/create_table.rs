@@ -91,6 +91,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     foreign_keys.into_iter().try_for_each(|constraint| work.attach_constraint(&mut table, constraint))?;
     work.define_not_nulls(&mut table, not_nulls)?;
     likenesses.copy_not_null_comments(work, &table)?;
+    work.provide_order_index(&mut table)?;
     work.put_table(table)?;
     work.finish_inheritance(oid)?;
     if last.is_empty() {
@@ -98,6 +99,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     }
     let mut table = Table::clone(&*table_of(work, oid)?);
     last.into_iter().try_for_each(|constraint| work.attach_constraint(&mut table, constraint))?;
+    work.provide_order_index(&mut table)?;
     work.put_table(table)
 }
 

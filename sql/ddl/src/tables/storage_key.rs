@@ -32,10 +32,12 @@ impl DdlTransaction<'_> {
         table.key_secret = self.new_key_secret();
     }
 
-    /// Removes from a descriptor the primary key by which the rows are stored. No row or index entry changes.
+    /// Removes from a descriptor the primary key by which the rows are stored. Its order index goes with it, but no row or other
+    /// index entry changes.
     pub(crate) fn drop_storage_key(&mut self, table: &mut Table) -> Result<()> {
         let Some(key) = table.primary_key.take() else { return Ok(()) };
         self.make_keys_opaque(table);
+        self.provide_order_index(table)?;
         self.delete_comments(class::RELATION, key.oid)?;
         self.delete_comments(class::CONSTRAINT, key.constraint_oid)
     }

@@ -149,6 +149,7 @@ impl DdlTransaction<'_> {
             transaction.drop_tree(index.tree())?;
             *index = Arc::new(Index { tree: self.create_tree_in(table.oid)?.0.0, ..Index::clone(index) });
         }
+        self.provide_order_index(&mut table)?;
         Ok(table)
     }
 

@@ -299,3 +299,22 @@ fn an_index_of_another_collator_version_takes_no_entries_until_reindex() {
     data.insert(vec![vec![Datum::text("c")]]);
     assert_eq!(data.rows(), ["B", "a", "c"]);
 }
+
+#[test]
+fn an_order_index_of_another_collator_version_is_replaced() {
+    let mut data = Data::new(&["create table t (s text collate \"en-x-icu\" primary key)"]);
+    data.insert(vec![vec![Datum::text("B")]]);
+    let mut table = Table::clone(&data.table());
+    let oid = table.oid;
+    Arc::make_mut(&mut table.indexes[0]).collator_version = "0.1".to_owned();
+    data.session.within(|context| crate::in_statement(context, |work| work.put_table(table))).unwrap();
+    assert!(!data.table().indexes[0].is_usable());
+
+    // The table takes rows after each step.
+    for (text, usable) in [("a", &[false][..]), ("c", &[]), ("d", &[true])] {
+        assert!(data.session.within(|context| crate::repair_order_index(context, oid)).unwrap());
+        assert_eq!(Vec::from_iter(data.table().order_indexes().map(|index| index.is_usable())), usable);
+        data.insert(vec![vec![Datum::text(text)]]);
+    }
+    assert_eq!(data.rows(), ["B", "a", "c", "d"]);
+}

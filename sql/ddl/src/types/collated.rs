@@ -164,6 +164,7 @@ impl DdlTransaction<'_> {
         let key = table.primary_key.take_if(|key| key.columns.iter().any(|at| self.is_nondeterministic(&columns[*at])));
         let Some(key) = key else { return Ok(false) };
         self.make_keys_opaque(table);
+        self.provide_order_index(table)?;
         let index = self.constraint_index(table, key.name, &key.columns)?;
         let oid = key.oid;
         let constraint_oid = key.constraint_oid;

@@ -163,7 +163,8 @@ fn of_table(tag: String, altered: Option<ObjectId>, writes: &Writes, catalog: &C
     } else if let Some(table) = created().find_map(|oid| catalog.table(oid)) {
         found.push(command(&tag, table.oid));
         let is_own = |oid: Oid| table.attached_to(oid).is_none();
-        let indexes = table.primary_key.iter().map(|key| key.oid).chain(table.indexes.iter().map(|index| index.oid));
+        let indexes =
+            table.primary_key.iter().map(|key| key.oid).chain(table.declared_indexes().map(|index| index.oid));
         found.extend(indexes.filter(|oid| is_own(*oid)).map(|oid| command("CREATE INDEX", oid)));
         if table.foreign_keys.iter().any(|key| is_own(key.oid)) {
             found.push(command("ALTER TABLE", table.oid));

@@ -66,7 +66,7 @@ fn of_table(table: &Table) -> Vec<ObjectId> {
     if let Some(key) = &table.primary_key {
         found.extend([(class::RELATION, key.oid, 0), (class::CONSTRAINT, key.constraint_oid, 0)]);
     }
-    for index in &table.indexes {
+    for index in table.declared_indexes() {
         found.push((class::RELATION, index.oid, 0));
         found.extend(index.constraint.then_some((class::CONSTRAINT, index.constraint_oid, 0)));
     }

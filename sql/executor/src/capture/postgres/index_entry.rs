@@ -40,7 +40,7 @@ fn column_of(table: &Table, index: usize) -> Expr {
 impl BTree {
     /// The indexes of a table whose entries can be too large, including its primary key.
     pub fn all_of(table: &Table, eval: &EvalContext) -> Result<Vec<Self>> {
-        let indexes = table.indexes.iter().filter(|index| index.method == IndexMethod::BTree);
+        let indexes = table.declared_indexes().filter(|index| index.method == IndexMethod::BTree);
         let mut all = indexes.map(|index| Self::of_index(index, table, eval)).collect::<Result<Vec<_>>>()?;
         if let Some(key) = &table.primary_key {
             let reads = [&key.columns[..], &key.include[..]].concat();

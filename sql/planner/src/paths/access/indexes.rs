@@ -84,7 +84,7 @@ impl Planner<'_> {
         let added =
             changes.map_or(&[][..], |changes| &changes.added).iter().filter(|index| index.table == scan.table.oid);
         let secondary = scan.table.indexes.iter().chain(added);
-        let secondary = secondary.filter(move |index| index.valid && !index.has_stale_keys() && is_shown(index.oid));
+        let secondary = secondary.filter(move |index| index.is_usable() && is_shown(scan.table.shown_oid(index)));
         let primary = scan.table.primary_key.iter().filter(move |key| is_shown(key.oid));
         let all = primary.map(|_| None).chain(secondary.map(Some));
         let is_enabled = self.scans.index || self.scans.bitmap;

@@ -210,6 +210,10 @@ impl Planner<'_> {
         if sorted_keys > request.order.constant_keys() {
             return index.index.is_some() || backward || !self.scans.sequential;
         }
+        // The entries of an order index hold the key three times, so they are seldom much shorter than the rows.
+        if index.index.as_ref().is_some_and(|index| index.orders_key) {
+            return false;
+        }
         // Only if the index was declared for these columns: every index has the primary key, and the rows would lose its order.
         let declared = index.held(request.matcher.scan, index.width).filter(|_| self.scans.index_only);
         // A range of `ctid` has the cost of the whole table, but may read none of it.
