@@ -70,7 +70,7 @@ pub struct TableSize {
 pub struct IndexSize {
     pub oid: u32,
     pub name: String,
-    /// The size of the index. It is 0 for the primary key, which is the table itself.
+    /// The size of the index. A primary key is the table itself, so only its order index counts.
     pub bytes: u64,
     /// Whether the index is unique or enforces an exclusion constraint.
     pub is_constraint: bool,

@@ -88,7 +88,7 @@ pub struct TableIndex {
     /// Its method and keys without literals, if its table alone was asked for.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub keys: String,
-    /// The estimated size; 0 for the primary key.
+    /// The estimated size; 0 for a primary key without collated text.
     pub bytes: u64,
     /// Whether it is unique or enforces an exclusion constraint, and so is needed even without scans.
     pub is_constraint: bool,
