@@ -104,6 +104,7 @@ pub use consistency::ConsistencyCheck;
 pub(crate) use context::Context;
 pub use cursor::{CursorRows, Walk, Walked};
 use events::StatementEvents;
+pub use expr::keyed_text;
 pub(crate) use expr::row_program::RowProgram;
 pub use expr::row_program::{RowExpr, RowExpressions};
 pub use expr::simple_expr::{Evaluator, SimpleExpr};

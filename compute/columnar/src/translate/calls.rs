@@ -4,7 +4,9 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_executor::keyed_text;
 use alluvium_planner::plan::{AggregateCall, Expr};
+use alluvium_types::collation::key_holds_value;
 use alluvium_types::functions::Intrinsic;
 use alluvium_types::{BaseType, Datum};
 use arrow::compute::SortOptions;
@@ -77,7 +79,7 @@ impl Calls {
         let given = self.fields.len() - self.calls.len();
         let call = Call { primitive, arguments, form, filter: filter.clone() };
         let at = self.calls.iter().position(|known| *known == call).unwrap_or_else(|| {
-            self.fields.push(Field::new(format!("a{}", self.fields.len()), primitive.result(&call.form), true));
+            self.fields.push(Field::new(format!("a{}", self.fields.len()), call.primitive.result(&call.form), true));
             self.calls.push(call);
             self.calls.len() - 1
         });
@@ -142,6 +144,9 @@ impl Translator<'_> {
     ) -> Result<Physical> {
         let unsupported =
             || refused(format!("this form of aggregate {} requires the row engine", call.function.name()));
+        if let Some(extreme) = self.collated_extreme(call, outputs, calls)? {
+            return Ok(extreme);
+        }
         // The row engine's states turn the sort keys of a collation back into text.
         let is_collated =
             |arg: &Expr| matches!(arg, Expr::Call { function, .. } if function.intrinsic() == Some(Intrinsic::SortKey));
@@ -165,6 +170,27 @@ impl Translator<'_> {
             Some(found) => Ok(found),
             None => self.replayed(call, outputs, filter, calls)?.ok_or_else(unsupported),
         }
+    }
+
+    /// Translates `min` or `max` under a deterministic collation. It compares the texts, and makes no sort keys.
+    fn collated_extreme(
+        &self,
+        call: &AggregateCall,
+        outputs: &[Output],
+        calls: &mut Calls,
+    ) -> Result<Option<Physical>> {
+        let wanted = match call.function.intrinsic() {
+            Some(Intrinsic::Min) => Ordering::Less,
+            Some(Intrinsic::Max) => Ordering::Greater,
+            _ => return Ok(None),
+        };
+        let Some((text, collator)) = call.args.first().and_then(keyed_text) else { return Ok(None) };
+        let value = self.operand(text, outputs, &calls.input)?;
+        if value.form != DataType::Utf8View || !key_holds_value(value.of, Some(collator)) || !call.order_by.is_empty() {
+            return Ok(None);
+        }
+        let filter = call.filter.as_ref().map(|filter| self.expr(filter, outputs, &calls.input)).transpose()?;
+        calls.add(Primitive::CollatedExtreme(wanted, collator.clone()), &[&value.expr], &filter).map(Some)
     }
 
     /// Translates an aggregate if its state has a fixed size.

@@ -110,7 +110,7 @@ fn partial_like(ordinary: &Groups, odd: &Groups) -> Result<Arc<dyn ExecutionPlan
                     let call = &ordinary.calls.calls[*own];
                     let odd_call = &odd.calls.calls[*other];
                     let of = match call.primitive {
-                        primitive if primitive != odd_call.primitive => return Err(unlike()),
+                        _ if call.primitive != odd_call.primitive => return Err(unlike()),
                         Primitive::NumberKeys if call.form != odd_call.form && odd_call.form != BYTES => {
                             return Err(unlike());
                         }

@@ -13,7 +13,7 @@ use alluvium_types::functions::{AggregateState, EvalContext};
 use super::CompiledExpr;
 
 /// Returns the operand and the collator of an expression that is the sort key of a single text.
-pub(crate) fn keyed_text(expr: &Expr) -> Option<(&Expr, &Collator)> {
+pub fn keyed_text(expr: &Expr) -> Option<(&Expr, &Collator)> {
     let Expr::Call { function, args, .. } = expr else { return None };
     let [text, Expr::Literal { value, .. }] = args.as_slice() else { return None };
     let Rule::Text(collator) = Rule::of(value)? else { return None };

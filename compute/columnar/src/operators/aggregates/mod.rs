@@ -12,6 +12,8 @@ mod semigroups;
 
 use std::sync::{Arc, LazyLock};
 
+use alluvium_types::Datum;
+use alluvium_types::collation::Collator;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, StringViewArray};
 use arrow::compute::{is_not_null, nullif};
 use arrow::datatypes::{
@@ -19,7 +21,7 @@ use arrow::datatypes::{
     TimestampMicrosecondType,
 };
 use custom::States;
-use datafusion_common::{Result, ScalarValue, not_impl_err};
+use datafusion_common::{DataFusionError, Result, ScalarValue, not_impl_err};
 use datafusion_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility};
 use datafusion_functions_aggregate_common::aggregate::count_distinct::{
@@ -237,10 +239,12 @@ impl GroupsAccumulator for Counts {
     }
 }
 
-/// The least or the greatest text of each group, by its bytes.
+/// The least or the greatest text of each group.
 #[derive(Default)]
 struct Texts {
     is_max: bool,
+    /// The collator, unless the texts are compared by their bytes.
+    collator: Option<Collator>,
     found: Vec<Option<Box<str>>>,
     /// The total size of the texts.
     bytes: usize,
@@ -255,7 +259,8 @@ impl States for Texts {
         for (text, group) in arguments[0].as_string_view().iter().zip(groups) {
             let Some(text) = text else { continue };
             let known = &mut self.found[*group];
-            if known.as_deref().is_none_or(|known| if self.is_max { text > known } else { text < known }) {
+            let order = known.as_deref().map(|known| compare_texts(text, known, self.collator.as_ref())).transpose()?;
+            if order.is_none_or(|order| if self.is_max { order.is_gt() } else { order.is_lt() }) {
                 self.bytes += text.len();
                 self.bytes -= known.replace(text.into()).map_or(0, |known| known.len());
             }
@@ -271,6 +276,17 @@ impl States for Texts {
 
     fn size(&self) -> usize {
         self.found.capacity() * size_of::<Option<Box<str>>>() + self.bytes
+    }
+}
+
+#[inline]
+fn compare_texts(left: &str, right: &str, collator: Option<&Collator>) -> Result<std::cmp::Ordering> {
+    let Some(collator) = collator else { return Ok(left.cmp(right)) };
+    match collator.compare_utf8(left.as_bytes(), right.as_bytes()) {
+        Some(order) => Ok(order),
+        None => collator
+            .compare(&Datum::text(left), &Datum::text(right))
+            .map_err(|error| DataFusionError::External(Box::new(error))),
     }
 }
 
