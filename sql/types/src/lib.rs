@@ -76,4 +76,5 @@ pub use value::limit::check_wide_row;
 pub use value::order::{compare_floats, without_blanks};
 pub use value::parts::Parts;
 pub use value::search_key::{Place, SearchEnd, SearchFit, place, search_fit};
+pub use value::set::ValueSet;
 pub use value::string::{SqlString, StringBuffers};

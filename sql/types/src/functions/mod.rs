@@ -42,6 +42,7 @@ pub use framework::polymorphic::Polymorphic;
 pub use framework::reference::{AggregateRef, Builtin, FunctionKind, FunctionRef, Signature, TableFunctionRef};
 pub use framework::resolve::{Resolved, common_type};
 pub use framework::routine::{AggregateSteps, Routine, RoutineBody};
+pub use framework::value_test::ValueTest;
 pub use hash::{has_partition_hash, partition_hash};
 pub use misc::{defined_field_function, domain_function, field_assignment, field_function, row_null_test};
 pub use numbers::random::Generator;

@@ -12,6 +12,7 @@ pub(crate) mod parts;
 #[cfg(test)]
 mod parts_tests;
 pub(crate) mod search_key;
+pub(crate) mod set;
 pub(crate) mod string;
 #[cfg(test)]
 mod string_tests;

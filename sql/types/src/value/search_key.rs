@@ -69,6 +69,7 @@ pub fn search_fit(column: DataType, value: DataType) -> Option<SearchFit> {
         // A bigint loses digits where it is compared as a double.
         (a, Float4 | Float8) if is_integer(a) && a != Int8 => true,
         (Float4, Float8) | (Float8, Float4) => true,
+        (BaseType::Cidr | BaseType::Inet, BaseType::Cidr | BaseType::Inet) => true,
         (Bpchar, b) if is_text(b) => true,
         (Date, Timestamp) | (Timestamp | Timestamptz, Date) | (Timestamptz, Timestamp) => true,
         (Date | Timestamp, Timestamptz) => false,

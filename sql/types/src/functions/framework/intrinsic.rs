@@ -1,6 +1,6 @@
 //! Properties of built-in functions that the planner and the engines rely on: [`Intrinsic`] tags, costs, and which calls are quick.
 //!
-//! Only this file and `collation.rs` derive a property from a function's name, and only for built-in functions. Other
+//! Only this file, `value_test.rs` and `collation.rs` derive a property from a function's name, and only for built-in functions. Other
 //! code matches on the tag: a user may define a `max` or an `=` that does anything.
 
 use std::cmp::Ordering;
@@ -41,6 +41,18 @@ impl Comparison {
             Self::LessOrEqual => Self::GreaterOrEqual,
             Self::Greater => Self::Less,
             Self::GreaterOrEqual => Self::LessOrEqual,
+        }
+    }
+
+    /// The comparison that is true where this one is false.
+    pub fn negator(self) -> Self {
+        match self {
+            Self::Equal => Self::NotEqual,
+            Self::NotEqual => Self::Equal,
+            Self::Less => Self::GreaterOrEqual,
+            Self::LessOrEqual => Self::Greater,
+            Self::Greater => Self::LessOrEqual,
+            Self::GreaterOrEqual => Self::Less,
         }
     }
 
@@ -291,6 +303,20 @@ impl Intrinsic {
             Self::Compare(comparison) => Some(Self::Compare(comparison.commutator())),
             Self::Overlaps | Self::Similar | Self::Matches | Self::VectorDistance(_) => Some(self),
             Self::Position(Position::Same) | Self::TaxicabDistance | Self::ChebyshevDistance => Some(self),
+            _ => pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).find(|pair| pair.0 == self).map(|pair| pair.1),
+        }
+    }
+
+    /// The operator that gives the opposite result, if there is one.
+    pub(crate) fn negator(self) -> Option<Self> {
+        let pairs = [
+            (Self::Like, Self::NotLike),
+            (Self::ILike, Self::NotILike),
+            (Self::RegexMatch, Self::NotRegexMatch),
+            (Self::RegexIMatch, Self::NotRegexIMatch),
+        ];
+        match self {
+            Self::Compare(comparison) => Some(Self::Compare(comparison.negator())),
             _ => pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).find(|pair| pair.0 == self).map(|pair| pair.1),
         }
     }

@@ -14,4 +14,5 @@ pub(crate) mod refusals;
 pub mod registry;
 pub(crate) mod resolve;
 pub(crate) mod routine;
+pub(crate) mod value_test;
 pub mod variadic;

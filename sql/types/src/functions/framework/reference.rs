@@ -297,6 +297,13 @@ impl FunctionRef {
         }
     }
 
+    /// Returns the built-in operator that is true where this one is false, and false where it is true.
+    pub fn negator(&self) -> Option<Self> {
+        let negated = self.intrinsic()?.negator()?;
+        let namesakes = super::registry::operators(negated.symbol()?);
+        namesakes.iter().find(|other| other.args() == self.args() && other.intrinsic() == Some(negated)).cloned()
+    }
+
     /// Returns whether the function is a built-in `=`.
     pub fn is_equality(&self) -> bool {
         self.intrinsic() == Some(Intrinsic::EQUAL)

@@ -5,6 +5,7 @@
 //! The `regex-automata` crate is faster but has Perl's rules and cannot be interrupted; `prefilter` uses it where neither matters.
 
 mod automaton;
+mod beginnings;
 mod classes;
 mod escapes;
 mod groups;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::poll;
 use automaton::Automaton;
+pub(crate) use beginnings::beginnings;
 pub use classes::Classes;
 pub(crate) use classes::{UNICODE_VERSION, is_assigned};
 use hashbrown::{Equivalent, HashMap};
