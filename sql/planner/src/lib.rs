@@ -39,6 +39,8 @@
 //!   neither the statement nor the catalog has one.
 //! - An index holds sort keys and records their version. Rows are stored by bytes, so a primary key of collated text
 //!   gives its order through an index that it owns (`sql/catalog/src/descriptor/key_order.rs`).
+//! - Index bounds, proofs for partial indexes, pruning and estimates read a condition as a set of values of one expression
+//!   (`sql/planner/src/conditions/`). A scan intersects all bounds of its keys, so their written order does not matter.
 //! - An index can be searched by any value of the column's type family that is known when the search starts. A
 //!   condition that the search does not decide exactly is rechecked on the rows (`sql/planner/src/paths/access/`).
 //!   `tests/sql/plan_oracle.rs` fails where PostgreSQL uses an index and this planner scans the table.
@@ -54,6 +56,7 @@
 use alluvium_base::plan_options::ScanMethods;
 
 pub mod binder;
+mod conditions;
 mod context;
 pub mod dependencies;
 mod explain;

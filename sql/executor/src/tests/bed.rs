@@ -349,7 +349,7 @@ pub(crate) fn target_scan(table: &Arc<Table>, filter: Option<Expr>) -> Plan {
 }
 
 pub(crate) fn range(equal: Vec<Expr>) -> IndexRange {
-    IndexRange { leading: equal.into_iter().map(KeyMatch::Equal).collect(), lower: None, upper: None }
+    IndexRange { leading: equal.into_iter().map(KeyMatch::Equal).collect(), bounds: Vec::new() }
 }
 
 pub(crate) fn index_scan(table: &Arc<Table>, index: Option<usize>, range: IndexRange, backward: bool) -> Plan {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_planner::plan::{Expr, IndexRange, JoinKind, KeyMatch, Node, Plan, RangeEnd};
+use alluvium_planner::plan::{Expr, IndexRange, JoinKind, KeyBound, KeyLimit, KeyMatch, Node, Plan, RangeEnd};
 use alluvium_types::{Datum, Row};
 
 use super::bed::*;
@@ -116,7 +116,7 @@ fn index_joins_and_lateral_joins_give_what_the_definition_gives() {
                 left: Box::new(values(&left)),
                 table: table.clone(),
                 index: Some(table.indexes[0].clone()),
-                range: IndexRange { lower, ..range(vec![col(0)]) },
+                range: bounded(vec![col(0)], lower, None),
                 covered: false,
                 output: all_columns(&table),
                 filter: None,
@@ -163,27 +163,34 @@ fn index_ranges_find_what_a_filter_finds() {
         for included in [false, true] {
             let at_least = if included { not(less(col(0), limit())) } else { greater(col(0), limit()) };
             let at_most = if included { not(greater(col(1), limit())) } else { less(col(1), limit()) };
-            check(IndexRange { lower: end(limit(), included), ..range(vec![]) }, at_least.clone());
+            check(bounded(vec![], end(limit(), included), None), at_least.clone());
             check(
-                IndexRange { upper: end(limit(), included), ..range(vec![int(3)]) },
+                bounded(vec![int(3)], None, end(limit(), included)),
                 Expr::And(vec![eq(col(0), int(3)), at_most.clone()]),
             );
             check(
-                IndexRange { lower: end(limit(), included), upper: end(int(6), true), ..range(vec![]) },
+                bounded(vec![], end(limit(), included), end(int(6), true)),
                 Expr::And(vec![at_least, not(greater(col(0), int(6)))]),
             );
             let row = Some(RangeEnd { values: vec![int(4), limit()], included });
             check(
-                IndexRange { upper: row, ..range(vec![]) },
+                bounded(vec![], None, row),
                 Expr::Or(vec![less(col(0), int(4)), Expr::And(vec![eq(col(0), int(4)), at_most])]),
             );
         }
-        check(IndexRange { lower: end(null(), true), ..range(vec![]) }, eq(null(), int(1)));
+        check(bounded(vec![], end(null(), true), None), eq(null(), int(1)));
         check(range(vec![null()]), eq(null(), int(1)));
     }
     let is_null = |negated| Expr::IsNull { expr: Box::new(col(0)), negated };
     check(IndexRange { leading: vec![KeyMatch::Null], ..range(vec![]) }, is_null(false));
-    check(IndexRange { lower: Some(RangeEnd { values: vec![], included: true }), ..range(vec![]) }, is_null(true));
+    check(bounded(vec![], Some(RangeEnd { values: vec![], included: true }), None), is_null(true));
     let point: Plan = index_scan(&table, None, range(vec![int(5)]), false);
     assert_eq!(bed.rows(point).len(), 1);
+}
+
+/// A range with values for its first columns, and with ends on the next one.
+fn bounded(equal: Vec<Expr>, lower: Option<RangeEnd>, upper: Option<RangeEnd>) -> IndexRange {
+    let limits = lower.map(KeyLimit::Lower).into_iter().chain(upper.map(KeyLimit::Upper));
+    let bounds = limits.map(|limit| KeyBound { column: equal.len(), limit }).collect();
+    IndexRange { bounds, ..range(equal) }
 }

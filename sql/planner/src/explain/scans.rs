@@ -6,7 +6,7 @@ use alluvium_types::text::quote_identifier;
 
 use super::deparse::{Names, array_of, deparse};
 use super::{Shown, aliased, conjunction};
-use crate::plan::{Expr, IndexRange, KeyMatch, Node, RangeEnd, RowSearch};
+use crate::plan::{Expr, IndexRange, KeyLimit, KeyMatch, Node, Quantifier, Restriction, RowSearch};
 
 /// Describes a node that [`Node::table_scan`] recognizes. `names` are the column names of the row that the node's
 /// filter reads.
@@ -75,7 +75,8 @@ fn row_search(table: &Table, search: &RowSearch, names: &Names<'_>) -> Shown {
             return leaf("Tid Scan".into(), "TID Cond", match_terms(&["ctid".to_owned()], "=", tids, names));
         }
         RowSearch::TidRange(range) => {
-            let terms = end_terms(&["ctid".to_owned()], [&range.lower, &range.upper], names);
+            let terms =
+                range.bounds.iter().map(|bound| limit_term(&["ctid".to_owned()], &bound.limit, names)).collect();
             return leaf("Tid Range Scan".into(), "TID Cond", terms);
         }
         RowSearch::Range { index, range } => (index.as_deref(), range_terms(table, index.as_deref(), range, names)),
@@ -122,9 +123,15 @@ fn range_terms(table: &Table, index: Option<&Index>, range: &IndexRange, names: 
         None => table.columns[key.column].name.clone(),
     };
     let columns: Vec<String> = table.entry_columns(index).iter().enumerate().map(name).collect();
-    let leading =
-        range.leading.iter().enumerate().flat_map(|(at, values)| match_terms(&columns[at..], "=", values, names));
-    leading.chain(end_terms(&columns[range.leading.len()..], [&range.lower, &range.upper], names)).collect()
+    let mut terms = Vec::new();
+    for at in 0..=range.leading.len() {
+        terms.extend(
+            range.leading.get(at).into_iter().flat_map(|values| match_terms(&columns[at..], "=", values, names)),
+        );
+        let bounds = range.bounds.iter().filter(|bound| bound.column == at);
+        terms.extend(bounds.map(|bound| limit_term(&columns[at..], &bound.limit, names)));
+    }
+    terms
 }
 
 /// Formats the search conditions on the first of `columns`.
@@ -137,20 +144,49 @@ fn match_terms(columns: &[String], operator: &str, values: &KeyMatch, names: &Na
             format!("({column} {operator} ANY ({}))", array_of(list, names))
         }
         KeyMatch::Array(array) => format!("({column} {operator} ANY ({}))", deparse(array, names)),
-        KeyMatch::Skip { lower, upper } => return end_terms(columns, [lower, upper], names),
+        KeyMatch::Skip => return Vec::new(),
     }]
 }
 
-fn end_terms(columns: &[String], ends: [&Option<RangeEnd>; 2], names: &Names<'_>) -> Vec<String> {
-    let terms = ends.into_iter().zip([(">", ">="), ("<", "<=")]).filter_map(|(end, (plain, inclusive))| {
-        let end = end.as_ref()?;
-        let operator = if end.included { inclusive } else { plain };
-        let values: Vec<String> = end.values.iter().map(|value| deparse(value, names)).collect();
-        Some(match values.as_slice() {
-            [] => format!("({} IS NOT NULL)", columns[0]),
-            [value] => format!("({} {operator} {value})", columns[0]),
-            _ => format!("(ROW({}) {operator} ROW({}))", columns[..values.len()].join(", "), values.join(", ")),
-        })
-    });
-    terms.collect()
+/// Formats a bound that begins at the first of `columns`.
+fn limit_term(columns: &[String], limit: &KeyLimit, names: &Names<'_>) -> String {
+    let (end, operator) = match limit {
+        KeyLimit::Lower(end) => (end, if end.included { ">=" } else { ">" }),
+        KeyLimit::Upper(end) => (end, if end.included { "<=" } else { "<" }),
+        KeyLimit::Within(set) => return restriction_term(&columns[0], set, &|value| deparse(value, names)),
+    };
+    let values: Vec<String> = end.values.iter().map(|value| deparse(value, names)).collect();
+    match values.as_slice() {
+        [] => format!("({} IS NOT NULL)", columns[0]),
+        [value] => format!("({} {operator} {value})", columns[0]),
+        _ => format!("(ROW({}) {operator} ROW({}))", columns[..values.len()].join(", "), values.join(", ")),
+    }
+}
+
+/// Formats a restriction of `operand`. `text` formats its arguments.
+pub(super) fn restriction_term(
+    operand: &str,
+    restriction: &Restriction<Expr>,
+    text: &dyn Fn(&Expr) -> String,
+) -> String {
+    let each = |parts: &[Restriction<Expr>]| {
+        parts.iter().map(|part| restriction_term(operand, part, text)).collect::<Vec<_>>()
+    };
+    match restriction {
+        Restriction::All(parts) => conjunction(each(parts)),
+        Restriction::Any(parts) if parts.is_empty() => "false".into(),
+        Restriction::Any(parts) => format!("({})", each(parts).join(" OR ")),
+        Restriction::Null { negated: false } => format!("({operand} IS NULL)"),
+        Restriction::Null { negated: true } => format!("({operand} IS NOT NULL)"),
+        Restriction::Is(value) => format!("({operand} = {value})"),
+        Restriction::Test(test) => {
+            let operator = test.kind.symbol();
+            let argument = text(&test.argument);
+            match test.quantifier {
+                None => format!("({operand} {operator} {argument})"),
+                Some(Quantifier::Any) => format!("({operand} {operator} ANY ({argument}))"),
+                Some(Quantifier::All) => format!("({operand} {operator} ALL ({argument}))"),
+            }
+        }
+    }
 }

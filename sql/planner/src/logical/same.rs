@@ -4,6 +4,7 @@
 //! else: ids are given in the order of binding, hence all own ids of the second copy are those of the first plus one
 //! constant.
 
+use alluvium_types::DataType;
 use alluvium_types::functions::Volatility;
 use alluvium_types::functions::framework::operand;
 
@@ -44,7 +45,11 @@ impl Renaming {
                 let from = usize::from(operand::takes_slot(f));
                 f == g
                     && (self.volatile || f.volatility() != Volatility::Volatile)
-                    && self.scalars(&a[from..], &b[from..])
+                    && a.len() == b.len()
+                    && (from..a.len()).all(|at| match f.args().get(at) == Some(&DataType::TEXT) {
+                        true => self.scalar(a[at].as_text(), b[at].as_text()),
+                        false => self.scalar(&a[at], &b[at]),
+                    })
             }
             (S::Cast { expr: a, to: s, explicit: e }, S::Cast { expr: b, to: t, explicit: f }) => {
                 // An explicit cast differs only in how it treats a length.

@@ -173,6 +173,16 @@ impl Scalar {
         }
     }
 
+    /// Returns the expression without a cast from `varchar` or a domain to `text`, which changes no value. The binder adds no such
+    /// cast where a function takes text, but a dump spells it out.
+    pub(crate) fn as_text(&self) -> &Scalar {
+        let is_text = |from: DataType| from.same_type(DataType::VARCHAR) || from.same_type(DataType::TEXT);
+        match self {
+            Scalar::Cast { expr, to, .. } if *to == DataType::TEXT && is_text(expr.data_type()) => expr.as_text(),
+            other => other,
+        }
+    }
+
     /// Calls `visit` on each direct operand. A subquery's operands are those outside its query.
     pub fn for_each_child<'a>(&'a self, visit: &mut dyn FnMut(&'a Scalar)) {
         visit_children!(self, visit, iter)

@@ -11,6 +11,7 @@ mod parts;
 mod point;
 mod pruning;
 mod recheck;
+mod restriction;
 mod search;
 mod system_search;
 mod trigger;
@@ -30,10 +31,11 @@ pub use expr::{AggregateCall, Expr, HashedExists, RowNames, SortKey, Subquery, S
 pub use frame::{FrameBound, FrameUnits, WindowFrame};
 pub use part::{MAX_COLUMNAR_HEAP_ROWS, PartOptions, PartPlanner, PlannedPart};
 pub use parts::{columns_of, parts_of};
-pub(crate) use pruning::{Branch, KeyComparison, KeyCondition, PruningLevel};
+pub(crate) use pruning::{Branch, KeyCondition, PruningLevel};
 pub use pruning::{Operand, Pruning};
 pub use recheck::{Recheck, RecheckStep};
-pub use search::{IndexRange, KeyMatch, RangeEnd, RowSearch, VectorSearch};
+pub use restriction::{Quantifier, Restriction, Test};
+pub use search::{IndexRange, KeyBound, KeyLimit, KeyMatch, RangeEnd, RowSearch, VectorSearch};
 pub use system_search::SystemKey;
 pub use trigger::PlannedTrigger;
 

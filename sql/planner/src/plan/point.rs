@@ -128,7 +128,7 @@ fn most_ranges(range: &IndexRange) -> usize {
     let counts = range.leading.iter().map(|values| match values {
         KeyMatch::Equal(_) | KeyMatch::Null | KeyMatch::Paired(_) => 1,
         KeyMatch::List(list) => list.len(),
-        KeyMatch::Array(_) | KeyMatch::Skip { .. } => usize::MAX,
+        KeyMatch::Array(_) | KeyMatch::Skip => usize::MAX,
     });
     counts.fold(1, usize::saturating_mul)
 }

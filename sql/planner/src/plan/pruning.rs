@@ -1,19 +1,18 @@
 //! [`Pruning`]: the choice of the partitions that may have rows for a scan.
 //!
-//! The conditions on each level's key are reduced to comparisons with *operands*, which read no row of the table. The choice is made
+//! The conditions on each level's key are reduced to tests against *operands*, which read no row of the table. The choice is made
 //! with the operands that are known: literals when the statement is planned, parameters when its tables are locked, and all of them
 //! when the scan starts. An unknown operand excludes nothing, so each choice is within the one before.
 
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_catalog::{KeyInterval, Oid, PartitionSet};
-use alluvium_types::collation::key_type;
-use alluvium_types::functions::{Comparison, EvalContext};
-use alluvium_types::{DataType, Datum, Place, SearchEnd, place};
+use alluvium_types::functions::{EvalContext, ValueTest};
+use alluvium_types::{Datum, ValueSet};
 
-use super::Expr;
+use super::{Expr, Restriction};
 
 /// The maximum number of alternatives that a conjunction is expanded into. Further terms are ignored.
 const MAX_ALTERNATIVES: usize = 4096;
@@ -60,27 +59,8 @@ pub(crate) enum Branch {
 pub(crate) enum KeyCondition {
     And(Vec<KeyCondition>),
     Or(Vec<KeyCondition>),
-    IsNull {
-        column: usize,
-        negated: bool,
-    },
-    Compare(KeyComparison),
-    /// The operand is an array: ANY or ALL.
-    Quantified {
-        comparison: KeyComparison,
-        all: bool,
-    },
-}
-
-/// `key operator operand`
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct KeyComparison {
-    pub column: usize,
-    pub operator: Comparison,
-    pub operand: usize,
-    /// Whether a search by the operand's type is inexact and may find extra values (see
-    /// [`alluvium_types::SearchFit::Loose`]).
-    pub is_loose: bool,
+    /// A restriction of the key's column at a position. Its arguments are the numbers of operands.
+    Column(usize, Restriction<usize>),
 }
 
 /// The partition keys that meet a condition, as a union of alternatives. Each alternative has one interval for each
@@ -148,9 +128,13 @@ impl KeyCondition {
     fn fixes(&self, fixed: usize) -> bool {
         match self {
             Self::And(terms) => terms.iter().any(|term| term.fixes(fixed)),
-            Self::IsNull { column, negated } => *column == fixed && !negated,
-            Self::Compare(with) => with.column == fixed && with.operator == Comparison::Equal && !with.is_loose,
-            Self::Or(_) | Self::Quantified { .. } => false,
+            Self::Column(column, restriction) if *column == fixed => match restriction {
+                Restriction::Null { negated } => !negated,
+                Restriction::Is(_) => true,
+                Restriction::Test(test) => test.kind == ValueTest::EQUAL && test.is_exact && test.quantifier.is_none(),
+                Restriction::All(_) | Restriction::Any(_) => false,
+            },
+            Self::Or(_) | Self::Column(..) => false,
         }
     }
 
@@ -162,40 +146,20 @@ impl KeyCondition {
             key[column] = interval;
             key
         };
-        let compared = |with: &KeyComparison, value: &Datum| -> Alternatives {
-            let intervals = match set.collator(with.column) {
-                // The sort key has the declared type bytea, for which it needs no conversion.
-                Some(collator) => match collator.apply(value) {
-                    Ok(key) => with.intervals(&key, key_type(types[with.column]), eval),
-                    // No partition is pruned, and the comparison itself reports the error.
-                    Err(_) => return any_key(),
-                },
-                None => with.intervals(value, types[with.column], eval),
-            };
-            intervals.into_iter().flatten().map(|interval| of_column(with.column, interval)).collect()
-        };
         match self {
             Self::And(terms) => {
                 terms.iter().map(|term| term.alternatives(set, values, eval)).reduce(both).unwrap_or_else(any_key)
             }
             Self::Or(terms) => terms.iter().flat_map(|term| term.alternatives(set, values, eval)).collect(),
-            Self::IsNull { column, negated: false } => vec![of_column(*column, KeyInterval::point(Datum::Null))],
-            Self::IsNull { column, negated: true } => {
-                vec![of_column(*column, KeyInterval { lower: Unbounded, upper: Excluded(Datum::Null) })]
-            }
-            Self::Compare(with) => values[with.operand].as_ref().map_or_else(any_key, |value| compared(with, value)),
-            Self::Quantified { comparison, all } => match &values[comparison.operand] {
-                Some(Datum::Null) => Vec::new(),
-                Some(Datum::Array(array)) => {
-                    let each = array.elements.iter().map(|value| compared(comparison, value));
-                    if *all {
-                        each.take(MAX_ALTERNATIVES / 64).reduce(both).unwrap_or_else(any_key)
-                    } else {
-                        each.flatten().collect()
-                    }
+            Self::Column(column, restriction) => {
+                let collator = set.collator(*column);
+                match restriction.values(types[*column], collator, eval, &mut |test| Ok(values[test.argument].clone()))
+                {
+                    Ok(allowed) => intervals(&allowed).into_iter().map(|own| of_column(*column, own)).collect(),
+                    // No partition is pruned, and the condition itself reports the error.
+                    Err(_) => any_key(),
                 }
-                _ => any_key(),
-            },
+            }
         }
     }
 }
@@ -211,39 +175,12 @@ fn both(left: Alternatives, right: Alternatives) -> Alternatives {
     left.iter().flat_map(|a| right.iter().filter_map(move |b| common(a, b))).collect()
 }
 
-impl KeyComparison {
-    /// Returns the intervals of column values for which the comparison may be true.
-    fn intervals(&self, value: &Datum, column: DataType, eval: &EvalContext) -> [Option<KeyInterval>; 2] {
-        if value.is_null() {
-            return [None, None];
-        }
-        let above = |is_inclusive: bool| {
-            let lower = match place(value, column, SearchEnd::Lower, eval) {
-                Place::First => Unbounded,
-                Place::At(value) if is_inclusive || self.is_loose => Included(value),
-                Place::Below(value) => Included(value),
-                Place::At(value) | Place::Above(value) => Excluded(value),
-                Place::Last => return None,
-            };
-            Some(KeyInterval { lower, upper: Excluded(Datum::Null) })
-        };
-        let below = |is_inclusive: bool| {
-            let upper = match place(value, column, SearchEnd::Upper, eval) {
-                Place::First => return None,
-                Place::At(value) if is_inclusive || self.is_loose => Included(value),
-                Place::Above(value) => Included(value),
-                Place::At(value) | Place::Below(value) => Excluded(value),
-                Place::Last => Excluded(Datum::Null),
-            };
-            Some(KeyInterval { lower: Unbounded, upper })
-        };
-        match self.operator {
-            Comparison::Equal => {
-                [above(true).zip(below(true)).and_then(|(above, below)| above.intersection(&below)), None]
-            }
-            Comparison::NotEqual => [below(false), above(false)],
-            operator if operator.is_lower_bound() => [above(operator.is_inclusive()), None],
-            operator => [below(operator.is_inclusive()), None],
-        }
+/// Returns the intervals of a set in the form that partition bounds are searched by, in which NULL is the greatest value.
+fn intervals(values: &ValueSet) -> Vec<KeyInterval> {
+    let null = values.contains(&Datum::Null).then(|| KeyInterval::point(Datum::Null));
+    if null.is_some() && values.has_all_values() {
+        return vec![KeyInterval::ALL];
     }
+    let below_null = |upper| if upper == Unbounded { Excluded(Datum::Null) } else { upper };
+    values.spans().map(|span| KeyInterval { lower: span.lower, upper: below_null(span.upper) }).chain(null).collect()
 }

@@ -9,7 +9,7 @@ use alluvium_base::error::Result;
 use alluvium_catalog::access_method::IndexCondition;
 use alluvium_catalog::{Index, Table};
 
-use super::{Expr, Node, ScanOutput};
+use super::{Expr, Node, Restriction, ScanOutput};
 
 /// Ranges of the entries of an index or the primary key, over its [`Table::entry_columns`]. They are read in key order. Each value is
 /// of a type that [`alluvium_types::search_fit`] allows for its column.
@@ -17,10 +17,26 @@ use super::{Expr, Node, ScanOutput};
 pub struct IndexRange<V = Expr> {
     /// The values of the leading columns. There is one range for each combination.
     pub leading: Vec<KeyMatch<V>>,
-    /// The lower bound on the columns that follow the leading columns.
-    pub lower: Option<RangeEnd<V>>,
-    /// The upper bound on the columns that follow the leading columns.
-    pub upper: Option<RangeEnd<V>>,
+    /// The bounds, in the order of their columns. An entry is read only if it is within all of them.
+    pub bounds: Vec<KeyBound<V>>,
+}
+
+/// A bound on the entries of an ordered index.
+#[derive(Clone, Debug)]
+pub struct KeyBound<V = Expr> {
+    /// The position of a leading column, or of the column after them. A search for a single unique key has no bounds.
+    pub column: usize,
+    pub limit: KeyLimit<V>,
+}
+
+/// The values that a bound allows.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub enum KeyLimit<V = Expr> {
+    Lower(RangeEnd<V>),
+    Upper(RangeEnd<V>),
+    /// A set of values, which may have several intervals and NULL.
+    Within(Restriction<V>),
 }
 
 /// The values that a search takes for one column.
@@ -37,12 +53,8 @@ pub enum KeyMatch<V = Expr> {
     Paired(Vec<V>),
     /// `= ANY (array)`
     Array(V),
-    /// A skip scan, which visits each value that the index contains between the bounds. Without bounds, it also visits
-    /// NULL.
-    Skip {
-        lower: Option<RangeEnd<V>>,
-        upper: Option<RangeEnd<V>>,
-    },
+    /// A skip scan, which visits each value that the index contains within the bounds of the column.
+    Skip,
 }
 
 /// One bound of a range. Several values are compared with the same number of columns as a row, as in `(a, b) > (1, 2)`.
@@ -127,10 +139,20 @@ impl Node {
 /// Converts a value, given the position of its column.
 type Map<'a, V, W> = dyn FnMut(usize, &V) -> Result<W> + 'a;
 
-fn map_end<V, W>(end: &Option<RangeEnd<V>>, first: usize, map: &mut Map<'_, V, W>) -> Result<Option<RangeEnd<W>>> {
-    let Some(end) = end else { return Ok(None) };
-    let values = end.values.iter().enumerate().map(|(at, value)| map(first + at, value));
-    Ok(Some(RangeEnd { values: values.collect::<Result<_>>()?, included: end.included }))
+impl<V> KeyBound<V> {
+    fn try_map<W>(&self, map: &mut Map<'_, V, W>) -> Result<KeyBound<W>> {
+        let column = self.column;
+        let mut map_end = |end: &RangeEnd<V>| -> Result<RangeEnd<W>> {
+            let values = end.values.iter().enumerate().map(|(at, value)| map(column + at, value));
+            Ok(RangeEnd { values: values.collect::<Result<_>>()?, included: end.included })
+        };
+        let limit = match &self.limit {
+            KeyLimit::Lower(end) => KeyLimit::Lower(map_end(end)?),
+            KeyLimit::Upper(end) => KeyLimit::Upper(map_end(end)?),
+            KeyLimit::Within(set) => KeyLimit::Within(set.try_map(&mut |test| map(column, &test.argument))?),
+        };
+        Ok(KeyBound { column, limit })
+    }
 }
 
 impl<V> IndexRange<V> {
@@ -139,22 +161,26 @@ impl<V> IndexRange<V> {
     pub fn try_map<W>(&self, map: &mut Map<'_, V, W>) -> Result<IndexRange<W>> {
         let leading = self.leading.iter().enumerate().map(|(at, values)| values.try_map(at, map));
         let leading = leading.collect::<Result<_>>()?;
-        let next = self.leading.len();
-        Ok(IndexRange { leading, lower: map_end(&self.lower, next, map)?, upper: map_end(&self.upper, next, map)? })
+        Ok(IndexRange { leading, bounds: self.bounds.iter().map(|bound| bound.try_map(map)).collect::<Result<_>>()? })
     }
 
     /// Visits the values of the range.
     pub fn for_each_value<'a>(&'a self, visit: &mut dyn FnMut(&'a V)) {
         self.leading.iter().for_each(|values| values.for_each_value(visit));
-        self.lower.iter().chain(&self.upper).flat_map(|end| &end.values).for_each(visit);
+        for bound in &self.bounds {
+            match &bound.limit {
+                KeyLimit::Lower(end) | KeyLimit::Upper(end) => end.values.iter().for_each(&mut *visit),
+                KeyLimit::Within(set) => set.for_each_test(&mut |test| visit(&test.argument)),
+            }
+        }
     }
 
-    /// Returns whether the range has a lower or an upper bound.
+    /// Returns whether the range has any bound.
     pub fn has_ends(&self) -> bool {
-        self.lower.is_some() || self.upper.is_some()
+        !self.bounds.is_empty()
     }
 
-    /// Returns whether this is a single range, with no value list and no skipped column.
+    /// Returns whether each leading column has a single value, so that none has a list or is skipped.
     pub fn is_single(&self) -> bool {
         self.leading.iter().all(|values| matches!(values, KeyMatch::Equal(_) | KeyMatch::Null))
     }
@@ -162,7 +188,7 @@ impl<V> IndexRange<V> {
     /// Returns whether each range is a complete key of a unique index, or of the primary key if `index` is `None`.
     pub fn names_unique_keys(&self, table: &Table, index: Option<&Index>) -> bool {
         crate::proofs::keys::unique_width(table, index) == Some(self.leading.len())
-            && !self.leading.iter().any(|values| matches!(values, KeyMatch::Null | KeyMatch::Skip { .. }))
+            && !self.leading.iter().any(|values| matches!(values, KeyMatch::Null | KeyMatch::Skip))
     }
 }
 
@@ -175,18 +201,15 @@ impl<V> KeyMatch<V> {
             Self::List(list) => KeyMatch::List(list.iter().map(|value| map(column, value)).collect::<Result<_>>()?),
             Self::Paired(list) => KeyMatch::Paired(list.iter().map(|value| map(column, value)).collect::<Result<_>>()?),
             Self::Array(array) => KeyMatch::Array(map(column, array)?),
-            Self::Skip { lower, upper } => {
-                KeyMatch::Skip { lower: map_end(lower, column, map)?, upper: map_end(upper, column, map)? }
-            }
+            Self::Skip => KeyMatch::Skip,
         })
     }
 
     fn for_each_value<'a>(&'a self, visit: &mut dyn FnMut(&'a V)) {
         match self {
-            Self::Null => {}
+            Self::Null | Self::Skip => {}
             Self::Equal(value) | Self::Array(value) => visit(value),
             Self::List(list) | Self::Paired(list) => list.iter().for_each(visit),
-            Self::Skip { lower, upper } => lower.iter().chain(upper).flat_map(|end| &end.values).for_each(visit),
         }
     }
 }

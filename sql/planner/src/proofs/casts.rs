@@ -4,8 +4,8 @@
 //! 03:30 become one instant, which is later than that of 03:15. A zone that has skipped a day does the same to dates.
 
 use alluvium_types::BaseType::{
-    self, Bpchar, Date, Float4, Float8, Int2, Int4, Int8, Name, Numeric, Oid, Regclass, Regnamespace, Regproc, Regrole,
-    Regtype, Text, Timestamp, Timestamptz, Varchar,
+    self, Bpchar, Cidr, Date, Float4, Float8, Inet, Int2, Int4, Int8, Name, Numeric, Oid, Regclass, Regnamespace,
+    Regproc, Regrole, Regtype, Text, Timestamp, Timestamptz, Varchar,
 };
 use alluvium_types::DataType;
 
@@ -25,6 +25,7 @@ pub(crate) fn keeps_order(from: DataType, to: DataType) -> bool {
                 | (Float4, Float8)
                 | (Regclass | Regnamespace | Regproc | Regrole | Regtype, Oid)
                 | (Date, Timestamp)
+                | (Cidr, Inet)
         ),
     }
 }

@@ -8,7 +8,7 @@
 
 use alluvium_types::BaseType;
 use alluvium_types::functions::framework::operand::PRECHECKED_OPERAND;
-use alluvium_types::functions::{FunctionRef, ROW_POSITION, ROW_WRITER};
+use alluvium_types::functions::{FunctionRef, ROW_POSITION, ROW_WRITER, ValueTest};
 
 use super::one_time::is_one_time;
 use crate::logical::column_set::ColumnSet;
@@ -98,7 +98,11 @@ pub(super) fn is_single_scan(rel: &Rel) -> bool {
 /// Returns whether a call is leakproof. Comparisons are leakproof unless they convert a date to a timestamp, which can
 /// overflow.
 fn is_safe_call<'a>(function: &FunctionRef, mut operands: impl Iterator<Item = &'a Scalar>) -> bool {
-    function.is_leakproof()
+    // These only compare their arguments, and PostgreSQL searches indexes by them below a barrier too.
+    let compares = |at| {
+        matches!(function.value_test(at), Some(ValueTest::Compare(_) | ValueTest::StartsWith | ValueTest::InRange))
+    };
+    (function.is_leakproof() || (0..2).any(compares))
         && (function.comparison().is_none()
             || function.args().iter().all(|arg| arg.base == BaseType::Date)
             || operands.all(|operand| operand.data_type().base != BaseType::Date || operand.is_stable_constant()))

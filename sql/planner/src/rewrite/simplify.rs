@@ -5,6 +5,7 @@ use alluvium_types::{DataType, Datum};
 
 use super::fallible::node_may_fail;
 use crate::binder::expressions::constant;
+use crate::conditions::{comparison, normal_form};
 use crate::logical::column_set::ColumnSet;
 use crate::logical::scalar::{ColumnId, Scalar};
 
@@ -50,11 +51,15 @@ pub(crate) fn may_substitute(scalar: &Scalar, definitions: &[(ColumnId, Scalar)]
     repeated_size <= Scalar::MAX_COPIED_SIZE && scalar.stays_shallow_with(replacements)
 }
 
-/// Flattens ANDs, and takes out of an OR what all its branches demand: `(a AND b) OR (a AND c)` is
+/// Brings a predicate into its normal form, flattens ANDs, and takes out of an OR what all its branches demand: `(a AND b) OR (a AND c)` is
 /// `a AND (b OR c)`. Without it a join condition inside each branch (TPC-H 19) is not seen.
 pub(crate) fn conjuncts(predicate: Scalar, into: &mut Vec<Scalar>) {
+    add_conjuncts(normal_form(predicate), into);
+}
+
+fn add_conjuncts(predicate: Scalar, into: &mut Vec<Scalar>) {
     match predicate {
-        Scalar::And(terms) => terms.into_iter().for_each(|term| conjuncts(term, into)),
+        Scalar::And(terms) => terms.into_iter().for_each(|term| add_conjuncts(term, into)),
         Scalar::Or(branches) => {
             let mut branches: Vec<Vec<Scalar>> = branches
                 .into_iter()
@@ -81,13 +86,6 @@ pub(crate) fn conjuncts(predicate: Scalar, into: &mut Vec<Scalar>) {
                 rest => into.push(rest),
             }
         }
-        // A term that reads no row becomes a one-time condition. Other negations keep the form that partial indexes have.
-        Scalar::Not(negated) => match *negated {
-            Scalar::Or(terms) if terms.iter().any(Scalar::is_stable_constant) => {
-                terms.into_iter().for_each(|term| conjuncts(constant::not(term), into));
-            }
-            other => into.push(Scalar::Not(Box::new(other))),
-        },
         Scalar::Literal { value: Datum::Bool(true), .. } => {}
         other => into.push(other),
     }
@@ -129,29 +127,40 @@ pub(super) fn implied_by_terms(
 /// Whether a predicate is not true when all these columns are NULL: then an outer join that fills them
 /// with NULL is an inner one.
 pub(crate) fn rejects_null(predicate: &Scalar, columns: &ColumnSet) -> bool {
+    rejects_null_of(predicate, &|part| matches!(part, Scalar::Column { id, .. } if columns.contains(*id)))
+}
+
+/// Whether a predicate is not true when all of its parts that `is_null` accepts are NULL.
+pub(crate) fn rejects_null_of(predicate: &Scalar, is_null: &impl Fn(&Scalar) -> bool) -> bool {
     match predicate {
-        Scalar::And(terms) => terms.iter().any(|term| rejects_null(term, columns)),
-        Scalar::Or(terms) => terms.iter().all(|term| rejects_null(term, columns)),
-        Scalar::Not(inner) => null_with(inner, columns),
-        Scalar::IsNull { expr, negated: true } => null_with(expr, columns),
-        Scalar::BooleanTest { expr, negated: false, .. } => null_with(expr, columns),
+        Scalar::And(terms) => terms.iter().any(|term| rejects_null_of(term, is_null)),
+        Scalar::Or(terms) => terms.iter().all(|term| rejects_null_of(term, is_null)),
+        Scalar::Not(inner) => null_with_parts(inner, is_null),
+        Scalar::IsNull { expr, negated: true } => null_with_parts(expr, is_null),
+        Scalar::BooleanTest { expr, negated: false, .. } => null_with_parts(expr, is_null),
         Scalar::Literal { value: Datum::Null | Datum::Bool(false), .. } => true,
         // Never true, but false rather than NULL over an empty array: its negation rejects nothing.
-        Scalar::Quantified { expr, operator, all: false, .. } => operator.is_strict() && null_with(expr, columns),
-        other => null_with(other, columns),
+        Scalar::Quantified { expr, operator, all: false, .. } => operator.is_strict() && null_with_parts(expr, is_null),
+        other => null_with_parts(other, is_null),
     }
 }
 
 /// Whether a scalar is NULL when all these columns are.
 pub(crate) fn null_with(scalar: &Scalar, columns: &ColumnSet) -> bool {
+    null_with_parts(scalar, &|part| matches!(part, Scalar::Column { id, .. } if columns.contains(*id)))
+}
+
+fn null_with_parts(scalar: &Scalar, is_null: &impl Fn(&Scalar) -> bool) -> bool {
     match scalar {
-        Scalar::Column { id, .. } => columns.contains(*id),
-        Scalar::Call { function, args, .. } => function.is_strict() && args.iter().any(|arg| null_with(arg, columns)),
-        Scalar::Cast { expr, .. } | Scalar::Not(expr) => null_with(expr, columns),
-        Scalar::InList { expr, .. } => null_with(expr, columns),
+        _ if is_null(scalar) => true,
+        Scalar::Call { function, args, .. } => {
+            function.is_strict() && args.iter().any(|arg| null_with_parts(arg, is_null))
+        }
+        Scalar::Cast { expr, .. } | Scalar::Not(expr) => null_with_parts(expr, is_null),
+        Scalar::InList { expr, .. } => null_with_parts(expr, is_null),
         Scalar::Literal { value, .. } => value.is_null(),
         Scalar::And(terms) | Scalar::Or(terms) | Scalar::Coalesce { args: terms, .. } => {
-            terms.iter().all(|term| null_with(term, columns))
+            terms.iter().all(|term| null_with_parts(term, is_null))
         }
         _ => false,
     }
@@ -167,5 +176,5 @@ pub(crate) fn equality(predicate: &Scalar) -> Option<(&Scalar, &Scalar)> {
 
 /// Returns the comparison that a function implements, if the comparison selects a range of values.
 pub(crate) fn searchable(function: &FunctionRef) -> Option<Comparison> {
-    function.comparison().filter(|comparison| *comparison != Comparison::NotEqual)
+    comparison(function).filter(|comparison| *comparison != Comparison::NotEqual)
 }

@@ -4,10 +4,12 @@
 //! the bounds of the histogram as a sample of the others. The role may not be allowed to read these values, so only immutable built-in
 //! operators get them, and errors are discarded.
 
+use std::ops::Bound;
+
 use alluvium_catalog::terms::{TermClass, TermSearch};
 use alluvium_catalog::{ColumnStatistics, ElementStatistics};
 use alluvium_types::functions::{FunctionRef, Intrinsic as I, Position, Volatility};
-use alluvium_types::{Datum, Parts, cast};
+use alluvium_types::{Datum, Parts, ValueSet, cast};
 
 use super::histogram::part_below;
 use super::known_values::{KnownValues, is_callable};
@@ -51,11 +53,6 @@ pub(super) fn default_share(operator: I) -> Option<f64> {
 
 fn is_negated(operator: I) -> bool {
     matches!(operator, I::NotLike | I::NotILike | I::NotRegexMatch | I::NotRegexIMatch)
-}
-
-/// The text with which all matches of a pattern of LIKE begin.
-pub(super) fn like_prefix(pattern: &str) -> &str {
-    &pattern[..pattern.find(['%', '_', '\\']).unwrap_or(pattern.len())]
 }
 
 impl Variable {
@@ -104,6 +101,11 @@ impl Variable {
         if function.volatility() != Volatility::Immutable {
             return None;
         }
+        let pattern = function.value_test(side).filter(|test| test.is_pattern());
+        let enclosing = pattern.map(|test| test.values(&value, self.data_type, known.eval));
+        if let Some(texts) = enclosing.as_ref().filter(|values| values.points().is_some()) {
+            return self.share_of_set(texts, None, known.eval);
+        }
         let is_negated = is_negated(operator);
         let is_match = |own: &Datum| {
             let mut operands = [value.clone(), value.clone()];
@@ -124,9 +126,16 @@ impl Variable {
         for bound in sample {
             hits += usize::from(is_match(bound)?);
         }
+        // A pattern that matches its own prefix is taken to match all texts with that prefix.
+        let of_prefixes = enclosing.iter().flat_map(ValueSet::spans).map(|span| match (&span.lower, &span.upper) {
+            (Bound::Included(prefix), Bound::Excluded(end)) if is_match(prefix) == Some(true) => {
+                part_below(&statistics.histogram, end) - part_below(&statistics.histogram, prefix)
+            }
+            _ => 0.0,
+        });
         let of_others = match hits {
             0 if sample.len() < LEAST_SAMPLE => default.min(MATCH),
-            0 => share_below_sample(statistics, on_left, &value),
+            0 => share_below_sample(statistics, on_left, &value).max(of_prefixes.sum()),
             _ => hits as f64 / sample.len() as f64,
         };
         share += of_others * statistics.other_share();
@@ -144,13 +153,7 @@ fn share_below_sample(statistics: &ColumnStatistics, operator: Option<I>, value:
     // Each character beyond the third halves it, down to a fiftieth.
     let fixed = |branch: &str| branch.chars().filter(|character| character.is_alphanumeric()).count();
     let shortest = pattern.split('|').map(fixed).min().unwrap_or(0);
-    let by_length = half_bucket * 0.5_f64.powf(shortest.saturating_sub(3) as f64).max(0.02);
-    let prefix = like_prefix(pattern);
-    if operator != Some(I::Like) || &pattern[prefix.len()..] != "%" {
-        return by_length;
-    }
-    let [from, to] = [prefix.to_owned(), format!("{prefix}{}", char::MAX)].map(Datum::text);
-    (part_below(histogram, &to) - part_below(histogram, &from)).max(by_length)
+    half_bucket * 0.5_f64.powf(shortest.saturating_sub(3) as f64).max(0.02)
 }
 
 /// The share of the values that a search by terms finds, if terms occur independently.

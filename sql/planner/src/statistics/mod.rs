@@ -9,5 +9,6 @@ pub(crate) mod known_values;
 mod matching;
 mod range;
 mod selectivity;
+mod sets;
 pub(crate) mod value_classes;
 mod variable;

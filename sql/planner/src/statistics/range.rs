@@ -3,15 +3,19 @@
 //! Keys and times rise, so the newest rows lie beyond the end of the histogram, and applications ask for just those. A range that begins
 //! there is estimated as if the last bucket continued.
 
+use std::ops::Bound;
+
 use alluvium_catalog::ColumnStatistics;
 use alluvium_types::collation::Collator;
 use alluvium_types::functions::Comparison;
+use alluvium_types::range::Span;
 use alluvium_types::{Datum, Place};
 
 use super::histogram::{part_below, part_beyond};
 use super::known_values::KnownValues;
 use super::variable::{NEVER, Variable};
 use crate::Planner;
+use crate::conditions::comparison;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::proofs::casts::estimated_column;
 
@@ -29,7 +33,7 @@ pub(super) struct RangeEnd<'s> {
     /// The comparison, oriented with the operand on the left.
     comparison: Comparison,
     pub operand: &'s Scalar,
-    value: &'s Scalar,
+    pub value: &'s Scalar,
     pub predicate: &'s Scalar,
     /// The position of the bounded operand among the two operands of the inequality.
     pub side: usize,
@@ -39,7 +43,7 @@ impl<'s> RangeEnd<'s> {
     /// Interprets a predicate as a bound on operand `side`. Returns `None` if the predicate is not an inequality.
     pub fn of(predicate: &'s Scalar, side: usize) -> Option<Self> {
         let Scalar::Call { function, args, .. } = predicate else { return None };
-        let written = function.comparison().filter(|found| found.is_lower_bound() || found.is_upper_bound())?;
+        let written = comparison(function).filter(|found| found.is_lower_bound() || found.is_upper_bound())?;
         let comparison = if side == 0 { written } else { written.commutator() };
         Some(Self { comparison, operand: &args[side], value: &args[1 - side], predicate, side })
     }
@@ -48,26 +52,37 @@ impl<'s> RangeEnd<'s> {
         estimated_column(self.operand.ordered_by().0).map(|(id, _)| id)
     }
 
-    fn is_opposite(&self, other: &RangeEnd<'_>) -> bool {
-        self.comparison.is_upper_bound() != other.comparison.is_upper_bound()
-            && self.column().map_or_else(|| self.operand.same(other.operand), |id| other.column() == Some(id))
+    fn has_operand_of(&self, other: &RangeEnd<'_>) -> bool {
+        self.column().map_or_else(|| self.operand.same(other.operand), |id| other.column() == Some(id))
     }
 }
 
+/// Returns whether a range has both a lower and an upper end.
+pub(super) fn is_closed(ends: &[RangeEnd<'_>]) -> bool {
+    ends.iter().any(|end| end.comparison.is_lower_bound()) && ends.iter().any(|end| end.comparison.is_upper_bound())
+}
+
 impl Planner<'_> {
-    /// Divides a conjunction into ranges, whose two ends are not independent, and all other predicates.
-    pub(super) fn pair_ranges<'s>(&self, predicates: &'s [Scalar]) -> (Vec<[RangeEnd<'s>; 2]>, Vec<&'s Scalar>) {
-        let mut ranges = Vec::new();
+    /// Divides a conjunction into ranges and all other predicates. A range has two or more ends, which are not independent.
+    pub(super) fn group_ranges<'s>(&self, predicates: &'s [Scalar]) -> (Vec<Vec<RangeEnd<'s>>>, Vec<&'s Scalar>) {
+        let mut ranges = Vec::<Vec<RangeEnd<'s>>>::new();
         let mut open = Vec::<RangeEnd<'s>>::new();
         let mut others: Vec<&Scalar> = Vec::new();
         for predicate in predicates {
             let ends = [0, 1].map(|side| RangeEnd::of(predicate, side).filter(|end| self.is_bound_from_outside(end)));
-            let pair =
-                ends.iter().flatten().find_map(|end| Some([*open.iter().find(|first| first.is_opposite(end))?, *end]));
+            let range_of = |end: &RangeEnd<'s>| Some((ranges.iter().position(|own| own[0].has_operand_of(end))?, *end));
+            if let Some((at, end)) = ends.iter().flatten().find_map(range_of) {
+                ranges[at].push(end);
+                continue;
+            }
+            let pair = ends
+                .iter()
+                .flatten()
+                .find_map(|end| Some([*open.iter().find(|first| first.has_operand_of(end))?, *end]));
             if let Some(pair) = pair {
                 open.retain(|end| !std::ptr::eq(end.predicate, pair[0].predicate));
                 others.retain(|other| !std::ptr::eq(*other, pair[0].predicate));
-                ranges.push(pair);
+                ranges.push(pair.to_vec());
             } else {
                 open.extend(ends.into_iter().flatten());
                 others.push(predicate);
@@ -94,7 +109,7 @@ impl Planner<'_> {
 }
 
 /// The estimated fractions of a table's rows that sort before a range bound.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
 struct Position {
     sampled: f64,
     /// The fraction of rows that may have been added beyond the end of the histogram.
@@ -102,9 +117,9 @@ struct Position {
 }
 
 impl Variable {
-    /// The share of the rows within one end of a range, or both. `None` without statistics, or if a value is unknown.
+    /// The share of the rows within all ends of a range. `None` without statistics, or if a value is unknown.
     pub fn within(&self, ends: &[RangeEnd<'_>], known: KnownValues<'_>) -> Option<f64> {
-        let statistics = self.statistics().filter(|own| !own.histogram.is_empty() || !own.common.is_empty())?;
+        let statistics = self.with_distribution()?;
         let first = Position { sampled: 0.0, added: 0.0 };
         let last = Position { sampled: self.not_null(), added: NEW_ROWS };
         let mut low = first;
@@ -125,11 +140,41 @@ impl Variable {
                     Place::Below(value) => position_of(statistics, &value, false),
                 },
             };
-            if end.comparison.is_upper_bound() { high = position } else { low = position }
+            match end.comparison.is_upper_bound() {
+                true if position < high => high = position,
+                false if position > low => low = position,
+                _ => {}
+            }
         }
+        Some(self.between(statistics, low, high, is_closed(ends)))
+    }
+
+    /// The statistics, if they tell how the values are distributed.
+    pub fn with_distribution(&self) -> Option<&ColumnStatistics> {
+        self.statistics().filter(|own| !own.histogram.is_empty() || !own.common.is_empty())
+    }
+
+    /// The share of the rows in an interval of a set. With a collator, its bounds are sort keys.
+    pub fn share_of_span(&self, statistics: &ColumnStatistics, span: &Span, collator: Option<&Collator>) -> f64 {
+        let position = |bound: &Bound<Datum>, is_upper: bool| match (bound, collator) {
+            (Bound::Unbounded, _) => None,
+            (Bound::Included(key) | Bound::Excluded(key), Some(collator)) => {
+                Some(position_of_key(statistics, key, collator))
+            }
+            (Bound::Included(value), None) => Some(position_of(statistics, value, is_upper)),
+            (Bound::Excluded(value), None) => Some(position_of(statistics, value, !is_upper)),
+        };
+        let low = position(&span.lower, false);
+        let high = position(&span.upper, true);
+        let first = Position { sampled: 0.0, added: 0.0 };
+        let last = Position { sampled: self.not_null(), added: NEW_ROWS };
+        self.between(statistics, low.unwrap_or(first), high.unwrap_or(last), low.and(high).is_some())
+    }
+
+    fn between(&self, statistics: &ColumnStatistics, low: Position, high: Position, is_closed: bool) -> f64 {
         let added = if low.added > 0.0 { (high.added - low.added).clamp(0.0, NEW_ROWS_MATCHED) } else { 0.0 };
-        let least = if ends.len() == 1 { LEAST_OPEN } else { statistics.rare_share().max(1.0 / self.rows) };
-        Some((high.sampled - low.sampled + added).max(least).min(1.0))
+        let least = if is_closed { statistics.rare_share().max(1.0 / self.rows) } else { LEAST_OPEN };
+        (high.sampled - low.sampled + added).max(least).min(1.0)
     }
 }
 

@@ -4,6 +4,7 @@ use alluvium_types::functions::Intrinsic;
 use alluvium_types::{DataType, Datum};
 
 use super::matching::default_share;
+use super::range::{RangeEnd, is_closed};
 use super::variable::Variable;
 use crate::Planner;
 use crate::logical::scalar::Scalar;
@@ -23,13 +24,21 @@ const MAX_SAMPLED_SHARES: usize = 64;
 impl Planner<'_> {
     /// Share of rows that meet all predicates.
     pub(crate) fn selectivity_of_all(&self, predicates: &[Scalar]) -> f64 {
-        let (ranges, others) = self.pair_ranges(predicates);
-        let ranges = ranges.iter().map(|ends| {
-            let variable = self.own_variable(ends[0].operand);
-            variable.and_then(|variable| variable.within(ends, self.known_values())).unwrap_or(RANGE)
-        });
+        let (ranges, others) = self.group_ranges(predicates);
+        let ranges = ranges.into_iter().map(|ends| self.range_selectivity(ends));
         let others = others.into_iter().map(|predicate| self.selectivity(predicate));
         self.correlation(predicates.iter()) * ranges.chain(others).product::<f64>()
+    }
+
+    /// Share of rows within several bounds on one expression.
+    fn range_selectivity(&self, mut ends: Vec<RangeEnd<'_>>) -> f64 {
+        let default = if is_closed(&ends) { RANGE } else { INEQUALITY };
+        let Some(variable) = self.own_variable(ends[0].operand) else { return default };
+        variable.within(&ends, self.known_values()).unwrap_or_else(|| {
+            // The ends that are known still limit the range.
+            ends.retain(|end| self.known_value(end.value).is_some());
+            variable.within(&ends, self.known_values()).map_or(default, |share| share.min(default))
+        })
     }
 
     /// Share of rows that meet a predicate.
@@ -40,6 +49,11 @@ impl Planner<'_> {
             Scalar::Literal { .. } => 0.0,
             Scalar::And(terms) => self.selectivity_of_all(terms),
             Scalar::Or(terms) => 1.0 - terms.iter().map(|term| 1.0 - self.selectivity(term)).product::<f64>(),
+            Scalar::Not(_) | Scalar::BooleanTest { .. } | Scalar::Distinct { .. }
+                if let Some(share) = self.enclosed_share(predicate) =>
+            {
+                share
+            }
             Scalar::Not(inner) => 1.0 - self.selectivity(inner),
             Scalar::IsNull { expr, negated } => negated_if(*negated, self.null_share(expr)),
             Scalar::InList { list, negated, .. } => self
@@ -52,7 +66,7 @@ impl Planner<'_> {
             Scalar::Column { .. } => self.true_share(predicate).unwrap_or(0.5),
             Scalar::Call { function, args, .. } => match function.intrinsic() {
                 Some(operator) => self.operator_selectivity(predicate, operator, args),
-                None => self.true_share(predicate).unwrap_or(OTHER),
+                None => self.true_share(predicate).or_else(|| self.enclosed_share(predicate)).unwrap_or(OTHER),
             },
             Scalar::Distinct { left, right, negated: true } => match (&**left, &**right) {
                 (Scalar::Column { .. }, Scalar::Column { .. }) => {
@@ -78,7 +92,7 @@ impl Planner<'_> {
             Intrinsic::NOT_EQUAL if !args.iter().any(Scalar::is_stable_constant) => 1.0 - EQUAL,
             Intrinsic::NOT_EQUAL => self.restricted_share(predicate).unwrap_or(1.0 - EQUAL),
             Intrinsic::Compare(_) => self.restricted_share(predicate).unwrap_or(INEQUALITY),
-            _ => default_share(operator).map_or(OTHER, |default| self.sampled_share(predicate).unwrap_or(default)),
+            _ => self.sampled_share(predicate).or(default_share(operator)).unwrap_or(OTHER),
         }
     }
 

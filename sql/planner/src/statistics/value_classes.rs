@@ -5,12 +5,11 @@
 
 use std::sync::Arc;
 
-use alluvium_types::functions::{EvalContext, Intrinsic, Volatility};
+use alluvium_types::functions::{EvalContext, Intrinsic, ValueTest, Volatility};
 use alluvium_types::{DataType, Datum, cast};
 use smallvec::SmallVec;
 
 use super::known_values::{KnownValues, is_callable};
-use super::matching::like_prefix;
 use super::range::RangeEnd;
 use super::variable::Variable;
 use crate::Planner;
@@ -52,7 +51,7 @@ enum Measure {
     /// The number of rows that satisfy a predicate. The last field is the position of the tested column or expression
     /// among its operands.
     Restriction(Variable, Box<Scalar>, usize),
-    /// The number of rows between the two bounds of a range. Each predicate comes with the variable's position in it.
+    /// The number of rows within all bounds of a range. Each predicate comes with the variable's position in it.
     Range(Variable, Vec<(Scalar, usize)>),
     /// LIMIT or OFFSET.
     Count(Scalar),
@@ -60,8 +59,8 @@ enum Measure {
     Length(Scalar),
     /// The rows of `generate_series` with these arguments.
     Series(Vec<Scalar>),
-    /// Whether a pattern has a fixed beginning, which an index can search for.
-    Prefix(Scalar),
+    /// Whether a pattern has a fixed beginning or is a fixed text, which an index can search for.
+    Prefix(ValueTest, Scalar),
     /// Which of the constants in partial index predicates a value equals.
     OneOf(Scalar, Vec<Datum>),
 }
@@ -73,13 +72,16 @@ impl Measure {
                 variable.rows * variable.selectivity(predicate, *side, known)?
             }
             Self::Range(variable, ends) => {
-                let end = |at: usize| RangeEnd::of(&ends[at].0, ends[at].1);
-                variable.rows * variable.within(&[end(0)?, end(1)?], known)?
+                let ends = ends.iter().map(|(predicate, side)| RangeEnd::of(predicate, *side));
+                variable.rows * variable.within(&ends.collect::<Option<SmallVec<[_; 2]>>>()?, known)?
             }
             Self::Count(count) => known.of(count)?.as_f64()?,
             Self::Length(array) => known.array_length(array),
             Self::Series(args) => known.series_rows(args)?,
-            Self::Prefix(pattern) => return Some(u8::from(like_prefix(known.of(pattern)?.as_str()?).is_empty())),
+            Self::Prefix(test, pattern) => {
+                let values = test.values(&known.of(pattern)?, pattern.data_type(), known.eval);
+                return Some(u8::from(!values.has_all_values()) + u8::from(values.points().is_some()));
+            }
             Self::OneOf(value, constants) => {
                 let value = known.of(value)?;
                 return u8::try_from(constants.iter().position(|constant| *constant == value)?).ok();
@@ -113,7 +115,7 @@ impl ValueClassifier {
                 let most = variable.with_common_values().map_or(0.0, |statistics| statistics.common[0].1);
                 most > CLASS_RATIO * variable.equal_to_unknown().max(FEW_ROWS / variable.rows)
             }
-            Measure::Prefix(_) | Measure::OneOf(..) => false,
+            Measure::Prefix(..) | Measure::OneOf(..) => false,
             _ => true,
         })
     }
@@ -176,7 +178,7 @@ impl Planner<'_> {
 
     /// Adds to `measures` the properties of parameter values that affect the plan for a conjunction of predicates.
     fn measure(&self, predicates: &[Scalar], measures: &mut Vec<Measure>) {
-        let (ranges, others) = self.pair_ranges(predicates);
+        let (ranges, others) = self.group_ranges(predicates);
         for ends in ranges.iter().filter(|ends| ends.iter().any(|end| has_parameter(end.predicate))) {
             if let Some(variable) = self.variable(ends[0].operand).filter(|found| found.statistics().is_some()) {
                 let ends = ends.iter().map(|end| (end.predicate.clone(), end.side)).collect();
@@ -196,9 +198,9 @@ impl Planner<'_> {
 
     fn measure_restriction(&self, predicate: &Scalar, measures: &mut Vec<Measure>) {
         if let Scalar::Call { function, args, .. } = predicate
-            && function.intrinsic() == Some(Intrinsic::Like)
+            && let Some(test) = function.value_test(0).filter(|test| test.is_pattern())
         {
-            measures.push(Measure::Prefix(args[1].clone()));
+            measures.push(Measure::Prefix(test, args[1].clone()));
         }
         if let Some((left, right)) = equality(predicate) {
             measures.extend(self.measure_for_partial_indexes(left, right));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_catalog::{ColumnStatistics, TableStatistics};
-use alluvium_types::functions::{EvalContext, Intrinsic};
+use alluvium_types::functions::{EvalContext, Intrinsic, ValueTest};
 use alluvium_types::{DataType, Datum, Place, SearchEnd, place, search_fit};
 use hashbrown::HashMap;
 
@@ -154,12 +154,21 @@ impl Variable {
             Scalar::Quantified { expr, operator, array, all } => {
                 let is_list = operator.intrinsic()? == if *all { Intrinsic::NOT_EQUAL } else { Intrinsic::EQUAL };
                 let share = match side {
+                    0 if !is_list && operator.comparison().is_some() => return self.enclosed_share(predicate, known),
                     _ if !is_list => return None,
                     0 => self.among(array, known),
                     _ if self.is_protected => return None,
                     _ => self.with_element(expr, known)?,
                 };
                 Some(negated_if(*all, share))
+            }
+            Scalar::Call { function, .. }
+                if function.comparison().is_none()
+                    && function
+                        .value_test(side)
+                        .is_some_and(|test| test.is_exact() || test == ValueTest::StartsWith) =>
+            {
+                self.enclosed_share(predicate, known)
             }
             Scalar::Call { function, args, .. } => match function.intrinsic()? {
                 Intrinsic::EQUAL => Some(self.equal_to(&args[1 - side], known)),
@@ -195,7 +204,7 @@ impl Variable {
         known.array_length(array) * self.equal_to_unknown()
     }
 
-    fn share_of(&self, statistics: &ColumnStatistics, value: &Datum, from: DataType, eval: &EvalContext) -> f64 {
+    pub fn share_of(&self, statistics: &ColumnStatistics, value: &Datum, from: DataType, eval: &EvalContext) -> f64 {
         if value.is_null() {
             return NEVER;
         }
@@ -256,7 +265,8 @@ impl Variable {
     }
 }
 
-fn sum_of<T>(list: &[T], share: impl Fn(&T) -> f64) -> f64 {
+/// Sums the shares of the items of a list. Only the first ones of a long list are estimated.
+pub(super) fn sum_of<T>(list: &[T], share: impl Fn(&T) -> f64) -> f64 {
     let looked_up = list.len().clamp(1, MAX_LISTED);
     list.iter().take(looked_up).map(share).sum::<f64>() * list.len() as f64 / looked_up as f64
 }

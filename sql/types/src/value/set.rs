@@ -13,7 +13,10 @@ use crate::range::Span;
 enum Cut {
     /// The position before all values.
     Start,
-    Beside { value: Datum, is_after: bool },
+    Beside {
+        value: Datum,
+        is_after: bool,
+    },
 }
 
 const BEFORE_NULL: Cut = Cut::Beside { value: Datum::Null, is_after: false };

@@ -45,6 +45,8 @@ pub(crate) struct Searched {
 #[derive(Default)]
 pub(crate) struct Search {
     current: Reading,
+    /// The further ranges for the current values of the leading columns, if the bounds have several intervals.
+    waiting: VecDeque<KeyRange>,
     later: Option<Box<LaterRanges>>,
     /// The state of key lookups in the table. Like the state of lookups in a unique index, it is kept when the search
     /// restarts.
@@ -90,7 +92,6 @@ struct EntryRange {
 /// The key ranges that an IN-list search or a skip scan has not started yet.
 struct LaterRanges {
     prefixes: KeyPrefixes,
-    ends: Ends,
     window: Window,
     /// Prefixes that have been taken for read-ahead.
     ahead: VecDeque<Vec<u8>>,
@@ -150,7 +151,7 @@ impl Searched {
                     self.encode(at, &Datum::Null, key)?;
                     continue;
                 }
-                KeyMatch::Array(_) | KeyMatch::Skip { .. } => {
+                KeyMatch::Array(_) | KeyMatch::Skip => {
                     return Err(SqlError::internal("a column of an index search has no value of its own"));
                 }
             };
@@ -169,15 +170,34 @@ impl Searched {
         Ok(self.put_leading(0..self.range.leading.len(), 0, row, cx, &mut key)?.then_some(key))
     }
 
-    fn ends(&self, row: &[Datum], cx: &Context) -> Result<Option<Ends>> {
-        Ends::eval([&self.range.lower, &self.range.upper], &self.columns[self.range.leading.len()..], row, cx)
+    /// Evaluates the bounds of the search. Returns `None` if no row lies within them.
+    pub(super) fn ends(&self, row: &[Datum], cx: &Context) -> Result<Option<Ends>> {
+        Ends::eval(&self.range.bounds, &self.columns, row, cx)
     }
 
-    fn key_range(&self, prefix: Vec<u8>, ends: &Ends) -> Result<KeyRange> {
-        match self.point {
-            true => Ok(KeyRange::point(&stored_key(&prefix))),
-            false => ends.key_range(prefix, &self.columns[self.range.leading.len()..]),
+    /// Returns the range that the search reads first for the values of its leading columns.
+    fn first_range(&self, prefix: &[u8], ends: &Ends) -> Result<Option<KeyRange>> {
+        if self.point {
+            return Ok(Some(KeyRange::point(&stored_key(prefix))));
         }
+        let mut ranges = ends.key_ranges(prefix, self.range.leading.len(), &self.columns)?;
+        Ok(if self.backward { ranges.next_back() } else { ranges.next() })
+    }
+
+    /// Opens the first range for the values of the leading columns, and puts the others into `waiting`.
+    fn open_prefix(
+        &self,
+        access: &Arc<TableAccess>,
+        prefix: &[u8],
+        ends: &Ends,
+        waiting: &mut VecDeque<KeyRange>,
+        cx: &Context,
+    ) -> Result<Reading> {
+        let mut ascending = ends.key_ranges(prefix, self.range.leading.len(), &self.columns)?;
+        let mut ranges = std::iter::from_fn(|| if self.backward { ascending.next_back() } else { ascending.next() });
+        let Some(first) = ranges.next() else { return Ok(Reading::Ended) };
+        waiting.extend(ranges);
+        self.open(access, first, cx)
     }
 
     fn direction(&self) -> Direction {
@@ -210,9 +230,9 @@ impl Searched {
         cx: &Context,
         ranges: &mut Vec<Option<KeyRange>>,
     ) -> Result<()> {
-        let Some(ends) = self.ends(row, cx)? else { return Ok(()) };
         if self.range.is_single() {
-            ranges.push(self.prefix(row, cx)?.map(|prefix| self.key_range(prefix, &ends)).transpose()?);
+            let Some(ends) = self.ends(row, cx)? else { return Ok(()) };
+            ranges.push(self.prefix(row, cx)?.map_or(Ok(None), |prefix| self.first_range(&prefix, &ends))?);
             return Ok(());
         }
         let mut prefixes = KeyPrefixes::new(self, row, cx)?;
@@ -220,7 +240,7 @@ impl Searched {
             && ranges.len() < cx.exec().store.batch_pages()
             && let Some(prefix) = prefixes.next(self, access, cx)?
         {
-            ranges.push(Some(self.key_range(prefix, &ends)?));
+            ranges.push(self.first_range(&prefix, &prefixes.ends)?);
         }
         Ok(())
     }
@@ -258,6 +278,7 @@ impl Searched {
     pub(crate) fn end(&self, search: &mut Search) {
         if self.range.is_single() {
             search.enter(Reading::Ended);
+            search.waiting.clear();
             search.rows.forget_expected();
             search.entries.forget_expected();
         } else {
@@ -275,19 +296,14 @@ impl Searched {
         cx: &Context,
     ) -> Result<()> {
         cx.count_index_search(self.path);
+        search.waiting.clear();
         if !self.range.is_single() {
             let prefixes = KeyPrefixes::new(self, row, cx)?;
             let window = Window::new(self.is_limited);
-            let later = self.ends(row, cx)?.map(|ends| LaterRanges {
-                prefixes,
-                ends,
-                window,
-                ahead: VecDeque::new(),
-                pace: BatchPace::default(),
-                has_begun: false,
-            });
+            let later =
+                LaterRanges { prefixes, window, ahead: VecDeque::new(), pace: BatchPace::default(), has_begun: false };
             search.enter(Reading::Ended);
-            search.later = later.map(Box::new);
+            search.later = Some(Box::new(later));
             return Ok(());
         }
         let key = &mut search.spare_key;
@@ -298,8 +314,7 @@ impl Searched {
         } else if self.point {
             Reading::Point(std::mem::take(key))
         } else if let Some(ends) = self.ends(row, cx)? {
-            // A copy has no spare capacity, so it becomes a bound without a further allocation.
-            self.open(access, self.key_range(key.clone(), &ends)?, cx)?
+            self.open_prefix(access, key, &ends, &mut search.waiting, cx)?
         } else {
             Reading::Ended
         };
@@ -410,10 +425,8 @@ impl Searched {
             if self.point && search.later.is_some() {
                 self.seek_listed(&output.access, search, cx)?;
             }
-            let Some(later) = &mut search.later else { return Ok(false) };
-            match self.open_next(output, later, cx)? {
-                Some(next) => search.enter(next),
-                None => search.later = None,
+            if !self.enter_next(output, search, cx)? {
+                return Ok(false);
             }
         }
         Ok(true)
@@ -446,16 +459,38 @@ impl Searched {
                 }
                 other => assert!(matches!(other, Reading::Ended), "the search does not scan leaves"),
             }
-            let Some(later) = &mut search.later else { return Ok(false) };
-            match self.open_next(output, later, cx)? {
-                Some(next) => search.enter(next),
-                None => search.later = None,
+            if !self.enter_next(output, search, cx)? {
+                return Ok(false);
             }
         }
     }
 
-    fn open_next(&self, output: &RowOutput, later: &mut LaterRanges, cx: &Context) -> Result<Option<Reading>> {
-        let LaterRanges { prefixes, ends, window, ahead, has_begun, .. } = later;
+    /// Moves on from a range that has been read. Returns false if the search has ended.
+    #[inline]
+    fn enter_next(&self, output: &RowOutput, search: &mut Search, cx: &Context) -> Result<bool> {
+        if let Some(range) = search.waiting.pop_front() {
+            cx.poll()?;
+            cx.count_searched_row();
+            cx.count_index_search(self.path);
+            search.enter(self.open(&output.access, range, cx)?);
+            return Ok(true);
+        }
+        let Some(later) = &mut search.later else { return Ok(false) };
+        match self.open_next(output, later, &mut search.waiting, cx)? {
+            Some(next) => search.enter(next),
+            None => search.later = None,
+        }
+        Ok(true)
+    }
+
+    fn open_next(
+        &self,
+        output: &RowOutput,
+        later: &mut LaterRanges,
+        waiting: &mut VecDeque<KeyRange>,
+        cx: &Context,
+    ) -> Result<Option<Reading>> {
+        let LaterRanges { prefixes, window, ahead, has_begun, .. } = later;
         let loaded = window.advance(&*cx.exec().store);
         while ahead.len() < loaded.unwrap_or(0).max(1)
             && let Some(prefix) = prefixes.next(self, &output.access, cx)?
@@ -463,7 +498,8 @@ impl Searched {
             ahead.push_back(prefix);
         }
         if loaded.is_some() && ahead.len() > 1 {
-            let ranges: Vec<_> = ahead.iter().map(|prefix| self.key_range(prefix.clone(), ends).ok()).collect();
+            let ranges: Vec<_> =
+                ahead.iter().map(|prefix| self.first_range(prefix, &prefixes.ends).ok().flatten()).collect();
             let most_rows = if self.is_limited { FIRST_ROWS_IF_LIMITED as usize } else { usize::MAX };
             window.cover(self.load_ranges(output, &ranges, most_rows, cx)?);
         }
@@ -473,7 +509,7 @@ impl Searched {
         Ok(match ahead.pop_front() {
             None => None,
             Some(key) if self.point => Some(Reading::Point(key)),
-            Some(prefix) => Some(self.open(&output.access, self.key_range(prefix, ends)?, cx)?),
+            Some(prefix) => Some(self.open_prefix(&output.access, &prefix, &prefixes.ends, waiting, cx)?),
         })
     }
 

@@ -7,6 +7,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_base::store::KeyRange;
 use alluvium_planner::plan::KeyMatch;
 use alluvium_storage::key::KeyReader;
 use alluvium_types::Datum;
@@ -24,12 +25,14 @@ const MAX_COMBINATIONS_PER_VALUE: usize = 16;
 enum Values {
     /// Encoded values of one or more columns, each once. None is a prefix of another.
     Listed(Vec<Vec<u8>>),
-    /// The values that occur in the index between two bounds, for a skip scan of the column at the given position.
-    Present(usize, Ends),
+    /// The values that occur in the index within the bounds, for a skip scan.
+    Present,
 }
 
 struct Level {
     values: Values,
+    /// The position of the first column of this level.
+    column: usize,
     /// The length of the prefix before this level.
     start: usize,
     /// The position of the next listed value.
@@ -43,6 +46,8 @@ pub(super) struct KeyPrefixes {
     depth: usize,
     prefix: Vec<u8>,
     probes_lists: bool,
+    /// The bounds of the search. A combination that they exclude is passed over.
+    pub(super) ends: Ends,
 }
 
 impl KeyPrefixes {
@@ -54,22 +59,19 @@ impl KeyPrefixes {
         for (at, values) in searched.range.leading.iter().enumerate() {
             let values = match values {
                 KeyMatch::Paired(_) => continue,
-                KeyMatch::Skip { lower, upper } => {
-                    match Ends::eval([lower, upper], &searched.columns[at..], row, cx)? {
-                        Some(ends) => Values::Present(at, ends),
-                        None => Values::Listed(Vec::new()),
-                    }
-                }
+                KeyMatch::Skip => Values::Present,
                 _ => Values::Listed(listed(searched, at, row, cx)?),
             };
             if let Values::Listed(list) = &values {
                 combinations = combinations.saturating_mul(list.len());
                 longest = list.len().max(longest);
             }
-            levels.push(Level { values, start: 0, next: 0 });
+            levels.push(Level { values, column: at, start: 0, next: 0 });
         }
         let probes_lists = combinations > longest * MAX_COMBINATIONS_PER_VALUE;
-        Ok(Self { levels, depth: usize::from(combinations > 0), prefix: Vec::new(), probes_lists })
+        let ends = searched.ends(row, cx)?;
+        let depth = usize::from(combinations > 0 && ends.is_some());
+        Ok(Self { levels, depth, prefix: Vec::new(), probes_lists, ends: ends.unwrap_or_default() })
     }
 
     /// All prefixes of a search that skips no column, found without reading the index; `None` if they are more than `most`.
@@ -95,7 +97,7 @@ impl KeyPrefixes {
 
     /// Whether finding the prefixes reads the index.
     pub(super) fn has_probes(&self) -> bool {
-        self.probes_lists || self.levels.iter().any(|level| matches!(level.values, Values::Present(..)))
+        self.probes_lists || self.levels.iter().any(|level| matches!(level.values, Values::Present))
     }
 
     /// The next prefix.
@@ -107,8 +109,11 @@ impl KeyPrefixes {
     ) -> Result<Option<Vec<u8>>> {
         while self.depth > 0 {
             cx.poll()?;
+            let width = self.levels.get(self.depth).map_or(searched.range.leading.len(), |next| next.column);
             if !self.advance(searched, access, cx)? {
                 self.depth -= 1;
+            } else if !self.ends.admits(&self.prefix, &searched.columns[..width])? {
+                continue;
             } else if let Some(level) = self.levels.get_mut(self.depth) {
                 level.start = self.prefix.len();
                 level.next = 0;
@@ -123,11 +128,14 @@ impl KeyPrefixes {
     /// Advances the last component of the current key prefix to its next value. If there is none, removes the component
     /// and returns false.
     fn advance(&mut self, searched: &Searched, access: &Arc<TableAccess>, cx: &Context) -> Result<bool> {
-        let Level { values, start, next } = &mut self.levels[self.depth - 1];
+        let Level { values, column, start, next } = &mut self.levels[self.depth - 1];
         let prefix = &mut self.prefix;
         match values {
-            Values::Present(column, ends) => {
-                let mut range = ends.key_range(prefix[..*start].to_vec(), &searched.columns[*column..])?;
+            Values::Present => {
+                let Some(mut range) = hull(self.ends.key_ranges(&prefix[..*start], *column, &searched.columns)?) else {
+                    prefix.truncate(*start);
+                    return Ok(false);
+                };
                 match (prefix.len() > *start).then(|| Bytes::copy_from_slice(prefix)) {
                     Some(last) if searched.backward => range.upper = Bound::Excluded(last),
                     Some(last) => range.lower = after(last),
@@ -151,6 +159,12 @@ impl KeyPrefixes {
         }
         Ok(true)
     }
+}
+
+/// Returns the range from the first of some ascending ranges to the last.
+fn hull(mut ranges: impl DoubleEndedIterator<Item = KeyRange>) -> Option<KeyRange> {
+    let first = ranges.next()?;
+    Some(KeyRange { lower: first.lower, upper: ranges.next_back().map_or(first.upper, |last| last.upper) })
 }
 
 /// Returns the number of leading values of `list` for which no index entry begins with `prefix` followed by the value.

@@ -5,7 +5,7 @@ use alluvium_base::store::KeyRange;
 use alluvium_base::usage::{AccessPath, Meter};
 use alluvium_catalog::Table;
 use alluvium_catalog::access_method::{IndexCondition, IndexReader, RowKeys};
-use alluvium_planner::plan::{IndexRange, KeyMatch};
+use alluvium_planner::plan::{IndexRange, KeyLimit, KeyMatch};
 use alluvium_types::{Datum, require_resolved_tid};
 use bytes::Bytes;
 
@@ -59,8 +59,12 @@ impl RowSearchCode {
     pub(super) fn table_ranges(&self, table: &Table, cx: &Context) -> Result<Vec<KeyRange>> {
         let Self::TidRange(range) = self else { return Ok(vec![KeyRange::ALL]) };
         let mut tids: [Option<Bytes>; 2] = [None, None];
-        for (end, tid) in [&range.lower, &range.upper].into_iter().zip(&mut tids) {
-            let Some(end) = end else { continue };
+        for bound in &range.bounds {
+            let (end, tid) = match &bound.limit {
+                KeyLimit::Lower(end) => (end, &mut tids[0]),
+                KeyLimit::Upper(end) => (end, &mut tids[1]),
+                KeyLimit::Within(_) => return Err(SqlError::internal("a range of tids has a set of values")),
+            };
             let Datum::Bytea(value) = end.values[0].eval(&[], cx)? else { return Ok(Vec::new()) };
             require_resolved_tid(&value)?;
             *tid = Some(value);
@@ -197,7 +201,7 @@ fn values_of(values: &KeyMatch<CompiledExpr>, cx: &Context) -> Result<Vec<Datum>
             Datum::Array(array) => Ok(array.elements.clone()),
             _ => Ok(Vec::new()),
         },
-        KeyMatch::Paired(_) | KeyMatch::Skip { .. } => Err(SqlError::internal("a search for row keys has no values")),
+        KeyMatch::Paired(_) | KeyMatch::Skip => Err(SqlError::internal("a search for row keys has no values")),
     }
 }
 

@@ -12,6 +12,7 @@ use alluvium_types::{BaseType, DataType, Datum};
 use super::write_target::WriteTarget;
 use crate::binder::Binder;
 use crate::binder::names::{Clause, Item, Level, Namespace, Scope};
+use crate::conditions::normal_form;
 use crate::logical::rel::{ArbiterChoice, OnConflict, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::proofs::implication::implies;
@@ -233,7 +234,7 @@ impl Binder<'_> {
             if !matches(&keys) || !keys.iter().enumerate().all(compares_alike) {
                 continue;
             }
-            match bound.predicate.as_ref().filter(|predicate| !implies(condition.as_slice(), predicate)) {
+            match bound.predicate.as_ref().filter(|predicate| !is_implied(condition.as_ref(), predicate)) {
                 None => return Ok(Some(index.clone())),
                 Some(predicate) => candidates.push((index.clone(), predicate.clone())),
             }
@@ -249,9 +250,14 @@ impl ArbiterChoice {
     /// The arbiter, once the parameters of the condition have been replaced by their values.
     pub(crate) fn decide(self) -> Result<Arc<Index>> {
         let mut candidates = self.candidates.into_iter();
-        let chosen = candidates.find(|(_, predicate)| implies(std::slice::from_ref(&self.condition), predicate));
+        let chosen = candidates.find(|(_, predicate)| is_implied(Some(&self.condition), predicate));
         chosen.map(|(index, _)| index).ok_or_else(no_arbiter)
     }
+}
+
+/// Whether the condition of a conflict target implies the predicate of an index.
+fn is_implied(condition: Option<&Scalar>, predicate: &Scalar) -> bool {
+    implies(condition.cloned().map(normal_form).as_slice(), &normal_form(predicate.clone()))
 }
 
 /// Whether a B-tree index on a value of this type can have the operator class.

@@ -11,7 +11,7 @@ use alluvium_catalog::terms::TermClass;
 use alluvium_catalog::{Index, IndexMethod, OperatorClass};
 use alluvium_storage::key::KeyOrder;
 use alluvium_types::DataType;
-use alluvium_types::functions::{Intrinsic, Volatility};
+use alluvium_types::functions::Volatility;
 use alluvium_types::text::quote_identifier;
 
 use super::indexes::IndexKey;
@@ -100,8 +100,8 @@ impl Planner<'_> {
                 Some((at, _)) => equal.push((self.selectivity(&matcher.predicates[at]), own.clone())),
                 None if self.key_list(matcher, &[key.operand()]).is_some() => ranged.push(own.clone()),
                 None => {
-                    let used = matcher.bounds(std::slice::from_ref(&key)).used;
-                    let is_pattern = used.iter().any(|(at, _)| is_like(&matcher.predicates[*at]));
+                    let used = matcher.bounds(std::slice::from_ref(&key));
+                    let is_pattern = used.iter().any(|bounds| needs_byte_order(&matcher.predicates[bounds.predicate]));
                     let by_bytes = is_pattern && self.context.catalog.has_collations();
                     let options = if by_bytes { " text_pattern_ops" } else { "" }.to_owned();
                     ranged.extend((!used.is_empty()).then(|| Key { options, ..own.clone() }));
@@ -253,8 +253,14 @@ fn is_indexable(scalar: &Scalar, own: &ColumnSet) -> bool {
     !ColumnSet::of(scalar).is_empty() && scalar.size() <= MAX_EXPRESSION_SIZE && !scalar.any(&is_foreign)
 }
 
-fn is_like(predicate: &Scalar) -> bool {
-    matches!(predicate, Scalar::Call { function, .. } if function.intrinsic() == Some(Intrinsic::Like))
+/// Whether a predicate searches text by its bytes, whatever its collation is.
+fn needs_byte_order(predicate: &Scalar) -> bool {
+    predicate.any(&|part| match part {
+        Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
+            function.comparison().is_none() && function.value_test(0).is_some() && function.args()[0] == DataType::TEXT
+        }
+        _ => false,
+    })
 }
 
 /// Converts an operand to an index key in the form that the matcher expects.

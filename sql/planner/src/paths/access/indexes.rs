@@ -6,8 +6,8 @@ use alluvium_catalog::Index;
 use alluvium_catalog::access_method::{self, AccessMethod, KeyColumn, Ranges};
 use alluvium_types::collation::{Collator, key_holds_value};
 
-use super::matcher::Operand;
 use crate::Planner;
+use crate::conditions::{Operand, normal_form};
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Scan;
 use crate::logical::scalar::Scalar;
@@ -116,7 +116,8 @@ impl Planner<'_> {
             width: index.map_or(keys.len(), |index| index.columns.len()),
             keys,
             is_unique: unique_width(table, index).is_some(),
-            condition: bound.and_then(|bound| bound.predicate.as_ref().map(|condition| over(scan, condition))),
+            condition: bound
+                .and_then(|bound| bound.predicate.as_ref().map(|condition| normal_form(over(scan, condition)))),
         })
     }
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`indexes`] | the keys of every index, the primary key included, as expressions |
 //! | [`matcher`] | the conditions that predicates put on one such key |
+//! | [`bounds`] | the ranges and sets of values that they allow for it |
 //! | [`ranges`] | ranges of one index: equalities, lists, skipped columns and bounds |
 //! | [`row_searches`] | sets of row keys: by operators, by `ctid`, and from several indexes |
 //! | [`order`] | the order that an index gives, by its keys or by a distance |
@@ -12,6 +13,7 @@
 //! | [`candidates`] | the indexes that a scan lacks, for the index advisor |
 //! | [`create`] | the plan of the path that was chosen |
 
+mod bounds;
 mod candidates;
 mod create;
 mod group_order;

@@ -5,7 +5,8 @@ use alluvium_types::DataType;
 use alluvium_types::functions::Intrinsic;
 
 use super::indexes::{IndexInfo, IndexKey};
-use super::matcher::{Matcher, Operand, is_search_value};
+use super::matcher::{Matcher, is_search_value};
+use crate::conditions::Operand;
 use crate::logical::scalar::{Order, Scalar};
 use crate::proofs::implication::implies;
 

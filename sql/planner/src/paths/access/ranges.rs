@@ -5,12 +5,14 @@
 
 use alluvium_catalog::access_method::Ranges;
 
+use super::bounds::Bounds;
 use super::indexes::{IndexInfo, IndexKey};
-use super::matcher::{Matcher, Operand, terms};
+use super::matcher::{Matcher, terms};
 use crate::Planner;
+use crate::conditions::Operand;
 use crate::logical::scalar::Scalar;
 use crate::paths::cost;
-use crate::plan::{IndexRange, KeyMatch};
+use crate::plan::{IndexRange, KeyBound, KeyLimit, KeyMatch};
 use crate::proofs::casts::estimated_column;
 use crate::proofs::implication::implies;
 
@@ -59,6 +61,40 @@ struct Draft {
     probes: f64,
 }
 
+impl Draft {
+    /// Adds bounds on the key after the leading ones, and returns the entries that they add to `used`.
+    fn bound_next_key(&mut self, all: Vec<Bounds>) -> &[(usize, bool)] {
+        let column = self.range.leading.len();
+        let first = self.used.len();
+        for bounds in all {
+            self.used.push((bounds.predicate, bounds.is_exact));
+            self.range.bounds.extend(bounds.limits.into_iter().map(|limit| KeyBound { column, limit }));
+        }
+        &self.used[first..]
+    }
+
+    /// Adds the further bounds on the keys that have a value or a list, as in `a IN (1, 2) AND (a, b) > (2, 7)`.
+    fn bound_leading_keys(&mut self, matcher: Matcher<'_>, keys: &[IndexKey]) {
+        let is_outer = |part: &Scalar| matches!(part, Scalar::Column { id, .. } if !matcher.own.contains(*id));
+        for (at, predicate) in matcher.predicates.iter().enumerate() {
+            if self.used.iter().chain(&self.lists).any(|(used, _)| *used == at) {
+                continue;
+            }
+            let mut columns = 0..self.range.leading.len();
+            let found = columns.find_map(|column| Some((column, matcher.bounds_of(at, &keys[column..])?)));
+            let Some((column, bounds)) = found else { continue };
+            // A further test of a single value passes all entries or none. It must not make a join look like a search.
+            let is_single = matches!(self.range.leading[column], KeyMatch::Equal(_) | KeyMatch::Null);
+            let is_row =
+                matches!(&bounds.limits[..], [KeyLimit::Lower(end) | KeyLimit::Upper(end)] if end.values.len() > 1);
+            if !is_single || is_row || !predicate.any(&is_outer) {
+                self.used.push((at, bounds.is_exact));
+                self.range.bounds.extend(bounds.limits.into_iter().map(|limit| KeyBound { column, limit }));
+            }
+        }
+    }
+}
+
 impl Planner<'_> {
     /// Returns the possible range searches of an index. The search that uses the most keys comes last. A full index
     /// scan may be included.
@@ -67,7 +103,7 @@ impl Planner<'_> {
         if !self.scans.index || index.method.ranges() == Ranges::Unsupported || !index.has_rows_of(matcher.predicates) {
             return searches;
         }
-        let range = IndexRange { leading: Vec::new(), lower: None, upper: None };
+        let range = IndexRange { leading: Vec::new(), bounds: Vec::new() };
         let used = Vec::new();
         let lists = Vec::new();
         let mut draft = Draft { range, used, lists, list_selectivity: 1.0, ranges: 1.0, probes: 0.0 };
@@ -96,7 +132,7 @@ impl Planner<'_> {
                 draft.list_selectivity *= list.selectivity;
                 draft.ranges *= list.count;
                 narrowing = draft.range.leading.len();
-            } else if at + 1 >= index.width || !self.skip_key(matcher, key, &mut draft) {
+            } else if at + 1 >= index.width || !self.skip_key(matcher, keys, &mut draft) {
                 return searches;
             }
         }
@@ -109,7 +145,9 @@ impl Planner<'_> {
             if let Scalar::Or(branches) = predicate {
                 return self.list_of_branches(matcher, at, branches, keys);
             }
-            let values = matcher.listed(predicate, key)?;
+            let listed = matcher.listed(predicate, key);
+            let is_complete = listed.is_some();
+            let values = listed.or_else(|| matcher.spelled_out(predicate, key))?;
             let count = match &values {
                 KeyMatch::Array(array) => self.array_length(array),
                 KeyMatch::List(list) => list.len() as f64,
@@ -122,7 +160,7 @@ impl Planner<'_> {
                 }
                 _ => self.selectivity(predicate),
             };
-            Some(KeyList { predicate: at, values: vec![values], count: count.max(1.0), is_complete: true, selectivity })
+            Some(KeyList { predicate: at, values: vec![values], count: count.max(1.0), is_complete, selectivity })
         });
         lists.min_by(|a, b| a.count.total_cmp(&b.count))
     }
@@ -150,19 +188,19 @@ impl Planner<'_> {
         Some(KeyList { predicate, values, count, is_complete, selectivity: selectivity.min(1.0) })
     }
 
-    /// Makes the search a skip scan over a key, if the key is known to have few distinct values.
-    fn skip_key(&self, matcher: Matcher<'_>, key: &IndexKey, draft: &mut Draft) -> bool {
+    /// Makes the search a skip scan over the first of `keys`, if that key is known to have few distinct values.
+    fn skip_key(&self, matcher: Matcher<'_>, keys: &[IndexKey], draft: &mut Draft) -> bool {
+        let key = &keys[0];
         let distinct = match &key.expr {
             _ if matcher.predicates.is_empty() => return false,
             _ if key.column.data_type.same_type(alluvium_types::DataType::BOOL) => 2.0,
             Scalar::Column { id, .. } if self.has_statistics(*id) => self.distinct(*id),
             _ => return false,
         };
-        let bounds = matcher.bounds(std::slice::from_ref(key));
-        draft.ranges *= (distinct * self.selectivity_of_used(matcher, &bounds.used)).max(1.0);
+        let share = self.selectivity_of_used(matcher, draft.bound_next_key(matcher.bounds(keys)));
+        draft.ranges *= (distinct * share).max(1.0);
         draft.probes += draft.ranges;
-        draft.used.extend(bounds.used);
-        draft.range.leading.push(KeyMatch::Skip { lower: bounds.lower, upper: bounds.upper });
+        draft.range.leading.push(KeyMatch::Skip);
         draft.ranges * ROWS_PER_SKIP <= matcher.table_rows
     }
 
@@ -180,18 +218,16 @@ impl Planner<'_> {
         if !index.is_ordered() && !rest.is_empty() {
             return None;
         }
-        let bounds = matcher.bounds(rest);
-        let mut range = IndexRange { leading: draft.range.leading, lower: bounds.lower, upper: bounds.upper };
-        if !range.has_ends() && range.leading.drain(narrowing..).any(|idle| matches!(idle, KeyMatch::Skip { .. })) {
+        let is_unbounded = draft.bound_next_key(matcher.bounds(rest)).is_empty();
+        if is_unbounded && draft.range.leading.drain(narrowing..).any(|idle| matches!(idle, KeyMatch::Skip)) {
             return None;
         }
-        draft.used.extend(bounds.used);
         if let Some(condition) = &index.condition {
             let is_listed = |at: usize| draft.lists.iter().any(|(list, _)| *list == at);
             let is_implied = |at: &usize| !is_listed(*at) && implies(std::slice::from_ref(condition), &predicates[*at]);
             draft.used.extend((0..predicates.len()).filter(is_implied).map(|at| (at, true)));
         }
-        let is_unique = range.names_unique_keys(&scan.table, index.index.as_deref());
+        let is_unique = draft.range.names_unique_keys(&scan.table, index.index.as_deref());
         let mut found = draft.ranges;
         let mut pages = 0.0;
         if !is_unique {
@@ -202,6 +238,12 @@ impl Planner<'_> {
         }
         let descent = if index.index.is_some() { cost::LOOKUP } else { self.lookup_cost(&scan.table) };
         let descents = draft.ranges * index.method.search_work(found / draft.ranges).descents + draft.probes;
+        // These bounds overlap with the values of their keys, so they are left out of the estimate.
+        if index.is_ordered() && !(is_unique && draft.range.is_single()) {
+            draft.bound_leading_keys(matcher, index.searchable_keys());
+        }
+        let mut range = draft.range;
+        range.bounds.sort_by_key(|bound| (bound.column, matches!(bound.limit, KeyLimit::Upper(_))));
         let all = || draft.used.iter().chain(&draft.lists);
         Some(RangeSearch {
             is_narrowed: index.condition.is_some() || !range.leading.is_empty() || range.has_ends(),
@@ -214,8 +256,18 @@ impl Planner<'_> {
         })
     }
 
+    /// Returns the share of the entries that a search by some predicates reads.
     fn selectivity_of_used(&self, matcher: Matcher<'_>, used: &[(usize, bool)]) -> f64 {
-        let predicates = matcher.predicates.iter().enumerate().filter(|(at, _)| used.iter().any(|(own, _)| own == at));
-        self.selectivity_of_all(&predicates.map(|(_, predicate)| predicate.clone()).collect::<Vec<_>>())
+        let mut predicates = Vec::new();
+        let mut surplus = 1.0;
+        for (at, predicate) in matcher.predicates.iter().enumerate() {
+            let Some((_, is_decided)) = used.iter().find(|(own, _)| *own == at) else { continue };
+            // The range of a pattern such as `a%z` holds many entries that do not match.
+            if !is_decided && let Some(enclosed) = self.enclosed_share(predicate) {
+                surplus *= (enclosed / self.selectivity(predicate)).max(1.0);
+            }
+            predicates.push(predicate.clone());
+        }
+        (self.selectivity_of_all(&predicates) * surplus).min(1.0)
     }
 }

@@ -5,13 +5,14 @@ use alluvium_base::error::Result;
 use alluvium_types::functions::{MEMBER_LOCATOR, MEMBER_POSITION, ROW_POSITION};
 
 use super::indexes::IndexInfo;
-use super::matcher::{Matcher, Operand, terms};
+use super::matcher::{Matcher, terms};
 use super::ranges::RangeSearch;
 use super::{ENTRY, work_cost};
 use crate::Planner;
+use crate::conditions::Operand;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::paths::cost;
-use crate::plan::{IndexRange, KeyMatch, RowSearch};
+use crate::plan::{IndexRange, KeyBound, KeyLimit, KeyMatch, RowSearch};
 
 /// The maximum number of OR branches for which index searches are tried, over all ORs of a scan.
 const MAX_BRANCHES: usize = 64;
@@ -147,7 +148,9 @@ impl Planner<'_> {
     /// row.
     pub(super) fn tid_range(&self, matcher: Matcher<'_>) -> Option<RowSearch<Scalar>> {
         let ctid = self.searched_ctid(matcher)?;
-        let range = IndexRange { leading: Vec::new(), lower: matcher.end(ctid, true), upper: matcher.end(ctid, false) };
+        let limits = [matcher.end(ctid, true).map(KeyLimit::Lower), matcher.end(ctid, false).map(KeyLimit::Upper)];
+        let bounds = limits.into_iter().flatten().map(|limit| KeyBound { column: 0, limit }).collect();
+        let range = IndexRange { leading: Vec::new(), bounds };
         range.has_ends().then_some(RowSearch::TidRange(range))
     }
 

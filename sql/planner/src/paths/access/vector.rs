@@ -3,12 +3,13 @@
 use alluvium_types::DataType;
 
 use super::indexes::IndexInfo;
-use super::matcher::{Matcher, Operand};
+use super::matcher::Matcher;
 use super::radius::implied_radius;
 use super::ranges::RangeSearch;
 use super::row_searches::KeySet;
 use super::{AccessPath, Method, Request};
 use crate::Planner;
+use crate::conditions::Operand;
 use crate::logical::scalar::Scalar;
 use crate::paths::cost;
 use crate::plan::{IndexRange, RowSearch, VectorSearch};
@@ -100,6 +101,6 @@ impl Planner<'_> {
                 count *= list.count;
             }
         }
-        Some(Prefix { range: IndexRange { leading, lower: None, upper: None }, used, count })
+        Some(Prefix { range: IndexRange { leading, bounds: Vec::new() }, used, count })
     }
 }

@@ -18,10 +18,16 @@ pub enum ValueTest {
     /// A comparison with the operand on its left side.
     Compare(Comparison),
     /// IS DISTINCT FROM, or its negation.
-    Distinct { negated: bool },
-    Like { ignores_case: bool },
+    Distinct {
+        negated: bool,
+    },
+    Like {
+        ignores_case: bool,
+    },
     /// A regular expression. SIMILAR TO is bound as one.
-    Regex { ignores_case: bool },
+    Regex {
+        ignores_case: bool,
+    },
     StartsWith,
     /// The operand is an element of a range or a multirange of a built-in type.
     InRange,
@@ -48,7 +54,9 @@ impl FunctionRef {
             (Some(I::ILike), _) if is_subject => Some(ValueTest::Like { ignores_case: true }),
             (Some(I::RegexMatch), _) if is_subject => Some(ValueTest::Regex { ignores_case: false }),
             (Some(I::RegexIMatch), _) if is_subject => Some(ValueTest::Regex { ignores_case: true }),
-            (Some(I::ContainedBy), _) if types[1 - operand].base.range_subtype() == Some(own) => Some(ValueTest::InRange),
+            (Some(I::ContainedBy), _) if types[1 - operand].base.range_subtype() == Some(own) => {
+                Some(ValueTest::InRange)
+            }
             (Some(I::Subnet | I::SubnetOrEqual), _) if own == DataType::INET => Some(ValueTest::InNetwork),
             (_, "^@" | "starts_with") if is_subject => Some(ValueTest::StartsWith),
             (_, "~<~") => oriented(Comparison::Less),
