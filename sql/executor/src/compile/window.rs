@@ -45,6 +45,7 @@ impl Compiler {
     }
 
     fn window_call(&mut self, call: &WindowCall) -> Result<WindowCallCode> {
+        let mut is_moving = false;
         Ok(WindowCallCode {
             function: match &call.function {
                 WindowFunction::RowNumber => WindowFunctionCode::RowNumber,
@@ -59,9 +60,13 @@ impl Compiler {
                 WindowFunction::LastValue => WindowFunctionCode::LastValue,
                 WindowFunction::NthValue => WindowFunctionCode::NthValue,
                 WindowFunction::Aggregate(aggregate) => {
-                    WindowFunctionCode::Aggregate(Box::new(self.aggregate(aggregate)?))
+                    let (code, is_pure) = self.pure(|inner| inner.aggregate(aggregate))?;
+// As in PostgreSQL, a volatile argument is evaluated again for each frame that has lost a row.
+is_moving = is_pure && !call.frame.only_grows() && code.state().is_mergeable();
+WindowFunctionCode::Aggregate(Box::new(code))
                 }
             },
+is_moving,
             args: self.exprs(&call.args)?,
             frame: call.frame.try_map(&mut |expr| self.expr(expr))?,
             edges: call.order_by.first().map(|key| {

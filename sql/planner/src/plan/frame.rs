@@ -92,6 +92,11 @@ impl<E> WindowFrame<E> {
         }
     }
 
+    /// Returns whether the frame of each row is that of the previous row, followed by any number of further rows.
+    pub fn only_grows(&self) -> bool {
+        matches!(self.start, FrameBound::Unbounded) && self.exclude == FrameExclusion::None
+    }
+
     /// Returns the expressions of the frame.
     pub fn exprs(&self) -> impl Iterator<Item = &E> {
         self.start.exprs().chain(self.end.exprs()).chain(&self.key)

@@ -308,7 +308,7 @@ pub struct AggregateFunction {
 }
 
 /// State of one aggregate over one group.
-pub trait AggregateState: Send {
+pub trait AggregateState: Send + std::any::Any {
     /// Receives the declared types of the arguments, before the first row.
     fn declare(&mut self, _types: &[DataType]) {}
     /// Passes the number of rows whose last argument is not NULL to an aggregate over sorted input, before the first
@@ -329,6 +329,16 @@ pub trait AggregateState: Send {
     fn resumable(&self) -> bool {
         false
     }
+    /// Returns whether the state supports [`AggregateState::merge`]. Sums of floats do not, because their rounding depends on
+    /// the order of the additions.
+    fn is_mergeable(&self) -> bool {
+        false
+    }
+    /// Takes the rows that another state of the same aggregate has taken. The result is exactly as if they had been passed to
+    /// [`AggregateState::update`] in their order.
+    fn merge(&mut self, _context: &EvalContext, _later: &dyn AggregateState) -> Result<()> {
+        Err(operators::mistyped("the merge of an aggregate", &[]))
+    }
     /// Returns a copy of the state that needs no box, if the state has such a form.
     fn to_inline(&self) -> Option<InlineState> {
         None
@@ -336,6 +346,13 @@ pub trait AggregateState: Send {
     /// Rough bytes held, for the memory limit.
     fn memory_bytes(&self) -> usize {
         64
+    }
+}
+
+impl dyn AggregateState {
+    /// Returns the state as its concrete type, or an internal error if it has another type.
+    pub(crate) fn downcast<S: AggregateState>(&self) -> Result<&S> {
+        (self as &dyn std::any::Any).downcast_ref().ok_or_else(|| operators::mistyped("the merge of an aggregate", &[]))
     }
 }
 

@@ -33,6 +33,17 @@ impl SquareSums {
         self.squares.increase(&value.mul(value)?)
     }
 
+    /// Adds the sums of other values.
+    pub(crate) fn merge(&mut self, other: &Self) -> Result<()> {
+        if let Some((other_sum, other_squares)) = other.extreme.as_deref() {
+            let (sum, squares) = &mut **self.extreme.get_or_insert_default();
+            *sum = sum.plus(other_sum);
+            *squares = squares.plus(other_squares);
+        }
+        self.sum.increase(&other.sum)?;
+        self.squares.increase(&other.squares)
+    }
+
     /// Returns `count × squares − sum²`. Digits beyond [`MAX_SCALE`] are cut off and not rounded, so that the quotient by an integer
     /// rounds as that of the exact value does.
     pub(crate) fn spread(&self, count: i64) -> Result<Numeric> {

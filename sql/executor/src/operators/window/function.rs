@@ -1,17 +1,20 @@
 //! The value of a window function for the current row.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_planner::plan::FrameBound;
 use alluvium_syntax::ast::FrameExclusion;
 use alluvium_types::functions::AggregateState;
-use alluvium_types::{Datum, Row};
+use alluvium_types::Datum;
 
 use super::frame::{Current, Frames, Span, peer_group};
+use super::moving::{AggregateInput, ArgumentReader, MovingAggregate};
 use super::partition::Reach;
 use super::{WindowCallCode, WindowFunctionCode};
 use crate::operators::AggregateFunctionCode;
 use crate::spill::RowCursor;
 use crate::{CompiledExpr, Context};
+
+/// The number of rows up to which aggregating a frame anew costs less than merging partial states.
+const SHORT_FRAME_ROWS: usize = 12;
 
 /// The state of one call, from row to row.
 #[derive(Default)]
@@ -25,12 +28,14 @@ pub(super) struct CallState {
     offset: Option<i64>,
     /// The aggregate of the last frame.
     folded: Option<Folded>,
-    args: Row,
+    moving: Option<Box<MovingAggregate>>,
+    arguments: ArgumentReader,
 }
 
 struct Folded {
     frame: [Span; 3],
-    state: Box<dyn AggregateState>,
+    /// The state of the whole frame, if it can take further rows.
+    state: Option<Box<dyn AggregateState>>,
     value: Datum,
 }
 
@@ -133,8 +138,7 @@ impl CallState {
     pub(super) fn first_needed(&self, call: &WindowCallCode, next: usize) -> usize {
         use WindowFunctionCode as F;
         let (first, end) = self.frames.last;
-        let only_grows =
-            matches!(call.frame.start, FrameBound::Unbounded) && call.frame.exclude == FrameExclusion::None;
+        let only_grows = call.frame.only_grows();
         match &call.function {
             F::RowNumber | F::Rank | F::DenseRank | F::PercentRank | F::CumeDist | F::Ntile => next,
             F::Lag | F::Lead => match call.args.get(1) {
@@ -144,7 +148,7 @@ impl CallState {
                 Some(_) => 0,
             },
             F::LastValue if only_grows => end.saturating_sub(1),
-            F::Aggregate(_) if only_grows && self.folded.as_ref().is_some_and(|folded| folded.state.resumable()) => end,
+            F::Aggregate(_) if only_grows && self.folded.as_ref().is_some_and(|folded| folded.state.is_some()) => end,
             F::FirstValue | F::LastValue | F::NthValue | F::Aggregate(_) => first.min(end),
         }
     }
@@ -168,7 +172,8 @@ impl CallState {
     }
 
     /// Computes an aggregate over the current frame. A frame that grows only at its end is accumulated incrementally,
-    /// if the aggregate allows it. Other frames are recomputed for each row.
+    /// if the aggregate allows it. Other frames are merged from partial states if possible, and otherwise
+    /// recomputed for each row.
     fn aggregate(
         &mut self,
         call: &WindowCallCode,
@@ -179,25 +184,27 @@ impl CallState {
         let frame = self.frames.of(call, current, cx)?;
         if current.number == 0 {
             self.folded = None;
+            self.moving = None;
         }
         if let Some(folded) = self.folded.as_ref().filter(|folded| folded.frame == frame) {
             return Ok(folded.value.clone());
         }
-        let grows = |folded: &Folded| {
-            call.frame.exclude == FrameExclusion::None && folded.frame[0].0 == frame[0].0 && folded.state.resumable()
-        };
+        let input = AggregateInput { aggregate, partition: current.partition, cx };
+        if call.is_moving && frame.iter().map(|(first, end)| end - first).sum::<usize>() > SHORT_FRAME_ROWS {
+            let value = self.moving.get_or_insert_default().value(frame, input)?;
+            self.folded = Some(Folded { frame, state: None, value: value.clone() });
+            return Ok(value);
+        }
+        let grows = |folded: &Folded| call.frame.exclude == FrameExclusion::None && folded.frame[0].0 == frame[0].0;
         let (mut state, missing) = match self.folded.take().filter(grows) {
-            Some(folded) => (folded.state, [(folded.frame[0].1, frame[0].1), (0, 0), (0, 0)]),
-            None => (aggregate.state(), frame),
+            Some(Folded { frame: last, state: Some(state), .. }) => (state, [(last[0].1, frame[0].1), (0, 0), (0, 0)]),
+            _ => (aggregate.state(), frame),
         };
-        for member in missing.into_iter().flat_map(|(first, end)| first..end) {
-            cx.poll()?;
-            if aggregate.arguments(current.partition.row(member, &mut self.cursor)?, cx, &mut self.args)? {
-                state.update(cx.eval(), &self.args)?;
-            }
+        for span in missing {
+            self.arguments.fold(span, &mut *state, input)?;
         }
         let value = state.finish(cx.eval())?;
-        self.folded = Some(Folded { frame, state, value: value.clone() });
+        self.folded = Some(Folded { frame, state: state.resumable().then_some(state), value: value.clone() });
         Ok(value)
     }
 }

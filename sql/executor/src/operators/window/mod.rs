@@ -3,6 +3,7 @@
 
 mod frame;
 mod function;
+mod moving;
 mod partition;
 mod rows;
 
@@ -41,6 +42,8 @@ pub(crate) struct WindowCallCode {
     /// The order for comparing RANGE frame boundaries, given as single-column rows. It matches the window's first ORDER
     /// BY key.
     pub(crate) edges: Option<SortOrder>,
+    /// Whether the function is an aggregate whose frames are computed from partial states (see [`moving`]).
+    pub(crate) is_moving: bool,
 }
 
 /// The calls over one window. Their values are appended to the input's rows.

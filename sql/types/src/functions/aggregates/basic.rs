@@ -78,6 +78,16 @@ impl AggregateState for Count {
     fn resumable(&self) -> bool {
         true
     }
+
+    fn is_mergeable(&self) -> bool {
+        true
+    }
+
+    fn merge(&mut self, _: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+        let later: &Self = later.downcast()?;
+        self.0 += later.0;
+        Ok(())
+    }
 }
 
 /// Sum and count of integers, exact: the sum of 2^63 values of 64 bits fits into 128.
@@ -128,6 +138,17 @@ macro_rules! integer_states {
             fn resumable(&self) -> bool {
                 true
             }
+
+            fn is_mergeable(&self) -> bool {
+                true
+            }
+
+            fn merge(&mut self, _: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+                let later: &Self = later.downcast()?;
+                self.0.sum += later.0.sum;
+                self.0.count += later.0.count;
+                Ok(())
+            }
         })*
     };
 }
@@ -177,6 +198,18 @@ impl AggregateState for Numerics {
 
     fn resumable(&self) -> bool {
         true
+    }
+
+    fn is_mergeable(&self) -> bool {
+        true
+    }
+
+    fn merge(&mut self, context: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+        let later: &Self = later.downcast()?;
+        let count = self.count + later.count;
+        self.update(context, &[later.sum.clone().map_or(Datum::Null, Datum::Numeric)])?;
+        self.count = count;
+        Ok(())
     }
 }
 
@@ -280,6 +313,18 @@ impl AggregateState for Intervals {
     fn resumable(&self) -> bool {
         true
     }
+
+    fn is_mergeable(&self) -> bool {
+        true
+    }
+
+    fn merge(&mut self, context: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+        let later: &Self = later.downcast()?;
+        let count = self.count + later.count;
+        self.update(context, &[later.sum.map_or(Datum::Null, Datum::Interval)])?;
+        self.count = count;
+        Ok(())
+    }
 }
 
 /// The aggregate state of `min` (`wanted` is `Less`) and `max` (`wanted` is `Greater`).
@@ -316,6 +361,15 @@ impl AggregateState for Extreme {
     fn memory_bytes(&self) -> usize {
         64 + self.best.heap_bytes()
     }
+
+    fn is_mergeable(&self) -> bool {
+        true
+    }
+
+    fn merge(&mut self, context: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+        let later: &Self = later.downcast()?;
+        self.update(context, std::slice::from_ref(&later.best))
+    }
 }
 
 /// An aggregate state that folds values of one type into one. The result is NULL if there was no input.
@@ -349,6 +403,15 @@ impl AggregateState for Fold {
 
     fn resumable(&self) -> bool {
         true
+    }
+
+    fn is_mergeable(&self) -> bool {
+        true
+    }
+
+    fn merge(&mut self, context: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+        let later: &Self = later.downcast()?;
+        self.update(context, std::slice::from_ref(&later.so_far))
     }
 }
 
@@ -470,5 +533,14 @@ impl AggregateState for First {
 
     fn memory_bytes(&self) -> usize {
         64 + self.0.heap_bytes()
+    }
+
+    fn is_mergeable(&self) -> bool {
+        true
+    }
+
+    fn merge(&mut self, context: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+        let later: &Self = later.downcast()?;
+        self.update(context, std::slice::from_ref(&later.0))
     }
 }

@@ -57,6 +57,20 @@ impl AggregateState for ExactSquares {
         let places = variance.scale().unwrap_or(16);
         Ok(Datum::Numeric(if self.wanted.root { variance.sqrt_to_scale(places)? } else { variance }))
     }
+
+    fn resumable(&self) -> bool {
+        true
+    }
+
+    fn is_mergeable(&self) -> bool {
+        true
+    }
+
+    fn merge(&mut self, _: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+        let later: &Self = later.downcast()?;
+        self.count += later.count;
+        self.sums.merge(&later.sums)
+    }
 }
 
 /// The running sums from which the variance of floats is computed, by the Youngs-Cramer algorithm.
@@ -98,6 +112,10 @@ impl AggregateState for FloatSquares {
         }
         let variance = self.spread / divisor;
         Ok(Datum::Float8(if self.wanted.root { variance.sqrt() } else { variance }))
+    }
+
+    fn resumable(&self) -> bool {
+        true
     }
 }
 
@@ -150,6 +168,10 @@ impl AggregateState for Pairs {
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
         Ok((self.finish)(self).map_or(Datum::Null, Datum::Float8))
     }
+
+    fn resumable(&self) -> bool {
+        true
+    }
 }
 
 /// The aggregate state of `regr_count`.
@@ -164,6 +186,20 @@ impl AggregateState for PairCount {
 
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
         Ok(Datum::Int8(self.0))
+    }
+
+    fn resumable(&self) -> bool {
+        true
+    }
+
+    fn is_mergeable(&self) -> bool {
+        true
+    }
+
+    fn merge(&mut self, _: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+        let later: &Self = later.downcast()?;
+        self.0 += later.0;
+        Ok(())
     }
 }
 

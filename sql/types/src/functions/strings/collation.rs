@@ -207,4 +207,13 @@ impl AggregateState for OverKeys {
     fn memory_bytes(&self) -> usize {
         self.state.memory_bytes()
     }
+
+    fn is_mergeable(&self) -> bool {
+        self.state.is_mergeable()
+    }
+
+    fn merge(&mut self, context: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+        let later: &Self = later.downcast()?;
+        self.state.merge(context, &*later.state)
+    }
 }
