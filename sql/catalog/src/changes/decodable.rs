@@ -116,7 +116,7 @@ fn estimated_bytes(value: &Datum) -> usize {
         Datum::Bits(_) | Datum::Jsonb(_) | Datum::Extension(_) => MAX_EXPANSION * value.heap_bytes(),
         Datum::Array(array) => of_parts(&array.elements),
         Datum::Record(record) => of_parts(&record.values),
-        Datum::Range(_) | Datum::Collated(_) => usize::MAX,
+        Datum::Range(_) | Datum::Collated(_) | Datum::Deferred(_) => usize::MAX,
     };
     variable_bytes.saturating_add(SMALL_BYTES)
 }

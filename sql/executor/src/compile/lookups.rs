@@ -109,7 +109,10 @@ impl Compiler {
         {
             *filter = condition;
         }
-        self.factory(&scan, false)
+        self.deferral.transfer(plan, &scan);
+        let factory = self.factory(&scan, false);
+        self.deferral.transfer(&scan, plan);
+        factory
     }
 
     /// Adds a read-ahead operator above `node`, the compiled form of `input`, if there is anything to load for its

@@ -2,6 +2,7 @@
 
 mod columnar;
 mod cte;
+mod deferral;
 mod expression;
 mod lookups;
 mod precheck;
@@ -32,12 +33,12 @@ use crate::table::{IndexAccess, TableAccess};
 /// Compiles a statement's plan.
 pub(super) fn compile(plan: &Plan, eval: &Arc<EvalContext>) -> Result<(Node, Shape)> {
     let mut compiler = Compiler::new(eval);
-    let mut root = compiler.node(plan, true)?;
+    let mut root = compiler.statement(plan)?;
     // Few plans compare a `ctid`, so a second pass for them costs less than a search of every plan.
     if compiler.tids.reads_ctid && compiler.tids.compares {
         compiler = Compiler::new(eval);
         compiler.tids.is_checked = true;
-        root = compiler.node(plan, true)?;
+        root = compiler.statement(plan)?;
     }
     Ok((root, compiler.shape))
 }
@@ -141,6 +142,7 @@ struct Compiler {
     /// The offsets of the limits that are being compiled, by the identity of the sort below each.
     sort_offsets: HashMap<usize, Expr>,
     tids: tids::TidUse,
+    deferral: deferral::Deferral,
 }
 
 impl Compiler {
@@ -162,7 +164,16 @@ impl Compiler {
             vector_scans: 0,
             sort_offsets: HashMap::new(),
             tids: tids::TidUse::default(),
+            deferral: deferral::Deferral::default(),
         }
+    }
+
+    /// Compiles the whole plan of a statement.
+    fn statement(&mut self, plan: &Plan) -> Result<Node> {
+        self.deferral = deferral::Deferral::of(plan)?;
+        let root = self.node(plan, true)?;
+        std::mem::take(&mut self.deferral).finish();
+        Ok(root)
     }
 
     fn access(&mut self, table: &Arc<Table>) -> Arc<TableAccess> {
@@ -200,9 +211,14 @@ impl Compiler {
 
     /// Compiles something, and returns whether it is free of side effects: it may then run ahead of its consumer.
     fn pure<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<(T, bool)> {
+        let before = self.effects();
+        Ok((work(self)?, self.effects() == before))
+    }
+
+    /// Returns counts that change when something is compiled that must not run ahead of its consumer.
+    fn effects(&self) -> (usize, usize) {
         // A vector scan that ran ahead would see an older bound, and its rows would depend on the cache.
-        let before = (self.side_effects, self.vector_scans);
-        Ok((work(self)?, (self.side_effects, self.vector_scans) == before))
+        (self.side_effects, self.vector_scans)
     }
 
     /// Compiles something, and returns whether it may be evaluated a second time. Even an immutable routine can raise a notice.
@@ -237,7 +253,10 @@ impl Compiler {
         };
         let reads: Vec<_> = terms.iter().map(expression::columns_read).collect();
         let terms = self.exprs(terms)?;
-        Ok(RowOutput::new(self.access(table), output, terms, &reads, start))
+        let access = self.access(table);
+        let mut decoders = access.codec().decoders(&output.columns, &output.unread);
+        self.deferral.defer(output, &mut decoders);
+        Ok(RowOutput::new(access, decoders, output.with_key, terms, &reads, start))
     }
 
     fn boxed(&mut self, plan: &Plan) -> Result<Node> {
@@ -251,11 +270,13 @@ impl Compiler {
             plan::Node::Sort { .. } | plan::Node::Aggregate { .. } => false,
             _ => self.is_limited,
         };
+        let effects = self.effects();
         let factory = self.limited(is_limited, |inner| match inner.staged_filter(plan)? {
             Some(staged) => Ok(staged),
             None => inner.factory(plan, main),
         })?;
-        Ok(Node::new(factory, identity(plan)))
+        let is_pure = self.effects() == effects;
+        Ok(self.deferral.read_above(plan, Node::new(factory, identity(plan)), is_pure, self.is_limited))
     }
 
     fn factory(&mut self, plan: &Plan, main: bool) -> Result<Arc<dyn Factory>> {

@@ -61,12 +61,12 @@ impl Compiler {
                 WindowFunction::NthValue => WindowFunctionCode::NthValue,
                 WindowFunction::Aggregate(aggregate) => {
                     let (code, is_pure) = self.pure(|inner| inner.aggregate(aggregate))?;
-// As in PostgreSQL, a volatile argument is evaluated again for each frame that has lost a row.
-is_moving = is_pure && !call.frame.only_grows() && code.state().is_mergeable();
-WindowFunctionCode::Aggregate(Box::new(code))
+                    // As in PostgreSQL, a volatile argument is evaluated again for each frame that has lost a row.
+                    is_moving = is_pure && !call.frame.only_grows() && code.state().is_mergeable();
+                    WindowFunctionCode::Aggregate(Box::new(code))
                 }
             },
-is_moving,
+            is_moving,
             args: self.exprs(&call.args)?,
             frame: call.frame.try_map(&mut |expr| self.expr(expr))?,
             edges: call.order_by.first().map(|key| {

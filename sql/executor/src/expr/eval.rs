@@ -39,6 +39,14 @@ impl CompiledExpr {
                 if let Some(value) = steps.as_ref().and_then(|steps| steps.eval(row, cx)) {
                     return supervision::poll().map(|()| value);
                 }
+                // The only calls that are given a reference are those of lengths in bytes (see `compile::deferral`).
+                if let [argument] = &**args
+                    && let CompiledExpr::Column(index) = argument.without_widening()
+                    && let Some(reference) = crate::table::Reference::of(&row[*index])
+                    && matches!(function.intrinsic(), Some(Intrinsic::OctetLength | Intrinsic::Length))
+                {
+                    return Ok(Datum::Int4(reference.length_bytes()? as i32));
+                }
                 // A single column needs no list of arguments.
                 if let [CompiledExpr::Column(index)] = **args
                     && !row[index].is_null()

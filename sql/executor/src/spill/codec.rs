@@ -14,6 +14,8 @@ use super::damaged;
 const TAG_INT4: u8 = 255;
 const TAG_INT8: u8 = 254;
 const TAG_FLOAT8: u8 = 253;
+/// The tag of a reference to a long value. It is valid only in the execution that wrote it, so [`read_tagged`] refuses it.
+const TAG_DEFERRED: u8 = 252;
 
 /// Appends a row.
 pub(super) fn encode_row(row: &[Datum], out: &mut Vec<u8>) {
@@ -23,6 +25,12 @@ pub(super) fn encode_row(row: &[Datum], out: &mut Vec<u8>) {
             Datum::Int4(_) => TAG_INT4,
             Datum::Int8(_) => TAG_INT8,
             Datum::Float8(_) => TAG_FLOAT8,
+            Datum::Deferred(reference) => {
+                out.push(TAG_DEFERRED);
+                out.extend_from_slice(&(reference.len() as u32).to_le_bytes());
+                out.extend_from_slice(reference);
+                continue;
+            }
             _ => {
                 write_tagged(value, out);
                 continue;
@@ -43,6 +51,10 @@ pub(super) fn decode_row(mut bytes: &[u8], out: &mut Row) -> Result<()> {
         out.push(match *tag {
             TAG_INT4 => Datum::Int4(i32::from_le_bytes(take(&mut rest)?)),
             TAG_INT8 => Datum::Int8(i64::from_le_bytes(take(&mut rest)?)),
+            TAG_DEFERRED => {
+                let length = take_u32(&mut rest)? as usize;
+                Datum::Deferred(rest.split_off(..length).ok_or_else(damaged)?.to_vec().into())
+            }
             TAG_FLOAT8 => Datum::Float8(f64::from_le_bytes(take(&mut rest)?)),
             _ => {
                 rest = bytes;
@@ -130,6 +142,7 @@ fn scalar_tag(value: &Datum) -> u8 {
         Datum::Money(_) => 25,
         Datum::Null
         | Datum::Collated(_)
+        | Datum::Deferred(_)
         | Datum::Extension(_)
         | Datum::Range(_)
         | Datum::Array(_)

@@ -12,6 +12,7 @@ use alluvium_storage::row::{Field, MalformedRow, RowEncoder, RowLayout, RowReade
 use alluvium_types::codec::{Shape, column_width, decode_shaped, encode_shaped};
 use alluvium_types::{DataType, Datum, MAX_ROW_BYTES, Row, ValueKind};
 
+use super::deferred::Reference;
 use super::out_of_line::{self, OutOfLineSink, OutOfLineValues, UNREAD};
 use crate::Context;
 
@@ -27,9 +28,19 @@ pub struct ColumnDecoder {
     pub(super) missing: Datum,
     dropped: bool,
     /// The B+tree that holds the table's out-of-line values, like a TOAST table.
-    out_of_line: Option<TreeId>,
-    /// Whether a long value is returned as [`UNREAD`] because nothing reads it.
-    unread: bool,
+    pub(super) out_of_line: Option<TreeId>,
+    long_values: LongValues,
+}
+
+/// The result of decoding a long value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LongValues {
+    /// The value itself.
+    Read,
+    /// [`UNREAD`], because the row writer keeps the stored value.
+    Unread,
+    /// A [`Reference`] with this number of its source.
+    Deferred(u32),
 }
 
 /// Encodes and decodes the rows of one version of a table.
@@ -55,7 +66,7 @@ impl RowCodec {
             missing: column.missing.clone(),
             dropped: column.dropped,
             out_of_line: table.out_of_line,
-            unread: column.dropped,
+            long_values: if column.dropped { LongValues::Unread } else { LongValues::Read },
         });
         let apart = table.columns.iter().enumerate().map(|(position, column)| {
             table.out_of_line.is_some() && column.may_be_long() && !table.is_indexed(position)
@@ -158,7 +169,7 @@ impl RowCodec {
     pub fn decoders(&self, columns: &[usize], unread: &[usize]) -> Vec<ColumnDecoder> {
         let decoder = |column: &usize| {
             let decoder = self.columns[*column].clone();
-            ColumnDecoder { unread: decoder.unread || unread.contains(column), ..decoder }
+            if unread.contains(column) { ColumnDecoder { long_values: LongValues::Unread, ..decoder } } else { decoder }
         };
         columns.iter().map(decoder).collect()
     }
@@ -188,7 +199,7 @@ impl RowCodec {
 
     /// Whether a decoder may have to read the tree of long values.
     pub(crate) fn reads_out_of_line(&self, decoder: &ColumnDecoder) -> bool {
-        self.apart[decoder.column] && !decoder.unread
+        self.apart[decoder.column] && decoder.long_values == LongValues::Read
     }
 
     /// Opens a row's bytes.
@@ -233,6 +244,11 @@ impl RowCodec {
 }
 
 impl ColumnDecoder {
+    /// Makes the decoder return references in place of long values. They carry the number `source`.
+    pub(crate) fn defer(&mut self, source: u32) {
+        self.long_values = LongValues::Deferred(source);
+    }
+
     /// The column's value in a row.
     #[inline]
     pub fn read(&self, reader: &RowReader<'_>, statement: &Statement) -> Result<Datum> {
@@ -240,8 +256,11 @@ impl ColumnDecoder {
             Field::Value(bytes) => decode_shaped(self.data_type, self.shape.as_deref(), bytes),
             Field::Null => Ok(Datum::Null),
             Field::Absent => Ok(self.missing.clone()),
-            Field::Long(_) if self.unread => Ok(UNREAD),
-            Field::Long(stored) => self.read_stored(stored, statement),
+            Field::Long(stored) => match self.long_values {
+                LongValues::Read => self.read_stored(stored, statement),
+                LongValues::Unread => Ok(UNREAD),
+                LongValues::Deferred(source) => Ok(Reference { source, stored }.to_datum()),
+            },
         }
     }
 
@@ -272,7 +291,7 @@ impl ColumnDecoder {
     }
 
     #[cold]
-    fn read_stored(&self, stored: &[u8], statement: &Statement) -> Result<Datum> {
+    pub(super) fn read_stored(&self, stored: &[u8], statement: &Statement) -> Result<Datum> {
         decode_shaped(self.data_type, self.shape.as_deref(), &out_of_line::read(self.out_of_line, stored, statement)?)
     }
 }
@@ -313,7 +332,7 @@ fn damaged(error: MalformedRow) -> SqlError {
 fn variable_bytes(datum: &Datum) -> usize {
     match datum {
         Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => text.len(),
-        Datum::Bytea(bytes) => bytes.len(),
+        Datum::Bytea(bytes) | Datum::Deferred(bytes) => bytes.len(),
         Datum::Array(array) => array.elements.iter().map(|element| 4 + variable_bytes(element)).sum(),
         Datum::Record(record) => record.values.iter().map(|field| 4 + variable_bytes(field)).sum(),
         Datum::Jsonb(document) => document.bytes().len(),

@@ -26,6 +26,7 @@ mod check;
 mod codec;
 mod computed;
 mod constraint;
+mod deferred;
 mod domain;
 mod exclusion;
 mod foreign_key;
@@ -55,6 +56,7 @@ pub use computed::require_immutable;
 pub use constraint::{
     check_not_null, check_violation, format_row_values, no_partition, partition_violation, row_check_violation,
 };
+pub(crate) use deferred::Reference;
 pub use domain::{check_domain, check_domain_by_oid};
 pub use exclusion::Exclusion;
 pub use foreign_key::{ForeignKeyAccess, KeyPlace, PeriodReference, Wanted};

@@ -114,6 +114,11 @@ pub(super) fn read(tree: Option<TreeId>, stored: &[u8], statement: &Statement) -
     if value.len() == stored.bytes { Ok(value) } else { Err(damaged("does not have the length recorded in its row")) }
 }
 
+/// Returns the length of the value that `stored` stands for.
+pub(super) fn length_bytes(stored: &[u8]) -> Result<usize> {
+    Ok(Stored::parse(stored)?.bytes)
+}
+
 fn read_pieces(tree: Option<TreeId>, numbers: Range<u64>, statement: &Statement) -> Result<Vec<u8>> {
     let tree = tree.ok_or_else(|| damaged("belongs to a table that has none"))?;
     let mut value = Vec::with_capacity((numbers.end - numbers.start) as usize * PIECE_BYTES);

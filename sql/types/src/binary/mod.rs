@@ -229,6 +229,7 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             (own.of.send)(&own.bytes, out);
             foreign::convert_sent(value, data_type, out, start, context)?;
         }
+        Datum::Deferred(_) => unreachable!("a long value is read before it is sent"),
         Datum::Collated(collated) => out.extend_from_slice(&collated.key),
         Datum::Money(cents) => out.extend_from_slice(&cents.to_be_bytes()),
         Datum::Bits(value) => {

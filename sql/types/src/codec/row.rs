@@ -82,6 +82,7 @@ pub fn encode_value(value: &Datum, out: &mut Vec<u8>) {
         }
         Datum::Inet(value) => value.put_wire(false, out),
         Datum::Extension(value) => out.extend_from_slice(&value.bytes),
+        Datum::Deferred(_) => unreachable!("a long value is read before it is stored"),
         Datum::Collated(collated) => encode_value(&collated.value, out),
         Datum::Money(cents) => out.extend_from_slice(&cents.to_le_bytes()),
         Datum::Bits(value) => {

@@ -113,6 +113,7 @@ fn put(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut impl
         Datum::Extension(value) => {
             put_through_string(context, out, &|out| (value.of.output)(&value.bytes, context, out))?
         }
+        Datum::Deferred(_) => unreachable!("a long value is read before it is printed"),
         Datum::Collated(collated) => out.push_str(collated.value.as_str().unwrap_or_default()),
         Datum::Money(cents) => put_through_string(context, out, &|out| money::format(*cents, out))?,
         Datum::Bits(value) => out.push_with(&context.scratch, &|out| value.format(out))?,

@@ -70,6 +70,8 @@ pub enum Datum {
     Record(Arc<Record>),
     /// a text with its sort key; never stored, and never a result
     Collated(Arc<crate::collation::Collated>),
+    /// a reference to a long value that has not been read; only the row engine's operators see it, and they only pass it along
+    Deferred(Bytes),
 }
 
 const _: () = assert!(size_of::<Option<Datum>>() <= 40, "the wide tag must not enlarge a datum");

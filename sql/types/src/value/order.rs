@@ -109,6 +109,7 @@ impl Datum {
             Enum(_) => 23,
             Range(_) => 24,
             Money(_) => 25,
+            Deferred(_) => unreachable!("a long value is read before it is compared"),
             Collated(_) => 26,
         }
     }
@@ -163,7 +164,7 @@ impl Datum {
     pub fn heap_bytes(&self) -> usize {
         match self {
             Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => text.len() + 16,
-            Datum::Bytea(bytes) => bytes.len() + 32,
+            Datum::Bytea(bytes) | Datum::Deferred(bytes) => bytes.len() + 32,
             Datum::Inet(_) => 32,
             Datum::Extension(value) => value.bytes.len() + 16,
             Datum::Bits(bits) => 48 + bits.bytes().len(),
@@ -271,6 +272,7 @@ impl Hash for Datum {
             Bits(value) => value.hash(state),
             Enum(value) => state.write_u64(*value),
             Range(value) => value.hash(state),
+            Deferred(_) => unreachable!("a long value is read before it is hashed"),
             Collated(value) => state.write(&value.key),
             Array(value) => value.elements.hash(state),
             Record(value) => value.values.hash(state),

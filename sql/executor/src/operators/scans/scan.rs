@@ -5,7 +5,6 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange, RangeBatch};
 use alluvium_base::usage::{AccessPath, Counter};
-use alluvium_planner::plan::ScanOutput;
 use alluvium_storage::page::MAX_KEY_BYTES;
 use alluvium_types::value::in_place::set_width;
 use alluvium_types::{Datum, Row};
@@ -43,20 +42,21 @@ pub(crate) struct RowOutput {
 impl RowOutput {
     /// Creates the output of a scan whose filter is the conjunction of `terms`. For each term, `reads` lists the columns that it
     /// reads, or has `None` if it may read any. `start` is the number of columns in a join's left row, which precede the output columns.
+    /// `all` has the decoders of the output columns, in their order.
     pub(crate) fn new(
         access: Arc<TableAccess>,
-        output: &ScanOutput,
+        all: Vec<ColumnDecoder>,
+        with_key: bool,
         terms: Vec<CompiledExpr>,
         reads: &[Option<Vec<usize>>],
         start: usize,
     ) -> Self {
-        let all = access.codec().decoders(&output.columns, &output.unread);
         let filter = ScanFilter::new(terms, ScanColumns { start, codec: access.codec(), decoders: &all });
         let later_reads = &reads[reads.len() - filter.remaining(Tested::Conditions).len()..];
         let is_read = |reads: &[Option<Vec<usize>>], at: usize| {
             reads.iter().any(|columns| columns.as_ref().is_none_or(|columns| columns.contains(&(start + at))))
         };
-        let key_first = output.with_key && is_read(reads, all.len());
+        let key_first = with_key && is_read(reads, all.len());
         // Most rows that a join finds pass its filter.
         let always = all.iter().enumerate().filter(|(at, _)| reads.is_empty() || start > 0 || is_read(reads, *at));
         let long = always.filter(|(_, decoder)| access.codec().reads_out_of_line(decoder));
@@ -67,16 +67,7 @@ impl RowOutput {
         let of_conditions: Vec<_> = columns.extract_if(.., |(at, _)| !is_read(later_reads, *at)).collect();
         let read_after_conditions = columns.len();
         columns.extend(of_conditions.into_iter().chain(unread));
-        Self {
-            access,
-            with_key: output.with_key,
-            key_first,
-            filter,
-            columns,
-            read_after_conditions,
-            read_by_filter,
-            long_columns,
-        }
+        Self { access, with_key, key_first, filter, columns, read_after_conditions, read_by_filter, long_columns }
     }
 
     #[inline]

@@ -2,8 +2,8 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::FrameExclusion;
-use alluvium_types::functions::AggregateState;
 use alluvium_types::Datum;
+use alluvium_types::functions::AggregateState;
 
 use super::frame::{Current, Frames, Span, peer_group};
 use super::moving::{AggregateInput, ArgumentReader, MovingAggregate};
