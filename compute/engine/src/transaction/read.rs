@@ -1,6 +1,5 @@
 //! Point reads and estimates of committed rows at a snapshot.
 
-use std::hash::BuildHasher;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
@@ -10,7 +9,6 @@ use alluvium_storage::btree;
 use alluvium_storage::page::EntryValue;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
-use foldhash::quality::FixedState;
 
 use crate::cache::tree_reads::{existing, get, required};
 use crate::cache::{CacheError, GuardedReader, PageCache, SnapshotReader, reclamation};
@@ -75,17 +73,21 @@ pub(super) fn leaves(engine: &Engine, tree: TreeId, at: Lsn) -> Result<Vec<Leaf>
     required(cache, tree, at, outcome).map(|()| leaves)
 }
 
-/// Selects about `share` (0 to 1) of a tree's leaves, reading only inner pages. Implements
+/// Selects some of a tree's leaves, reading only inner pages. Implements
 /// [`alluvium_base::store::Statement::sample_leaves`].
-pub(super) fn sample_leaves(cache: &Arc<PageCache>, tree: TreeId, at: Lsn, share: f64) -> Result<Option<LeafSample>> {
+pub(super) fn sample_leaves(
+    cache: &Arc<PageCache>,
+    tree: TreeId,
+    at: Lsn,
+    chooses: &dyn Fn(u64) -> bool,
+) -> Result<Option<LeafSample>> {
     let mut sample = LeafSample::default();
     let mut is_chosen = false;
-    let threshold = (share * u64::MAX as f64) as u64;
     let outcome = btree::leaves(&SnapshotReader::new(cache.clone(), at), tree, &mut |_, lower| {
         if let Some(before) = sample.ranges.last_mut().filter(|_| is_chosen) {
             before.upper = Bound::Excluded(Bytes::copy_from_slice(lower));
         }
-        is_chosen = FixedState::with_seed(2).hash_one(sample.leaves) <= threshold;
+        is_chosen = chooses(sample.leaves);
         if is_chosen {
             sample
                 .ranges

@@ -195,7 +195,10 @@ struct ChosenLeaves {
 /// Chooses a share of a tree's leaves, or a larger share if that would be none.
 fn choose_leaves(statement: &Statement, tree: TreeId, mut share: f64) -> Result<ChosenLeaves> {
     while share < 0.5
-        && let Some(chosen) = statement.sample_leaves(tree, share)?
+        && !statement.transaction().has_written_to(tree)
+        && let threshold = (share * u64::MAX as f64) as u64
+        && let Some(chosen) =
+            statement.sample_leaves(tree, &|leaf| FixedState::with_seed(2).hash_one(leaf) <= threshold)?
     {
         if !chosen.ranges.is_empty() {
             let scale = chosen.leaves as f64 / chosen.ranges.len() as f64;

@@ -58,6 +58,7 @@ impl Compiler {
             }
             RowSearch::Tids(tids) => RowSearchCode::Tids(tids.try_map(0, &mut |_, value| self.expr(value))?),
             RowSearch::TidRange(range) => RowSearchCode::TidRange(range.try_map(&mut |_, value| self.expr(value))?),
+            RowSearch::Sample(sample) => RowSearchCode::Sample(Box::new(sample.try_map(|value| self.expr(value))?)),
             RowSearch::All { parts, most_keys } => {
                 RowSearchCode::All { parts: self.row_searches(table, parts)?, most_keys: *most_keys }
             }

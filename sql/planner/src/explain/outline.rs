@@ -95,7 +95,7 @@ fn hash_search(table: &Table, search: &RowSearch, hasher: &mut impl Hasher) {
         RowSearch::All { parts, .. } | RowSearch::Any(parts) => {
             parts.iter().for_each(|part| hash_search(table, part, hasher));
         }
-        RowSearch::Tids(_) | RowSearch::TidRange(_) => {}
+        RowSearch::Tids(_) | RowSearch::TidRange(_) | RowSearch::Sample(_) => {}
     }
 }
 

@@ -39,7 +39,12 @@ pub(super) fn add(plan: &Plan, actuals: &Actuals, shown: &mut Shown) {
     match &plan.node {
         // The searches of a combination of indexes are not counted for each index.
         Node::KeyScan {
-            search: RowSearch::All { .. } | RowSearch::Any(_) | RowSearch::Tids(_) | RowSearch::TidRange(_),
+            search:
+                RowSearch::All { .. }
+                | RowSearch::Any(_)
+                | RowSearch::Tids(_)
+                | RowSearch::TidRange(_)
+                | RowSearch::Sample(_),
             ..
         } => {}
         Node::KeyScan { search: RowSearch::Range { .. }, .. } => {

@@ -26,9 +26,9 @@ pub(super) fn show(node: &Node, names: &Names<'_>) -> Shown {
             let title = format!("Index Scan using {}", quote_identifier(&index.name));
             Shown { title, ..row_search(table, search, names) }
         }
-        Node::KeyScan { search: search @ (RowSearch::Tids(_) | RowSearch::TidRange(_)), .. } => {
-            row_search(table, search, names)
-        }
+        Node::KeyScan {
+            search: search @ (RowSearch::Tids(_) | RowSearch::TidRange(_) | RowSearch::Sample(_)), ..
+        } => row_search(table, search, names),
         Node::KeyScan { search, .. } => parent("Bitmap Heap Scan", table, std::slice::from_ref(search), names),
         Node::NearestScan { index, ordering, .. } => {
             let title = format!("Index Scan using {}", quote_identifier(&index.name));
@@ -73,6 +73,11 @@ fn row_search(table: &Table, search: &RowSearch, names: &Names<'_>) -> Shown {
         RowSearch::Any(parts) => return parent("BitmapOr", table, parts, names),
         RowSearch::Tids(tids) => {
             return leaf("Tid Scan".into(), "TID Cond", match_terms(&["ctid".to_owned()], "=", tids, names));
+        }
+        RowSearch::Sample(sample) => {
+            let seed = sample.seed.as_ref().map(|seed| format!(" REPEATABLE ({})", deparse(seed, names)));
+            let method = format!("system ({}){}", deparse(&sample.percent, names), seed.unwrap_or_default());
+            return Shown { properties: vec![("Sampling", method)], ..titled("Sample Scan".into()) };
         }
         RowSearch::TidRange(range) => {
             let terms =

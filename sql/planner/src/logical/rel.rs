@@ -144,6 +144,8 @@ pub struct Scan {
     /// Whether the scan includes the rows of descendant tables. The key is then a member locator, which also identifies
     /// the row's table.
     pub inherit: bool,
+    /// The arguments of TABLESAMPLE SYSTEM, if only a sample of the rows is read.
+    pub sample: Option<Box<crate::plan::Sample<Scalar>>>,
 }
 
 /// A set-returning function in a select list.
@@ -374,7 +376,13 @@ macro_rules! visit_inputs {
 macro_rules! visit_scalars {
     ($of:expr, $visit:ident, $walk:ident, $iter:ident $(, $mut:tt)?) => {
         match $of {
-            Rel::Scan(_) | Rel::System { .. } | Rel::Cte { .. } | Rel::SetOp { .. } => {}
+            Rel::System { .. } | Rel::Cte { .. } | Rel::SetOp { .. } => {}
+            Rel::Scan(scan) => {
+                if let Some(sample) = &$($mut)? scan.sample {
+                    $visit(&$($mut)? sample.percent);
+                    sample.seed.$iter().for_each($visit);
+                }
+            }
             Rel::With { .. } => {}
             Rel::Barrier { precheck, .. } => precheck.operands.$iter().for_each($visit),
             Rel::Values { rows, .. } => rows.$iter().flatten().for_each($visit),

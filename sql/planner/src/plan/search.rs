@@ -80,6 +80,8 @@ pub enum RowSearch<V = Expr> {
     Tids(KeyMatch<V>),
     /// A range of `ctid` values, without leading values. It is never part of another search.
     TidRange(IndexRange<V>),
+    /// The blocks that TABLESAMPLE SYSTEM chooses. It is never part of another search.
+    Sample(super::Sample<V>),
     /// The intersection of several searches. A search after the first is abandoned if it must sort more than
     /// `most_keys` keys.
     All { parts: Vec<RowSearch<V>>, most_keys: usize },
@@ -228,6 +230,7 @@ impl<V> RowSearch<V> {
                 RowSearch::Listed { index: index.clone(), condition }
             }
             Self::Tids(tids) => RowSearch::Tids(tids.try_map(0, map)?),
+            Self::Sample(sample) => RowSearch::Sample(sample.try_map(|value| map(0, value))?),
             Self::TidRange(range) => RowSearch::TidRange(range.try_map(map)?),
             Self::All { parts, most_keys } => {
                 let parts = parts.iter().map(|part| part.try_map(map)).collect::<Result<_>>()?;
@@ -243,6 +246,7 @@ impl<V> RowSearch<V> {
             Self::Range { range, .. } | Self::TidRange(range) => range.for_each_value(visit),
             Self::Conditions { conditions, .. } => conditions.iter().for_each(|condition| visit(&condition.value)),
             Self::Listed { condition, .. } => condition.value.for_each_value(visit),
+            Self::Sample(sample) => std::iter::once(&sample.percent).chain(&sample.seed).for_each(visit),
             Self::Tids(tids) => tids.for_each_value(visit),
             Self::All { parts, .. } | Self::Any(parts) => parts.iter().for_each(|part| part.for_each_value(visit)),
         }

@@ -136,7 +136,7 @@ fn add_indexes(plan: &Plan, found: &mut Vec<Oid>) {
             RowSearch::All { parts, .. } | RowSearch::Any(parts) => {
                 parts.iter().for_each(|part| add_searched(part, found));
             }
-            RowSearch::Tids(_) | RowSearch::TidRange(_) => {}
+            RowSearch::Tids(_) | RowSearch::TidRange(_) | RowSearch::Sample(_) => {}
         }
     }
     match &plan.node {

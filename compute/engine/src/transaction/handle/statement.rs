@@ -499,13 +499,19 @@ impl StatementPages for EngineTransaction {
         at.map_or(Ok(()), |at| cursor::peek(&self.engine.cache, tree, at, range, direction, visit))
     }
 
-    fn sample_leaves(&self, id: StatementId, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {
+    fn sample_leaves(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        chooses: &dyn Fn(u64) -> bool,
+    ) -> Result<Option<LeafSample>> {
         self.prepare_read(id, tree)?;
-        let at = {
-            let state = self.shared.state.lock();
-            self.base_of(&state, id, tree)?.filter(|_| !state.overlay.has_written_to(tree))
-        };
-        at.map_or(Ok(None), |at| read::sample_leaves(&self.engine.cache, tree, at, share))
+        let state = self.shared.state.lock();
+        let Some(at) = self.base_of(&state, id, tree)?.filter(|_| !tree.is_temporary()) else { return Ok(None) };
+        let written = state.overlay.tree(id, tree).map_or(0, |writes| writes.max_entries());
+        drop(state);
+        // All writes may lie in the range of one leaf. That matters little while they are a small part of the rows.
+        Ok(read::sample_leaves(&self.engine.cache, tree, at, chooses)?.filter(|sample| written <= sample.leaves))
     }
 
     fn copy_trees(&self, id: StatementId, trees: &[TreeId]) -> Result<Vec<TreeId>> {

@@ -18,7 +18,8 @@ pub trait StatementPages {
         direction: Direction,
         visit: &mut PeekVisitor<'_>,
     ) -> Result<()>;
-    fn sample_leaves(&self, id: StatementId, tree: TreeId, share: f64) -> Result<Option<LeafSample>>;
+    fn sample_leaves(&self, id: StatementId, tree: TreeId, chooses: &dyn Fn(u64) -> bool)
+    -> Result<Option<LeafSample>>;
     fn copy_trees(&self, id: StatementId, trees: &[TreeId]) -> Result<Vec<TreeId>>;
     fn check_pages(
         &self,
@@ -58,10 +59,10 @@ impl Statement {
         self.transaction.peek(self.id, tree, range, direction, visit)
     }
 
-    /// Samples about the fraction `share` (0 to 1) of a tree's leaves. The same tree always gives the same sample. Only
-    /// inner pages are read. Returns `None` if the transaction has written to the tree.
-    pub fn sample_leaves(&self, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {
-        self.transaction.sample_leaves(self.id, tree, share)
+    /// Returns the leaves of a tree whose positions, counted from 0, `chooses` accepts. Only inner pages are read. Returns `None`
+    /// if the leaves say little about the rows: the tree has no pages, or the statement sees many uncommitted writes to it.
+    pub fn sample_leaves(&self, tree: TreeId, chooses: &dyn Fn(u64) -> bool) -> Result<Option<LeafSample>> {
+        self.transaction.sample_leaves(self.id, tree, chooses)
     }
 
     /// Creates a copy of each tree as this statement sees it, and returns the copies in the same order. They behave like trees
@@ -95,7 +96,7 @@ pub struct Leaf {
     pub last_change: Lsn,
 }
 
-/// Some leaves of a tree, for ANALYZE.
+/// Some leaves of a tree, for ANALYZE and TABLESAMPLE.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeafSample {
     /// The keys of each chosen leaf, ascending.

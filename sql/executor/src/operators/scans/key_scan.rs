@@ -1,10 +1,11 @@
 //! Scans of the rows whose keys a [search](super::row_search) gives, in the order of the stored keys.
 
 use std::collections::VecDeque;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Direction, KeyBatch};
+use alluvium_base::store::{Direction, KeyBatch, KeyRange};
 use alluvium_base::usage::Counter;
 use alluvium_catalog::access_method::RowKeys;
 use alluvium_types::{Row, tid_of_row};
@@ -28,8 +29,8 @@ pub(crate) struct KeyScanCode {
 }
 
 enum Search {
-    /// The search gives no keys, but ranges of the table. Each is removed at its end.
-    Table(VecDeque<LeafScan>),
+    /// The search gives no keys, but ranges of the table. Each is removed when its scan begins.
+    Table(VecDeque<KeyRange>, Option<LeafScan>),
     /// The row keys that the search returns. A search by `ctid` alone also has its values in ascending order, because
     /// no filter checks the row versions.
     Index(RowKeys, Option<Vec<Bytes>>),
@@ -45,13 +46,31 @@ impl Search {
         if let Some(keys) = code.search.open(&code.output, usize::MAX, cx)? {
             return Ok(Self::Index(keys, None));
         }
-        let ranges = code.search.table_ranges(code.output.access.table(), cx)?;
-        let scan = |range| {
-            let cursor = cx.statement().scan(code.output.access.tree(), range, Direction::Forward)?;
-            Ok(LeafScan::new(cursor, code.is_limited))
-        };
-        code.output.begin_scan(cx, || ranges.into_iter().map(scan).collect::<Result<_>>()).map(Self::Table)
+        let ranges = code.output.begin_scan(cx, || code.search.table_ranges(code.output.access.table(), cx))?;
+        Ok(Self::Table(ranges.into(), None))
     }
+}
+
+/// Begins the scan of the next range. After a miss, the first leaves of the coming ranges are loaded together.
+fn scan_next_range(
+    code: &KeyScanCode,
+    ranges: &mut VecDeque<KeyRange>,
+    window: &mut Window,
+    cx: &Context,
+) -> Result<Option<LeafScan>> {
+    let tree = code.output.access.tree();
+    if let Some(count) = window.advance(&*cx.exec().store) {
+        let mut leaves = KeyBatch::default();
+        for range in ranges.iter().take(count) {
+            if let Bound::Included(first) = &range.lower {
+                leaves.push(tree, first);
+            }
+        }
+        cx.statement().load(&leaves)?;
+        window.cover(count);
+    }
+    let Some(range) = ranges.pop_front() else { return Ok(None) };
+    Ok(Some(LeafScan::new(cx.statement().scan(tree, range, Direction::Forward)?, code.is_limited)))
 }
 
 struct KeyScan {
@@ -89,15 +108,19 @@ impl Operator for KeyScan {
             empty => empty.insert(Search::start(&self.code, cx)?),
         };
         match search {
-            Search::Table(ranges) => {
+            Search::Table(ranges, current) => loop {
                 out.clear();
-                while let Some(rows) = ranges.front_mut() {
-                    if rows.append_next(output, Counting { path: output.path(), is_search: true }, need, cx, out)? {
-                        return Ok(true);
-                    }
-                    ranges.pop_front();
+                if let Some(rows) = current
+                    && rows.append_next(output, Counting { path: output.path(), is_search: true }, need, cx, out)?
+                {
+                    return Ok(true);
                 }
-            }
+                *current =
+                    cx.tally.in_table(output.path(), || scan_next_range(&self.code, ranges, &mut self.window, cx))?;
+                if current.is_none() {
+                    break;
+                }
+            },
             Search::Index(keys, tids) => loop {
                 let loaded = self.window.advance(&*cx.exec().store);
                 let sought = self.pace.advance(!self.ahead.is_empty(), self.code.is_limited, cx);

@@ -10,6 +10,7 @@ pub(crate) mod nearest_scan;
 pub(crate) mod range_ends;
 pub(crate) mod row_lookups;
 pub(crate) mod row_search;
+mod sample;
 pub(crate) mod scan;
 pub(crate) mod values;
 pub(super) mod vector_scan;

@@ -5,7 +5,7 @@ use alluvium_base::store::KeyRange;
 use alluvium_base::usage::{AccessPath, Meter};
 use alluvium_catalog::Table;
 use alluvium_catalog::access_method::{IndexCondition, IndexReader, RowKeys};
-use alluvium_planner::plan::{IndexRange, KeyLimit, KeyMatch};
+use alluvium_planner::plan::{IndexRange, KeyLimit, KeyMatch, Sample};
 use alluvium_types::{Datum, require_resolved_tid};
 use bytes::Bytes;
 
@@ -28,6 +28,7 @@ pub(crate) enum RowSearchCode {
     Listed(Box<IndexAccess>, IndexCondition<KeyMatch<CompiledExpr>>),
     Tids(KeyMatch<CompiledExpr>),
     TidRange(IndexRange<CompiledExpr>),
+    Sample(Box<Sample<CompiledExpr>>),
     All { parts: Vec<RowSearchCode>, most_keys: usize },
     Any(Vec<RowSearchCode>),
 }
@@ -43,7 +44,7 @@ impl RowSearchCode {
             }
             Self::Listed(index, condition) => keys_of_list(index, condition, output, limit, cx),
             Self::Tids(tids) => keys_of_tids(&sorted_tids(tids, cx)?, output.access.table(), cx).map(Some),
-            Self::TidRange(_) => Ok(None),
+            Self::TidRange(_) | Self::Sample(_) => Ok(None),
             Self::All { parts, most_keys } => {
                 let limits = std::iter::once(limit).chain(std::iter::repeat(*most_keys));
                 let parts = parts.iter().zip(limits).map(|(part, limit)| part.open(output, limit, cx));
@@ -57,6 +58,9 @@ impl RowSearchCode {
 
     /// The ascending ranges of the table that are read if [`Self::open`] gives no keys.
     pub(super) fn table_ranges(&self, table: &Table, cx: &Context) -> Result<Vec<KeyRange>> {
+        if let Self::Sample(sample) = self {
+            return super::sample::sampled_ranges(sample, table, cx);
+        }
         let Self::TidRange(range) = self else { return Ok(vec![KeyRange::ALL]) };
         let mut tids: [Option<Bytes>; 2] = [None, None];
         for bound in &range.bounds {

@@ -80,7 +80,7 @@ impl Definer {
         let mut binder = Binder::new(context).without_policies();
         let schema = binder.schema_of(table.schema);
         let first = binder.columns.add_table(table, &table.name);
-        let row = Scan { inherit: false, table: table.clone(), first, alias: table.name.clone() };
+        let row = Scan { inherit: false, table: table.clone(), first, alias: table.name.clone(), sample: None };
         binder.policy_expression(expr, &row, table.name.clone(), schema.clone())?;
         self.query(&condition_query(expr, &ast::QualifiedName::new(schema.as_deref(), &table.name), &[]), context)
     }

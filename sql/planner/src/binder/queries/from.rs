@@ -266,7 +266,7 @@ impl Binder<'_> {
                 let schema = alias.is_none().then(|| self.schema_of(table.schema)).flatten();
                 let first = self.columns.add_table(&table, &visible);
                 let inherit = !only && self.context.catalog.is_parent(&table);
-                let scan = Scan { table, first, alias: visible.clone(), inherit };
+                let scan = Scan { table, first, alias: visible.clone(), inherit, sample: None };
                 self.accesses.open(scan.table.oid, (first..=scan.key()).collect(), &[Privilege::Select]);
                 self.accesses.leads_to(scan.table.oid, first);
                 let rel = self.visible_rows(&scan)?;

@@ -1,4 +1,4 @@
-//! TABLESAMPLE: a condition on the keys of a table's rows.
+//! TABLESAMPLE: BERNOULLI is a condition on the keys of a table's rows, and SYSTEM is a property of its scan.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::TableSample;
@@ -11,32 +11,24 @@ use crate::binder::Binder;
 use crate::binder::names::{Clause, Level, Namespace, Scope};
 use crate::logical::rel::Rel;
 use crate::logical::scalar::Scalar;
+use crate::plan::{Sample, is_in_sample, null_sample_seed, sample_share};
 
-/// SYSTEM sampling selects keys together if they differ only in this many low bits. Such keys play the role of the rows
-/// of one page in PostgreSQL.
-const NEIGHBOURS_BITS: u8 = 6;
-
-const fn sampling(name: &'static str, eval: fn(&EvalContext, &[Datum]) -> Result<Datum>) -> ScalarFunction {
-    ScalarFunction {
-        name,
-        operator: false,
-        args: &[DataType::BYTEA, DataType::FLOAT4, DataType::FLOAT8, HIDDEN_ARGUMENT],
-        variadic: false,
-        result: DataType::BOOL,
-        strict: false,
-        volatility: Volatility::Stable,
-        body: Body::Plain(eval),
-    }
-}
-
-// No name in SQL stands for them, so they are not in the registry.
-static BERNOULLI: ScalarFunction = sampling("bernoulli", |context, args| is_sampled(context, args, 0));
-static SYSTEM: ScalarFunction = sampling("system", |context, args| is_sampled(context, args, NEIGHBOURS_BITS));
+// No name in SQL stands for the function, so it is not in the registry.
+static BERNOULLI: ScalarFunction = ScalarFunction {
+    name: "bernoulli",
+    operator: false,
+    args: &[DataType::BYTEA, DataType::FLOAT4, DataType::FLOAT8, HIDDEN_ARGUMENT],
+    variadic: false,
+    result: DataType::BOOL,
+    strict: false,
+    volatility: Volatility::Stable,
+    body: Body::Plain(is_sampled),
+};
 
 /// Returns whether a condition implements TABLESAMPLE. The recheck of a concurrently updated row skips this condition,
 /// so the row stays in the sample even if its key has changed.
 pub(crate) fn is_sampling(condition: &Scalar) -> bool {
-    matches!(condition, Scalar::Call { function, .. } if function.is(&SYSTEM) || function.is(&BERNOULLI))
+    matches!(condition, Scalar::Call { function, .. } if function.is(&BERNOULLI))
 }
 
 /// Reads the argument with the table's secret. Without a secret, samples would reveal keys that the role may not read.
@@ -47,33 +39,33 @@ pub(super) fn secret_of(argument: &Datum) -> Result<KeySecret> {
     }
 }
 
-fn is_sampled(context: &EvalContext, args: &[Datum], ignored_bits: u8) -> Result<Datum> {
-    let invalid = |message: &str| Err(SqlError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message));
+fn is_sampled(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let [Datum::Bytea(locator), percent, seed, secret] = args else {
         return Err(SqlError::internal("invalid TABLESAMPLE arguments"));
     };
-    let share = match percent {
-        Datum::Float4(percent) if (0.0..=100.0).contains(percent) => f64::from(*percent) / 100.0,
-        Datum::Null => return invalid("TABLESAMPLE parameter cannot be null"),
-        _ => return invalid("sample percentage must be between 0 and 100"),
-    };
+    let share = sample_share(percent)?;
     let seed = match seed {
         Datum::Float8(seed) => seed.to_bits(),
         // Another sample for each statement.
         _ => context.statement_timestamp_us.cast_unsigned(),
     };
     let (key, _) = alluvium_types::functions::split_locator(locator)?;
-    let (last, others) = key.split_last().unwrap_or((&0, &[]));
-    let hash = secret_of(secret)?.hash(&[&seed.to_be_bytes(), others, &[last >> ignored_bits]]);
-    // 53 bits are what a float holds.
-    Ok(Datum::Bool(((hash >> 11) as f64 / (1u64 << 53) as f64) < share))
+    Ok(Datum::Bool(is_in_sample(secret_of(secret)?.hash(&[&seed.to_be_bytes(), key]), share)))
+}
+
+/// Makes the scan of a table read a sample. The scan may be below the table's policies.
+fn sample_blocks(rel: &mut Rel, sample: &Sample<Scalar>) {
+    match rel {
+        Rel::Scan(scan) => scan.sample = Some(Box::new(sample.clone())),
+        other => other.for_each_input_mut(&mut |input| sample_blocks(input, sample)),
+    }
 }
 
 impl Binder<'_> {
     /// The sampled rows of a table.
     pub(crate) fn sampled(
         &mut self,
-        rel: Rel,
+        mut rel: Rel,
         names: &Namespace,
         sample: &TableSample,
         parent: Option<&Scope<'_>>,
@@ -87,12 +79,10 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         };
         let method = &sample.method.0;
-        let is_named = |function: &&ScalarFunction| {
-            function.name == method.name && (method.schema().is_none() || method.is_system())
-        };
-        let by_share = [&SYSTEM, &BERNOULLI].into_iter().find(is_named);
+        let is_by_share = ["system", BERNOULLI.name].contains(&method.name.as_str())
+            && (method.schema().is_none() || method.is_system());
         let is_by_count = method.name == tsm_system_rows::METHOD && self.overloads(method).has_builtins();
-        if by_share.is_none() && !is_by_count {
+        if !is_by_share && !is_by_count {
             let message = format!("tablesample method {} does not exist", method.dotted());
             return Err(self.place(SqlError::new(SqlState::UNDEFINED_OBJECT, message), method.pos));
         }
@@ -105,28 +95,32 @@ impl Binder<'_> {
         let level = Level::default();
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::From };
         let size = self.expr(size, &scope)?;
-        let Some(function) = by_share else {
+        if !is_by_share {
             if sample.seed.is_some() {
                 let message = format!("tablesample method {} does not support REPEATABLE", method.dotted());
                 return Err(self.place(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message), method.pos));
             }
             return self.sampled_rows(rel, scan, size);
-        };
+        }
         let percent = self.coerce(size, DataType::FLOAT4, Context::Assignment)?;
         let seed = match &sample.seed {
             Some(seed) => {
                 let seed = self.expr(seed, &scope)?;
                 if matches!(&seed, Scalar::Literal { value, .. } if value.is_null()) {
-                    let message = "TABLESAMPLE REPEATABLE parameter cannot be null";
-                    return Err(SqlError::new(SqlState::INVALID_TABLESAMPLE_REPEAT, message));
+                    return Err(null_sample_seed());
                 }
-                self.coerce(seed, DataType::FLOAT8, Context::Assignment)?
+                Some(self.coerce(seed, DataType::FLOAT8, Context::Assignment)?)
             }
-            None => Scalar::null(DataType::FLOAT8),
+            None => None,
         };
+        if method.name != BERNOULLI.name {
+            sample_blocks(&mut rel, &Sample { percent, seed });
+            return Ok(rel);
+        }
+        let seed = seed.unwrap_or_else(|| Scalar::null(DataType::FLOAT8));
         let args = vec![self.columns.scalar(scan.key()), percent, seed, scan.sample_secret()];
         Ok(rel.filtered(vec![Scalar::Call {
-            function: FunctionRef::builtin(function),
+            function: FunctionRef::builtin(&BERNOULLI),
             args,
             data_type: DataType::BOOL,
         }]))

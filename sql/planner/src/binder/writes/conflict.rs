@@ -32,7 +32,13 @@ impl Binder<'_> {
         parent: Option<&Scope<'_>>,
     ) -> Result<OnConflict> {
         let table = &target.table;
-        let excluded = Scan { table: table.clone(), first: excluded_first, alias: "excluded".into(), inherit: false };
+        let excluded = Scan {
+            table: table.clone(),
+            first: excluded_first,
+            alias: "excluded".into(),
+            inherit: false,
+            sample: None,
+        };
         let mut seen = self.seen(target, &excluded, "excluded", true)?;
         self.record_target(clause.pos, target.oid(), &mut seen.item)?;
         if let Some(ConflictTarget::Keys { keys, predicate }) =

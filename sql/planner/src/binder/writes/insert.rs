@@ -32,8 +32,13 @@ impl Binder<'_> {
         let table = target.table.clone();
         let alias = insert.target.alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());
         let row_first = self.columns.add_table(&table, &alias);
-        let row =
-            Scan { table: table.clone(), first: row_first, alias: alias.clone(), inherit: table.is_partitioned() };
+        let row = Scan {
+            table: table.clone(),
+            first: row_first,
+            alias: alias.clone(),
+            inherit: table.is_partitioned(),
+            sample: None,
+        };
         let excluded_first = self.columns.add_table(&table, "excluded");
         let mut seen = self.seen(&target, &row, &alias, insert.target.alias.is_some())?;
         self.record_target(insert.target.relation.name.pos, target.oid(), &mut seen.item)?;
@@ -364,7 +369,7 @@ impl Binder<'_> {
     /// returns the scan that represents the new row.
     pub(crate) fn member_checks(&mut self, table: &std::sync::Arc<Table>) -> Result<(Scan, Vec<(RowCheck, Scalar)>)> {
         let first = self.columns.add_table(table, &table.name);
-        let row = Scan { table: table.clone(), first, alias: table.name.clone(), inherit: false };
+        let row = Scan { table: table.clone(), first, alias: table.name.clone(), inherit: false, sample: None };
         let mut checks = self.checks(&row)?;
         checks.iter_mut().try_for_each(|(_, check)| self.apply_collations_in(check).map(drop))?;
         Ok((row, checks))

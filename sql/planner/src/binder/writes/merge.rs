@@ -25,7 +25,8 @@ impl Binder<'_> {
         let target = self.find_target(relation, write)?;
         let visible = alias.as_ref().map_or_else(|| target.name().to_owned(), |alias| alias.name.clone());
         let first = self.columns.add_table(&target.table, &visible);
-        let scan = Scan { table: target.table.clone(), first, alias: visible.clone(), inherit: target.inherit };
+        let scan =
+            Scan { table: target.table.clone(), first, alias: visible.clone(), inherit: target.inherit, sample: None };
         let mut seen = self.seen(&target, &scan, &visible, alias.is_some())?;
         self.record_target(relation.name.pos, target.oid(), &mut seen.item)?;
         let opened = self.open_target(&target, &seen, &scan, &write.privileges());

@@ -115,6 +115,7 @@ impl Binder<'_> {
             table: table.clone(),
             first: self.columns.add_table(table, name),
             alias: name.to_owned(),
+            sample: None,
         });
         let item = |row: &Scan| Item::new(row.alias.clone(), None, ItemColumns::Table(row.clone()), Some(table.oid));
         let namespace = Namespace { items: rows.iter().map(item).collect(), merged: None };

@@ -9,6 +9,7 @@
 //! | [`row_searches`] | sets of row keys: by operators, by `ctid`, and from several indexes |
 //! | [`order`] | the order that an index gives, by its keys or by a distance |
 //! | [`group_order`] | the collation in which an index brings equal texts together |
+//! | [`sample`] | the blocks of TABLESAMPLE SYSTEM |
 //! | [`vector`] | searches of vector indexes |
 //! | [`candidates`] | the indexes that a scan lacks, for the index advisor |
 //! | [`create`] | the plan of the path that was chosen |
@@ -23,6 +24,7 @@ mod order;
 mod radius;
 mod ranges;
 mod row_searches;
+mod sample;
 mod vector;
 
 use std::sync::Arc;
@@ -155,6 +157,9 @@ impl Planner<'_> {
         let matcher = Matcher { scan, predicates, own: &own, table_rows };
         let order = WantedOrder::new(matcher, if self.scans.index { demand.order } else { &[] });
         let mut request = Request { matcher, columns: demand.columns, order, rows: 1.0 };
+        if let Some(sample) = &scan.sample {
+            return Ok(vec![self.sample_path(&request, sample)]);
+        }
         let mut indexes = Vec::new();
         let mut ranges = Vec::new();
         let may_seek_ctid = self.reads_ctid && predicates.iter().any(|predicate| has_outer_tid(predicate, &own));

@@ -192,7 +192,13 @@ impl Planner<'_> {
         if self.derived.protected_tables.contains(&scan.table.oid) {
             self.derived.protected_tables.insert(table.oid);
         }
-        let member = Scan { first: self.columns.add_table(table, &alias), table: table.clone(), alias, inherit: false };
+        let member = Scan {
+            first: self.columns.add_table(table, &alias),
+            table: table.clone(),
+            alias,
+            inherit: false,
+            sample: scan.sample.clone(),
+        };
         let column = |(id, position): (ColumnId, Option<usize>)| match position {
             Some(position) => (id, self.columns.scalar(member.first + position)),
             None => (id, Scalar::null(self.columns.infos[id].data_type)),

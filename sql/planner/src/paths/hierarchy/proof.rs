@@ -31,7 +31,7 @@ pub fn constraints_imply_bounds(table: &Arc<Table>, context: &PlanContext<'_>) -
         };
         facts.extend((!condition.any(&may_be_null)).then_some(condition));
     }
-    let scan = Scan { table: table.clone(), first: 0, alias: String::new(), inherit: false };
+    let scan = Scan { table: table.clone(), first: 0, alias: String::new(), inherit: false, sample: None };
     let mut child = &**table;
     while let Some(parent) = child.partition_of().and_then(|parent| context.catalog.table(parent))
         && let Some(set) = context.catalog.partitions(parent.oid)
