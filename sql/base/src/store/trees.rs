@@ -45,6 +45,9 @@ pub trait TreeLifecycle {
 pub trait TreeSizes {
     /// Roughly how many rows a tree has by now, for planning; `None` where that is not known cheaply.
     fn estimated_rows(&self, tree: TreeId) -> Result<Option<f64>>;
+    /// An upper bound on the rows of a tree that this transaction has inserted, updated or deleted. The estimates of a permanent
+    /// tree do not include these writes.
+    fn uncommitted_rows(&self, tree: TreeId) -> u64;
     /// Roughly how many pages a tree has by now; `None` where that is not known cheaply.
     fn estimated_pages(&self, tree: TreeId) -> Result<Option<f64>>;
 }

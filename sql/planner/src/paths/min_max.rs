@@ -1,4 +1,5 @@
-//! `min(x)` and `max(x)` from the first row in the order of `x` that is not NULL.
+//! `min(x)` and `max(x)` from the first row in the order of `x` that is not NULL. `bool_and` and `bool_or` are the
+//! minimum and the maximum of booleans.
 
 use std::rc::Rc;
 
@@ -93,8 +94,8 @@ impl Planner<'_> {
 /// The order in which the result of `min` or `max` comes first.
 fn extremum_order(aggregate: &Aggregate) -> Option<Order> {
     let descending = match aggregate.function.intrinsic()? {
-        Intrinsic::Min => false,
-        Intrinsic::Max => true,
+        Intrinsic::Min | Intrinsic::BoolAnd => false,
+        Intrinsic::Max | Intrinsic::BoolOr => true,
         _ => return None,
     };
     let [key] = aggregate.args.as_slice() else { return None };

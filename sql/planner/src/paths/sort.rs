@@ -24,7 +24,14 @@ impl Planner<'_> {
     ) -> Result<Vec<PathRef<'r>>> {
         let columns = input_columns(input, demand.columns, keys.iter().map(|key| &key.expr));
         let sorting = Demand { columns: &columns, order: keys, ..*demand };
-        let inputs = self.paths(input, &Demand { top: None, ..sorting })?;
+        let mut inputs = self.paths(input, &Demand { top: None, ..sorting })?;
+        // A sort wins over an index by a little on a tiny table, and loses by any amount once the table has grown.
+        let is_ordered = |path: &PathRef<'_>| path.sorted_keys >= keys.len();
+        if demand.limit.is_some()
+            && inputs.iter().any(|path| is_ordered(path) && path.rank(demand.limit) <= cost::SMALL_SCAN)
+        {
+            inputs.retain(|path| is_ordered(path) || !reads_whole_table(path));
+        }
         let constants = self.constant_columns(input);
         let shared = shared_keys(keys, demand.order);
         let sorted = inputs.iter().map(|input| self.sort_path(input, &constants, &sorting).sorted_by(shared));
@@ -146,6 +153,14 @@ impl Planner<'_> {
         };
         Ok(inputs.iter().map(distinct).collect())
     }
+}
+
+/// Returns whether a path is a scan of all rows of one table.
+fn reads_whole_table(mut path: &Path<'_>) -> bool {
+    while let Step::Subtree { input, .. } | Step::Project { input, .. } | Step::Filter { input, .. } = &path.step {
+        path = input;
+    }
+    matches!(&path.step, Step::Scan { access, .. } if !access.is_search)
 }
 
 /// Whether a subtree has an ORDER BY of its own.

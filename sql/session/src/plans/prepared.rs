@@ -12,7 +12,6 @@ use alluvium_planner::binder::Variables;
 use alluvium_planner::dependencies::{PlanDependencies, PlanEnvironment};
 use alluvium_planner::plan::{Expr, OutputColumn};
 use alluvium_planner::{PlannedStatement, StatementKind, table_sizes};
-use alluvium_storage::TreeId;
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::functions::{EvalContext, Routine, RoutineBody};
 use alluvium_types::{DataType, Datum};
@@ -86,7 +85,7 @@ pub struct CachedPlan {
     /// The alternatives to a generic plan, if some parameter values may need a different plan.
     pub(crate) variants: Option<Variants>,
     /// The estimated row counts of the plan's tables at planning time.
-    pub(crate) sizes: Vec<(TreeId, f64)>,
+    pub(crate) sizes: Vec<table_sizes::PlannedSize>,
     pub(crate) uses: AtomicU32,
     /// The estimated memory of the plan, excluding its variants.
     pub(crate) bytes: usize,

@@ -783,6 +783,10 @@ impl TreeSizes for EngineTransaction {
         at.map_or(Ok(None), |at| read::estimate_rows(&self.engine.cache, tree, at))
     }
 
+    fn uncommitted_rows(&self, tree: TreeId) -> u64 {
+        self.shared.state.lock().overlay.max_entries(tree)
+    }
+
     fn estimated_pages(&self, tree: TreeId) -> Result<Option<f64>> {
         if tree.is_temporary() {
             return self.with_temporary(|changes, overlay| Some(changes.size(tree, overlay).pages() as f64));
