@@ -73,6 +73,7 @@ mod statistics;
 pub mod stored;
 pub mod table_sizes;
 pub mod testing;
+mod wanted_rows;
 pub mod what_if;
 
 use std::sync::Arc;
@@ -95,6 +96,7 @@ pub use physical::triggers::plan_triggers;
 pub use plan_eval::PlanEval;
 pub use proofs::keys::is_unique_column;
 pub use statistics::value_classes::{CLASS_RATIO, ValueClass, ValueClassifier};
+pub use wanted_rows::WantedRows;
 
 use crate::binder::{Binder, Bound, Columns};
 use crate::logical::scalar::{ColumnId, Scalar};
@@ -238,13 +240,23 @@ fn plan_assuming(
     planner.derived = statistics::derived::DerivedColumns::of(&mut rel);
     planner.typical_values = typical_values.to_vec();
     let classifier = planner.value_classifier(&mut rel);
-    let mut plan = match kind {
-        StatementKind::Select if !writes => planner.plan_for_both_engines(&rel, &output)?,
-        StatementKind::Insert if !physical::columnar::inserts_values(&rel) => {
-            planner.plan_for_both_engines(&rel, &output)?
-        }
-        _ => planner.arranged(&rel, &output)?,
+    let may_use_columnar = match kind {
+        StatementKind::Select => !writes,
+        StatementKind::Insert => !physical::columnar::inserts_values(&rel),
+        _ => false,
     };
+    let plan_for = |planner: &mut Planner<'_>, limit| match may_use_columnar {
+        true => planner.plan_for_both_engines(&rel, &output, limit),
+        false => planner.arranged_for(&rel, &output, limit),
+    };
+    let mut plan = plan_for(&mut planner, None)?;
+    if kind == StatementKind::Select
+        && let Some(rows) = wanted_rows::fast_start_rows(&plan, bound.wanted_share)
+    {
+        planner.run_once.clear();
+        planner.columnar_refusals.clear();
+        plan = plan_for(&mut planner, Some(rows))?;
+    }
     for (column, output) in plan.columns.iter_mut().zip(query.output) {
         column.name = output.name;
     }

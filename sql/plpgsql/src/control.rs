@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::WantedRows;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{
-    CASE_FIELD, PlBlock, PlHandler, PlLoop, PlPlace, PlQueryId, PlStatement, PlTarget, PlVariableId,
+    CASE_FIELD, PlBlock, PlHandler, PlKind, PlLoop, PlPlace, PlQueryId, PlStatement, PlTarget, PlVariableId,
 };
 use alluvium_types::{Datum, Parts, Row};
 
@@ -158,6 +159,8 @@ impl Interpreter<'_> {
             }
             PlLoop::Rows { targets, rows } => {
                 let (statement, values, origin) = self.bound_rows(rows)?;
+                let wanted = || if may_leave(statements) { WantedRows::Leading } else { WantedRows::All };
+                self.host.expect_rows(&statement, &wanted);
                 let may_commit = self.instance.program.may_commit;
                 let rows = self.guard(&origin, |host| host.run_for_loop(&statement, values, may_commit))?;
                 self.over_rows(body, targets, rows)?
@@ -241,4 +244,33 @@ impl Interpreter<'_> {
             this.assign_element(targets, value).map(|()| true)
         })
     }
+}
+
+/// Returns whether the body of a loop has a statement that ends the loop before its last row. Errors do not count.
+fn may_leave(body: &[PlStatement]) -> bool {
+    let mut pending = Vec::from_iter(body);
+    // The blocks and loops in the body. Each is visited before the statements in it.
+    let mut inner = Vec::new();
+    while let Some(statement) = pending.pop() {
+        match &statement.kind {
+            PlKind::Return(_) => return true,
+            PlKind::Exit { continues: false, target, .. } if !inner.contains(target) => return true,
+            PlKind::Block(block) => {
+                inner.push(statement.place);
+                pending.extend(block.handlers.iter().flat_map(|handler| &handler.statements).chain(&block.statements));
+            }
+            PlKind::Loop { body, .. } => {
+                inner.push(statement.place);
+                pending.extend(body);
+            }
+            PlKind::If { branches, otherwise } => {
+                pending.extend(branches.iter().flat_map(|(_, body)| body).chain(otherwise))
+            }
+            PlKind::Case { branches, otherwise, .. } => {
+                pending.extend(branches.iter().map(|(_, body)| body).chain(otherwise).flatten());
+            }
+            _ => {}
+        }
+    }
+    false
 }

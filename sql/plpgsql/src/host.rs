@@ -6,9 +6,9 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_catalog::Catalog;
-use alluvium_planner::PlannedStatement;
 use alluvium_planner::binder::Variables;
 use alluvium_planner::plan::OutputColumn;
+use alluvium_planner::{PlannedStatement, WantedRows};
 use alluvium_syntax::ast::{FetchDirection, ParsedStatement, RaiseLevel};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum, Row};
@@ -52,6 +52,8 @@ pub trait Host {
 
     /// A statement whose parameters have these types and names. It is planned on first use.
     fn statement(&self, parsed: ParsedStatement, types: Vec<DataType>, variables: Variables) -> Handle;
+    /// Announces which rows of a statement will be read, before it runs. `wanted` is called once for each statement.
+    fn expect_rows(&self, statement: &Handle, wanted: &dyn Fn() -> WantedRows);
     /// The plan of a query that the current role may run, and its handle.
     fn plan(&mut self, statement: &Handle) -> Result<(Arc<PlannedStatement>, Handle)>;
     /// Binds any statement without running it, and returns its columns if it has any. The error is one that a run would have.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::WantedRows;
 use alluvium_planner::binder::{Variable, Variables};
 use alluvium_syntax::ast::{
     Dml, ParsedStatement, PlDynamic, PlInto, PlQueryId, PlRows, PlTarget, RaiseLevel, Statement,
@@ -71,7 +72,13 @@ impl Interpreter<'_> {
 
     /// Starts a statement of the body.
     pub(crate) fn start(&mut self, id: PlQueryId) -> Result<(Box<dyn Rows>, Origin)> {
+        self.start_for(id, WantedRows::All)
+    }
+
+    /// Starts a statement of the body, of which the `wanted` rows will be read.
+    fn start_for(&mut self, id: PlQueryId, wanted: WantedRows) -> Result<(Box<dyn Rows>, Origin)> {
         let planned = self.planned(id)?;
+        self.host.expect_rows(&planned.statement, &|| wanted);
         let origin = Origin::Static(id);
         let values = self.parameters(&planned);
         Ok((self.guard(&origin, |host| host.run(&planned.statement, values, true))?, origin))
@@ -141,7 +148,9 @@ impl Interpreter<'_> {
         if matches!(ast, Statement::Transaction(_)) {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "unsupported transaction command in PL/pgSQL"));
         }
-        let (mut rows, origin) = self.start(id)?;
+        // STRICT succeeds only after it has seen the end of the rows.
+        let wanted = if into.is_some_and(|into| !into.strict) { WantedRows::First } else { WantedRows::All };
+        let (mut rows, origin) = self.start_for(id, wanted)?;
         let is_query = matches!(ast, Statement::Dml(Dml::Query(_)));
         if let Some(into) = into {
             let changes = matches!(ast, Statement::Dml(_)) && !is_query;

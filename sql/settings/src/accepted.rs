@@ -39,7 +39,6 @@ pub const ACCEPTED: &[Definition] = &[
     accepted("cpu_index_tuple_cost", real(0.0, f64::MAX, Unit::None), "0.005"),
     accepted("cpu_operator_cost", real(0.0, f64::MAX, Unit::None), "0.0025"),
     accepted("cpu_tuple_cost", real(0.0, f64::MAX, Unit::None), "0.01"),
-    accepted("cursor_tuple_fraction", real(0.0, 1.0, Unit::None), "0.1"),
     accepted("debug_parallel_query", Kind::Enum(&["off", "on", "regress"]), "off"),
     accepted("debug_pretty_print", Kind::Bool, "on"),
     accepted("default_statistics_target", integer(1, 10_000, Unit::None), "100"),

@@ -341,6 +341,12 @@ const OWN: &[Definition] = &[
         "The form in which a new password is stored. An MD5 hash needs an access rule with md5 or password.",
     ),
     user(
+        "cursor_tuple_fraction",
+        real(0.0, 1.0, Unit::None),
+        "0.1",
+        "Share of a cursor's rows that the planner expects to be fetched.",
+    ),
+    user(
         "plan_cache_mode",
         Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]),
         "auto",

@@ -178,6 +178,8 @@ pub struct Bound {
     pub ctes: usize,
     /// Whether the statement may run only with a plan made for its actual parameter values.
     pub needs_values: bool,
+    /// The share of the result that the caller is expected to read (see [`crate::WantedRows`]). The binder sets it to 1.
+    pub wanted_share: f64,
 }
 
 /// Binds one statement.
@@ -312,6 +314,7 @@ impl<'c> Binder<'c> {
             writes: self.writes,
             ctes: self.next_cte,
             needs_values: self.needs_values,
+            wanted_share: 1.0,
         })
     }
 

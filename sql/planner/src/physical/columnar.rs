@@ -66,11 +66,12 @@ impl<'a> EngineChoice<'a> {
 }
 
 impl<'c> Planner<'c> {
-    /// Plans a query that only reads, or an INSERT, with columnar parts where they are cheaper.
-    pub(crate) fn plan_for_both_engines(&mut self, rel: &Rel, output: &[ColumnId]) -> Result<Plan> {
+    /// Plans a query that only reads, or an INSERT, with columnar parts where they are cheaper. The caller may stop after about
+    /// `limit` rows.
+    pub(crate) fn plan_for_both_engines(&mut self, rel: &Rel, output: &[ColumnId], limit: Option<f64>) -> Result<Plan> {
         let choice = EngineChoice::new(self.context.other_engine, 0);
         if !choice.is_forced() {
-            let rows = self.by_rows_with(self.scans, |planner| planner.arranged(rel, output))?;
+            let rows = self.by_rows_with(self.scans, |planner| planner.arranged_for(rel, output, limit))?;
             if !choice.is_open || !self.scans.sequential {
                 return Ok(rows);
             }
@@ -82,7 +83,7 @@ impl<'c> Planner<'c> {
             }
             self.run_once.clear();
         }
-        self.within(choice, self.scans, |planner| planner.arranged(rel, output))
+        self.within(choice, self.scans, |planner| planner.arranged_for(rel, output, limit))
     }
 
     /// Whether the subtree that is being planned may have columnar parts.

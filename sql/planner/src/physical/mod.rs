@@ -70,7 +70,12 @@ impl Planner<'_> {
 
     /// Plans a subtree so that it outputs exactly these columns.
     pub(super) fn arranged(&mut self, rel: &Rel, output: &[ColumnId]) -> Result<Plan> {
-        let planned = self.plan_rel(rel, &Demand::all(output))?;
+        self.arranged_for(rel, output, None)
+    }
+
+    /// Plans a subtree like [`Planner::arranged`], for a consumer that may stop after about `limit` rows.
+    pub(super) fn arranged_for(&mut self, rel: &Rel, output: &[ColumnId], limit: Option<f64>) -> Result<Plan> {
+        let planned = self.plan_rel(rel, &Demand { limit, ..Demand::all(output) })?;
         self.arrange(planned, output)
     }
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use alluvium_base::store::CursorMark;
 use alluvium_catalog::Oid;
 use alluvium_monitoring::statement_statistics::Shaped;
+use alluvium_planner::WantedRows;
 use alluvium_planner::binder::{CURSOR_LOCATOR, Variables, procedure_query};
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::{DataType, Datum};
@@ -17,6 +18,8 @@ pub(crate) struct NestedStatement {
     pub parsed: ParsedStatement,
     pub(crate) types: Vec<DataType>,
     pub(crate) variables: Arc<Variables>,
+    /// The rows that the routine reads, if it has said so before the statement was prepared.
+    pub(crate) wanted: OnceLock<WantedRows>,
     pub(crate) prepared: Mutex<Option<Arc<Prepared>>>,
     /// The query that evaluates the arguments of a CALL.
     pub(crate) arguments: Option<Box<NestedStatement>>,
@@ -39,6 +42,7 @@ impl NestedStatement {
             parsed,
             types,
             variables,
+            wanted: OnceLock::new(),
             prepared: Mutex::default(),
             cursor: Mutex::default(),
             shaped: OnceLock::new(),

@@ -11,7 +11,7 @@ use alluvium_monitoring::statement_statistics::Shaped;
 use alluvium_planner::binder::Variables;
 use alluvium_planner::dependencies::{PlanDependencies, PlanEnvironment};
 use alluvium_planner::plan::{Expr, OutputColumn};
-use alluvium_planner::{PlannedStatement, StatementKind, table_sizes};
+use alluvium_planner::{PlannedStatement, StatementKind, WantedRows, table_sizes};
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::functions::{EvalContext, Routine, RoutineBody};
 use alluvium_types::{DataType, Datum};
@@ -40,6 +40,8 @@ pub struct Prepared {
     pub(crate) columns: Option<Arc<[OutputColumn]>>,
     /// Whether the server generated the statement, so that privileges are not checked.
     pub(crate) unchecked: bool,
+    /// The rows that the statement's plans are made for.
+    pub(crate) wanted: WantedRows,
     /// The dependencies of the statement's parameter types and columns, or `None` for a statement without a plan.
     /// It is also `None` for the statements that a resumed session has restored, which never enter the plan cache.
     pub(crate) dependencies: Option<Arc<PlanDependencies>>,
@@ -243,6 +245,7 @@ impl Prepared {
             parameters: Vec::new(),
             columns: None,
             unchecked: false,
+            wanted: WantedRows::All,
             dependencies: None,
             variables: None,
             call: OnceLock::new(),

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::stored::Deparser;
 use alluvium_catalog::{Catalog, Function};
+use alluvium_planner::WantedRows;
 use alluvium_planner::binder::Variables;
 use alluvium_plpgsql::Problem;
 use alluvium_syntax::ast::{ParsedStatement, Statement};
@@ -61,6 +62,9 @@ fn statements(nested: &Nested<'_>, function: &Function, call: &Routine) -> Resul
     let variables = Arc::new(variables);
     let statements: Arc<[NestedStatement]> =
         parsed.into_iter().map(|parsed| NestedStatement::new(parsed, types.to_vec(), Arc::clone(&variables))).collect();
+    if let Some(last) = statements.last().filter(|_| !function.returns_set && call.result != DataType::VOID) {
+        last.wanted.get_or_init(|| WantedRows::First);
+    }
     let mut variants = variants.lock();
     variants.truncate(if catalog.is_some() { 0 } else { MAX_VARIANTS - 1 });
     let catalog = catalog.as_ref().map(Arc::downgrade);

@@ -12,6 +12,7 @@ use std::sync::atomic::AtomicBool;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::snapshot::older_snapshot::Caller;
 use alluvium_executor::{CursorRows, Execution, Keep, Source, Walk};
+use alluvium_planner::WantedRows;
 use alluvium_syntax::ast::{DeclareCursor, Dml, FetchDirection, ParsedStatement, Statement};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
@@ -89,11 +90,11 @@ impl Runner {
         let locks_rows = query.is_some_and(|query| !query.locking.is_empty());
         let keyed = query.and_then(|query| self.with_key(query)).and_then(|(keyed, table)| {
             // Aggregates, for one, do not go with a key.
-            Some((self.prepare_with(parsed.part(Dml::Query(keyed)), parameters).ok()?, Some(table)))
+            Some((self.prepare_for(parsed.part(Dml::Query(keyed)), parameters, WantedRows::Leading).ok()?, Some(table)))
         });
         let (prepared, table) = match keyed {
             Some(keyed) => keyed,
-            None => (self.prepare_with(parsed.clone(), parameters)?, None),
+            None => (self.prepare_for(parsed.clone(), parameters, WantedRows::Leading)?, None),
         };
         Ok(CursorQuery { prepared: Arc::new(prepared), table, locks_rows })
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_executor::Finished;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_planner::{ExplainFormat, ExplainOptions, Measurements, Serialization};
+use alluvium_planner::{ExplainFormat, ExplainOptions, Measurements, Serialization, WantedRows};
 use alluvium_settings::Definition;
 use alluvium_syntax::ast::{Ddl, Dml, Execute, Explain, ParsedStatement, RowSource, Statement};
 use alluvium_types::functions::EvalContext;
@@ -68,7 +68,7 @@ impl Runner {
             Statement::Ddl(statement) => return Err(SqlError::unsupported(format!("EXPLAIN of {}", statement.tag()))),
             Statement::Declare(declare) => {
                 let query = parsed.part(Dml::Query(declare.query.clone()));
-                (Arc::new(self.prepare_with(query, parameters)?), parameters.values.clone())
+                (Arc::new(self.prepare_for(query, parameters, WantedRows::Leading)?), parameters.values.clone())
             }
             _ => return Err(SqlError::internal("the grammar has admitted a statement that has no plan")),
         };

@@ -15,7 +15,7 @@ use alluvium_planner::binder::{Bound, VariableScope, Variables};
 use alluvium_planner::dependencies::PlanDependencies;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_planner::table_sizes::TableSizes;
-use alluvium_planner::{OtherEngine, PlanContext, PlannedStatement};
+use alluvium_planner::{OtherEngine, PlanContext, PlannedStatement, WantedRows};
 use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
 use alluvium_types::{DataType, Datum};
 
@@ -30,13 +30,23 @@ use crate::plans::variants::Variants;
 impl Runner {
     /// Plans a query or a data change. `hints` are the known types of its parameters.
     pub fn prepare(&self, parsed: ParsedStatement, hints: &[Option<DataType>]) -> Result<Prepared> {
-        self.prepare_as(parsed, hints, None, false)
+        self.prepare_as(parsed, hints, None, false, WantedRows::All)
     }
 
     /// Plans a query or a data change whose parameters are known.
     pub(crate) fn prepare_with(&self, parsed: ParsedStatement, parameters: Parameters<'_>) -> Result<Prepared> {
+        self.prepare_for(parsed, parameters, WantedRows::All)
+    }
+
+    /// Plans a statement like [`Runner::prepare_with`], for a caller that is expected to read the `wanted` rows.
+    pub(crate) fn prepare_for(
+        &self,
+        parsed: ParsedStatement,
+        parameters: Parameters<'_>,
+        wanted: WantedRows,
+    ) -> Result<Prepared> {
         let hints: Vec<_> = parameters.types.iter().copied().map(Some).collect();
-        self.prepare_as(parsed, &hints, parameters.variables.cloned(), false)
+        self.prepare_as(parsed, &hints, parameters.variables.cloned(), false, wanted)
     }
 
     /// Plans a query or a data change. If `unchecked`, neither privileges nor row security policies apply.
@@ -46,13 +56,14 @@ impl Runner {
         hints: &[Option<DataType>],
         variables: Option<Arc<Variables>>,
         unchecked: bool,
+        wanted: WantedRows,
     ) -> Result<Prepared> {
-        let plan = self.make_plan_as(&parsed, hints, variables.as_deref(), unchecked)?;
+        let plan = self.make_plan_as(&parsed, hints, variables.as_deref(), unchecked, wanted)?;
         let parameters = plan.planned.parameters.clone();
         let columns = plan.columns();
         let dependencies = Some(plan.dependencies.clone());
         let prepared =
-            Prepared { parameters, columns, dependencies, variables, unchecked, ..Prepared::new(Some(parsed)) };
+            Prepared { parameters, columns, dependencies, variables, unchecked, wanted, ..Prepared::new(Some(parsed)) };
         prepared.keep_plan(Arc::new(plan));
         Ok(prepared)
     }
@@ -69,8 +80,13 @@ impl Runner {
             return Ok(prepared);
         }
         let parsed = parse_internal(text)?;
-        let prepared =
-            Arc::new(self.prepare_as(parsed, &hinted_types(&types, &self.context.eval_context())?, None, true)?);
+        let prepared = Arc::new(self.prepare_as(
+            parsed,
+            &hinted_types(&types, &self.context.eval_context())?,
+            None,
+            true,
+            WantedRows::All,
+        )?);
         keep_known(&self.context, text, &types, true, &prepared);
         Ok(prepared)
     }
@@ -79,7 +95,7 @@ impl Runner {
     /// It is run through [`Runner::locked_plan_on`].
     pub fn prepare_private(&self, text: &str, types: &[DataType]) -> Result<Prepared> {
         let hints: Vec<_> = types.iter().copied().map(Some).collect();
-        self.prepare_as(parse_internal(text)?, &hints, None, true)
+        self.prepare_as(parse_internal(text)?, &hints, None, true, WantedRows::All)
     }
 
     fn scan_methods(&self) -> ScanMethods {
@@ -111,7 +127,7 @@ impl Runner {
 
     /// Binds and plans a statement without regard to its parameters' values.
     pub(crate) fn make_plan(&self, parsed: &ParsedStatement, hints: &[Option<DataType>]) -> Result<CachedPlan> {
-        self.make_plan_as(parsed, hints, None, false)
+        self.make_plan_as(parsed, hints, None, false, WantedRows::All)
     }
 
     fn make_plan_as(
@@ -120,9 +136,14 @@ impl Runner {
         hints: &[Option<DataType>],
         variables: Option<&Variables>,
         unchecked: bool,
+        wanted: WantedRows,
     ) -> Result<CachedPlan> {
         let bind = if unchecked { alluvium_planner::bind_without_policies } else { alluvium_planner::bind };
-        self.make_generic_plan(&parsed.source, hints, variables, &mut |context| bind(dml_of(parsed)?, context))
+        let wanted_share = wanted
+            .share(|| self.context.settings().raw("cursor_tuple_fraction").parse().expect("the value was checked"));
+        self.make_generic_plan(&parsed.source, hints, variables, &mut |context| {
+            Ok(Bound { wanted_share, ..bind(dml_of(parsed)?, context)? })
+        })
     }
 
     /// Plans the statement that `bind` returns, and records what both steps depend on.
@@ -223,8 +244,13 @@ impl Runner {
             Some(plan) => plan,
             None => {
                 let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
-                let plan =
-                    Arc::new(self.make_plan_as(parsed, &hints, prepared.variables.as_deref(), prepared.unchecked)?);
+                let plan = Arc::new(self.make_plan_as(
+                    parsed,
+                    &hints,
+                    prepared.variables.as_deref(),
+                    prepared.unchecked,
+                    prepared.wanted,
+                )?);
                 if !have_same_description(plan.columns().as_deref(), prepared.columns.as_deref()) {
                     return Ok(None);
                 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_catalog::Catalog;
-use alluvium_planner::PlannedStatement;
 use alluvium_planner::binder::Variables;
 use alluvium_planner::plan::OutputColumn;
+use alluvium_planner::{PlannedStatement, WantedRows};
 use alluvium_plpgsql::{CallStack, Handle, Host, Rows};
 use alluvium_syntax::ast::{FetchDirection, ParsedStatement, RaiseLevel};
 use alluvium_types::functions::{EvalContext, RoutineBody};
@@ -99,6 +99,10 @@ impl Host for Nested<'_> {
 
     fn statement(&self, parsed: ParsedStatement, types: Vec<DataType>, variables: Variables) -> Handle {
         Arc::new(NestedStatement::new(parsed, types, Arc::new(variables)))
+    }
+
+    fn expect_rows(&self, statement: &Handle, wanted: &dyn Fn() -> WantedRows) {
+        statement_of(statement).wanted.get_or_init(wanted);
     }
 
     fn plan(&mut self, statement: &Handle) -> Result<(Arc<PlannedStatement>, Handle)> {

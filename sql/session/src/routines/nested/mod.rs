@@ -219,7 +219,9 @@ impl<'s> Nested<'s> {
             return Ok(prepared.clone());
         }
         let values = Arc::from([]);
-        let prepared = Arc::new(self.runner.prepare_with(statement.parsed.clone(), statement.parameters(&values))?);
+        let wanted = statement.wanted.get().copied().unwrap_or_default();
+        let prepared =
+            Arc::new(self.runner.prepare_for(statement.parsed.clone(), statement.parameters(&values), wanted)?);
         *statement.prepared.lock() = Some(prepared.clone());
         Ok(prepared)
     }
