@@ -55,7 +55,7 @@
 //! - The changes of published tables are captured as their rows are written (`sql/executor/src/capture/mod.rs`).
 //! - Long values are stored out of line, in a separate tree for each table (`sql/executor/src/table/out_of_line.rs`).
 //! - A long value stays a reference until an operator needs its bytes. No reference leaves the execution
-//!   (`sql/executor/src/compile/deferral.rs`).
+//!   (`sql/executor/src/compile/deferral/mod.rs`).
 //! - Operators read ahead only after a cache miss, and only inputs without side effects
 //!   (`sql/executor/src/read_ahead.rs`).
 //! - Every search of an index counts in the execution's `Tally`, or in a `Meter`. An index without counts may be dropped as unused

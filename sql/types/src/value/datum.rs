@@ -70,7 +70,7 @@ pub enum Datum {
     Record(Arc<Record>),
     /// a text with its sort key; never stored, and never a result
     Collated(Arc<crate::collation::Collated>),
-    /// a reference to a long value that has not been read; only the row engine's operators see it, and they only pass it along
+    /// a reference to a long value that has not been read; only the row engine's operators see it
     Deferred(Bytes),
 }
 

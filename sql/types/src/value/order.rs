@@ -52,6 +52,8 @@ impl Datum {
             (Enum(a), Enum(b)) => a.cmp(b),
             (Range(a), Range(b)) => a.compare(b),
             (Collated(a), Collated(b)) => a.key.cmp(&b.key),
+            // References are compared only in groupings by the key of their row, where equal keys imply equal references.
+            (Deferred(a), Deferred(b)) => a.cmp(b),
             (Array(a), Array(b)) => compare_arrays(a, b),
             (Record(a), Record(b)) => compare_lists(&a.values, &b.values),
             _ => self.compare_mixed(other),
@@ -109,7 +111,7 @@ impl Datum {
             Enum(_) => 23,
             Range(_) => 24,
             Money(_) => 25,
-            Deferred(_) => unreachable!("a long value is read before it is compared"),
+            Deferred(_) => u8::MAX,
             Collated(_) => 26,
         }
     }
@@ -272,7 +274,7 @@ impl Hash for Datum {
             Bits(value) => value.hash(state),
             Enum(value) => state.write_u64(*value),
             Range(value) => value.hash(state),
-            Deferred(_) => unreachable!("a long value is read before it is hashed"),
+            Deferred(reference) => state.write(reference),
             Collated(value) => state.write(&value.key),
             Array(value) => value.elements.hash(state),
             Record(value) => value.values.hash(state),

@@ -11,7 +11,10 @@
 //! ```
 //!
 //! An operator needs all columns of its inputs unless this module knows better. So no reference reaches a result, a write, a CTE or
-//! a function. The only expressions that see one are `IS NULL`, `count` and the lengths in bytes.
+//! a function. The only expressions that see one are `IS NULL`, `count`, the lengths in bytes and some [`group_keys`].
+
+mod group_keys;
+mod reads;
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -19,10 +22,9 @@ use std::sync::{Arc, OnceLock};
 use alluvium_base::error::Result;
 use alluvium_base::store::RowLockMode;
 use alluvium_catalog::Table;
-use alluvium_planner::plan::{self, AggregateCall, Expr, Plan, ScanOutput, SetOperation, WindowFunction, identity};
-use alluvium_types::functions::Intrinsic;
-use alluvium_types::{BaseType, DataType};
+use alluvium_planner::plan::{self, Expr, Plan, ScanOutput, SetOperation, identity};
 
+use self::reads::{mark_outer_reads, mark_own_reads, mark_own_reads_except, mark_reads};
 use super::lookups::is_single;
 use crate::operators::{Node, ReadDeferredCode};
 use crate::table::ColumnDecoder;
@@ -194,7 +196,10 @@ impl Deferral {
                 self.visit(input, &uses)
             }
             N::Project { input, exprs } => self.visit_projection(input, exprs, &uses),
-            N::Aggregate { input, .. } | N::GroupAggregate { input, .. } | N::ProjectSet { input, .. } => {
+            N::Aggregate { input, keys, sets: None, .. } | N::GroupAggregate { input, keys, .. } => {
+                self.visit_grouping(plan, input, keys, &uses)
+            }
+            N::Aggregate { input, .. } | N::ProjectSet { input, .. } => {
                 let mut below = vec![Use::Never; input.columns.len()];
                 mark_own_reads(plan, &mut below);
                 self.visit(input, &below).map(|_| Vec::new())
@@ -252,8 +257,24 @@ impl Deferral {
                 _ => mark_reads(expr, &mut below),
             }
         }
-        let deferred = self.visit(input, &below)?;
-        Ok(exprs.iter().map(|expr| matches!(expr, Expr::Column { index, .. } if deferred[*index])).collect())
+        Ok(passed_on(exprs, &self.visit(input, &below)?))
+    }
+
+    fn visit_grouping(&mut self, plan: &Plan, input: &Plan, keys: &[Expr], uses: &[Use]) -> Result<Vec<bool>> {
+        let mut below = vec![Use::Never; input.columns.len()];
+        let mut passed = Vec::new();
+        // The runs of a sorted input are found by the leading keys alone, which may not include the primary key.
+        let presorted = if let plan::Node::GroupAggregate { presorted, .. } = plan.node { presorted } else { 0 };
+        let mut dependent = group_keys::dependent(input, keys);
+        dependent[..presorted].copy_from_slice(&group_keys::dependent(input, &keys[..presorted]));
+        for ((key, used), is_dependent) in keys.iter().zip(uses).zip(dependent) {
+            if is_dependent && let Expr::Column { index, .. } = key {
+                below[*index] = used.saving();
+                passed.push(key);
+            }
+        }
+        mark_own_reads_except(plan, passed, &mut below);
+        Ok(passed_on(keys, &self.visit(input, &below)?))
     }
 
     fn visit_union<'p>(&mut self, inputs: impl IntoIterator<Item = &'p Plan>, uses: &[Use]) -> Result<Vec<bool>> {
@@ -303,6 +324,11 @@ impl Deferral {
     }
 }
 
+/// Returns for each expression whether it copies one of the `deferred` columns.
+fn passed_on(exprs: &[Expr], deferred: &[bool]) -> Vec<bool> {
+    exprs.iter().map(|expr| matches!(expr, Expr::Column { index, .. } if deferred[*index])).collect()
+}
+
 /// Returns whether a column of a scan may have long values that the scan would read.
 fn may_defer(table: &Table, output: &ScanOutput, column: usize) -> bool {
     table.out_of_line.is_some()
@@ -337,82 +363,4 @@ fn returns_buffered_rows(mut plan: &Plan) -> bool {
             other => return matches!(other, plan::Node::Sort { .. }),
         };
     }
-}
-
-/// Marks the columns whose bytes the expressions of an operator read. All of them must be expressions over the same row.
-fn mark_own_reads(plan: &Plan, uses: &mut [Use]) {
-    let is_count = |call: &AggregateCall| {
-        call.function.intrinsic() == Some(Intrinsic::Count) && !call.distinct && call.order_by.is_empty()
-    };
-    let mut counted: Vec<&Expr> = Vec::new();
-    match &plan.node {
-        plan::Node::Aggregate { aggregates, .. } | plan::Node::GroupAggregate { aggregates, .. } => {
-            counted.extend(aggregates.iter().filter(|call| is_count(call)).flat_map(|call| &call.args));
-        }
-        plan::Node::Window { calls, .. } | plan::Node::SortedWindow { calls, .. } => {
-            for call in calls {
-                if let WindowFunction::Aggregate(aggregate) = &call.function
-                    && is_count(aggregate)
-                {
-                    counted.extend(aggregate.args.iter().chain(&call.args));
-                }
-            }
-        }
-        _ => {}
-    }
-    plan.for_each_expr(&mut |expr| {
-        if !matches!(expr, Expr::Column { .. }) || !counted.iter().any(|argument| std::ptr::eq(*argument, expr)) {
-            mark_reads(expr, uses);
-        }
-    });
-}
-
-/// Marks the columns whose bytes an expression reads.
-fn mark_reads(expr: &Expr, uses: &mut [Use]) {
-    match expr {
-        // The compilation of the expression will report that it is too deep.
-        _ if alluvium_base::stack::check().is_err() => return uses.fill(Use::Now),
-        Expr::Column { index, .. } => return mark(*index, uses),
-        Expr::IsNull { expr, .. } if matches!(**expr, Expr::Column { .. }) => return,
-        _ if is_length_of_column(expr) => return,
-        Expr::Subquery(subquery) => mark_outer_reads(&subquery.plan, uses),
-        _ => {}
-    }
-    expr.for_each_child(&mut |child| mark_reads(child, uses));
-}
-
-/// Marks the columns that a subplan may read from its outer row. Levels are not told apart, which can only mark too many.
-fn mark_outer_reads(subplan: &Plan, uses: &mut [Use]) {
-    let mut pending = Vec::new();
-    subplan.for_each_node(&mut |plan| plan.for_each_expr(&mut |expr| pending.push(expr)));
-    while let Some(expr) = pending.pop() {
-        if let Expr::Outer { index, .. } = expr {
-            mark(*index, uses);
-        }
-        expr.for_each_child(&mut |child| pending.push(child));
-    }
-}
-
-/// Marks a column as read. A position beyond `uses` is that of a locator, of a column that a recheck adds, or in another row.
-fn mark(index: usize, uses: &mut [Use]) {
-    if let Some(used) = uses.get_mut(index) {
-        *used = Use::Now;
-    }
-}
-
-/// Returns whether an expression is the length in bytes of a column of text or `bytea`.
-fn is_length_of_column(expr: &Expr) -> bool {
-    let Expr::Call { function, args, .. } = expr else { return false };
-    let column = match args.as_slice() {
-        [Expr::Cast { expr, to: DataType::TEXT, .. }] if expr.data_type().base == BaseType::Varchar => &**expr,
-        [column] => column,
-        _ => return false,
-    };
-    let Expr::Column { data_type, .. } = column else { return false };
-    let is_length = match function.intrinsic() {
-        Some(Intrinsic::OctetLength) => matches!(data_type.base, BaseType::Text | BaseType::Varchar | BaseType::Bytea),
-        Some(Intrinsic::Length) => data_type.base == BaseType::Bytea,
-        _ => false,
-    };
-    is_length && !data_type.array
 }
