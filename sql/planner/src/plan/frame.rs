@@ -85,11 +85,7 @@ impl<E> WindowFrame<E> {
     /// Whether the whole partition is read before the first frame is known. Other frames of RANGE and GROUPS need the current row's
     /// peers, which without ORDER BY are the whole partition too.
     pub fn reads_whole_partition(&self) -> bool {
-        match self.end {
-            FrameBound::Unbounded => true,
-            FrameBound::CurrentRow => false,
-            FrameBound::Offset { .. } => self.units == FrameUnits::Range,
-        }
+        matches!(self.end, FrameBound::Unbounded)
     }
 
     /// Returns whether the frame of each row is that of the previous row, followed by any number of further rows.

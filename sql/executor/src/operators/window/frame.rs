@@ -174,6 +174,8 @@ pub(super) struct Frames {
     end: Edge,
     /// The frame start and end found for the previous row. In some empty frames, the end precedes the start.
     pub(super) last: Span,
+    /// The end of the current row's frame, if [`Frames::may_end_later`] has found it.
+    found_end: Option<usize>,
 }
 
 impl Frames {
@@ -183,25 +185,32 @@ impl Frames {
         self.end.open(&call.frame.end, "ending", cx)
     }
 
-    /// The rows that must have been read to find the frame of a row.
-    pub(super) fn reach(&self, call: &WindowCallCode, number: usize, row: &[Datum]) -> Reach {
+    /// The rows that must have been read to find the frame of a row. Must be called once for each row, in order.
+    pub(super) fn reach(&mut self, call: &WindowCallCode, number: usize, row: &[Datum]) -> Reach {
+        if number == 0 {
+            self.start.seeker.rewind();
+            self.end.seeker.rewind();
+        }
         match call.frame.units {
             _ if call.frame.reads_whole_partition() => Reach::ALL,
             FrameUnits::Rows => Reach::row(number, self.end.offset),
-            FrameUnits::Range | FrameUnits::Groups => Reach::group(peer_group(row), self.end.offset),
+            FrameUnits::Range => Reach::group(peer_group(row), 0),
+            FrameUnits::Groups => Reach::group(peer_group(row), self.end.offset),
         }
+    }
+
+    /// Returns whether a frame that [ends by value](WindowCallCode::ends_by_value) may have rows that have not been read yet.
+    pub(super) fn may_end_later(&mut self, call: &WindowCallCode, current: Current<'_>, cx: &Context) -> Result<bool> {
+        self.found_end = Some(self.end.find(call, true, current, cx)?).filter(|end| *end < current.partition.len());
+        Ok(self.found_end.is_none())
     }
 
     /// Returns the frame of the current row in up to three pieces. Without EXCLUDE, the first piece is the whole frame.
     /// Must be called for each row in order.
     pub(super) fn of(&mut self, call: &WindowCallCode, current: Current<'_>, cx: &Context) -> Result<[Span; 3]> {
         let number = current.number;
-        if number == 0 {
-            self.start.seeker.rewind();
-            self.end.seeker.rewind();
-        }
         let first = self.start.find(call, false, current, cx)?;
-        self.last = (first, self.end.find(call, true, current, cx)?);
+        self.last = (first, self.found_end.take().map_or_else(|| self.end.find(call, true, current, cx), Ok)?);
         let end = self.last.1.max(first);
         let (without, but) = match call.frame.exclude {
             FrameExclusion::None => return Ok([(first, end), (end, end), (end, end)]),

@@ -19,7 +19,7 @@ const SHORT_FRAME_ROWS: usize = 12;
 /// The state of one call, from row to row.
 #[derive(Default)]
 pub(super) struct CallState {
-    frames: Frames,
+    pub(super) frames: Frames,
     /// The cursor for reading rows other than the current row.
     cursor: RowCursor,
     /// The argument of `ntile` in the partition's first row.

@@ -10,7 +10,7 @@ mod rows;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_planner::plan::WindowFrame;
+use alluvium_planner::plan::{FrameBound, WindowFrame};
 use alluvium_types::Row;
 use frame::{Current, Seeker, peer_group};
 use function::CallState;
@@ -44,6 +44,15 @@ pub(crate) struct WindowCallCode {
     pub(crate) edges: Option<SortOrder>,
     /// Whether the function is an aggregate whose frames are computed from partial states (see [`moving`]).
     pub(crate) is_moving: bool,
+}
+
+impl WindowCallCode {
+    /// Returns whether the function reads a RANGE frame that ends at an offset. Only the keys of the rows tell where that is.
+    fn ends_by_value(&self) -> bool {
+        use WindowFunctionCode as F;
+        matches!(self.frame.end, FrameBound::Offset { edge: Some(_), .. })
+            && matches!(self.function, F::FirstValue | F::LastValue | F::NthValue | F::Aggregate(_))
+    }
 }
 
 /// The calls over one window. Their values are appended to the input's rows.
@@ -110,7 +119,20 @@ impl Window {
         for (call, state) in code.calls.iter().zip(&mut self.calls) {
             reach = reach.union(state.prepare(call, self.next, row, cx)?);
         }
-        self.partition.load(reach, code, cx).map(|()| true)
+        self.partition.load(reach, code, cx)?;
+        for (call, state) in code.calls.iter().zip(&mut self.calls).filter(|(call, _)| call.ends_by_value()) {
+            while !self.partition.is_complete {
+                let partition = &self.partition.rows;
+                let row = partition.row(self.next, &mut self.cursor)?;
+                // An end at an offset does not depend on the peers.
+                let current = Current { partition, number: self.next, row, peers: (self.next, self.next) };
+                if !state.frames.may_end_later(call, current, cx)? {
+                    break;
+                }
+                self.partition.load(Reach::group(self.partition.last_group, 0), code, cx)?;
+            }
+        }
+        Ok(true)
     }
 }
 
