@@ -44,6 +44,8 @@
 //! - An index can be searched by any value of the column's type family that is known when the search starts. A
 //!   condition that the search does not decide exactly is rechecked on the rows (`sql/planner/src/paths/access/`).
 //!   `tests/sql/plan_oracle.rs` fails where PostgreSQL uses an index and this planner scans the table.
+//! - If an indexed column is bounded by a user's function, a setting or a subquery, the query has plans for a narrow and for a
+//!   wide value. The executor evaluates the bound and chooses one (`sql/planner/src/physical/choice.rs`).
 //! - The join order with the fewest loops without an index wins, whatever its estimated cost
 //!   (`sql/planner/src/paths/join/search.rs`). A loop is free only beside an input that is certain to have one row
 //!   (`sql/planner/src/proofs/uniqueness.rs`).
@@ -95,6 +97,7 @@ pub use physical::older_snapshot::plan_adapted;
 pub use physical::triggers::plan_triggers;
 pub use plan_eval::PlanEval;
 pub use proofs::keys::is_unique_column;
+pub use statistics::late_bounds::Distribution;
 pub use statistics::value_classes::{CLASS_RATIO, ValueClass, ValueClassifier};
 pub use wanted_rows::WantedRows;
 
@@ -124,6 +127,10 @@ pub(crate) struct Planner<'c> {
     /// The parameter values that estimates assume, or an empty list. The plan must also be correct for any other
     /// values.
     typical_values: Vec<Datum>,
+    /// The shares of rows that estimates assume for arguments which are known only at execution.
+    assumptions: Vec<statistics::late_bounds::Assumption>,
+    /// Stable expressions that are evaluated once, each with the subquery that stands for it in the plan.
+    shared_values: Vec<(Scalar, Expr)>,
     /// The context in which estimates evaluate expressions.
     estimate_eval: alluvium_types::functions::EvalContext,
     /// Selectivities that were expensive to compute.
@@ -164,6 +171,8 @@ impl<'c> Planner<'c> {
             derived: Default::default(),
             outer_columns: ColumnSet::default(),
             typical_values: Vec::new(),
+assumptions: Vec::new(),
+shared_values: Vec::new(),
             estimate_eval: context.eval.without_effects(),
             sampled_shares: Default::default(),
             null_extended: ColumnSet::default(),

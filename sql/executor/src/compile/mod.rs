@@ -1,5 +1,6 @@
 //! Compilation of a [`Plan`] to operators and expressions.
 
+mod choice;
 mod columnar;
 mod cte;
 mod deferral;
@@ -310,6 +311,7 @@ impl Compiler {
             plan::Node::OneTimeFilter { input, conditions } => {
                 Arc::new(OneTimeFilterCode { conditions: self.exprs(conditions)?, input: self.boxed(input)? })
             }
+            plan::Node::Choice { test, narrow, wide } => Arc::new(self.choice(test, narrow, wide)?),
             plan::Node::Precheck { input, operands, probe } => {
                 Arc::new(self.precheck(input, operands, probe.as_ref())?)
             }

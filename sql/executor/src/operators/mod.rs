@@ -3,6 +3,7 @@
 mod actuals;
 mod aggregate;
 mod append;
+mod choice;
 mod columnar;
 mod cte;
 mod distance_cutoff;
@@ -46,6 +47,7 @@ pub(super) use limit::LimitCode;
 pub(super) use look_ahead::{LookAheadCode, Lookup, RowBound};
 pub(super) use memoize::{MemoizeCache, MemoizeCode};
 pub(super) use nearest_page::NearestPageCode;
+pub(super) use choice::ChoiceCode;
 pub(super) use one_time_filter::OneTimeFilterCode;
 pub(super) use precheck::PrecheckCode;
 pub(super) use project_set::{ProjectSetCode, ProjectSetItemCode};

@@ -24,17 +24,21 @@ impl PrecheckCode {
     fn evaluate(&self, cx: &Context, values: &mut Row) -> Result<bool> {
         let mut evaluate = || eval_into(&self.operands, &[], cx, values);
         let Some(probe) = &self.probe else { return evaluate().map(|()| true) };
-        let outcome = match cx.exec().runner.as_ref().filter(|_| self.needs_subtransaction) {
-            Some(runner) => Arc::clone(runner).in_subtransaction(&mut evaluate),
-            None => evaluate(),
-        };
-        let Err(error) = outcome else { return Ok(true) };
+        let Err(error) = attempt(self.needs_subtransaction, cx, &mut evaluate) else { return Ok(true) };
         if is_of_environment(&error) || probe.test(&[], cx)? { Err(error) } else { Ok(false) }
     }
 }
 
+/// Evaluates expressions whose error the caller may drop.
+pub(super) fn attempt(needs_subtransaction: bool, cx: &Context, evaluate: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+    match cx.exec().runner.as_ref().filter(|_| needs_subtransaction) {
+        Some(runner) => Arc::clone(runner).in_subtransaction(evaluate),
+        None => evaluate(),
+    }
+}
+
 /// Whether an error concerns the connection, the transaction or the server, and not the expression.
-fn is_of_environment(error: &SqlError) -> bool {
+pub(super) fn is_of_environment(error: &SqlError) -> bool {
     matches!(&error.code()[..2], "08" | "25" | "40" | "53" | "57" | "58" | "72" | "XX")
 }
 

@@ -294,7 +294,7 @@ pub(crate) fn inserts_values(rel: &Rel) -> bool {
 }
 
 /// Whether a subtree is a data change, or a WITH around one. Data changes occur nowhere else.
-fn changes_rows(rel: &Rel) -> bool {
+pub(super) fn changes_rows(rel: &Rel) -> bool {
     match rel {
         Rel::Insert(_) | Rel::Update(_) | Rel::Delete(_) | Rel::Merge(_) => true,
         Rel::With { ctes, input } => changes_rows(input) || ctes.iter().any(|cte| changes_rows(&cte.query)),

@@ -51,7 +51,7 @@ impl Planner<'_> {
             Step::Subtree { rel, demand, input } => {
                 return self.choose_engine(rel, &demand.borrowed(), input, consumer);
             }
-            Step::Rewritten { rel, demand } => return self.plan_rel(rel, &demand.borrowed()),
+            Step::Rewritten { rel, demand } => return self.plan_cheapest(rel, &demand.borrowed()),
             Step::Write(planned) => return Ok(Physical::clone(planned)),
             Step::Scan { target, access } => {
                 return self.create_scan_plan(access, &target.scan, &target.predicates, &target.columns);

@@ -1,5 +1,6 @@
 //! Plan creation: the cheapest path of a query becomes a [`Plan`], and column ids become positions.
 
+mod choice;
 pub(crate) mod columnar;
 mod create;
 mod join;
@@ -37,13 +38,16 @@ impl Planner<'_> {
             Rel::Update(update) => self.by_rows(|planner| planner.plan_update(update)),
             Rel::Delete(delete) => self.by_rows(|planner| planner.plan_delete(delete)),
             Rel::Merge(merge) => self.by_rows(|planner| planner.plan_merge(merge)),
-            _ => {
+            _ => self.plan_query(rel, demand),
+        }
+    }
+
+    /// Plans a query by the path that is cheapest under the present assumptions.
+    fn plan_cheapest(&mut self, rel: &Rel, demand: &Demand<'_>) -> Result<Physical> {
                 let outer: ColumnSet = self.outer.iter().flatten().copied().collect();
                 let path = self.with_outer_columns(&outer, |planner| planner.cheapest_path(rel, demand))?;
                 let share = demand.limit.map(|_| path.estimate.share(demand.limit));
                 self.create_plan(&path, Consumer { share, needs_order: false })
-            }
-        }
     }
 
     fn estimated(&self, node: Node, layout: Vec<ColumnId>, estimate: Estimate) -> Physical {

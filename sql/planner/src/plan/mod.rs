@@ -350,6 +350,12 @@ pub enum Node {
         order: Vec<SortKey>,
         options: PartOptions,
     },
+    /// Runs one of two plans that give the same rows: `narrow` if `test` holds at the start, and otherwise `wide`.
+    Choice {
+        test: Box<ChoiceTest>,
+        narrow: Box<Plan>,
+        wide: Box<Plan>,
+    },
     Insert(Box<Insert>),
     Update(Box<Update>),
     Delete(Box<Delete>),
@@ -361,6 +367,18 @@ impl Node {
     pub fn append(inputs: Vec<Plan>) -> Self {
         Self::Append { inputs, pruning: None, order: Vec::new() }
     }
+}
+
+/// The test whether a restriction selects few rows of its table. It does not hold if an argument fails.
+#[derive(Clone, Debug)]
+pub struct ChoiceTest {
+    /// The name of the restricted expression, for EXPLAIN.
+    pub operand: String,
+    /// The restriction. Its arguments read no row and no CTE, and are not volatile.
+    pub restriction: Restriction<Expr>,
+    pub distribution: crate::Distribution,
+    /// The largest estimated share of the rows for which the test holds.
+    pub most_share: f64,
 }
 
 /// An item of a select list with set-returning functions.

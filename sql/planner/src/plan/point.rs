@@ -87,6 +87,7 @@ impl Plan {
             }
             Node::Filter { .. }
             | Node::OneTimeFilter { .. }
+            | Node::Choice { .. }
             | Node::Precheck { .. }
             | Node::Project { .. }
             | Node::Limit { .. }

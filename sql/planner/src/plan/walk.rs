@@ -103,6 +103,7 @@ impl Plan {
             Node::NestedLoopJoin { left, right, .. }
             | Node::HashJoin { left, right, .. }
             | Node::MergeJoin { left, right, .. }
+            | Node::Choice { narrow: left, wide: right, .. }
             | Node::SetOp { left, right, .. } => {
                 visit(left);
                 visit(right);
@@ -179,6 +180,7 @@ impl Plan {
             }
             Node::OneTimeFilter { conditions, .. } => conditions.iter().for_each(visit),
             Node::Precheck { operands, .. } => operands.iter().for_each(visit),
+            Node::Choice { test, .. } => test.restriction.for_each_test(&mut |test| visit(&test.argument)),
             Node::Memoize { keys, .. } => keys.iter().for_each(visit),
             Node::Sort { keys, limit, .. } | Node::IncrementalSort { keys, limit, .. } => {
                 keys.iter().for_each(|key| visit(&key.expr));

@@ -21,7 +21,7 @@ pub(crate) mod leakproof;
 pub(crate) mod locking;
 mod mark_joins;
 pub(crate) mod one_time;
-mod projection_pull_up;
+pub(crate) mod projection_pull_up;
 pub(crate) mod pushdown;
 mod shared_ctes;
 pub(crate) mod simplify;

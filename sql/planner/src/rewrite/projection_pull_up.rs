@@ -242,7 +242,7 @@ impl PullUp<'_> {
 }
 
 /// Wraps a value that reads no row in a subquery, so that all copies of the value share one evaluation.
-pub(super) fn run_once(value: Scalar, columns: &mut Columns) -> Scalar {
+pub(crate) fn run_once(value: Scalar, columns: &mut Columns) -> Scalar {
     let data_type = value.data_type();
     let output = vec![columns.add(data_type, "value")];
     let query = Rel::Values { rows: vec![vec![value]], columns: output.clone() };

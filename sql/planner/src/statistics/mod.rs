@@ -6,6 +6,7 @@ pub(crate) mod estimate;
 pub(crate) mod function_rows;
 pub(crate) mod histogram;
 pub(crate) mod known_values;
+pub(crate) mod late_bounds;
 mod matching;
 mod range;
 mod selectivity;

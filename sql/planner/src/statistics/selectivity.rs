@@ -11,7 +11,7 @@ use crate::logical::scalar::Scalar;
 
 /// Selectivity of an equality nothing is known about.
 pub(super) const EQUAL: f64 = 0.005;
-const INEQUALITY: f64 = 1.0 / 3.0;
+pub(super) const INEQUALITY: f64 = 1.0 / 3.0;
 /// The default selectivity of a range with two bounds.
 const RANGE: f64 = 0.005;
 /// The default selectivity of any other predicate.
@@ -32,7 +32,8 @@ impl Planner<'_> {
 
     /// Share of rows within several bounds on one expression.
     fn range_selectivity(&self, mut ends: Vec<RangeEnd<'_>>) -> f64 {
-        let default = if is_closed(&ends) { RANGE } else { INEQUALITY };
+        let assumed = ends.iter().find_map(|end| self.assumed_share(end.predicate));
+let default = assumed.unwrap_or(if is_closed(&ends) { RANGE } else { INEQUALITY });
         let Some(variable) = self.own_variable(ends[0].operand) else { return default };
         variable.within(&ends, self.known_values()).unwrap_or_else(|| {
             // The ends that are known still limit the range.
@@ -45,6 +46,7 @@ impl Planner<'_> {
     pub(crate) fn selectivity(&self, predicate: &Scalar) -> f64 {
         let negated_if = |is_negated: bool, share: f64| if is_negated { 1.0 - share } else { share };
         match predicate {
+            _ if let Some(share) = self.assumed_share(predicate) => share,
             Scalar::Literal { value: Datum::Bool(true), .. } => 1.0,
             Scalar::Literal { .. } => 0.0,
             Scalar::And(terms) => self.selectivity_of_all(terms),

@@ -1,0 +1,23 @@
+//! Compilation of the choice between two plans.
+
+use alluvium_base::error::Result;
+use alluvium_planner::plan::{ChoiceTest, Plan};
+
+use super::Compiler;
+use crate::operators::ChoiceCode;
+
+impl Compiler {
+    pub(super) fn choice(&mut self, test: &ChoiceTest, narrow: &Plan, wide: &Plan) -> Result<ChoiceCode> {
+        let calls_before = self.routine_calls;
+        let restriction = test.restriction.try_map(&mut |test| self.expr(&test.argument))?;
+        let needs_subtransaction = self.routine_calls > calls_before || self.shape.has_hidden_routines;
+        Ok(ChoiceCode {
+            restriction,
+            distribution: test.distribution.clone(),
+            most_share: test.most_share,
+            needs_subtransaction,
+            narrow: self.boxed(narrow)?,
+            wide: self.boxed(wide)?,
+        })
+    }
+}

@@ -1,0 +1,123 @@
+//! Queries with several plans, of which one is chosen at the start of each execution.
+//!
+//! `WHERE id > last_sync()` may select ten rows or the whole table, and that decides the scan, the joins above it and the engine.
+//! The planner runs no user-defined code, so it plans the query once with all [late bounds](crate::statistics::late_bounds) taken
+//! as wide, and once more for each that is taken as narrow. A [`Node::Choice`] evaluates the bound and looks its values up in the
+//! statistics. All plans give the same rows for any value.
+
+use alluvium_base::error::Result;
+
+use super::Physical;
+use super::columnar::changes_rows;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Rel;
+use crate::logical::scalar::Scalar;
+use crate::paths::cost::{self, Estimate};
+use crate::paths::Demand;
+use crate::plan::{ChoiceTest, Node, Plan};
+use crate::rewrite::projection_pull_up::run_once;
+use crate::statistics::late_bounds::LateBound;
+use crate::{Planner, fingerprint};
+
+/// The share of the rows that a narrow value is taken to select.
+const NARROW_SHARE: f64 = 0.001;
+/// The share up to which the narrow plan always runs. It exceeds the estimate for the rows that are newer than the statistics.
+const ALWAYS_NARROW: f64 = 0.015;
+/// The share above which the wide plan always runs.
+const ALWAYS_WIDE: f64 = 0.1;
+/// The most arguments of one query whose evaluation is shared. Every call in the query is compared with each of them.
+const MAX_SHARED_VALUES: usize = 16;
+
+impl Planner<'_> {
+    /// Plans a query, with a choice between plans if it has late bounds.
+    pub(super) fn plan_query(&mut self, query: &Rel, demand: &Demand<'_>) -> Result<Physical> {
+        // The index advisor compares the costs of single plans.
+        if self.is_for_columnar() || self.what_if.is_some() || changes_rows(query) {
+            return self.plan_cheapest(query, demand);
+        }
+        let bounds = self.late_bounds(query);
+        // A correlated query would choose again for each outer row.
+        if bounds.is_empty() || !ColumnSet::free(query).is_empty() {
+            return self.plan_cheapest(query, demand);
+        }
+        let assumptions = std::mem::take(&mut self.assumptions);
+        let shared_values = std::mem::take(&mut self.shared_values);
+        let planned = self.plan_alternatives(query, demand, &bounds);
+        self.assumptions = assumptions;
+        self.shared_values = shared_values;
+        planned
+    }
+
+    fn plan_alternatives(&mut self, query: &Rel, demand: &Demand<'_>, bounds: &[LateBound<'_>]) -> Result<Physical> {
+        // A volatile function may change a setting that a stable one reads.
+        if !query.is_volatile() {
+            self.share_arguments(bounds)?;
+        }
+        let mut chosen = self.plan_with_narrow(query, demand, bounds, None)?;
+        if is_small(&chosen.plan) {
+            return Ok(chosen);
+        }
+        let wide_cost = Estimate::of(&chosen.plan).cost_to(demand.limit);
+        let wide_shape = fingerprint(&chosen.plan, 0);
+        for (at, bound) in bounds.iter().enumerate().rev() {
+            let narrow = self.plan_with_narrow(query, demand, bounds, Some(at))?;
+            // The estimates decide how a statement is scheduled, so they are those of the likelier case.
+            let is_narrow_likelier = bound.default_share <= ALWAYS_NARROW;
+            let estimate = Estimate::of(if is_narrow_likelier { &narrow.plan } else { &chosen.plan });
+            if fingerprint(&narrow.plan, 0) == wide_shape {
+                if is_narrow_likelier && !matches!(chosen.plan.node, Node::Choice { .. }) {
+                    chosen = narrow;
+                }
+                continue;
+            }
+            // The narrow plan is taken to grow with the share, until it costs as much as the wide one.
+            let narrow_cost = Estimate::of(&narrow.plan).cost_to(demand.limit).max(cost::ROW);
+            let test = Box::new(ChoiceTest {
+                operand: self.operand_name(bound.operand),
+                restriction: bound.restriction.try_map(&mut |test| self.lower(test.argument, &[]))?,
+                distribution: bound.distribution.clone(),
+                most_share: (NARROW_SHARE * wide_cost / narrow_cost).clamp(ALWAYS_NARROW, ALWAYS_WIDE),
+            });
+            let mut layout = demand.columns.to_vec();
+            layout.retain(|id| chosen.layout.contains(id));
+            let narrow = Box::new(self.arrange(narrow, &layout)?);
+            let wide = Box::new(self.arrange(chosen, &layout)?);
+            chosen = self.estimated(Node::Choice { test, narrow, wide }, layout, estimate);
+        }
+        Ok(chosen)
+    }
+
+    /// Plans a query as if the bound at the position `narrow` selected few rows, and each other one many.
+    fn plan_with_narrow(&mut self, query: &Rel, demand: &Demand<'_>, bounds: &[LateBound<'_>], narrow: Option<usize>) -> Result<Physical> {
+        let share = |at: usize| if narrow == Some(at) { NARROW_SHARE } else { bounds[at].wide_share };
+        self.assumptions = (0..bounds.len()).flat_map(|at| bounds[at].assuming(share(at))).collect();
+        self.plan_cheapest(query, demand)
+    }
+
+    /// Makes the choice, the scans and the filters share one evaluation of each argument that calls a user's function.
+    fn share_arguments(&mut self, bounds: &[LateBound<'_>]) -> Result<()> {
+        for assumption in bounds.iter().flat_map(|bound| bound.assuming(0.0)).take(MAX_SHARED_VALUES) {
+            let (value, _) = assumption.argument.ordered_by();
+            if value.calls_routine() && !value.has_subquery() {
+                let subquery = run_once(value.clone(), &mut self.columns);
+                let lowered = self.lower(&subquery, &[])?;
+                self.shared_values.push((value.clone(), lowered));
+            }
+        }
+        Ok(())
+    }
+
+    fn operand_name(&self, operand: &Scalar) -> String {
+        match operand {
+            Scalar::Column { id, .. } => self.columns.qualified_name(*id),
+            _ => "index expression".to_owned(),
+        }
+    }
+}
+
+/// Whether no operator of a plan is costly, even if a LIMIT does not stop it.
+fn is_small(plan: &Plan) -> bool {
+    let mut is_cheap = plan.total_cost <= cost::SMALL_SCAN;
+    plan.for_each_input(&mut |input| is_cheap = is_cheap && is_small(input));
+    is_cheap
+}
