@@ -29,7 +29,7 @@
 //! - A condition that reads no row is tested once, before its input starts. The input is planned as if the condition were
 //!   absent (`sql/planner/src/rewrite/one_time.rs`).
 //! - The scan of a parent becomes an Append over the members that pruning leaves (`sql/planner/src/paths/hierarchy/`). Its
-//!   rows have the parent's columns and a locator that names the member. Only members that are scanned are locked;
+//!   rows have the parent's columns and a locator that names the member. Only partitions that are scanned are locked;
 //!   parameters choose among them before the statement starts.
 //! - Policies are a barrier directly above the table's scan, and checks on the rows that are written
 //!   (`sql/planner/src/binder/row_security.rs`). Referential actions are planned without them. A view with an INSTEAD
@@ -143,6 +143,8 @@ pub(crate) struct Planner<'c> {
     run_once: Vec<(physical::subquery::Identity, Arc<Plan>)>,
     /// Whether the descendants of a table are scanned.
     reads_members: bool,
+    /// The child tables that are not scanned because of their constraints. The plan still depends on them, and locks them.
+    excluded_children: std::collections::BTreeSet<alluvium_catalog::Oid>,
     /// Whether the statement reads through a policy or a `security_barrier` view.
     has_barriers: bool,
     /// Whether the statement reads the `ctid` of any table.
@@ -171,14 +173,15 @@ impl<'c> Planner<'c> {
             derived: Default::default(),
             outer_columns: ColumnSet::default(),
             typical_values: Vec::new(),
-assumptions: Vec::new(),
-shared_values: Vec::new(),
+            assumptions: Vec::new(),
+            shared_values: Vec::new(),
             estimate_eval: context.eval.without_effects(),
             sampled_shares: Default::default(),
             null_extended: ColumnSet::default(),
             unread: ColumnSet::default(),
             run_once: Vec::new(),
             reads_members: false,
+            excluded_children: Default::default(),
             has_barriers: false,
             reads_ctid: false,
             lookup_columns: ColumnSet::default(),
@@ -297,7 +300,7 @@ fn plan_assuming(
         classifier,
     };
     if planner.reads_members {
-        planned.lock_members(&context.catalog);
+        planned.lock_members(&context.catalog, planner.excluded_children);
     }
     Ok(planned)
 }

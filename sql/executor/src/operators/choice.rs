@@ -28,7 +28,8 @@ impl ChoiceCode {
         let mut share = 1.0;
         let outcome = attempt(self.needs_subtransaction, cx, &mut || {
             let arguments = &mut |test: &Test<CompiledExpr>| test.argument.eval(&[], cx).map(Some);
-            let values = self.restriction.values(distribution.data_type(), distribution.collator(), cx.eval(), arguments)?;
+            let values =
+                self.restriction.values(distribution.data_type(), distribution.collator(), cx.eval(), arguments)?;
             share = distribution.share(&values, cx.eval());
             Ok(())
         });

@@ -30,7 +30,11 @@ impl PrecheckCode {
 }
 
 /// Evaluates expressions whose error the caller may drop.
-pub(super) fn attempt(needs_subtransaction: bool, cx: &Context, evaluate: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+pub(super) fn attempt(
+    needs_subtransaction: bool,
+    cx: &Context,
+    evaluate: &mut dyn FnMut() -> Result<()>,
+) -> Result<()> {
     match cx.exec().runner.as_ref().filter(|_| needs_subtransaction) {
         Some(runner) => Arc::clone(runner).in_subtransaction(evaluate),
         None => evaluate(),

@@ -12,8 +12,8 @@ use super::columnar::changes_rows;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::Scalar;
-use crate::paths::cost::{self, Estimate};
 use crate::paths::Demand;
+use crate::paths::cost::{self, Estimate};
 use crate::plan::{ChoiceTest, Node, Plan};
 use crate::rewrite::projection_pull_up::run_once;
 use crate::statistics::late_bounds::LateBound;
@@ -88,7 +88,13 @@ impl Planner<'_> {
     }
 
     /// Plans a query as if the bound at the position `narrow` selected few rows, and each other one many.
-    fn plan_with_narrow(&mut self, query: &Rel, demand: &Demand<'_>, bounds: &[LateBound<'_>], narrow: Option<usize>) -> Result<Physical> {
+    fn plan_with_narrow(
+        &mut self,
+        query: &Rel,
+        demand: &Demand<'_>,
+        bounds: &[LateBound<'_>],
+        narrow: Option<usize>,
+    ) -> Result<Physical> {
         let share = |at: usize| if narrow == Some(at) { NARROW_SHARE } else { bounds[at].wide_share };
         self.assumptions = (0..bounds.len()).flat_map(|at| bounds[at].assuming(share(at))).collect();
         self.plan_cheapest(query, demand)

@@ -38,7 +38,9 @@ impl Planner<'_> {
             };
         }
         Ok(match scalar {
-            _ if let Some((_, shared)) = self.shared_values.iter().find(|(value, _)| value.same(scalar)) => shared.clone(),
+            _ if let Some((_, shared)) = self.shared_values.iter().find(|(value, _)| value.same(scalar)) => {
+                shared.clone()
+            }
             Scalar::Literal { value, data_type } => Expr::Literal { value: value.clone(), data_type: *data_type },
             Scalar::Column { id, data_type } => self.column(*id, *data_type, layout)?,
             Scalar::Parameter { index, data_type } => {

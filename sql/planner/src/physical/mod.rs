@@ -44,10 +44,10 @@ impl Planner<'_> {
 
     /// Plans a query by the path that is cheapest under the present assumptions.
     fn plan_cheapest(&mut self, rel: &Rel, demand: &Demand<'_>) -> Result<Physical> {
-                let outer: ColumnSet = self.outer.iter().flatten().copied().collect();
-                let path = self.with_outer_columns(&outer, |planner| planner.cheapest_path(rel, demand))?;
-                let share = demand.limit.map(|_| path.estimate.share(demand.limit));
-                self.create_plan(&path, Consumer { share, needs_order: false })
+        let outer: ColumnSet = self.outer.iter().flatten().copied().collect();
+        let path = self.with_outer_columns(&outer, |planner| planner.cheapest_path(rel, demand))?;
+        let share = demand.limit.map(|_| path.estimate.share(demand.limit));
+        self.create_plan(&path, Consumer { share, needs_order: false })
     }
 
     fn estimated(&self, node: Node, layout: Vec<ColumnId>, estimate: Estimate) -> Physical {

@@ -125,7 +125,8 @@ impl Planner<'_> {
             let restriction = operand.restriction(condition, &|argument| may_run_first(argument, query))?;
             (restriction.is_selective() && !restriction.has_test(|test| test.kind.is_pattern())).then_some(restriction)
         };
-        let own = read(predicate).filter(|own| own.has_test(|test| test.argument.any(&is_late)) && self.is_key(operand.expr))?;
+        let own = read(predicate)
+            .filter(|own| own.has_test(|test| test.argument.any(&is_late)) && self.is_key(operand.expr))?;
         let is_range = own.has_test(|test| !matches!(test.kind, ValueTest::EQUAL | ValueTest::Distinct { .. }));
         let wide_share = if is_range { INEQUALITY } else { dominant_share(&variable)? };
         let (conditions, parts): (Vec<_>, _) =

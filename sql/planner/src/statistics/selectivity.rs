@@ -33,7 +33,7 @@ impl Planner<'_> {
     /// Share of rows within several bounds on one expression.
     fn range_selectivity(&self, mut ends: Vec<RangeEnd<'_>>) -> f64 {
         let assumed = ends.iter().find_map(|end| self.assumed_share(end.predicate));
-let default = assumed.unwrap_or(if is_closed(&ends) { RANGE } else { INEQUALITY });
+        let default = assumed.unwrap_or(if is_closed(&ends) { RANGE } else { INEQUALITY });
         let Some(variable) = self.own_variable(ends[0].operand) else { return default };
         variable.within(&ends, self.known_values()).unwrap_or_else(|| {
             // The ends that are known still limit the range.

@@ -196,7 +196,8 @@ impl Planner<'_> {
         }
         paths.extend(sets.into_iter().map(|set| self.key_set_path(&request, set, table_order)));
         if self.scans.sequential || paths.is_empty() {
-            let total = self.pages_cost(&scan.table) + table_rows * (request.row_cost(&[]) + self.saved_calls_cost(predicates, &paths));
+            let total = self.pages_cost(&scan.table)
+                + table_rows * (request.row_cost(&[]) + self.saved_calls_cost(predicates, &paths));
             // The rows that a search finds at once may lie together, far into the table.
             let skipped = total * (1.0 - request.rows / table_rows) * SKIPPED_SHARE;
             let startup = if paths.iter().any(|path| path.is_search) { cost::LOOKUP + skipped } else { 0.0 };
@@ -216,7 +217,8 @@ impl Planner<'_> {
     fn saved_calls_cost(&self, predicates: &[Scalar], searches: &[AccessPath]) -> f64 {
         let is_shared = |part: &Scalar| self.shared_values.iter().any(|(value, _)| value.same(part));
         let is_call = |part: &Scalar| matches!(part, Scalar::Call { function, .. } if function.volatility() == Volatility::Stable && !function.is_builtin());
-        let decided = predicates.iter().enumerate().filter(|(at, _)| searches.iter().any(|path| path.decided.contains(at)));
+        let decided =
+            predicates.iter().enumerate().filter(|(at, _)| searches.iter().any(|path| path.decided.contains(at)));
         let repeated = decided.filter(|(_, predicate)| predicate.any(&is_call) && !predicate.any(&is_shared));
         repeated.map(|(_, predicate)| predicate.cost() * cost::OPERATOR).sum()
     }

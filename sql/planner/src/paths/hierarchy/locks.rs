@@ -48,10 +48,11 @@ fn has_parameter(expr: &Expr) -> bool {
 }
 
 impl PlannedStatement {
-    /// Adds the locks on the descendants that the plan scans.
-    pub(crate) fn lock_members(&mut self, catalog: &Catalog) {
+    /// Adds the locks on the descendants that the plan scans, and on those that their constraints have `excluded`.
+    pub(crate) fn lock_members(&mut self, catalog: &Catalog, excluded: impl IntoIterator<Item = Oid>) {
         let mut scanned = Scanned::default();
         scanned.add(&self.plan, None);
+        scanned.always.extend(excluded);
         let named = self.tables.clone();
         let mode_of = |member: Oid| {
             let ancestors = catalog.ancestors(member);

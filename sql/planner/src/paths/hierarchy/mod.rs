@@ -4,6 +4,7 @@
 //! its own with the scan's predicates, and an Append gives their rows the columns of the parent.
 
 mod conditions;
+mod exclusion;
 mod locks;
 mod members;
 mod proof;
@@ -57,7 +58,7 @@ impl Planner<'_> {
         let mut root = match scan.table.is_partitioned() {
             true => Some(self.prune(scan, &scan.table, predicates, &mut operands, &mut tables)?),
             false => {
-                tables = self.with_children(&scan.table);
+                tables = self.possible_children(scan, predicates)?;
                 None
             }
         };
@@ -127,11 +128,6 @@ impl Planner<'_> {
         let mut bound =
             complete.flat_map(|index| crate::stored::BoundIndex::of(index, &scan.table, &self.context.eval));
         scan.table.is_partitioned() && bound.any(|index| index.expressions.iter().any(is_same))
-    }
-
-    /// A table and its descendants.
-    fn with_children(&self, table: &Arc<Table>) -> Vec<Arc<Table>> {
-        std::iter::once(table).chain(self.context.catalog.descendants(table.oid)).cloned().collect()
     }
 
     /// Adds to `leaves` the partitions of a table that the literals in the predicates do not exclude.
