@@ -49,6 +49,7 @@ pub mod json;
 pub mod jsonpath;
 pub mod numeric;
 pub mod range;
+pub mod required;
 pub mod scalars;
 pub mod testing;
 pub mod text;

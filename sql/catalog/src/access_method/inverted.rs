@@ -7,17 +7,21 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{KeyBatch, KeyRange, Statement};
 use alluvium_types::functions::Intrinsic;
 use alluvium_types::functions::extensions::trigram::greatest_similarity;
-use alluvium_types::{Category, DataType, Datum};
+use alluvium_types::{BaseType, Category, DataType, Datum};
 use bytes::Bytes;
 
 use super::{
-    AccessMethod, IndexCondition, IndexReader, KeyColumn, Neighbours, Ranges, RowKeys, SearchWork, posting_lists,
-    spatial,
+    AccessMethod, Distance, IndexCondition, IndexReader, KeyColumn, Neighbours, Ranges, RowKeys, SearchWork,
+    posting_lists, scalar_neighbours, spatial,
 };
-use crate::terms::{self, TermClass, TermSearch, put_term};
+use crate::IndexMethod;
+use crate::terms::{self, MAX_TERM_BYTES, TermClass, TermRange, TermSearch, put_term};
 
 /// The memory that a collected key takes besides its bytes.
 pub(super) const KEY_OVERHEAD_BYTES: usize = 32;
+
+/// The term of a value that has no other. No element and no lexeme has this term.
+const EMPTY_TERM: &[u8] = &[];
 
 #[derive(Debug)]
 pub(super) struct Inverted;
@@ -32,7 +36,11 @@ impl AccessMethod for Inverted {
     ) -> Result<()> {
         let start = out.len();
         for (at, (key, value)) in keys.iter().zip(values).enumerate() {
-            for term in class(key).terms(value, key.data_type)? {
+            let mut terms = class(key).terms(value, key.data_type)?;
+            if terms.is_empty() && !value.is_null() && key.lists_empty_values && class(key).searches_empty_values() {
+                terms.push(EMPTY_TERM.to_vec());
+            }
+            for term in terms {
                 out.truncate(start);
                 put_term(at, &term, out);
                 each(out)?;
@@ -50,6 +58,10 @@ impl AccessMethod for Inverted {
     }
 
     fn answers(&self, key: &KeyColumn, operator: Intrinsic, value: DataType) -> bool {
+        // An empty value is contained in every other.
+        if operator == Intrinsic::ContainedBy && class(key).searches_empty_values() && !key.lists_empty_values {
+            return false;
+        }
         class(key).answers(operator, key.data_type, value)
     }
 
@@ -64,6 +76,12 @@ impl AccessMethod for Inverted {
             }
             (TermClass::Extent, Distance | TaxicabDistance | ChebyshevDistance) => spatial::has_extent(value),
             (TermClass::Extent, CubeBound) => value.same_type(DataType::INT4),
+            // The posting lists of GIN cannot be read backward.
+            (TermClass::Scalar, Distance) => {
+                key.class.is_some_and(|class| class.method == IndexMethod::Gist)
+                    && value.same_type(key.data_type)
+                    && value.category() != Category::String
+            }
             _ => false,
         }
     }
@@ -73,7 +91,7 @@ impl AccessMethod for Inverted {
     }
 
     fn nearest_work(&self, key: &KeyColumn, rows: f64) -> SearchWork {
-        if class(key) == TermClass::Extent {
+        if class(key) != TermClass::Trigrams {
             return SearchWork { descents: 4.0, entries: rows.min(32.0) };
         }
         // Ten trigrams, each in a twentieth of the rows.
@@ -88,9 +106,18 @@ impl AccessMethod for Inverted {
             let own = conditions.iter().filter(|condition| condition.column == column);
             parts.push(spatial::window::search(index, column, own, &mut memory_bytes)?);
         }
-        let others = conditions.iter().filter(|condition| !is_spatial(&condition.column));
-        let searches = others.map(|condition| Ok((condition.column, term_search(index, condition)?)));
-        parts.push(open_all(IndexReader { memory_bytes, ..index }, &searches.collect::<Result<Vec<_>>>()?)?);
+        let mut searches: Vec<(usize, TermSearch)> = Vec::new();
+        for condition in conditions.iter().filter(|condition| !is_spatial(&condition.column)) {
+            let key = &index.keys[condition.column];
+            let mut search = term_search(index, condition)?;
+            if class(key).has_one_term(key.data_type)
+                && let Some(at) = searches.iter().position(|(column, _)| *column == condition.column)
+            {
+                search = searches.remove(at).1.and_of_same_term(search);
+            }
+            searches.push((condition.column, search));
+        }
+        parts.push(open_all(IndexReader { memory_bytes, ..index }, &searches)?);
         Ok(RowKeys::all(parts))
     }
 
@@ -98,15 +125,17 @@ impl AccessMethod for Inverted {
         let mut ranges = Vec::new();
         for_each_leaf(&term_search(index, condition)?, &mut |leaf| match leaf {
             TermSearch::Term(term) => ranges.push(KeyRange::prefix(prefix(condition.column, term))),
-            TermSearch::Range(from, to) => ranges.push(terms::entries_between(condition.column, from, to)),
+            TermSearch::Ranges(terms) => ranges.extend(terms.iter().map(|range| range.entries(condition.column))),
             _ => {}
         })?;
         Ok(ranges)
     }
 
     fn nearest(&self, index: IndexReader<'_>, distance: &IndexCondition<Datum>) -> Result<Option<Box<dyn Neighbours>>> {
-        if class(&index.keys[distance.column]) == TermClass::Extent {
-            return spatial::nearest::search(index, distance);
+        match class(&index.keys[distance.column]) {
+            TermClass::Extent => return spatial::nearest::search(index, distance),
+            TermClass::Scalar => return scalar_neighbours::search(index, distance),
+            _ => {}
         }
         let wanted = TermClass::Trigrams.terms(&distance.value, distance.value_type)?;
         let trigrams = wanted.len();
@@ -121,7 +150,12 @@ fn class(key: &KeyColumn) -> TermClass {
 }
 
 fn term_search(index: IndexReader<'_>, condition: &IndexCondition<Datum>) -> Result<TermSearch> {
-    class(&index.keys[condition.column]).search(condition.operator, &condition.value, condition.value_type, index.eval)
+    let key = &index.keys[condition.column];
+    let operator = match condition.operator {
+        Intrinsic::RegexMatch if key.data_type.base == BaseType::Citext => Intrinsic::RegexIMatch,
+        operator => operator,
+    };
+    class(key).search(operator, &condition.value, condition.value_type, index.eval)
 }
 
 /// Returns the key prefix that all index entries of a term share.
@@ -138,7 +172,7 @@ fn for_each_leaf(search: &TermSearch, visit: &mut dyn FnMut(&TermSearch)) -> Res
         TermSearch::All(parts) | TermSearch::Any(parts) | TermSearch::AtLeast(_, parts) => {
             parts.iter().try_for_each(|part| for_each_leaf(part, visit))?;
         }
-        TermSearch::Term(_) | TermSearch::Range(..) => visit(search),
+        TermSearch::Term(_) | TermSearch::Empty | TermSearch::Ranges(_) | TermSearch::Containing(..) => visit(search),
     }
     Ok(())
 }
@@ -175,22 +209,54 @@ fn open(index: IndexReader<'_>, column: usize, search: &TermSearch, free_bytes: 
         TermSearch::Any(parts) => RowKeys::at_least(1, each(parts)?),
         TermSearch::AtLeast(count, parts) => RowKeys::at_least(*count, each(parts)?),
         TermSearch::Term(term) => Some(RowKeys::postings(tree, prefix(column, term), has_lists)),
-        TermSearch::Range(from, to) => {
-            let mut cursor = posting_lists::scan(statement, tree, terms::entries_between(column, from, to), has_lists)?;
-            let mut keys = Vec::new();
-            let mut left = *free_bytes;
-            while cursor.advance()? {
-                statement.interrupt().check()?;
-                let key = terms::row_key(cursor.key())?;
+        TermSearch::Empty => index.keys[column]
+            .lists_empty_values
+            .then(|| RowKeys::postings(tree, prefix(column, EMPTY_TERM), has_lists)),
+        TermSearch::Ranges(ranges) => collect(index, column, ranges, |_| true, free_bytes)?,
+        TermSearch::Containing(ranges, contents) => {
+            // A term of the greatest length may have lost its end.
+            let may_match =
+                |term: &[u8]| term.len() >= MAX_TERM_BYTES || contents.may_hold(&|part| contains(term, part));
+            collect(index, column, ranges, may_match, free_bytes)?
+        }
+    })
+}
+
+/// Returns whether a term contains a byte string that is not empty.
+fn contains(term: &[u8], part: &[u8]) -> bool {
+    term.windows(part.len()).any(|window| window[0] == part[0] && window == part)
+}
+
+/// Sorts the row keys of those entries in some ranges whose escaped terms pass `is_wanted`. Returns `None` if the keys need more than
+/// `free_bytes`.
+fn collect(
+    index: IndexReader<'_>,
+    column: usize,
+    ranges: &[TermRange],
+    is_wanted: impl Fn(&[u8]) -> bool,
+    free_bytes: &mut usize,
+) -> Result<Option<RowKeys>> {
+    let IndexReader { statement, tree, has_lists, .. } = index;
+    let mut keys = Vec::new();
+    let mut left = *free_bytes;
+    for range in ranges {
+        statement.interrupt().check()?;
+        let mut cursor = posting_lists::scan(statement, tree, range.entries(column), has_lists)?;
+        while cursor.advance()? {
+            statement.interrupt().check()?;
+            let entry = cursor.key();
+            let key = terms::row_key(entry)?;
+            // The term lies between the number of the column and a terminator of two bytes.
+            if is_wanted(&entry[1..entry.len() - key.len() - 2]) {
                 let Some(rest) = left.checked_sub(key.len() + KEY_OVERHEAD_BYTES) else { return Ok(None) };
                 left = rest;
                 keys.push(key.to_vec());
             }
-            *free_bytes = left;
-            keys.sort_unstable();
-            Some(RowKeys::sorted(keys.into_iter().map(Ok)))
         }
-    })
+    }
+    *free_bytes = left;
+    keys.sort_unstable();
+    Ok(Some(RowKeys::sorted(keys.into_iter().map(Ok))))
 }
 
 /// The rows that share the most trigrams with a text, as many as fit into memory.
@@ -230,8 +296,8 @@ impl Neighbours for SimilarTexts {
         Ok(self.by_shared.last_mut().and_then(Vec::pop))
     }
 
-    fn least_distance(&self) -> f64 {
+    fn least_distance(&self) -> Distance {
         let shared = self.by_shared.len().saturating_sub(1).max(self.unlisted);
-        f64::from(1.0 - greatest_similarity(shared, self.trigrams))
+        Distance::Float(f64::from(1.0 - greatest_similarity(shared, self.trigrams)))
     }
 }

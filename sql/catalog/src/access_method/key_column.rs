@@ -20,6 +20,8 @@ pub struct KeyColumn {
     pub collator: Option<Collator>,
     /// The operator class, in a method whose classes differ in their entries.
     pub class: Option<&'static OperatorClass>,
+    /// See [`Index::lists_empty_values`].
+    pub lists_empty_values: bool,
 }
 
 impl KeyColumn {
@@ -62,6 +64,7 @@ impl Table {
             order: KeyOrder { descending: column.descending, nulls_first: column.nulls_first },
             collator: index.collator(at).cloned(),
             class: OperatorClass::of_column(index, self, at),
+            lists_empty_values: index.lists_empty_values,
         });
         columns.collect()
     }
@@ -90,6 +93,7 @@ impl Table {
             order: KeyOrder::ASCENDING,
             collator: None,
             class: None,
+            lists_empty_values: false,
         })
     }
 }

@@ -17,6 +17,7 @@ mod inverted;
 mod key_column;
 pub mod posting_lists;
 mod row_keys;
+mod scalar_neighbours;
 pub(crate) mod spatial;
 mod vector;
 
@@ -61,7 +62,7 @@ pub trait AccessMethod: std::fmt::Debug + Send + Sync {
         false
     }
 
-    /// Whether [`AccessMethod::nearest`] takes the distance `key operator value`, which must be a floating-point number.
+    /// Whether [`AccessMethod::nearest`] takes the distance `key operator value`, which must be a [`Distance`].
     fn orders_by(&self, _key: &KeyColumn, _operator: Intrinsic, _value: DataType) -> bool {
         false
     }
@@ -167,7 +168,31 @@ pub trait Neighbours: Send {
     fn next(&mut self, statement: &Statement) -> Result<Option<Vec<u8>>>;
 
     /// A lower bound of the distances of all rows that have not been returned. It never falls.
-    fn least_distance(&self) -> f64;
+    fn least_distance(&self) -> Distance;
+}
+
+/// The result of a distance operator. All distances of one search are of the same kind.
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
+pub enum Distance {
+    /// A floating-point number.
+    Float(f64),
+    /// An integer, or a number of days, cents or microseconds. A floating-point number would not keep their order.
+    Whole(i128),
+}
+
+impl Distance {
+    /// Returns a number, a time or an interval as its signed distance from zero. Returns `None` for NULL and for other types.
+    pub fn of(value: &Datum) -> Option<Self> {
+        Some(match value {
+            Datum::Float4(_) | Datum::Float8(_) => Self::Float(value.as_f64()?),
+            Datum::Interval(interval) => Self::Whole(interval.span_us()),
+            Datum::Date(days) => Self::Whole((*days).into()),
+            Datum::Money(units) | Datum::Time(units) | Datum::Timestamp(units) | Datum::Timestamptz(units) => {
+                Self::Whole((*units).into())
+            }
+            _ => Self::Whole(value.as_i64()?.into()),
+        })
+    }
 }
 
 /// Returns the access method of an index, or of the primary key if `index` is `None`.
@@ -185,6 +210,12 @@ impl Index {
     /// row, and EXCLUDE checks read its entries directly.
     pub fn has_posting_lists(&self) -> bool {
         self.method == IndexMethod::Gin
+    }
+
+    /// Chooses the entries that this version writes. The index must get a new tree afterwards.
+    pub fn use_current_entries(&mut self, table: &crate::Table) {
+        let mut classes = (0..self.columns.len()).filter_map(|at| crate::OperatorClass::of_column(self, table, at));
+        self.lists_empty_values = classes.any(|class| class.terms.searches_empty_values());
     }
 
     /// Returns whether the index's expressions or predicate call a user-defined function. They may then give different

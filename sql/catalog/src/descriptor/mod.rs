@@ -422,6 +422,9 @@ pub struct Index {
     /// Whether this is the order index of the table's primary key (`key_order.rs`).
     #[serde(skip)]
     pub orders_key: bool,
+    /// Whether an array or a `tsquery` without terms has an entry, under the empty term. The indexes of version 0.4.0 have none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lists_empty_values: bool,
     /// The index's expressions and predicate, bound on first use.
     #[serde(skip)]
     pub program: super::Derived,

@@ -27,6 +27,10 @@ use crate::{
 /// The format version of catalog rows.
 const FORMAT_VERSION: u8 = 10;
 
+/// The format version of the row of a table whose indexes version 0.4.0 would maintain wrongly. That version refuses the row. The
+/// layout is that of [`FORMAT_VERSION`].
+const NEWER_INDEXES_FORMAT: u8 = 11;
+
 /// The maximum length of the body of a catalog row. A longer body is refused both when written and when read.
 const MAX_BODY_BYTES: usize = 64 << 20;
 
@@ -270,7 +274,10 @@ impl Object {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let mut bytes = Vec::with_capacity(body.len() + 5);
-        bytes.push(FORMAT_VERSION);
+        bytes.push(match self {
+            Object::Table(table) if table.indexes.iter().any(|index| index.lists_empty_values) => NEWER_INDEXES_FORMAT,
+            _ => FORMAT_VERSION,
+        });
         bytes.extend((body.len() as u32).to_be_bytes());
         bytes.extend(body);
         Ok(Bytes::from(bytes))
@@ -302,7 +309,7 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         let message = format!("the catalog has format {version}: dump it with the release that wrote it, and restore");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    if version != FORMAT_VERSION {
+    if version != FORMAT_VERSION && (version != NEWER_INDEXES_FORMAT || key.kind != ObjectKind::Table) {
         return Err(corrupt(format!("format version {version} of {key:?}, this program reads {FORMAT_VERSION}")));
     }
     let length = u32::from_be_bytes([a, b, c, d]) as usize;

@@ -482,7 +482,12 @@ fn over_old_trees(now: &Arc<Table>, then: &Table) -> Table {
     let old_index = |index: &Arc<Index>| {
         // A rebuild after an upgrade of the collators makes other keys.
         let old = then.index(index.oid).filter(|old| old.valid && old.collator_version == index.collator_version)?;
-        Some(Arc::new(Index { tree: old.tree, method: old.method, ..Index::clone(index) }))
+        Some(Arc::new(Index {
+            tree: old.tree,
+            method: old.method,
+            lists_empty_values: old.lists_empty_values,
+            ..Index::clone(index)
+        }))
     };
     let mut table = Table {
         tree: then.tree,

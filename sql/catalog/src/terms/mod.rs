@@ -5,6 +5,8 @@
 //! are hashed. So the condition is tested again on every row that is found. It never finds too few.
 
 mod interval;
+mod json_path;
+mod range;
 mod search;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -15,11 +17,12 @@ use alluvium_types::functions::extensions::trigram::{self, Trigram};
 use alluvium_types::json::{Json, JsonRef};
 use alluvium_types::text_search::{Query, Vector};
 use alluvium_types::{DataType, Datum};
+pub use range::TermRange;
 pub use search::TermSearch;
 use sha2::{Digest, Sha256};
 
 /// The maximum length of a term. A longer term is stored as a prefix and a hash.
-const MAX_TERM_BYTES: usize = 64;
+pub(crate) const MAX_TERM_BYTES: usize = 64;
 
 /// The length of the prefix that is kept of a term longer than `MAX_TERM_BYTES`.
 const KEPT_BYTES: usize = 48;
@@ -105,6 +108,16 @@ impl TermClass {
             }
         }
         Ok(distinct(terms))
+    }
+
+    /// Returns whether the class has searches that must find the values without terms, such as empty arrays.
+    pub fn searches_empty_values(self) -> bool {
+        matches!(self, Self::Array | Self::Operands)
+    }
+
+    /// Returns whether a value of the type `column` has at most one term.
+    pub(crate) fn has_one_term(self, column: DataType) -> bool {
+        !column.array && matches!(self, Self::Range | Self::Network | Self::Path | Self::Scalar)
     }
 
     /// Returns the array element or lexeme of type `element` that a term stands for. Returns `None` if it cannot be
@@ -207,7 +220,7 @@ pub fn put_term(column: usize, term: &[u8], out: &mut Vec<u8>) {
     put_bytes(out, term);
 }
 
-/// Returns the key range of the index entries for a [`TermSearch::Range`].
+/// Returns the key range of the index entries from the term `from` to the last term that begins with `to`.
 pub fn entries_between(column: usize, from: &[u8], to: &[u8]) -> KeyRange {
     let [from, to] = [from, to].map(|bound| {
         let mut beginning = Vec::new();
@@ -248,7 +261,10 @@ mod tests {
     fn passes(search: &TermSearch, terms: &[Term]) -> bool {
         match search {
             TermSearch::Term(term) => terms.contains(term),
-            TermSearch::Range(from, to) => terms.iter().any(|term| term >= from && (term < to || term.starts_with(to))),
+            TermSearch::Empty => terms.is_empty(),
+            TermSearch::Ranges(ranges) | TermSearch::Containing(ranges, _) => {
+                terms.iter().any(|term| ranges.iter().any(|range| range.contains(term)))
+            }
             TermSearch::All(parts) => parts.iter().all(|part| passes(part, terms)),
             TermSearch::Any(parts) => parts.iter().any(|part| passes(part, terms)),
             TermSearch::AtLeast(count, parts) => parts.iter().filter(|part| passes(part, terms)).count() >= *count,

@@ -3,22 +3,29 @@
 use alluvium_base::error::Result;
 use alluvium_types::functions::extensions::intarray;
 use alluvium_types::functions::extensions::trigram::{self, Measure};
+use alluvium_types::functions::strings::pattern::required_trigrams;
 use alluvium_types::functions::{Comparison, EvalContext, Intrinsic as I};
+use alluvium_types::required::Required;
 use alluvium_types::scalars::ltree;
 use alluvium_types::text_search::{Node, Operator, Query};
 use alluvium_types::{BaseType, Category, DataType, Datum};
 
-use super::interval::{EMPTY, Interval};
-use super::{KEPT_BYTES, KeyOrder, Term, TermClass, distinct, encode_key, key_term, limited, of_trigram, stored_bytes};
+use super::{
+    KEPT_BYTES, KeyOrder, Term, TermClass, TermRange, distinct, encode_key, interval, json_path, key_term, limited,
+    of_trigram, stored_bytes,
+};
 
 /// A search of an inverted index: the keys (terms) that a matching row must have.
 #[derive(Debug, PartialEq, Eq)]
 pub enum TermSearch {
     /// The row must have this term.
     Term(Term),
-    /// The row must have a term that is at least the first bound, and that is less than the second bound or begins with
-    /// it.
-    Range(Vec<u8>, Vec<u8>),
+    /// The row must have a value without terms. Only an index that [lists such values](crate::Index::lists_empty_values) finds it.
+    Empty,
+    /// The row must have a term in one of these ranges, which are ascending and disjoint.
+    Ranges(Vec<TermRange>),
+    /// The row must have a term in one of these ranges that contains some byte strings. All entries of the ranges are read.
+    Containing(Vec<TermRange>, Required<Vec<u8>>),
     /// The row must match all of these searches. If the list is empty, every row may match.
     All(Vec<TermSearch>),
     /// The row must match at least one of these searches. If the list is empty, no row matches.
@@ -48,24 +55,79 @@ impl TermSearch {
         needed.map_or(Self::NOTHING, |needed| Self::AtLeast(needed, trigrams.into_iter().map(Self::Term).collect()))
     }
 
-    /// Creates a search for a range of terms. The bounds are truncated, because long terms preserve their order only in
-    /// their first bytes.
-    fn range(from: &[u8], to: &[u8]) -> Self {
-        let [from, to] = [from, to].map(|bound| bound[..bound.len().min(KEPT_BYTES)].to_vec());
-        Self::Range(from, to)
+    pub(super) fn ranges(ranges: Vec<TermRange>) -> Self {
+        Self::Ranges(TermRange::union(ranges))
     }
 
     fn prefix(prefix: &[u8]) -> Self {
-        if prefix.is_empty() { Self::EVERYTHING } else { Self::range(prefix, prefix) }
+        if prefix.is_empty() { Self::EVERYTHING } else { Self::Ranges(vec![TermRange::prefix(prefix)]) }
     }
 
     fn compared(comparison: Comparison, term: Term) -> Self {
         match comparison {
             Comparison::Equal => Self::Term(term),
-            Comparison::NotEqual => Self::EVERYTHING,
-            Comparison::Less | Comparison::LessOrEqual => Self::range(&[], &term),
-            Comparison::Greater | Comparison::GreaterOrEqual => Self::range(&term, &[]),
+            _ => Self::Ranges(TermRange::compared(comparison, &term)),
         }
+    }
+
+    /// Combines two searches of a column in which a row has one term. Two bounds then give one range, whose entries alone are read.
+    pub(crate) fn and_of_same_term(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Ranges(left), Self::Ranges(right)) => Self::Ranges(TermRange::intersection(&left, &right)),
+            (Self::Containing(left, contents), Self::Ranges(right))
+            | (Self::Ranges(left), Self::Containing(right, contents)) => {
+                Self::Containing(TermRange::intersection(&left, &right), contents)
+            }
+            // The other search finds either all rows of the term or none.
+            (term @ Self::Term(_), _) | (_, term @ Self::Term(_)) => term,
+            (Self::All(parts), other) | (other, Self::All(parts)) if parts.is_empty() => other,
+            (Self::All(mut parts), other) => {
+                parts.push(other);
+                Self::All(parts)
+            }
+            (left, right) => Self::All(vec![left, right]),
+        }
+    }
+
+    /// Returns the index search for the parts that a pattern requires. `term` gives the term of a part.
+    fn of_required<T>(required: &Required<T>, term: fn(&T) -> Term) -> Result<Self> {
+        alluvium_base::stack::check()?;
+        let each =
+            |parts: &[Required<T>]| parts.iter().map(|part| Self::of_required(part, term)).collect::<Result<_>>();
+        Ok(match required {
+            Required::Part(part) => Self::Term(term(part)),
+            Required::All(parts) => Self::All(each(parts)?),
+            Required::Any(parts) => Self::Any(each(parts)?),
+        })
+    }
+
+    /// Returns the index search for the paths that match any of some values of `lquery`.
+    fn of_path_patterns(patterns: &[Datum]) -> Result<Self> {
+        let mut by_prefix = Vec::new();
+        let mut tested = Vec::new();
+        let mut contents = Vec::new();
+        for pattern in patterns {
+            // The operator raises the error for a NULL element.
+            if pattern.is_null() {
+                return Ok(Self::EVERYTHING);
+            }
+            let outline = ltree::outline(stored_bytes(pattern))?;
+            let ranges = outline.prefixes.iter().map(|prefix| TermRange::prefix(prefix));
+            if outline.contents.is_no_condition() {
+                by_prefix.extend(ranges);
+            } else {
+                tested.extend(ranges);
+                contents.push(outline.contents);
+            }
+        }
+        if by_prefix.contains(&TermRange::ALL) {
+            return Ok(Self::EVERYTHING);
+        }
+        if tested.is_empty() {
+            return Ok(Self::ranges(by_prefix));
+        }
+        let tested = Self::Containing(TermRange::union(tested), Required::any(contents));
+        Ok(if by_prefix.is_empty() { tested } else { Self::Any(vec![Self::ranges(by_prefix), tested]) })
     }
 
     /// Returns the index search for the elements that a `query_int` needs. Negations are left to the recheck.
@@ -126,16 +188,22 @@ impl TermClass {
         let is_ordering = matches!(operator, I::Compare(_)) && operator != I::NOT_EQUAL;
         match self {
             Self::Array if operator == I::Matches => is(BaseType::QueryInt) && column.base == BaseType::Int4,
-            Self::Array => matches!(operator, I::Contains | I::Overlaps | I::EQUAL) && are_alike(column, value),
+            Self::Array => {
+                matches!(operator, I::Contains | I::ContainedBy | I::Overlaps | I::EQUAL) && are_alike(column, value)
+            }
+            Self::Jsonb | Self::JsonbPath if matches!(operator, I::PathExists | I::Matches) => is(BaseType::Jsonpath),
             Self::Jsonb => matches!(operator, I::Contains | I::HasKey | I::HasAnyKey | I::HasAllKeys),
-            Self::JsonbPath | Self::Operands => operator == I::Contains,
+            Self::JsonbPath => operator == I::Contains,
+            Self::Operands => matches!(operator, I::Contains | I::ContainedBy),
             Self::Trigrams => {
                 value.category() == Category::String
                     && (matches!(operator, I::Like | I::ILike | I::RegexMatch | I::RegexIMatch | I::EQUAL)
                         || Measure::of_operator(operator).is_some())
             }
             Self::Lexemes => operator == I::Matches,
-            Self::Range => matches!(operator, I::Overlaps | I::Contains | I::ContainedBy | I::EQUAL),
+            Self::Range => {
+                matches!(operator, I::Overlaps | I::Contains | I::ContainedBy | I::EQUAL | I::Adjacent | I::Position(_))
+            }
             Self::Network => {
                 matches!(
                     operator,
@@ -145,10 +213,10 @@ impl TermClass {
             Self::Extent => crate::access_method::spatial::answers(operator, value),
             Self::Path => match operator {
                 I::Contains | I::ContainedBy => is(BaseType::Ltree),
-                I::RegexMatch => is(BaseType::Lquery),
+                I::MatchesPattern | I::MatchesAnyPattern | I::MatchesLabels => true,
                 _ => is_ordering && is(BaseType::Ltree),
             },
-            Self::Scalar => is_ordering && are_alike(column, value),
+            Self::Scalar => matches!(operator, I::Compare(_)) && are_alike(column, value),
         }
     }
 
@@ -164,6 +232,16 @@ impl TermClass {
             }
             (Self::Array, I::Matches, _) => TermSearch::of_integer_query(stored_bytes(value))?,
             (Self::Array, I::Overlaps, _) => TermSearch::any(terms()?),
+            (Self::Array | Self::Operands, I::ContainedBy, _) => {
+                TermSearch::Any(terms()?.into_iter().map(TermSearch::Term).chain([TermSearch::Empty]).collect())
+            }
+            (Self::Array, I::EQUAL, Datum::Array(array)) if array.elements.iter().all(Datum::is_null) => {
+                TermSearch::Empty
+            }
+            (Self::Jsonb | Self::JsonbPath, I::PathExists | I::Matches, path) => {
+                let required = json_path::required_terms(self, operator, path.as_str().unwrap_or_default())?;
+                TermSearch::of_required(&required, Term::clone)?
+            }
             (Self::Jsonb, I::HasKey, Datum::Text(key)) => TermSearch::Term(limited(key_term(key))),
             (Self::Jsonb, I::HasAnyKey | I::HasAllKeys, Datum::Array(keys)) => {
                 let terms = distinct(keys.elements.iter().filter_map(Datum::as_str).map(key_term).collect());
@@ -172,14 +250,10 @@ impl TermClass {
             (Self::Trigrams, I::Like | I::ILike, pattern) => TermSearch::all(
                 trigram::of_pattern(pattern.as_str().unwrap_or_default()).iter().map(of_trigram).collect(),
             ),
-            (Self::Trigrams, I::RegexMatch | I::RegexIMatch, expression) => TermSearch::all(
-                trigram::of_regular_expression(
-                    alluvium_types::functions::strings::collation::unmarked(expression).as_str().unwrap_or_default(),
-                )
-                .iter()
-                .map(of_trigram)
-                .collect(),
-            ),
+            (Self::Trigrams, I::RegexMatch | I::RegexIMatch, pattern) => {
+                let required = required_trigrams(pattern.as_str().unwrap_or_default(), operator == I::RegexIMatch)?;
+                TermSearch::of_required(&required, of_trigram)?
+            }
             (Self::Trigrams, ..) if let Some(measure) = Measure::of_operator(operator) => {
                 match (operator, measure.threshold(eval)?) {
                     // The indexed text is the word, which may resemble any small part of the value.
@@ -188,15 +262,9 @@ impl TermClass {
                 }
             }
             (Self::Lexemes, ..) => TermSearch::of_query(Query(stored_bytes(value)))?,
-            (Self::Range | Self::Network, _, _) if operator != I::EQUAL => {
-                let empty = (operator == I::ContainedBy).then(|| TermSearch::Term(EMPTY.to_vec()));
-                match Interval::of(value) {
-                    None if operator == I::Contains => TermSearch::EVERYTHING,
-                    interval => TermSearch::Any(interval.map(Interval::overlapping).into_iter().chain(empty).collect()),
-                }
-            }
+            (Self::Range | Self::Network, _, _) if operator != I::EQUAL => interval::search(operator, value),
             // The ranges of a window depend on the entries that exist, so only the search itself finds them.
-            (Self::Extent, ..) => TermSearch::range(&[], &[]),
+            (Self::Extent, ..) => TermSearch::Ranges(vec![TermRange::ALL]),
             (Self::Path, I::Contains, _) => {
                 // Those of a long path would take quadratic space.
                 let path = stored_bytes(value);
@@ -207,9 +275,16 @@ impl TermClass {
                 TermSearch::Any(found)
             }
             (Self::Path, I::ContainedBy, _) => TermSearch::prefix(stored_bytes(value)),
-            (Self::Path, I::RegexMatch, _) => TermSearch::prefix(&ltree::literal_prefix(stored_bytes(value))),
-            (Self::Path | Self::Scalar, I::Compare(comparison), _) => {
-                TermSearch::All(terms()?.into_iter().map(|term| TermSearch::compared(comparison, term)).collect())
+            (Self::Path, I::MatchesPattern, _) => TermSearch::of_path_patterns(std::slice::from_ref(value))?,
+            (Self::Path, I::MatchesAnyPattern, Datum::Array(patterns)) => {
+                TermSearch::of_path_patterns(&patterns.elements)?
+            }
+            (Self::Path, I::MatchesLabels, _) => match ltree::required_labels(stored_bytes(value))? {
+                contents if contents.is_no_condition() => TermSearch::EVERYTHING,
+                contents => TermSearch::Containing(vec![TermRange::ALL], contents),
+            },
+            (_, I::Compare(comparison), _) if self.has_one_term(data_type) => {
+                terms()?.pop().map_or(TermSearch::EVERYTHING, |term| TermSearch::compared(comparison, term))
             }
             _ => TermSearch::all(terms()?),
         })

@@ -314,6 +314,7 @@ impl DdlTransaction<'_> {
         let objects = if index.constraint { "unique constraints" } else { "indexes" };
         let uses = |at| crate::tables::alter_table::reads_column(index, at);
         crate::tables::generated::refuse_virtual(table, objects, &uses)?;
+        index.use_current_entries(table);
         self.collate_index(table, index)
     }
 

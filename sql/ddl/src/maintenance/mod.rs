@@ -428,6 +428,7 @@ fn rebuild_trees(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, c
     for index in old.indexes.iter().filter(|index| is_chosen(index) && (index.valid || !index.orders_key)) {
         let mut index = Index { valid: true, stage: Default::default(), ..Index::clone(index) };
         work.collate_index(&old, &mut index)?;
+        index.use_current_entries(&old);
         if is_online && work.can_exchange_tree(&old, &index) {
             work.autonomous(|work| work.rebuild_online(&index))?;
             // Waits until that commit is durable.

@@ -9,7 +9,7 @@ use std::ops::Bound;
 use alluvium_catalog::terms::{TermClass, TermSearch};
 use alluvium_catalog::{ColumnStatistics, ElementStatistics};
 use alluvium_types::functions::{FunctionRef, Intrinsic as I, Position, Volatility};
-use alluvium_types::{Datum, Parts, ValueSet, cast};
+use alluvium_types::{BaseType, Datum, Parts, ValueSet, cast};
 
 use super::histogram::part_below;
 use super::known_values::{KnownValues, is_callable};
@@ -38,12 +38,18 @@ pub(super) fn default_share(operator: I) -> Option<f64> {
         | I::Supernet
         | I::SubnetOrEqual
         | I::SupernetOrEqual
+        | I::Adjacent
+        | I::PathExists
+        | I::MatchesAnyPattern
+        | I::MatchesLabels
         | I::HasKey
         | I::HasAnyKey
         | I::HasAllKeys => Some(CONTAINS),
         I::Position(Position::Same) => Some(CONTAINS),
         I::Position(_) => Some(ASIDE),
-        I::Like | I::ILike | I::RegexMatch | I::RegexIMatch | I::Matches => Some(MATCH),
+        I::Like | I::ILike | I::RegexMatch | I::RegexIMatch | I::StartsWith | I::Matches | I::MatchesPattern => {
+            Some(MATCH)
+        }
         I::Similar | I::SimilarWordIn | I::HasSimilarWord | I::StrictlySimilarWordIn | I::HasStrictlySimilarWord => {
             Some(SIMILAR)
         }
@@ -93,10 +99,15 @@ impl Variable {
         let on_left = if side == 0 { Some(operator) } else { operator.commutator() };
         if let (Some(elements), Some(operator)) = (&statistics.elements, on_left)
             && let Some(class) = ElementStatistics::class_of(self.data_type)
+            // A search by `<@` finds every array that overlaps, which says little about the result.
+            && operator != I::ContainedBy
             && class.answers(operator, self.data_type, types[1 - side])
         {
             let search = class.search(operator, &value, types[1 - side], known.eval).ok()?;
-            return Some((self.not_null() * share_with_terms(elements, &search)).max(NEVER));
+            // An SQL/JSON path may be selective without naming any term.
+            if search != TermSearch::EVERYTHING || types[1 - side].base != BaseType::Jsonpath {
+                return Some((self.not_null() * share_with_terms(elements, &search)).max(NEVER));
+            }
         }
         if function.volatility() != Volatility::Immutable {
             return None;
@@ -164,8 +175,12 @@ fn share_with_terms(elements: &ElementStatistics, search: &TermSearch) -> f64 {
         TermSearch::Any(parts) => {
             1.0 - parts.iter().map(|part| 1.0 - share_with_terms(elements, part)).product::<f64>()
         }
-        TermSearch::Range(prefix, end) if prefix == end => {
-            let common = elements.common.iter().filter(|(term, _)| term.starts_with(prefix)).map(|(_, share)| *share);
+        TermSearch::Ranges(ranges) => {
+            let common = elements
+                .common
+                .iter()
+                .filter(|(term, _)| ranges.iter().any(|range| range.contains(term)))
+                .map(|(_, share)| *share);
             // A prefix stands for a few rare terms as well.
             1.0 - common.chain([elements.rare_share; 4]).map(|share| 1.0 - share).product::<f64>()
         }

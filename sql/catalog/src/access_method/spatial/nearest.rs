@@ -14,7 +14,7 @@ use alluvium_types::Datum;
 use super::Column;
 use super::goal::Goal;
 use super::grid::{Grid, ones};
-use crate::access_method::{IndexCondition, IndexReader, Neighbours};
+use crate::access_method::{Distance, IndexCondition, IndexReader, Neighbours};
 
 /// The number of index entries that are read from a grid cell in each direction.
 const BATCH_ENTRIES: usize = 16;
@@ -191,7 +191,7 @@ impl Neighbours for Search {
         Ok(None)
     }
 
-    fn least_distance(&self) -> f64 {
-        self.abandoned_at.or(self.queue.peek().map(|queued| queued.distance)).unwrap_or(f64::INFINITY)
+    fn least_distance(&self) -> Distance {
+        Distance::Float(self.abandoned_at.or(self.queue.peek().map(|queued| queued.distance)).unwrap_or(f64::INFINITY))
     }
 }

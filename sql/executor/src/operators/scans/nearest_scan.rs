@@ -11,10 +11,9 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_base::store::{Direction, KeyBatch, KeyRange};
 use alluvium_base::usage::AccessPath;
-use alluvium_catalog::access_method::{IndexCondition, Neighbours};
-use alluvium_storage::key::KeyOrder;
-use alluvium_types::codec::encode_key;
-use alluvium_types::{DataType, Datum, Row};
+use alluvium_catalog::access_method::{Distance, IndexCondition, Neighbours};
+use alluvium_storage::key::{KeyOrder, KeyWriter, put_f64, put_i128};
+use alluvium_types::{Datum, Row};
 
 use super::scan::RowOutput;
 use crate::entry_sorter::{EntrySorter, SortedEntries};
@@ -28,7 +27,7 @@ use crate::{CompiledExpr, Context, Reservation};
 const QUEUED_BYTES: usize = 96;
 
 /// A distance as bytes that sort like it, NULL last.
-type Distance = Vec<u8>;
+type DistanceKey = Vec<u8>;
 
 /// The compiled scan.
 pub(crate) struct NearestScanCode {
@@ -46,18 +45,23 @@ struct NearestScan {
     candidates: Option<Box<dyn Neighbours>>,
     /// The keys of rows that have passed the filter, by distance. Only rows nearer than `bound` are returned from this
     /// queue.
-    queue: BinaryHeap<Reverse<(Distance, Vec<u8>)>>,
-    bound: Distance,
+    queue: BinaryHeap<Reverse<(DistanceKey, Vec<u8>)>>,
+    bound: DistanceKey,
     memory: Reservation,
     window: Window,
     /// The keys of the rows whose distance is at least the last bound, sorted by distance.
     rest: Option<SortedEntries>,
 }
 
-fn encoded(distance: Option<f64>) -> Result<Distance> {
-    let mut bytes = Distance::new();
-    encode_key(&distance.map_or(Datum::Null, Datum::Float8), DataType::FLOAT8, KeyOrder::ASCENDING, &mut bytes)?;
-    Ok(bytes)
+fn encoded(distance: Option<Distance>) -> DistanceKey {
+    let mut bytes = DistanceKey::new();
+    let mut writer = KeyWriter::new(&mut bytes);
+    match distance {
+        None => writer.null(KeyOrder::ASCENDING),
+        Some(Distance::Float(number)) => writer.value(KeyOrder::ASCENDING, |out| put_f64(out, number)),
+        Some(Distance::Whole(number)) => writer.value(KeyOrder::ASCENDING, |out| put_i128(out, number)),
+    };
+    bytes
 }
 
 impl NearestScanCode {
@@ -73,8 +77,8 @@ impl NearestScanCode {
         self.output.put(key, &value, Need::Row, cx, out)
     }
 
-    fn distance_of(&self, row: &[Datum], cx: &Context) -> Result<Distance> {
-        encoded(self.distance.eval(row, cx)?.as_f64())
+    fn distance_of(&self, row: &[Datum], cx: &Context) -> Result<DistanceKey> {
+        Ok(encoded(Distance::of(&self.distance.eval(row, cx)?)))
     }
 
     /// The keys of all rows that are not nearer than `bound`, by distance.
@@ -103,7 +107,7 @@ impl Factory for NearestScanCode {
             is_started: false,
             candidates: None,
             queue: BinaryHeap::new(),
-            bound: Distance::new(),
+            bound: DistanceKey::new(),
             memory: cx.work_memory(),
             window: Window::new(true),
             rest: None,
@@ -135,7 +139,7 @@ impl NearestScan {
                 self.queue.push(Reverse((code.distance_of(row, cx)?, key.to_vec())));
             }
         }
-        self.bound = encoded(Some(candidates.least_distance()))?;
+        self.bound = encoded(Some(candidates.least_distance()));
         Ok(!keys.is_empty())
     }
 

@@ -220,7 +220,8 @@ impl Exclusion {
     /// Returns the constraint's comparisons with `values` that the index's access method can evaluate.
     fn conditions(&self, values: &[Datum]) -> Vec<IndexCondition<Datum>> {
         let conditions = self.index.columns().iter().enumerate().filter_map(|(column, key)| {
-            let operator = self.operators[column].intrinsic()?;
+            // A search by `<>` would read nearly all entries.
+            let operator = self.operators[column].intrinsic().filter(|operator| operator.symbol() != Some("<>"))?;
             let value_type = key.data_type;
             let is_answered = self.index.method().answers(key, operator, value_type);
             is_answered.then(|| IndexCondition { column, operator, value: values[column].clone(), value_type })

@@ -268,7 +268,14 @@ fn index_key(operand: &Scalar, class: Option<&'static OperatorClass>) -> IndexKe
     let (expr, collator) = operand.ordered_by();
     let data_type = expr.data_type();
     let collator = collator.cloned();
-    let column = KeyColumn { column: usize::MAX, data_type, order: KeyOrder::ASCENDING, collator, class };
+    let column = KeyColumn {
+        column: usize::MAX,
+        data_type,
+        order: KeyOrder::ASCENDING,
+        collator,
+        class,
+        lists_empty_values: true,
+    };
     IndexKey { expr: expr.clone(), column, is_never_null: false, is_repeat: false }
 }
 

@@ -2,7 +2,8 @@
 //! any searches. They stand where PostgreSQL has bitmap scans.
 
 use alluvium_base::error::Result;
-use alluvium_types::functions::{MEMBER_LOCATOR, MEMBER_POSITION, ROW_POSITION};
+use alluvium_catalog::access_method::IndexCondition;
+use alluvium_types::functions::{Intrinsic, MEMBER_LOCATOR, MEMBER_POSITION, ROW_POSITION};
 
 use super::indexes::IndexInfo;
 use super::matcher::{Matcher, terms};
@@ -22,6 +23,9 @@ const SORTED_KEY: f64 = 2.0 * cost::ROW;
 
 /// The minimum number of rows for which another index is intersected. Fewer rows are fetched directly.
 const MIN_INTERSECTED_ROWS: f64 = 32.0;
+
+/// The factor by which the inequalities on an index column may select more rows than the best column, and still be searched.
+const MAX_RANGE_EXCESS: f64 = 20.0;
 
 /// A search that yields row keys, with its estimates. The costs cover finding the keys, but not fetching the rows.
 #[derive(Clone)]
@@ -103,17 +107,47 @@ impl Planner<'_> {
         let answered = matcher.predicates.iter().enumerate().filter_map(|(at, predicate)| {
             Some((at, matcher.operation(predicate, keys, |key, operator, value| method.answers(key, operator, value))?))
         });
-        let (used, conditions): (Vec<usize>, Vec<_>) = answered.unzip();
-        if used.is_empty() || !index.has_rows_of(matcher.predicates) {
+        let mut answered: Vec<_> = answered.collect();
+        if answered.is_empty() || !index.has_rows_of(matcher.predicates) {
             return None;
         }
-        let share: f64 = used.iter().map(|at| self.selectivity(&matcher.predicates[*at])).product();
+        let share = self.keep_useful_conditions(matcher, index.width, &mut answered);
+        let (used, conditions): (Vec<usize>, Vec<_>) = answered.into_iter().unzip();
         let found = (matcher.table_rows * share).max(1.0);
         let work = method.search_work(found);
         let startup_cost = work.descents * cost::LOOKUP;
         let total_cost = work_cost(work);
         let search = RowSearch::Conditions { index: index.index.clone()?, conditions };
         Some(KeySet { search, found, startup_cost, total_cost, decided: Vec::new(), used })
+    }
+
+    /// Removes the wide inequalities from the conditions on an index of `width` columns, because a search reads and sorts all of their
+    /// entries. Each condition comes with the position of its predicate. Returns the selectivity of the rest.
+    fn keep_useful_conditions(
+        &self,
+        matcher: Matcher<'_>,
+        width: usize,
+        conditions: &mut Vec<(usize, IndexCondition<Scalar>)>,
+    ) -> f64 {
+        let share_of = |column: usize| {
+            let own = conditions.iter().filter(|(_, condition)| condition.column == column);
+            let own: Vec<&Scalar> = own.map(|(at, _)| &matcher.predicates[*at]).collect();
+            match own[..] {
+                [] => 1.0,
+                [only] => self.selectivity(only),
+                // Two bounds are not independent.
+                _ => self.selectivity_of_all(&own.into_iter().cloned().collect::<Vec<_>>()),
+            }
+        };
+        let shares: Vec<f64> = (0..width).map(share_of).collect();
+        let widest = MAX_RANGE_EXCESS * shares.iter().copied().fold(1.0, f64::min);
+        conditions.retain(|(_, condition)| match condition.operator {
+            Intrinsic::EQUAL => true,
+            Intrinsic::Compare(_) | Intrinsic::Position(_) => shares[condition.column] <= widest,
+            _ => true,
+        });
+        let searched = (0..width).filter(|column| conditions.iter().any(|(_, own)| own.column == *column));
+        searched.map(|column| shares[column]).product()
     }
 
     /// Builds a search for each listed value of the predicate at position `at`, if the index's access method supports

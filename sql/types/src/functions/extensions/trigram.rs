@@ -240,30 +240,6 @@ pub fn of_pattern(pattern: &str) -> BTreeSet<Trigram> {
     found
 }
 
-/// Returns trigrams that a text must contain to match a regular expression. They come from the literal text outside
-/// groups and brackets. The set is empty if the expression has alternatives, escapes or embedded options.
-pub fn of_regular_expression(expression: &str) -> BTreeSet<Trigram> {
-    if expression.contains(['\\', '|']) || expression.starts_with("***") || expression.contains("(?") {
-        return BTreeSet::new();
-    }
-    // Nothing is read between the first group or bracket and the last.
-    let start = expression.find(['(', '[', '{']);
-    let end = expression.rfind([')', ']', '}']);
-    let (before, after) = match start {
-        Some(start) => {
-            (&expression[..=start], &expression[end.filter(|end| *end > start).unwrap_or(expression.len())..])
-        }
-        None => (expression, ""),
-    };
-    let mut pattern = String::from("%");
-    let mut rest = before.chars().chain(after.chars()).peekable();
-    while let Some(next) = rest.next() {
-        let is_certain = (next.is_alphanumeric() || next == ' ') && !matches!(rest.peek(), Some('*' | '?' | '{'));
-        pattern.push(if is_certain { next } else { '%' });
-    }
-    of_pattern(&(pattern + "%"))
-}
-
 /// An upper bound of every [`Measure`], if the second text has `shared` of the `count` trigrams of the first.
 pub fn greatest_similarity(shared: usize, count: usize) -> f32 {
     shared as f32 / count.max(1) as f32

@@ -72,7 +72,7 @@ impl Comparison {
     }
 }
 
-/// The operators that compare the positions of two shapes.
+/// The operators that compare the positions of two shapes or ranges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Position {
@@ -95,6 +95,10 @@ pub enum Position {
 #[allow(missing_docs)]
 pub enum Intrinsic {
     Compare(Comparison),
+    /// `~<~` and the like, which compare texts by their bytes under every collation.
+    CompareBytes(Comparison),
+    /// `^@` and `starts_with`.
+    StartsWith,
     Add,
     Subtract,
     Multiply,
@@ -142,6 +146,16 @@ pub enum Intrinsic {
     ContainedBy,
     Overlaps,
     Position(Position),
+    /// `-|-` of ranges.
+    Adjacent,
+    /// `@?`: an SQL/JSON path selects an item.
+    PathExists,
+    /// `~` of an `ltree` and an `lquery`, in either order.
+    MatchesPattern,
+    /// `?` of an `ltree` and an array of `lquery`, in either order.
+    MatchesAnyPattern,
+    /// `@` of an `ltree` and an `ltxtquery`, in either order.
+    MatchesLabels,
     HasKey,
     HasAnyKey,
     HasAllKeys,
@@ -204,6 +218,11 @@ const OPERATORS: &[(&str, Intrinsic)] = &[
     ("<=", Intrinsic::Compare(Comparison::LessOrEqual)),
     (">", Intrinsic::Compare(Comparison::Greater)),
     (">=", Intrinsic::Compare(Comparison::GreaterOrEqual)),
+    ("~<~", Intrinsic::CompareBytes(Comparison::Less)),
+    ("~<=~", Intrinsic::CompareBytes(Comparison::LessOrEqual)),
+    ("~>~", Intrinsic::CompareBytes(Comparison::Greater)),
+    ("~>=~", Intrinsic::CompareBytes(Comparison::GreaterOrEqual)),
+    ("^@", Intrinsic::StartsWith),
     ("+", Intrinsic::Add),
     ("-", Intrinsic::Subtract),
     ("*", Intrinsic::Multiply),
@@ -243,7 +262,13 @@ const OPERATORS: &[(&str, Intrinsic)] = &[
     ("?", Intrinsic::HasKey),
     ("?|", Intrinsic::HasAnyKey),
     ("?&", Intrinsic::HasAllKeys),
+    ("-|-", Intrinsic::Adjacent),
+    ("@?", Intrinsic::PathExists),
 ];
+
+/// The tags of the operators that match an `ltree` with patterns.
+const LABEL_OPERATORS: &[(&str, Intrinsic)] =
+    &[("~", Intrinsic::MatchesPattern), ("?", Intrinsic::MatchesAnyPattern), ("@", Intrinsic::MatchesLabels)];
 
 /// The tags of the geometric operators. Geometric comparisons have no tags, because they compare sizes or use a
 /// tolerance.
@@ -276,7 +301,12 @@ impl Intrinsic {
         if let Self::VectorDistance(metric) = self {
             return Some(metric.symbol());
         }
-        OPERATORS.iter().chain(GEOMETRIC_OPERATORS).find(|(_, tag)| *tag == self).map(|(symbol, _)| *symbol)
+        OPERATORS
+            .iter()
+            .chain(GEOMETRIC_OPERATORS)
+            .chain(LABEL_OPERATORS)
+            .find(|(_, tag)| *tag == self)
+            .map(|(symbol, _)| *symbol)
     }
 
     /// Returns whether an index may return rows in the exact order of this operator's result.
@@ -301,8 +331,10 @@ impl Intrinsic {
         ];
         match self {
             Self::Compare(comparison) => Some(Self::Compare(comparison.commutator())),
+            Self::CompareBytes(comparison) => Some(Self::CompareBytes(comparison.commutator())),
             Self::Overlaps | Self::Similar | Self::Matches | Self::VectorDistance(_) => Some(self),
             Self::Position(Position::Same) | Self::TaxicabDistance | Self::ChebyshevDistance => Some(self),
+            Self::Adjacent | Self::MatchesPattern | Self::MatchesAnyPattern | Self::MatchesLabels => Some(self),
             _ => pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).find(|pair| pair.0 == self).map(|pair| pair.1),
         }
     }
@@ -335,6 +367,11 @@ impl Intrinsic {
         GEOMETRIC_OPERATORS.iter().find(|(known, _)| *known == symbol).map(|(_, tag)| *tag)
     }
 
+    /// Returns the `Intrinsic` tag of an operator that has an `lquery` or an `ltxtquery` as an operand.
+    pub(crate) fn of_label_operator(symbol: &str) -> Option<Self> {
+        LABEL_OPERATORS.iter().find(|(known, _)| *known == symbol).map(|(_, tag)| *tag)
+    }
+
     /// Returns the `Intrinsic` tag of a built-in function or aggregate.
     pub(crate) fn of_function(name: &str) -> Option<Self> {
         Some(match name {
@@ -349,6 +386,7 @@ impl Intrinsic {
             "date_part" => Self::DatePart,
             "date_trunc" => Self::DateTruncate,
             "extract" => Self::Extract,
+            "starts_with" => Self::StartsWith,
             "left" => Self::Left,
             "length" | "char_length" | "character_length" => Self::Length,
             "octet_length" => Self::OctetLength,

@@ -110,6 +110,15 @@ impl<F: Builtin> FunctionRef<F> {
             // The operators of intarray share only their symbols with those of numbers and texts.
             true if args.iter().any(|arg| arg.base == crate::BaseType::QueryInt) => (Some(Intrinsic::Matches), false),
             true if args[0] == DataType::array_of(crate::BaseType::Int4) => (None, false),
+            true if args.iter().any(|arg| matches!(arg.base, crate::BaseType::Lquery | crate::BaseType::Ltxtquery)) => {
+                (Intrinsic::of_label_operator(name), false)
+            }
+            // Ranges have positions, as shapes do. For networks and numbers, `<<` and `>>` have other meanings.
+            true if matches!(name, "<<" | ">>" | "&<" | "&>")
+                && matches!(args[0].category(), crate::Category::Range | crate::Category::Pseudo) =>
+            {
+                (Intrinsic::of_geometric_operator(name), false)
+            }
             // A coordinate of a cube is no part of a document.
             true if name == "->" && args[0].base == crate::BaseType::Cube => (None, true),
             true => {

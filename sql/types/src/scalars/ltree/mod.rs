@@ -8,7 +8,8 @@ pub(crate) mod pattern;
 pub(crate) mod word_query;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-pub use pattern::literal_prefix;
+pub use pattern::{Outline, outline};
+pub use word_query::required_labels;
 
 const TERMINATOR: u8 = 1;
 

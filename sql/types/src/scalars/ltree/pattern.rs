@@ -5,8 +5,14 @@ use std::fmt::{self, Write};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::{Polled, poll};
 
-use super::{MAX_LEVELS, Scanner, labels, path};
+use super::{MAX_LEVELS, Scanner, TERMINATOR, labels};
 use crate::functions::strings::string::lower;
+use crate::required::Required;
+
+/// The most prefixes in an [`Outline`].
+const MAX_PREFIXES: usize = 64;
+/// The most items of a pattern from which the prefixes are made.
+const MAX_PREFIX_ITEMS: usize = 24;
 
 /// A label in a pattern, with the modifier characters that follow it.
 #[derive(Clone, Copy)]
@@ -19,6 +25,24 @@ impl<'a> Word<'a> {
     pub fn read(scanner: &mut Scanner<'a>) -> Result<Self> {
         poll()?;
         Ok(Self { text: scanner.label()?, marks: scanner.take_while(|next| matches!(next, '%' | '@' | '*')) })
+    }
+
+    /// Returns the bytes with which the stored form of every matching label begins, if the word has such bytes.
+    fn beginning(self) -> Option<Vec<u8>> {
+        let end = self.marks.is_empty().then_some(TERMINATOR);
+        (!self.marks.contains(['%', '@'])).then(|| self.text.bytes().chain(end).collect())
+    }
+
+    /// Returns the byte strings that a stored path contains if one of its labels matches the word.
+    pub fn required(self) -> Required<Vec<u8>> {
+        match self.beginning() {
+            Some(bytes) => Required::Part(bytes),
+            None if self.marks.contains('@') => Required::NO_CONDITION,
+            None => {
+                let parts = self.text.split('_').filter(|part| !part.is_empty());
+                Required::all(parts.map(|part| Required::Part(part.into())))
+            }
+        }
     }
 
     /// Returns whether a label matches the word. The modifier `@` ignores case, `*` matches a prefix, and `%` compares
@@ -145,8 +169,35 @@ pub(super) fn matches(path: &[u8], pattern: &[u8]) -> Result<bool> {
     Ok(matched[labels.len()])
 }
 
-/// Returns the prefix, in stored form, that a path must have to match a stored pattern.
-pub fn literal_prefix(pattern: &[u8]) -> Vec<u8> {
+/// The properties of all stored paths that match a pattern.
+pub struct Outline {
+    /// A path begins with one of these prefixes.
+    pub prefixes: Vec<Vec<u8>>,
+    /// The byte strings that a path contains besides its prefix. None of them is empty.
+    pub contents: Required<Vec<u8>>,
+}
+
+/// Returns the outline of a stored pattern.
+pub fn outline(pattern: &[u8]) -> Result<Outline> {
     let text = String::from_utf8_lossy(pattern);
-    path(text.split('.').take_while(|item| item.chars().all(super::is_label_character)))
+    let items = items(&text)?;
+    let is_certain = |item: &&Item<'_>| {
+        !item.is_negated && !item.words.is_empty() && item.repeats.is_none_or(|(fewest, _)| fewest > 0)
+    };
+    let mut prefixes = vec![Vec::new()];
+    let mut used = 0;
+    for item in items.iter().take(MAX_PREFIX_ITEMS).take_while(is_certain) {
+        let labels: Option<Vec<_>> = item.words.iter().map(|word| word.beginning()).collect();
+        let Some(labels) = labels.filter(|labels| labels.len() * prefixes.len() <= MAX_PREFIXES) else { break };
+        let longer = prefixes.iter().flat_map(|prefix| labels.iter().map(move |label| [&prefix[..], label].concat()));
+        prefixes = longer.collect();
+        used += 1;
+        // The next item begins at an unknown position.
+        if item.repeats.is_some() || item.words.iter().any(|word| !word.marks.is_empty()) {
+            break;
+        }
+    }
+    let rest = items[used..].iter().filter(is_certain);
+    let contents = Required::all(rest.map(|item| Required::any(item.words.iter().map(|word| word.required()))));
+    Ok(Outline { prefixes, contents })
 }

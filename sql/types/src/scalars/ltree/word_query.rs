@@ -6,6 +6,7 @@ use alluvium_base::supervision::{Polled, poll};
 
 use super::pattern::Word;
 use super::{Scanner, is_label_character, labels};
+use crate::required::Required;
 
 /// Callbacks that compute a result from the parts of an `ltxtquery`. The parser calls them directly, and builds no
 /// tree.
@@ -103,6 +104,30 @@ impl Fold for Truth<'_> {
     fn join(&self, operator: char, left: bool, right: bool) -> bool {
         if operator == '|' { left || right } else { left && right }
     }
+}
+
+/// A fold that computes the result of [`required_labels`].
+struct Contents;
+
+impl Fold for Contents {
+    type Value = Required<Vec<u8>>;
+
+    fn word(&self, word: Word<'_>) -> Result<Self::Value> {
+        Ok(word.required())
+    }
+
+    fn not(&self, _: Self::Value) -> Self::Value {
+        Required::NO_CONDITION
+    }
+
+    fn join(&self, operator: char, left: Self::Value, right: Self::Value) -> Self::Value {
+        if operator == '|' { Required::any([left, right]) } else { Required::all([left, right]) }
+    }
+}
+
+/// Returns the byte strings that a stored path contains if it satisfies a stored query. None of them is empty.
+pub fn required_labels(query: &[u8]) -> Result<Required<Vec<u8>>> {
+    whole(&String::from_utf8_lossy(query), &Contents)
 }
 
 /// Parses an `ltxtquery` from text into its stored form.

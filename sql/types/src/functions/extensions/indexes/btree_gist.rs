@@ -33,10 +33,14 @@ macro_rules! distances {
 /// The signatures of the distance operators of `btree_gist`.
 static OPERATORS: &[ScalarFunction] = distances! {
     INT2 INT2, INT4 INT4, INT8 INT8, FLOAT4 FLOAT4, FLOAT8 FLOAT8, MONEY MONEY, DATE INT4, TIME INTERVAL,
-    TIMESTAMP INTERVAL, TIMESTAMPTZ INTERVAL, INTERVAL INTERVAL,
+    TIMESTAMP INTERVAL, TIMESTAMPTZ INTERVAL, INTERVAL INTERVAL, OID OID,
 };
 
 fn distance(of: T, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+    // OIDs have no subtraction.
+    if let [Datum::Oid(left), Datum::Oid(right)] = args {
+        return Ok(Datum::Oid(left.abs_diff(*right)));
+    }
     let (greater, less) = if args[0].compare(&args[1]).is_lt() { (1, 0) } else { (0, 1) };
     let subtract = Overloads::builtin("-").operator(Some(of), of)?.function;
     subtract.call(context, &[args[greater].clone(), args[less].clone()], &[of; 2])

@@ -16,6 +16,7 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod trigrams;
 
 use std::sync::Arc;
 
@@ -31,6 +32,7 @@ use parking_lot::Mutex;
 use prefilter::{Outcome, Prefilter};
 use simulation::Simulation;
 use smallvec::{SmallVec, smallvec};
+pub use trigrams::required_trigrams;
 
 /// Byte offsets of the start and the end of a match, and then of each group.
 pub type Found = SmallVec<[Option<(usize, usize)>; 4]>;
