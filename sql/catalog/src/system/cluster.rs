@@ -53,7 +53,7 @@ const UTF8: i32 = 6;
 /// The placeholder for a hidden password.
 const HIDDEN: &str = "********";
 
-fn pg_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_database(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for database in context.catalog.databases() {
         let acl = context.catalog.acl_items(Securable::Database, database.owner, &database.privileges, None);
         row!(rows,
@@ -77,7 +77,7 @@ fn config(settings: &[(String, String)]) -> Datum {
     text_array_or_null(&settings.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>())
 }
 
-fn pg_authid(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_authid(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for role in context.catalog.roles() {
         row!(rows,
             oid: role.oid, rolname: &role.name, rolsuper: role.superuser, rolinherit: role.inherit,
@@ -88,7 +88,7 @@ fn pg_authid(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_roles(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_roles(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for role in context.catalog.roles() {
         row!(rows,
             rolname: &role.name, rolsuper: role.superuser, rolinherit: role.inherit,
@@ -100,24 +100,24 @@ fn pg_roles(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn add_user(rows: &mut Rows, role: &Role, password: Option<&str>) {
+fn add_user(rows: &mut Rows<'_>, role: &Role, password: Option<&str>) {
     row!(rows,
         usename: &role.name, usesysid: role.oid, usecreatedb: role.create_db, usesuper: role.superuser,
         userepl: role.replication, usebypassrls: role.bypass_rls, passwd: password,
         valuntil: timestamptz(role.valid_until_us), useconfig: config(&role.settings));
 }
 
-fn pg_user(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_user(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     context.catalog.roles().filter(|role| role.login).for_each(|role| add_user(rows, role, Some(HIDDEN)));
     Ok(())
 }
 
-fn pg_shadow(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_shadow(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     context.catalog.roles().filter(|role| role.login).for_each(|role| add_user(rows, role, role.password.as_deref()));
     Ok(())
 }
 
-fn pg_group(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_group(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for group in context.catalog.roles().filter(|role| !role.login) {
         let is_member = |role: &&Arc<Role>| role.member_of.iter().any(|member| member.role == group.oid);
         let members = context.catalog.roles().filter(is_member).map(|role| role.oid);
@@ -126,7 +126,7 @@ fn pg_group(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_auth_members(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_auth_members(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for role in context.catalog.roles() {
         for member in &role.member_of {
             row!(rows,
@@ -137,14 +137,14 @@ fn pg_auth_members(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_tablespace(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_tablespace(_: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (oid, name) in TABLESPACES {
         row!(rows, oid: oid, spcname: name, spcowner: 10u32);
     }
     Ok(())
 }
 
-fn pg_db_role_setting(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_db_role_setting(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for database in context.catalog.databases().filter(|database| !database.settings.is_empty()) {
         row!(rows, setdatabase: database.oid, setrole: 0u32, setconfig: config(&database.settings));
     }
@@ -163,7 +163,7 @@ fn pg_db_role_setting(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
     Ok(())
 }
 
-fn pg_settings(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_settings(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for setting in context.information().settings() {
         let allowed = text_array_or_null(&setting.enum_values);
         row!(rows,
@@ -176,14 +176,14 @@ fn pg_settings(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// Adds the rows of `pg_file_settings`: the values of ALTER SYSTEM, although they are not stored in a file.
-fn pg_file_settings(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_file_settings(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for ((name, value), number) in context.catalog.system_settings().values.iter().zip(1i32..) {
         row!(rows, seqno: number, name: name, setting: value, applied: true);
     }
     Ok(())
 }
 
-fn pg_hba_file_rules(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_hba_file_rules(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let mut numbers = 1i32..;
     for rule in context.information().access_rules()? {
         row!(rows,
@@ -201,7 +201,7 @@ pub(super) fn sees_sessions_of(context: &SystemContext<'_>, role: u32) -> bool {
     context.catalog.acts_as(reader, READ_ALL_STATS_OID) || context.catalog.acts_as(reader, role)
 }
 
-fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for session in context.information().activity() {
         let name = context.catalog.database(session.database).map(|database| database.name.clone());
         let (wait_type, wait) = session.wait_event.unzip();
@@ -226,7 +226,7 @@ fn pg_stat_activity(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 }
 
 /// Adds the rows of `alluvium_sessions`, which tells whether each session would outlive this compute.
-fn alluvium_sessions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_sessions(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for session in context.information().activity().into_iter().filter(|session| session.worker.is_none()) {
         if sees_sessions_of(context, session.role) {
             row!(rows, pid: session.pid, through_gateway: session.has_gateway, pinned_by: session.pin);
@@ -237,7 +237,7 @@ fn alluvium_sessions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
     Ok(())
 }
 
-fn pg_stat_progress_copy(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_progress_copy(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for copy in context.information().copies() {
         let name = context.catalog.database(copy.database).map(|database| database.name.clone());
         if !sees_sessions_of(context, copy.role) {
@@ -253,7 +253,7 @@ fn pg_stat_progress_copy(context: &SystemContext<'_>, rows: &mut Rows) -> Result
     Ok(())
 }
 
-fn pg_stat_ssl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_ssl(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for session in
         context.information().activity().into_iter().filter(|session| sees_sessions_of(context, session.role))
     {
@@ -271,7 +271,7 @@ fn pg_stat_ssl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_stat_gssapi(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_gssapi(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for session in context.information().activity() {
         if session.worker.is_none() && sees_sessions_of(context, session.role) {
             row!(rows, pid: session.pid);
@@ -280,14 +280,14 @@ fn pg_stat_gssapi(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_wait_events(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_wait_events(_: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (kind, name, description) in alluvium_base::interrupt::Wait::all_events() {
         row!(rows, type: kind, name: name, description: description);
     }
     Ok(())
 }
 
-fn pg_locks(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_locks(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for lock in context.information().locks()? {
         let (class, object, sub) = lock.object.map_or((None, None, None), |(a, b, c)| (Some(a), Some(b), Some(c)));
         let owner = format!("{}/{}", lock.pid, lock.ordinal);
@@ -300,7 +300,7 @@ fn pg_locks(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_prepared_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_prepared_statements(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for entry in context.information().prepared_statements() {
         row!(rows,
             name: entry.name, statement: entry.statement, prepare_time: Datum::Timestamptz(entry.prepare_time_us),
@@ -311,7 +311,7 @@ fn pg_prepared_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Resul
     Ok(())
 }
 
-fn pg_cursors(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_cursors(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for cursor in context.information().cursors() {
         row!(rows,
             name: cursor.name, statement: cursor.statement, is_holdable: cursor.holdable, is_binary: cursor.binary,
@@ -323,7 +323,7 @@ fn pg_cursors(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 /// Microseconds between 1970 and 2000, the epochs of Unix and Postgres.
 const EPOCH_DIFFERENCE_US: i64 = 946_684_800_000_000;
 
-fn pg_timezone_names(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_timezone_names(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let now_us = context.eval.statement_timestamp_us.saturating_add(EPOCH_DIFFERENCE_US);
     let now = jiff::Timestamp::from_microsecond(now_us).unwrap_or(jiff::Timestamp::UNIX_EPOCH);
     for zone in alluvium_types::datetime::ZoneRules::in_use().zones() {
@@ -338,7 +338,7 @@ fn pg_timezone_names(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
     Ok(())
 }
 
-fn pg_timezone_abbrevs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_timezone_abbrevs(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (name, seconds, is_dst) in
         alluvium_types::datetime::abbreviations_at(context.eval.statement_timestamp_us, &context.eval.time_zone())
     {
@@ -350,7 +350,7 @@ fn pg_timezone_abbrevs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<(
 
 /// Adds a row for each replication connection and each read replica. For a read replica, everything in the log counts
 /// as sent.
-fn pg_stat_replication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_replication(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     super::replication::slots::add_senders(context, rows);
     let sent = Datum::PgLsn(context.store.durable_lsn().0);
     for replica in context.store.replicas()? {
@@ -376,7 +376,7 @@ fn pg_stat_replication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<(
 const RECEIVER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Adds the row of `pg_stat_wal_receiver`, which exists on a read replica that is connected to the log.
-fn pg_stat_wal_receiver(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_wal_receiver(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     if let Some(status) = context.store.replay_status().filter(|status| status.silence < RECEIVER_TIMEOUT) {
         let end = Datum::PgLsn(status.log_end_lsn.0);
         let heard = Datum::Timestamptz((context.eval.clock)() - status.silence.as_micros() as i64);
@@ -389,7 +389,7 @@ fn pg_stat_wal_receiver(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
 }
 
 /// Adds a row for each table of which queries have requested a columnar copy.
-fn alluvium_columnar_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_columnar_tables(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for found in context.information().columnar_tables() {
         let Some(table) = context.catalog.relation_by_oid(found.oid) else { continue };
         row!(rows,
@@ -404,7 +404,7 @@ fn alluvium_columnar_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Res
 
 /// Adds a row for each column that queries have requested in a columnar copy. A column without a size has not been read
 /// yet.
-fn alluvium_columnar_columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_columnar_columns(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for found in context.information().columnar_tables() {
         let Some(Relation::Table(table)) = context.catalog.relation_by_oid(found.oid) else { continue };
         for (position, bytes) in found.columns {
@@ -418,7 +418,7 @@ fn alluvium_columnar_columns(context: &SystemContext<'_>, rows: &mut Rows) -> Re
 }
 
 /// Adds a row for each segment of a columnar copy.
-fn alluvium_columnar_segments(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_columnar_segments(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for found in context.information().columnar_tables() {
         let Some(table) = context.catalog.relation_by_oid(found.oid) else { continue };
         for ((segment_rows, bytes), segment) in found.segments.into_iter().zip(0i32..) {
@@ -430,7 +430,7 @@ fn alluvium_columnar_segments(context: &SystemContext<'_>, rows: &mut Rows) -> R
 }
 
 /// Adds the rows of `alluvium_log_rate`: the limits that currently throttle writers. Usually there are none.
-fn alluvium_log_rate(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_log_rate(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let count = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     for limit in context.store.log_limits() {
         row!(rows,

@@ -100,7 +100,7 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
     Some((address, "n"))
 }
 
-fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let catalog = context.catalog;
     let mut seen = hashbrown::HashSet::new();
     let mut add = |from: Address, to: Address, deptype: &'static str| {

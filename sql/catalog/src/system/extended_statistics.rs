@@ -76,7 +76,7 @@ fn readable<'c>(context: &SystemContext<'c>) -> impl Iterator<Item = TableStatis
     })
 }
 
-fn pg_statistic_ext(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_statistic_ext(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let objects = context.tables().flat_map(|table| table.statistics_objects.iter().map(move |object| (table, object)));
     for (table, object) in objects {
         let expressions = context.deparse(|shown| shown.statistics_expressions((table, object)))?;
@@ -89,7 +89,7 @@ fn pg_statistic_ext(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-fn pg_statistic_ext_data(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_statistic_ext_data(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (table, object) in context.catalog.statistics_objects() {
         let Some(found) = table.extended_statistics(object) else { continue };
         row!(rows,
@@ -99,7 +99,7 @@ fn pg_statistic_ext_data(context: &SystemContext<'_>, rows: &mut Rows) -> Result
     Ok(())
 }
 
-fn add_names(context: &SystemContext<'_>, rows: &mut Rows, statistics: TableStatisticsObject<'_>) {
+fn add_names(context: &SystemContext<'_>, rows: &mut Rows<'_>, statistics: TableStatisticsObject<'_>) {
     let (table, object) = statistics;
     row!(rows,
         schemaname: schema(context, table.schema), tablename: &table.name,
@@ -107,7 +107,7 @@ fn add_names(context: &SystemContext<'_>, rows: &mut Rows, statistics: TableStat
         statistics_owner: context.role_name(object.owner), inherited: table.is_partitioned());
 }
 
-fn pg_stats_ext(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stats_ext(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (table, object) in readable(context) {
         let Some(found) = table.extended_statistics(object) else { continue };
         let names: Vec<String> = object.columns.iter().map(|at| table.columns[*at].name.clone()).collect();
@@ -132,7 +132,7 @@ fn pg_stats_ext(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_stats_ext_exprs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stats_ext_exprs(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (table, object) in readable(context) {
         let expressions = context.deparse(|shown| shown.statistics_expressions((table, object)))?;
         for (at, expression) in expressions.into_iter().enumerate() {

@@ -56,7 +56,7 @@ fn members() -> impl Iterator<Item = (Oid, Oid, &'static str)> {
     all.filter_map(|(class, oid, extension)| Some((class, oid, extension?)))
 }
 
-fn pg_extension(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_extension(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for extension in context.catalog.extensions() {
         let members = context.catalog.memberships_in(extension.oid);
         let (dumped, conditions): (Vec<Oid>, Vec<&str>) =
@@ -70,7 +70,7 @@ fn pg_extension(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_available_extensions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_available_extensions(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for AvailableExtension { name, version, comment, .. } in EXTENSIONS {
         let installed = context.catalog.extension_named(name).map(|extension| &extension.version);
         row!(rows, name: *name, default_version: *version, installed_version: installed, comment: *comment);
@@ -83,7 +83,7 @@ fn pg_available_extensions(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
     Ok(())
 }
 
-fn pg_available_extension_versions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_available_extension_versions(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for AvailableExtension { name, version, comment, trusted, relocatable, requires, .. } in EXTENSIONS {
         let installed = context.catalog.extension_named(name);
         let fixed = (!relocatable).then_some("pg_catalog");
@@ -120,7 +120,7 @@ fn stored_extensions<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = &'
         .map(|file| file.extension)
 }
 
-fn alluvium_extension_files(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_extension_files(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for file in context.catalog.extension_files() {
         let extension = FileName::parse(&file.name).map(|name| name.extension);
         row!(rows, name: &file.name, extension: extension, size_bytes: file.size_bytes as i64);

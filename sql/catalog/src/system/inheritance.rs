@@ -13,7 +13,7 @@ system_views! {
     pg_partitioned_table,
 }
 
-fn pg_inherits(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_inherits(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.tables() {
         for (number, parent) in (1i32..).zip(&table.inheritance.parents) {
             row!(rows, inhrelid: table.oid, inhparent: *parent, inhseqno: number);
@@ -27,7 +27,7 @@ fn pg_inherits(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_partitioned_table(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_partitioned_table(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.tables() {
         let (Some(key), Some(set)) = (&table.inheritance.key, context.catalog.partitions(table.oid)) else { continue };
         let column = |part: &KeyPart| match part.source {

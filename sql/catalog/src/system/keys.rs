@@ -174,6 +174,17 @@ impl SystemView {
         keys.iter().find(|(key, _)| *key == name).map(|(_, kind)| *kind)
     }
 
+    /// Returns the position of the name that is certain to identify one row. Only schemas have such a name. A join with one named
+    /// schema can thus pass its OID to the scan of another view.
+    pub fn unique_name(&self) -> Option<usize> {
+        self.columns.iter().position(|(name, _)| self.name == "pg_namespace" && *name == "nspname")
+    }
+
+    /// Returns whether a column has the OID or the name of a schema.
+    pub fn is_schema_column(&self, column: usize) -> bool {
+        ["namespace", "_schema", "schemaname"].iter().any(|suffix| self.columns[column].0.ends_with(suffix))
+    }
+
     /// Returns the estimated size of a system view that has searchable columns.
     pub fn size(&self, catalog: &Catalog) -> Option<ViewSize> {
         let (owners, rows_per_owner, _) = profile(self.name)?;
@@ -209,7 +220,7 @@ impl SystemView {
             BaseType::Int2 => Some(10.0),
             _ if ends_with(&["_catalog"]) => Some(1.0),
             _ if ends_with(&["classid", "classoid", "subid", "owner", "table_type", "constraint_type"]) => Some(4.0),
-            _ if ends_with(&["namespace", "_schema", "schemaname"]) => Some(count(SCHEMAS, catalog)),
+            _ if self.is_schema_column(column) => Some(count(SCHEMAS, catalog)),
             _ => None,
         }
     }

@@ -19,7 +19,7 @@ system_views! {
 }
 
 /// Adds no rows, because [`SystemView::stream`] produces the rows of these views.
-fn streamed(_: &SystemContext<'_>, _: &mut Rows) -> Result<()> {
+fn streamed(_: &SystemContext<'_>, _: &mut Rows<'_>) -> Result<()> {
     Ok(())
 }
 
@@ -65,7 +65,7 @@ impl SystemView {
 }
 
 /// Adds the comments on large objects to `pg_description`.
-pub(super) fn add_descriptions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+pub(super) fn add_descriptions(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let Some((statement, tree)) = context.statement.zip(context.catalog.large_objects()) else { return Ok(()) };
     let objects = LargeObjects { statement, tree };
     for only in chosen(context.wanted) {

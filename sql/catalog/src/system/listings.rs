@@ -22,7 +22,7 @@ pub(super) fn schema<'a>(context: &SystemContext<'a>, oid: Oid) -> &'a str {
     context.catalog.schema_name(oid).unwrap_or_default()
 }
 
-fn pg_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_tables(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.tables().filter(|table| table.materialized.is_none()) {
         row!(rows,
             schemaname: schema(context, table.schema), tablename: &table.name,
@@ -40,7 +40,7 @@ fn pg_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// The tables that CLUSTER would store by their primary key.
-fn alluvium_unclustered_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_unclustered_tables(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.catalog.tables().filter(|table| !table.is_partitioned()) {
         let Some(index) = table.unclustered_key() else { continue };
         row!(rows,
@@ -50,7 +50,7 @@ fn alluvium_unclustered_tables(context: &SystemContext<'_>, rows: &mut Rows) -> 
     Ok(())
 }
 
-fn pg_views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_views(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for view in context.views() {
         row!(rows,
             schemaname: schema(context, view.schema), viewname: &view.name, viewowner: context.role_name(view.owner),
@@ -62,7 +62,7 @@ fn pg_views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_matviews(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_matviews(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.tables() {
         let Some(view) = &table.materialized else { continue };
         row!(rows,
@@ -73,7 +73,7 @@ fn pg_matviews(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_indexes(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.tables() {
         for index in indexes_of(table) {
             row!(rows,
@@ -84,7 +84,7 @@ fn pg_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_sequences(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for sequence in context.sequences() {
         let has =
             |privilege| context.catalog.has_privilege(context.information().current_role(), sequence.oid, privilege);
@@ -109,7 +109,7 @@ fn any_array(element: DataType, elements: Vec<Datum>) -> Datum {
 
 /// Adds the statistics of the columns that the current role may read in all rows. Other columns are hidden, because
 /// statistics contain values from the tables.
-fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let reader = context.information().current_role();
     for table in context.tables().filter(|table| !context.catalog.is_subject_to_policies(reader, table)) {
         let Some(statistics) = &table.statistics else { continue };
@@ -148,7 +148,7 @@ fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// Fills the last row with the value statistics of a column or an expression.
-pub(super) fn amend_statistics(rows: &mut Rows, found: &crate::ColumnStatistics) {
+pub(super) fn amend_statistics(rows: &mut Rows<'_>, found: &crate::ColumnStatistics) {
     let (values, shares): (Vec<Datum>, Vec<f32>) =
         found.common.iter().map(|(value, share)| (value.clone(), *share as f32)).unzip();
     rows.amend("null_frac", Datum::Float4(found.null_fraction as f32));

@@ -44,6 +44,7 @@ pub use routines::{
 pub(super) use routines::{
     builtin_operator, extension_function, function_argument_types, functions_with_extensions, signatures_of,
 };
+pub use rows::ColumnFilter;
 pub(super) use rows::text_array_or_null;
 pub use statistics::budgets::ListBudgets;
 pub use statistics::plans::PlanPeriod;
@@ -70,7 +71,7 @@ pub struct SystemView {
     is_shared: bool,
     pub(crate) readers: Readers,
     /// The producer, or `None` for a relation that is described as empty.
-    producer: Option<fn(&SystemContext<'_>, &mut Rows) -> Result<()>>,
+    producer: Option<fn(&SystemContext<'_>, &mut Rows<'_>) -> Result<()>>,
 }
 
 /// The roles that may read a system relation in a new database.
@@ -93,10 +94,19 @@ impl std::fmt::Debug for SystemView {
 impl SystemView {
     /// Computes the rows of the objects that are asked for, and maybe others.
     pub fn rows(&self, context: &SystemContext<'_>) -> Result<Vec<Row>> {
+        self.filtered_rows(context, None)
+    }
+
+    /// Computes the [rows](Self::rows), but leaves out most of those that fail a filter.
+    pub fn filtered_rows(&self, context: &SystemContext<'_>, filter: Option<ColumnFilter<'_>>) -> Result<Vec<Row>> {
         let Some(producer) = self.producer else { return Ok(Vec::new()) };
-        let mut rows = Rows::new(self);
+        let mut rows = Rows::new(self, filter);
         producer(context, &mut rows)?;
-        Ok(rows.finish())
+        if rows.may_lack_rows() {
+            rows = Rows::new(self, None);
+            producer(context, &mut rows)?;
+        }
+        rows.finish()
     }
 
     /// Returns whether the relation is a table rather than a view in PostgreSQL.

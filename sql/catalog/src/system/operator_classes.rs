@@ -207,7 +207,7 @@ impl IndexMethod {
     }
 }
 
-fn pg_am(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_am(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     row!(rows, oid: 2u32, amname: "heap", amhandler: 3u32, amtype: "t");
     for method in IndexMethod::ALL {
         let handler = match method {
@@ -225,7 +225,7 @@ fn pg_am(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_opclass(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_opclass(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (class, schema) in existing_classes(context.catalog) {
         row!(rows,
             oid: class.oid, opcmethod: class.method.oid(), opcname: class.name, opcnamespace: schema, opcowner: 10u32,
@@ -234,7 +234,7 @@ fn pg_opclass(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_opfamily(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_opfamily(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let mut seen = hashbrown::HashSet::new();
     for (class, schema) in existing_classes(context.catalog).filter(|(class, _)| seen.insert(class.family)) {
         row!(rows,
@@ -244,7 +244,7 @@ fn pg_opfamily(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_amop(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_amop(_: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let known: hashbrown::HashSet<u32> = operators().map(|(_, found)| found.oid).collect();
     let mut oid = 10_100u32;
     for ((_, _, family, ..), left) in classes() {

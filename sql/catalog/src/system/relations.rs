@@ -46,7 +46,7 @@ pub fn derived_oid(relation: Oid, sub: u32) -> Oid {
 }
 
 /// Adds the initial privileges of a new database, which pg_dump reads.
-fn pg_init_privs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_init_privs(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let mut add = |kind: Securable, oid: Oid, number: usize, acl: Datum| {
         if !acl.is_null() {
             row!(rows, objoid: oid, classoid: kind.class(), objsubid: number as i32, privtype: "i", initprivs: acl);
@@ -84,7 +84,7 @@ fn pg_init_privs(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_namespace(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_namespace(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (oid, name) in [(PG_CATALOG_OID, "pg_catalog"), (INFORMATION_SCHEMA_OID, "information_schema")] {
         if context.wants(oid, name) {
             row!(rows, oid: oid, nspname: name, nspowner: 10u32, nspacl: context.built_in_acl(Securable::Schema, oid));
@@ -118,29 +118,30 @@ pub(super) fn indexes_of(table: &std::sync::Arc<Table>) -> impl Iterator<Item = 
     primary.chain(others.map(|index| TableIndex { table: table.clone(), index: Some(index.clone()) }))
 }
 
-fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_class(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let catalog = context.catalog;
     for table in context.tables() {
         let statistics = table.statistics.as_ref();
         let pages = statistics.map_or(0.0, |found| (found.rows * found.row_bytes / PAGE_BYTES).ceil());
-        let acl = catalog.acl(&Relation::Table(table.clone()));
         let materialized = table.materialized.as_ref();
         let partitioned = table.is_partitioned();
-        let has_children = catalog.has_children(table.oid);
-        let bound = table.inheritance.bound.as_ref().map(|bound| context.deparse(|shown| shown.partition_bound(bound)));
+        let bound =
+            || table.inheritance.bound.as_ref().map(|bound| context.deparse(|shown| shown.partition_bound(bound)));
         row!(rows,
-            oid: table.oid, relname: &table.name, relnamespace: table.schema, reltype: row_type_oid(table.oid),
+            oid: table.oid, relname: &table.name, relnamespace: table.schema,
+            relkind: if materialized.is_some() { "m" } else if partitioned { "p" } else { "r" }, reltype: row_type_oid(table.oid),
             reloftype: table.of_type.unwrap_or(0), relowner: table.owner, relam: if partitioned { 0 } else { HEAP },
-            relfilenode: if partitioned { 0 } else { table.oid }, relhassubclass: has_children,
-            relispartition: table.is_partition(), relpartbound: bound.transpose()?, relpages: pages as i32,
+            relfilenode: if partitioned { 0 } else { table.oid }, relhassubclass: catalog.has_children(table.oid),
+            relispartition: table.is_partition(), relpartbound: bound().transpose()?, relpages: pages as i32,
             reltuples: statistics.map_or(-1.0, |found| found.rows as f32),
             relhasindex: table.primary_key.is_some() || !table.indexes.is_empty(),
             relpersistence: persistence(context, table.schema, table.marks.is_unlogged),
-            relkind: if materialized.is_some() { "m" } else if partitioned { "p" } else { "r" }, relnatts: table.columns.len() as i16,
+            relnatts: table.columns.len() as i16,
             relchecks: table.checks.len() as i16, relhasrules: materialized.is_some(),
             relhastriggers: !table.triggers.is_empty() || !table.foreign_keys.is_empty() || !catalog.references_to(table.oid).is_empty(),
             relrowsecurity: table.row_security.enabled, relforcerowsecurity: table.row_security.forced,
-            relispopulated: materialized.is_none_or(|view| view.populated), relreplident: table.marks.replica_identity.letter(), relacl: acl_items(acl),
+            relispopulated: materialized.is_none_or(|view| view.populated), relreplident: table.marks.replica_identity.letter(),
+            relacl: acl_items(catalog.acl(&Relation::Table(table.clone()))),
             reloptions: text_array_or_null(&table.main_options()));
         if let Some(toast) = table.toast_row() {
             rows.amend("reltoastrelid", Datum::Oid(toast.oid));
@@ -153,12 +154,12 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             let options = index.options();
             row!(rows,
                 oid: index.oid(), relname: index.name(), relnamespace: table.schema, relowner: table.owner,
+                relkind: if partitioned { "I" } else { "i" },
                 relam: access_method(&index), relfilenode: if partitioned { 0 } else { index.oid() }, relpages: 1i32,
                 relhassubclass: context.catalog.children(table.oid).any(|child| child.part_of(index.oid()).is_some()),
                 relispartition: table.attached_to(index.oid()).is_some(),
                 reltuples: statistics.map_or(-1.0, |found| found.rows as f32),
                 relpersistence: persistence(context, table.schema, table.marks.is_unlogged),
-                relkind: if partitioned { "I" } else { "i" },
                 relnatts: (index.columns().len() + index.included().len()) as i16, relispopulated: true, relreplident: "n",
                 reloptions: text_array_or_null(options));
         }
@@ -255,7 +256,7 @@ fn identity_letter(identity: Option<crate::Identity>) -> &'static str {
 
 fn add_attribute(
     catalog: &crate::Catalog,
-    rows: &mut Rows,
+    rows: &mut Rows<'_>,
     relation: Oid,
     number: i16,
     column: &Column,
@@ -264,8 +265,8 @@ fn add_attribute(
     let data_type = column.data_type;
     let (align, storage, _) = type_layout(data_type);
     let name = match column.dropped {
-        true => format!("........pg.dropped.{number}........"),
-        false => column.name.clone(),
+        true => &format!("........pg.dropped.{number}........"),
+        false => &column.name,
     };
     row!(rows,
         attrelid: relation, attname: name, atttypid: if column.dropped { 0 } else { data_type.declared_oid() },
@@ -285,8 +286,11 @@ fn add_attribute(
 pub const SEQUENCE_COLUMNS: &[(&str, DataType)] =
     &[("last_value", DataType::INT8), ("log_cnt", DataType::INT8), ("is_called", DataType::BOOL)];
 
-fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let add_plain = |rows: &mut Rows, oid: Oid, at: usize, name: &str, data_type: DataType, not_null: bool| {
+fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
+    let add_plain = |rows: &mut Rows<'_>, oid: Oid, at: usize, name: &str, data_type: DataType, not_null: bool| {
+        if !rows.admits("attname", name) {
+            return;
+        }
         add_attribute(context.catalog, rows, oid, at as i16 + 1, &Column::new(name, data_type), None);
         rows.amend("attnotnull", Datum::Bool(not_null));
     };
@@ -355,7 +359,7 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_attrdef(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_attrdef(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let views: Vec<_> = context.views().filter(|view| !view.defaults.is_empty()).map(|view| view.as_table()).collect();
     for table in context.tables().map(|table| &**table).chain(&views) {
         for (at, column) in table.live_columns() {
@@ -370,21 +374,21 @@ fn pg_attrdef(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_index(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     context.tables().flat_map(indexes_of).try_for_each(|index| add_index(context, &index, rows))
 }
 
 /// The values that `pg_index` would have in some of its columns, for an index that is not in the catalog.
 pub fn describe_index(context: &SystemContext<'_>, index: &TableIndex, columns: &[&str]) -> Result<Vec<Datum>> {
     let view = super::find(PG_CATALOG_OID, "pg_index").expect("pg_index is described");
-    let mut rows = Rows::new(view);
+    let mut rows = Rows::new(view, None);
     add_index(context, index, &mut rows)?;
-    let row = rows.finish().remove(0);
+    let row = rows.finish()?.remove(0);
     let position = |name: &&str| view.columns.iter().position(|(own, _)| own == name).expect("a column of pg_index");
     Ok(columns.iter().map(|name| row[position(name)].clone()).collect())
 }
 
-fn add_index(context: &SystemContext<'_>, index: &TableIndex, rows: &mut Rows) -> Result<()> {
+fn add_index(context: &SystemContext<'_>, index: &TableIndex, rows: &mut Rows<'_>) -> Result<()> {
     let table = &index.table;
     let columns = index.columns();
     let valid =
@@ -458,7 +462,7 @@ fn foreign_key_operators(table: &Table, parent: &Table, key: &ForeignKey) -> Vec
     (0..key.columns.len()).map(of_column).collect()
 }
 
-fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for custom in context.custom_types() {
         if let Some(constraint) = custom.domain().and_then(|domain| domain.not_null.as_ref()) {
             row!(rows,
@@ -516,7 +520,8 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 conislocal: true, connoinherit: true, conenforced: true);
         }
         for key in &table.foreign_keys {
-            let operators = context.catalog.table(key.parent).map(|parent| foreign_key_operators(table, parent, key));
+            let parent = context.catalog.table(key.parent);
+            let operators = std::cell::LazyCell::new(|| parent.map(|parent| foreign_key_operators(table, parent, key)));
             let listed = |kind: usize| super::rows::oid_array(operators.iter().flatten().map(|column| column[kind]));
             row!(rows,
                 oid: key.oid, conname: &key.name, connamespace: table.schema, contype: "f",
@@ -540,14 +545,14 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// Marks the last row of `pg_constraint` as a partition's child of the parent constraint `whole`.
-fn mark_attached(rows: &mut Rows, whole: Oid) {
+fn mark_attached(rows: &mut Rows<'_>, whole: Oid) {
     rows.amend("conparentid", Datum::Oid(whole));
     rows.amend("conislocal", Datum::Bool(false));
     rows.amend("coninhcount", Datum::Int2(1));
     rows.amend("connoinherit", Datum::Bool(false));
 }
 
-fn pg_sequence(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_sequence(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for sequence in context.sequences() {
         row!(rows,
             seqrelid: sequence.oid, seqtypid: sequence.data_type.oid(), seqstart: sequence.start,
@@ -557,7 +562,7 @@ fn pg_sequence(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_rewrite(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_rewrite(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for view in context.defined_relations() {
         let query = query_tree(if let Relation::View(view) = &view { &view.origins } else { &[] });
         row!(rows,
@@ -583,7 +588,7 @@ fn is_shared(class: Oid) -> bool {
     class == class::DATABASE || class == class::ROLE
 }
 
-fn pg_description(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_description(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     // A new database has this one, and pg_dump leaves it out.
     if context.catalog.comment(class::SCHEMA, PUBLIC_SCHEMA_OID, 0).is_none() {
         row!(rows,
@@ -607,14 +612,14 @@ fn pg_description(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     super::large_objects::add_descriptions(context, rows)
 }
 
-fn pg_shdescription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_shdescription(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (class, object, _, text) in context.catalog.comments().filter(|(class, ..)| is_shared(*class)) {
         row!(rows, objoid: object, classoid: class, description: text);
     }
     Ok(())
 }
 
-fn pg_statistic(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_statistic(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.tables() {
         let Some(statistics) = &table.statistics else { continue };
         for (at, column) in

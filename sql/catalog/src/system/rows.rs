@@ -1,5 +1,9 @@
 //! The registration of the producers of system views, and the construction of their rows by column name.
+//!
+//! A row is built one column at a time. If a value fails the scan's [`ColumnFilter`], the row is left out, and its further columns are
+//! not computed. So a producer names the columns that identify an object first, and computes costly values inside [`row!`].
 
+use alluvium_base::error::{Result, SqlError};
 use alluvium_types::{Array, BaseType, DataType, Datum, Row};
 
 use super::SystemView;
@@ -7,17 +11,35 @@ use super::SystemView;
 /// The namespace of the producers. [`system_views!`] gives it one function for each relation, under the relation's name.
 pub(super) struct Producers;
 
+/// The conditions of a scan that read one column each. The scan must still test them on the rows that it gets.
+#[derive(Clone, Copy)]
+pub struct ColumnFilter<'f> {
+    /// For each column of the view, whether it has conditions.
+    pub is_tested: &'f [bool],
+    /// Returns false if no row passes that has this value in the column at this position.
+    pub admits: &'f dyn Fn(usize, &Datum) -> Result<bool>,
+}
+
 /// The rows of a system view under construction.
-pub(super) struct Rows {
+pub(super) struct Rows<'f> {
     columns: &'static [(&'static str, DataType)],
     template: Row,
     rows: Vec<Row>,
+    filter: Option<ColumnFilter<'f>>,
+    /// The values of the row that is being built, with their positions.
+    pending: Vec<(usize, Datum)>,
+    /// The column because of which the last row was left out.
+    rejected_by: Option<usize>,
+    /// Whether a row was left out because of a value that was [amended](Self::amend) afterwards.
+    may_lack_rows: bool,
+    /// The first error of the filter.
+    error: Option<SqlError>,
 }
 
-impl Rows {
+impl<'f> Rows<'f> {
     /// Creates an empty set of rows. A column that is not set is NULL. If it is NOT NULL or described as `zero`, it is
     /// zero, false or empty instead.
-    pub fn new(view: &SystemView) -> Self {
+    pub fn new(view: &SystemView, filter: Option<ColumnFilter<'f>>) -> Self {
         let columns = view.columns;
         let empty = |((_, data_type), is_zero): (&(&str, DataType), &bool)| match data_type.base {
             _ if !is_zero || data_type.array => Datum::Null,
@@ -31,19 +53,59 @@ impl Rows {
             BaseType::Name | BaseType::InternalChar => Datum::text(""),
             _ => Datum::Null,
         };
-        Self { columns, template: columns.iter().zip(view.defaults_to_zero).map(empty).collect(), rows: Vec::new() }
+        let template = columns.iter().zip(view.defaults_to_zero).map(empty).collect();
+        Self {
+            columns,
+            template,
+            rows: Vec::new(),
+            filter,
+            pending: Vec::new(),
+            rejected_by: None,
+            may_lack_rows: false,
+            error: None,
+        }
     }
 
-    /// Adds a row; see [`row!`]. The values are taken out of a slice, so that this is not compiled again for each number of columns.
-    pub fn add(&mut self, values: &mut [(&'static str, Datum)]) {
-        let mut row = self.template.clone();
-        let mut at = 0;
-        for (name, value) in values {
-            // Values mostly come in the columns' order.
-            let found = (at..self.columns.len()).chain(0..at).find(|at| self.columns[*at].0 == *name);
-            at = found.unwrap_or_else(|| panic!("there is no column {name}"));
-            row[at] = fitted(std::mem::take(value), self.columns[at].1);
+    /// Returns the position of a column. The search begins at `from`, because values mostly come in the columns' order.
+    fn position(&self, name: &str, from: usize) -> usize {
+        let found = (from..self.columns.len()).chain(0..from).find(|at| self.columns[*at].0 == name);
+        found.unwrap_or_else(|| panic!("there is no column {name}"))
+    }
+
+    fn passes(&mut self, at: usize, value: &Datum) -> bool {
+        let Some(filter) = self.filter.filter(|filter| filter.is_tested[at]) else { return true };
+        self.error.is_none()
+            && (filter.admits)(at, value).unwrap_or_else(|error| {
+                self.error = Some(error);
+                false
+            })
+    }
+
+    /// Returns false if the scan wants no row with this value. A producer asks before it does work for several rows.
+    pub fn admits(&mut self, name: &str, value: impl ToDatum) -> bool {
+        self.filter.is_none() || self.passes(self.position(name, 0), &value.to_datum())
+    }
+
+    /// Sets a column of the next row; see [`row!`]. Returns false if the row is left out.
+    pub fn set(&mut self, name: &str, value: Datum) -> bool {
+        let at = self.position(name, self.pending.last().map_or(0, |(last, _)| last + 1));
+        let value = fitted(value, self.columns[at].1);
+        if !self.passes(at, &value) {
+            self.pending.clear();
+            self.rejected_by = Some(at);
+            return false;
         }
+        self.pending.push((at, value));
+        true
+    }
+
+    /// Adds the row whose columns have been [set](Self::set).
+    pub fn end_row(&mut self) {
+        let mut row = self.template.clone();
+        for (at, value) in self.pending.drain(..) {
+            row[at] = value;
+        }
+        self.rejected_by = None;
         self.rows.push(row);
     }
 
@@ -58,15 +120,26 @@ impl Rows {
         self.columns.iter().any(|column| column.0 == name)
     }
 
-    /// Sets a column of the row added last.
+    /// Sets a column of the last row, unless that row was left out.
     pub fn amend(&mut self, name: &str, value: Datum) {
-        let at = self.columns.iter().position(|column| column.0 == name);
-        let at = at.unwrap_or_else(|| panic!("there is no column {name}"));
+        if let Some(at) = self.rejected_by {
+            if self.columns[at].0 == name {
+                self.may_lack_rows |= self.passes(at, &fitted(value, self.columns[at].1));
+            }
+            return;
+        }
+        let at = self.position(name, 0);
         self.rows.last_mut().expect("a row has been added")[at] = fitted(value, self.columns[at].1);
     }
 
-    pub fn finish(self) -> Vec<Row> {
-        self.rows
+    /// Returns whether the rows must be computed again without the filter, because it has rejected a provisional value.
+    pub fn may_lack_rows(&self) -> bool {
+        self.may_lack_rows && self.error.is_none()
+    }
+
+    /// Returns the rows, or the error of the filter.
+    pub fn finish(self) -> Result<Vec<Row>> {
+        self.error.map_or(Ok(self.rows), Err)
     }
 }
 
@@ -80,10 +153,12 @@ fn fitted(value: Datum, data_type: DataType) -> Datum {
     }
 }
 
-/// Adds a row: `row!(rows, relname: name, relnatts: 3i16)`.
+/// Adds a row: `row!(rows, relname: name, relnatts: 3i16)`. The values after one that fails the filter are not evaluated.
 macro_rules! row {
     ($rows:expr, $($column:ident: $value:expr),* $(,)?) => {
-        $rows.add(&mut [$((stringify!($column), crate::system::rows::ToDatum::to_datum($value))),*])
+        if $($rows.set(stringify!($column), crate::system::rows::ToDatum::to_datum($value)))&&* {
+            $rows.end_row();
+        }
     };
 }
 
@@ -96,7 +171,7 @@ macro_rules! system_views {
         impl crate::system::rows::Producers {
             $(pub(in crate::system) fn $name(
                 context: &crate::system::SystemContext<'_>,
-                rows: &mut crate::system::rows::Rows,
+                rows: &mut crate::system::rows::Rows<'_>,
             ) -> alluvium_base::error::Result<()> {
                 system_views!(@producer $name $($producer)?)(context, rows)
             })*

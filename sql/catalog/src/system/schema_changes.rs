@@ -14,7 +14,7 @@ system_views! {
     alluvium_schema_changes,
 }
 
-fn pg_stat_progress_cluster(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_progress_cluster(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for change in visible_changes(context, Some(SchemaChangeEntry::REWRITE), rows) {
         let phase = match change.phase {
             Phase::Scanning => "seq scanning heap",
@@ -33,7 +33,7 @@ fn pg_stat_progress_cluster(context: &SystemContext<'_>, rows: &mut Rows) -> Res
     Ok(())
 }
 
-fn pg_stat_progress_create_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_progress_create_index(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for change in visible_changes(context, Some(SchemaChangeEntry::INDEX_BUILD), rows) {
         // These are the names of PostgreSQL's nearest phases.
         let phase = match change.phase {
@@ -52,7 +52,7 @@ fn pg_stat_progress_create_index(context: &SystemContext<'_>, rows: &mut Rows) -
     Ok(())
 }
 
-fn alluvium_schema_changes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_schema_changes(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let interval = |microseconds| Datum::Interval(Interval { microseconds, ..Interval::default() });
     for change in visible_changes(context, None, rows) {
         row!(rows,
@@ -66,7 +66,7 @@ fn alluvium_schema_changes(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
 
 /// Returns the changes with this method, or with any, whose details the role may see. For each other one, it adds a row with only
 /// the session and the database, as PostgreSQL does.
-fn visible_changes(context: &SystemContext<'_>, method: Option<&str>, rows: &mut Rows) -> Vec<SchemaChangeEntry> {
+fn visible_changes(context: &SystemContext<'_>, method: Option<&str>, rows: &mut Rows<'_>) -> Vec<SchemaChangeEntry> {
     let mut changes = context.information().schema_changes();
     changes.retain(|change| method.is_none_or(|method| method == change.method));
     for hidden in changes.extract_if(.., |change| !sees_sessions_of(context, change.role)) {

@@ -33,7 +33,7 @@ pub(super) const SUPPORT_FUNCTIONS: &[(Oid, &str)] = &[
     (9602, "unaccent_lexize"),
 ];
 
-fn pg_ts_config(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_ts_config(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for object in context.catalog.all_text_search_objects().filter(|object| object.mappings().is_some()) {
         row!(rows,
             oid: object.oid, cfgname: &object.name, cfgnamespace: object.schema, cfgowner: object.owner,
@@ -42,7 +42,7 @@ fn pg_ts_config(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_ts_config_map(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_ts_config_map(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for object in context.catalog.all_text_search_objects() {
         for (token, dictionaries) in object.mappings().into_iter().flatten() {
             for (number, dictionary) in (1i32..).zip(dictionaries) {
@@ -53,7 +53,7 @@ fn pg_ts_config_map(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-fn pg_ts_dict(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_ts_dict(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for object in context.catalog.all_text_search_objects() {
         let Some(dictionary) = object.dictionary().map(|found| found.portable()) else { continue };
         // pg_dump copies this text into its script, so it must not depend on `standard_conforming_strings`.
@@ -69,14 +69,14 @@ fn pg_ts_dict(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_ts_parser(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_ts_parser(_: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     row!(rows,
         oid: PARSER_OID, prsname: "default", prsnamespace: PG_CATALOG_OID, prsstart: 3717u32, prstoken: 3718u32,
         prsend: 3719u32, prsheadline: 3720u32, prslextype: 3721u32);
     Ok(())
 }
 
-fn pg_ts_template(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_ts_template(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (template, init) in Template::ALL.into_iter().zip([3725u32, 13_267, 9601, 3728]) {
         let Some(schema) = context.catalog.template_schema(template) else { continue };
         row!(rows,

@@ -15,7 +15,7 @@ system_views! {
     triggers = standard_triggers,
 }
 
-fn pg_event_trigger(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_event_trigger(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for trigger in context.catalog.event_triggers() {
         row!(rows,
             oid: trigger.oid, evtname: &trigger.name, evtevent: trigger.event.name(), evtowner: trigger.owner,
@@ -48,7 +48,7 @@ fn condition(context: &SystemContext<'_>, trigger: &Trigger) -> Result<Option<St
     trigger.condition.as_ref().map(|stored| context.deparse(|shown| shown.trigger_condition(stored, false))).transpose()
 }
 
-fn pg_trigger(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_trigger(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for relation in context.triggered_relations() {
         for trigger in relation.triggers() {
             let enabled = firing_letter(trigger.firing);
@@ -82,7 +82,7 @@ fn visible<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = Relation> + 
 }
 
 /// `information_schema.triggers`: a row for each event that the standard has.
-fn standard_triggers(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn standard_triggers(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for relation in visible(context) {
         let database = context.database_name();
         let schema = schema(context, relation.schema());
@@ -110,7 +110,7 @@ fn standard_triggers(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
 }
 
 /// Adds the rows of `information_schema.triggered_update_columns`.
-fn update_columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn update_columns(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for relation in visible(context) {
         let database = context.database_name();
         let schema = schema(context, relation.schema());

@@ -73,7 +73,7 @@ struct TypeRow<'a> {
 }
 
 /// Adds a type of variable length, or a pseudo-type. The functions are those of its own name, or of all such types.
-fn add_row(rows: &mut Rows, found: &TypeRow<'_>, functions: TypeFunctions) {
+fn add_row(rows: &mut Rows<'_>, found: &TypeRow<'_>, functions: TypeFunctions) {
     let composite = found.relation != 0 || found.element != 0;
     row!(rows,
         oid: found.oid, typname: found.name, typnamespace: found.schema, typowner: found.owner,
@@ -86,7 +86,7 @@ fn add_row(rows: &mut Rows, found: &TypeRow<'_>, functions: TypeFunctions) {
         typstorage: if composite { "x" } else { "p" }, typtypmod: -1i32);
 }
 
-fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_type(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for info in TYPES {
         let base = DataType::new(info.base);
         let is_wanted = context.wants(base.oid(), info.name)
@@ -116,7 +116,14 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let tables = context.tables().map(|table| (table.oid, table.name.as_str(), table.schema, table.owner));
     let views = context.views().map(|view| (view.oid, view.name.as_str(), view.schema, view.owner));
     let system = context.system_views().map(|view| (view.oid, view.name, view.schema_oid(), 10));
+    // Each relation has a composite type and an array type, which counts as a base type.
+    if !rows.admits("typtype", "c") && !rows.admits("typtype", "b") {
+        return Ok(());
+    }
     for (relation, name, schema, owner) in tables.chain(views).chain(system) {
+        if !rows.admits("typnamespace", schema) {
+            continue;
+        }
         let oid = row_type_oid(relation);
         let array = row_array_oid(relation);
         let kind = "c";
@@ -135,7 +142,7 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// Adds the user-defined types and their array types.
-fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for found in context.custom_types() {
         let array = found.data_type().array_type();
         for data_type in [found.data_type(), array] {
@@ -197,7 +204,7 @@ pub(super) fn default_of_domain(context: &SystemContext<'_>, domain: &Domain) ->
     context.deparse(|shown| domain.default.as_ref().map(|default| shown.expression(default, None, false)).transpose())
 }
 
-fn pg_enum(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_enum(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for found in context.custom_types() {
         for (label, order) in found.labels().iter().zip(alluvium_types::EnumLabel::sort_orders(found.labels())) {
             row!(rows,
@@ -207,7 +214,7 @@ fn pg_enum(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn add_type(rows: &mut Rows, data_type: DataType, schema: Oid, array: u32) {
+fn add_type(rows: &mut Rows<'_>, data_type: DataType, schema: Oid, array: u32) {
     let (align, storage, collation) = type_layout(data_type);
     let category = char::from(data_type.category() as u8).to_string();
     let pseudo = matches!(category.as_str(), "P" | "X");
@@ -239,7 +246,7 @@ fn add_type(rows: &mut Rows, data_type: DataType, schema: Oid, array: u32) {
         typstorage: storage, typtypmod: -1i32, typcollation: collation);
 }
 
-fn pg_range(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_range(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for info in TYPES {
         let Some(range) = info.base.range_of_multirange() else { continue };
         let Some(subtype) = range.range_subtype() else { continue };
@@ -268,7 +275,7 @@ fn pg_range(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_collation(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_collation(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for found in context.catalog.all_collations().filter(|found| context.wants(found.oid, &found.name)) {
         let provider = found.provider.letter();
         let encoding: i32 = if found.is_for_utf8() { 6 } else { -1 };
@@ -368,7 +375,7 @@ pub(crate) fn cast_types(catalog: &Catalog, oid: Oid) -> Option<(DataType, DataT
     existing_casts(catalog).chain(of_ranges).find(|(_, own)| *own == oid).map(|(types, _)| types)
 }
 
-fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     super::routines::user_routines::add_casts(context, rows);
     for (oid, function) in multirange_casts(context.catalog) {
         row!(rows,
@@ -403,7 +410,7 @@ pub const LANGUAGES: [(u32, &str, bool, u32); 4] = [
     (13_991, "plpgsql", true, PLPGSQL_VALIDATOR),
 ];
 
-fn pg_language(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_language(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (oid, name, trusted, validator) in LANGUAGES {
         row!(rows,
             oid: oid, lanname: name, lanowner: 10u32, lanispl: name == "plpgsql", lanpltrusted: trusted,

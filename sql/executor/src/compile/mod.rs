@@ -9,6 +9,7 @@ mod lookups;
 mod precheck;
 mod search;
 mod streaming;
+mod system_scan;
 mod tids;
 mod window;
 mod write;
@@ -287,16 +288,7 @@ impl Compiler {
                 Arc::new(ValuesCode { rows })
             }
             plan::Node::Constant { rows } => Arc::new(ConstantCode { rows: Arc::clone(rows) }),
-            plan::Node::SystemScan { view, filter } => {
-                let keys = filter.as_ref().and_then(|filter| plan::SystemKey::of_filter(view, filter));
-                let has_subquery = keys.iter().flatten().any(|key| expression::columns_read(key.value).is_none());
-                let calls_before = self.routine_calls;
-                let keys = keys.into_iter().flatten().map(|key| Ok((key.kind, self.expr(key.value)?)));
-                let keys = keys.collect::<Result<Vec<_>>>()?;
-                let are_keys_pure =
-                    !has_subquery && self.routine_calls == calls_before && !self.shape.has_hidden_routines;
-                Arc::new(SystemScanCode { view, keys, are_keys_pure, filter: self.optional(filter.as_ref())? })
-            }
+            plan::Node::SystemScan { view, filter } => Arc::new(self.system_scan(view, filter.as_ref())?),
             plan::Node::SeqScan { .. }
             | plan::Node::IndexScan { .. }
             | plan::Node::KeyScan { .. }

@@ -60,7 +60,7 @@ pub(super) use scans::nearest_scan::NearestScanCode;
 pub(super) use scans::range_ends::SearchKey;
 pub(super) use scans::row_search::RowSearchCode;
 pub(super) use scans::scan::{RowOutput, SeqScanCode};
-pub(super) use scans::values::{ConstantCode, SystemScanCode, ValuesCode};
+pub(super) use scans::values::{ColumnTest, ConstantCode, SystemScanCode, ValuesCode};
 pub(super) use scans::vector_scan::VectorScanCode;
 pub(super) use set_operation::SetOperationCode;
 pub(super) use sort::{SortBound, SortCode, SortOrder};

@@ -1,7 +1,7 @@
 //! Estimates for scans and searches of system views.
 
 use alluvium_catalog::SystemView;
-use alluvium_types::Datum;
+use alluvium_types::{DataType, Datum};
 
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
@@ -11,6 +11,9 @@ use crate::plan::SystemKey;
 
 /// The cost of testing whether a built-in object matches a search.
 const BUILT_IN_TEST: f64 = cost::OPERATOR / 8.0;
+
+/// The share of the cost of a row that is spent before a condition on its schema rejects it.
+const REJECTED_SHARE: f64 = 0.25;
 
 /// The estimate for one run of a scan of a system view.
 pub(crate) struct SystemEstimate {
@@ -40,16 +43,19 @@ impl Planner<'_> {
         // Every column of a row is computed.
         let owner_cost = cost::ROW + rows_per_owner * (columns.len() + predicates.len()) as f64 * cost::OPERATOR;
         let mut searched_by = ColumnSet::default();
-        let (Some(size), Some(keys)) = (size, SystemKey::of_predicates(view, columns, predicates)) else {
-            return SystemEstimate { rows, cost: owners * owner_cost, is_search: false, searched_by };
+        let keys = SystemKey::of_predicates(view, columns, predicates);
+        let counts = keys.iter().flatten().map(|key| self.searched_values(key)).collect::<Option<Vec<_>>>();
+        let (Some(size), Some(keys), Some(counts)) = (size, keys, counts) else {
+            let built = self.share_in_schemas(view, columns, predicates);
+            let cost = owners * owner_cost * (built + (1.0 - built) * REJECTED_SHARE);
+            return SystemEstimate { rows, cost, is_search: false, searched_by };
         };
         let mut found = 0.0;
         let mut total = size.built_in * BUILT_IN_TEST;
-        for SystemKey { column, kind, value } in keys {
-            let values = if value.data_type().element().is_some() { self.array_length(value) } else { 1.0 };
+        for (SystemKey { column, kind, test, value }, values) in keys.into_iter().zip(counts) {
             let mean = view.namesakes(column, None, catalog);
             let namesakes = match &self.known_value(value) {
-                Some(Datum::Text(name)) => view.namesakes(column, Some(&**name), catalog),
+                Some(Datum::Text(name)) if !test.is_pattern() => view.namesakes(column, Some(&**name), catalog),
                 _ => mean,
             };
             found += values * (namesakes / mean) * all_rows / view.distinct(column, catalog).unwrap_or(owners);
@@ -57,6 +63,25 @@ impl Planner<'_> {
             add_outside_columns(value, &mut searched_by);
         }
         SystemEstimate { rows: rows.min(found).max(1.0), cost: total, is_search: true, searched_by }
+    }
+
+    /// Returns the number of values that a key searches for. Returns `None` for a pattern that may match any number of names.
+    fn searched_values(&self, key: &SystemKey<'_, Scalar>) -> Option<f64> {
+        if key.test.is_pattern() {
+            let names = key.test.values(&self.known_value(key.value)?, DataType::TEXT, &self.context.eval).points()?;
+            return Some(names.len() as f64);
+        }
+        Some(if key.value.data_type().element().is_some() { self.array_length(key.value) } else { 1.0 })
+    }
+
+    /// Returns the share of a view's rows that meet the predicates which read only their schema. The other rows are never completed.
+    fn share_in_schemas(&self, view: &SystemView, columns: &[ColumnId], predicates: &[Scalar]) -> f64 {
+        let reads_schema = |predicate: &&Scalar| {
+            let read = ColumnSet::of(predicate);
+            let mut own = (0..columns.len()).filter(|at| read.contains(columns[*at]));
+            own.next().is_some_and(|at| view.is_schema_column(at)) && own.next().is_none()
+        };
+        predicates.iter().filter(reads_schema).map(|predicate| self.selectivity(predicate)).product()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use alluvium_catalog::SystemView;
 use alluvium_catalog::system::KeyKind;
-use alluvium_types::functions::Volatility;
+use alluvium_types::functions::{ValueTest, Volatility};
 use alluvium_types::{BaseType, DataType};
 
 use super::Expr;
@@ -13,12 +13,17 @@ use crate::logical::scalar::{ColumnId, Scalar};
 /// The elements that an array is assumed to have when conditions are compared.
 const ARRAY_LENGTH: f64 = 10.0;
 
+/// The weight of a pattern. It may turn out to need all rows, so every other key is preferred.
+const PATTERN_WEIGHT: f64 = 1e9;
+
 /// A value, or an array of values, that a key column is searched for. A row can pass the filter only if it has one of a search's keys.
 pub struct SystemKey<'e, E> {
     /// The position of the column in the view.
     pub column: usize,
     /// The kind of the key column.
     pub kind: KeyKind,
+    /// Equality, or the kind of a pattern. A pattern is searched for only if it matches a few whole names, as `^(a|b)$` does.
+    pub test: ValueTest,
     /// The value to search for. It reads no row of the view and is not volatile.
     pub value: &'e E,
 }
@@ -89,6 +94,10 @@ macro_rules! matcher {
                         let [left, right] = args.as_slice() else { return None };
                         Some(vec![self.key(left, right).or_else(|| self.key(right, left))?])
                     }
+                    $expr::Call { function, args, .. } => {
+                        let test = function.value_test(0).filter(|test| test.is_pattern())?;
+                        Some(vec![SystemKey { test, ..self.key(&args[0], &args[1])? }])
+                    }
                     $expr::InList { expr, list, negated: false } => {
                         list.iter().map(|value| self.key(expr, value)).collect()
                     }
@@ -102,7 +111,7 @@ macro_rules! matcher {
             /// Returns the search keys of the condition in `terms` that selects the fewest catalog objects.
             fn cheapest<'e>(&self, terms: &'e [$expr]) -> Option<Vec<SystemKey<'e, $expr>>> {
                 let total = |keys: &[SystemKey<'e, $expr>]| -> f64 {
-                    keys.iter().map(|key| weight(key.kind, key.value.data_type())).sum()
+                    keys.iter().map(|key| weight(key.kind, key.test, key.value.data_type())).sum()
                 };
                 terms.iter().filter_map(|term| self.keys(term)).min_by(|a, b| total(a).total_cmp(&total(b)))
             }
@@ -117,7 +126,7 @@ macro_rules! matcher {
                 let kind = self.view.key(column)?;
                 let is_zero = matches!(value, $expr::Literal { value, .. } if value.as_i64() == Some(0));
                 let is_unbounded = is_zero && kind.may_be_zero();
-                (!is_unbounded && self.is_fixed(value)).then_some(SystemKey { column, kind, value })
+                (!is_unbounded && self.is_fixed(value)).then_some(SystemKey { column, kind, test: ValueTest::EQUAL, value })
             }
 
             /// Whether an expression has one value throughout a scan.
@@ -140,7 +149,10 @@ matcher!(Lowered, Expr);
 matcher!(Logical, Scalar);
 
 /// The relative work of a search. A value that turns out to be 0 may need all rows, so other keys are preferred.
-fn weight(kind: KeyKind, value: DataType) -> f64 {
+fn weight(kind: KeyKind, test: ValueTest, value: DataType) -> f64 {
+    if test.is_pattern() {
+        return PATTERN_WEIGHT;
+    }
     let values = if value.element().is_some() { ARRAY_LENGTH } else { 1.0 };
     values * kind.owners() * if kind.may_be_zero() { 1.5 } else { 1.0 }
 }

@@ -27,6 +27,7 @@ impl Planner<'_> {
             Rel::Values { rows, .. } => rows.len() <= 1,
             Rel::Cte { id, .. } => self.derived.single_ctes.contains(id),
             Rel::Scan(scan) => includes_key(&self.context.catalog, scan, columns),
+            Rel::System { view, columns: own, .. } => view.unique_name().is_some_and(|at| columns.contains(own[at])),
             Rel::Filter { input, predicates } => self.has_unique_match(input, predicates, columns),
             Rel::Join { kind: JoinKind::Semi | JoinKind::Anti, left, .. } => self.is_unique_on(left, columns),
             Rel::Join { kind: JoinKind::Inner, left, right, on }

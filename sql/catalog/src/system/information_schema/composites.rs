@@ -11,7 +11,7 @@ system_views! {
     user_defined_types,
 }
 
-fn attributes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn attributes(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let database = context.database_name();
     for found in context.catalog.custom_types() {
         for (at, attribute) in found.composite().into_iter().flat_map(|composite| composite.live_attributes()) {
@@ -37,7 +37,7 @@ fn attributes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn user_defined_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn user_defined_types(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for found in context.catalog.custom_types().filter(|found| found.composite().is_some()) {
         row!(rows,
             user_defined_type_catalog: context.database_name(), user_defined_type_schema: schema(context, found.schema),

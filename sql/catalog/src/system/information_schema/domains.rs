@@ -13,7 +13,7 @@ system_views! {
     domains,
 }
 
-fn domains(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn domains(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let database = context.database_name();
     for found in context.catalog.custom_types() {
         let Some(domain) = found.domain() else { continue };
@@ -35,7 +35,7 @@ fn domains(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn domain_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn domain_constraints(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let database = context.database_name();
     for found in context.catalog.custom_types() {
         let schema = schema(context, found.schema);
@@ -49,7 +49,7 @@ fn domain_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
     Ok(())
 }
 
-fn column_domain_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn column_domain_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let database = context.database_name();
     let views = visible_views(context).map(|view| std::sync::Arc::new(view.as_table()));
     for table in visible_tables(context).cloned().chain(views) {

@@ -10,7 +10,7 @@ system_views! {
     sql_sizing,
 }
 
-fn sql_implementation_info(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn sql_implementation_info(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     // The version is unknown without a session.
     let number = context.information().setting("server_version_num").ok().and_then(|text| text.parse::<u32>().ok());
     let version = number.map(|number| format!("{:02}.{:02}.0000", number / 10_000, number % 10_000));
@@ -34,7 +34,7 @@ fn sql_implementation_info(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
 }
 
 /// Adds the limits that are fixed numbers.
-fn sql_sizing(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn sql_sizing(_: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     const NAME_BYTES: i32 = 63;
     for (id, name, limit) in [
         (30i32, "COLUMN NAME LENGTH", NAME_BYTES),

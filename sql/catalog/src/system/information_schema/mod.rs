@@ -61,12 +61,12 @@ fn may_see(catalog: &Catalog, reader: Oid, relation: Oid) -> bool {
         .any(|privilege| catalog.has_any_column_privilege(reader, relation, privilege))
 }
 
-fn catalog_name(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn catalog_name(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     row!(rows, catalog_name: context.database_name());
     Ok(())
 }
 
-fn schemata(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn schemata(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let own = context.schemas().map(|schema| (schema.name.as_str(), schema.owner));
     for (name, owner) in [("pg_catalog", 10), ("information_schema", 10)].into_iter().chain(own) {
         row!(rows,
@@ -81,13 +81,20 @@ fn updatable_columns(context: &SystemContext<'_>, view: &Arc<View>) -> Vec<bool>
     crate::relations::updatable::updatable_columns(context.catalog, &context.search_path(), &view).unwrap_or_default()
 }
 
-fn add_table(context: &SystemContext<'_>, rows: &mut Rows, schema: &str, name: &str, kind: &str, is_insertable: bool) {
+fn add_table(
+    context: &SystemContext<'_>,
+    rows: &mut Rows<'_>,
+    schema: &str,
+    name: &str,
+    kind: &str,
+    is_insertable: bool,
+) {
     row!(rows,
         table_catalog: context.database_name(), table_schema: schema, table_name: name, table_type: kind,
         is_insertable_into: yes_or_no(is_insertable), is_typed: "NO");
 }
 
-fn tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn tables(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in visible_tables(context) {
         add_table(context, rows, schema(context, table.schema), &table.name, "BASE TABLE", true);
         if let Some(found) = table.of_type.and_then(|oid| context.catalog.custom_type(oid)) {
@@ -204,10 +211,16 @@ pub(super) fn shown_collation<'a>(
     context.catalog.collation(oid).filter(|_| oid != crate::collation::DEFAULT)
 }
 
-fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn columns(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let database = context.database_name();
     for table in visible_tables(context) {
+        if !rows.admits("table_schema", schema(context, table.schema)) || !rows.admits("table_name", &table.name) {
+            continue;
+        }
         for (at, column) in table.live_columns() {
+            if !rows.admits("column_name", &column.name) {
+                continue;
+            }
             let sizes = sizes(column.data_type);
             let domain = context.catalog.custom_type(column.data_type.custom).filter(|_| column.data_type.is_domain());
             let shown = context.deparse(|shown| shown.default_definition(table, column))?;
@@ -282,7 +295,7 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn views(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for view in visible_views(context) {
         let check_option = match view.check_option() {
             None => "NONE",
@@ -303,7 +316,7 @@ fn views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn view_table_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn view_table_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for view in visible_views(context) {
         for relation in view.query.relations().filter_map(|oid| context.catalog.relation_by_oid(oid)) {
             row!(rows,
@@ -315,7 +328,7 @@ fn view_table_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-fn table_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn table_constraints(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in visible_tables(context) {
         let keys = indexes_of(table).filter(|index| index.is_key_constraint());
         let keys =
@@ -346,7 +359,7 @@ fn table_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
     Ok(())
 }
 
-fn key_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn key_column_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in visible_tables(context) {
         for index in indexes_of(table).filter(|index| index.is_key_constraint()) {
             for (at, column) in index.columns().iter().enumerate() {
@@ -373,7 +386,7 @@ fn key_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-fn constraint_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn constraint_column_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in visible_tables(context) {
         let mut add = |constraint: &str, column: &str| {
             row!(rows,
@@ -396,7 +409,7 @@ fn constraint_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
     Ok(())
 }
 
-fn referential_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn referential_constraints(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in visible_tables(context) {
         for key in &table.foreign_keys {
             let Some(index) = context.catalog.index_by_oid(key.parent_index) else { continue };
@@ -413,7 +426,7 @@ fn referential_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Resu
     Ok(())
 }
 
-fn check_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn check_constraints(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let mut add = |namespace: crate::Oid, name: &str, clause: String| {
         row!(rows,
             constraint_catalog: context.database_name(), constraint_schema: schema(context, namespace),
@@ -444,7 +457,7 @@ fn check_constraints(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
     Ok(())
 }
 
-fn sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn sequences(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let reader = context.information().current_role();
     let is_visible =
         |oid| may_see(context.catalog, reader, oid) || context.catalog.has_privilege(reader, oid, Privilege::Usage);
@@ -461,7 +474,7 @@ fn sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn table_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn table_privileges(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.tables() {
         let acl = Acl::of(Securable::Relation, table.owner, &table.privileges, None);
         for entry in acl.entries() {
@@ -479,7 +492,7 @@ fn table_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-fn enabled_roles(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn enabled_roles(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let reader = context.information().current_role();
     for role in context.catalog.roles().filter(|role| context.catalog.acts_as(reader, role.oid)) {
         row!(rows, role_name: &role.name);

@@ -23,7 +23,7 @@ system_views! {
 }
 
 /// Adds a row for each column that a generated column is computed from.
-fn column_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn column_column_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.tables().filter(|table| is_enabled(context, table.owner)) {
         for (_, column) in table.live_columns() {
             for at in column.generated.iter().flat_map(|expression| expression.columns()) {
@@ -36,7 +36,7 @@ fn column_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<(
     Ok(())
 }
 
-fn view_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn view_column_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let database = context.database_name();
     for view in context.views() {
         for dependency in view.query.dependencies() {
@@ -58,7 +58,7 @@ fn owns_type(context: &SystemContext<'_>, data_type: DataType) -> bool {
     is_enabled(context, context.catalog.type_acl(data_type).0)
 }
 
-fn column_udt_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn column_udt_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let database = context.database_name();
     let views: Vec<_> = context.views().map(|view| view.as_table()).collect();
     for table in context.tables().filter(|table| table.materialized.is_none()).map(|table| &**table).chain(&views) {
@@ -75,7 +75,7 @@ fn column_udt_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-fn domain_udt_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn domain_udt_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let database = context.database_name();
     for found in context.custom_types() {
         if let Some(used) = found.domain().map(|domain| domain.data_type).filter(|used| owns_type(context, *used)) {
@@ -89,7 +89,7 @@ fn domain_udt_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 
 /// Adds the grants on composite types and row types by or to roles whose privileges the current role has. With
 /// `with_public`, also adds the grants to PUBLIC.
-fn add_grants(context: &SystemContext<'_>, rows: &mut Rows, with_public: bool) {
+fn add_grants(context: &SystemContext<'_>, rows: &mut Rows<'_>, with_public: bool) {
     let composites = context.custom_types().filter(|found| found.composite().is_some());
     let composites = composites.map(|found| (found.data_type(), found.schema, &found.name));
     let tables = context.tables().map(|table| (DataType::row_of(table.oid), table.schema, &table.name));
@@ -110,12 +110,12 @@ fn add_grants(context: &SystemContext<'_>, rows: &mut Rows, with_public: bool) {
     }
 }
 
-fn udt_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn udt_privileges(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     add_grants(context, rows, true);
     Ok(())
 }
 
-fn role_udt_grants(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn role_udt_grants(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     add_grants(context, rows, false);
     Ok(())
 }

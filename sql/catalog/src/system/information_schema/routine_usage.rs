@@ -42,7 +42,7 @@ fn dependencies<'a>(context: &SystemContext<'a>) -> Vec<(&'a Function, Dependenc
 /// Adds a row for a routine and a relation that the current role owns. `columns` name the relation in the view.
 fn add_relation(
     context: &SystemContext<'_>,
-    rows: &mut Rows,
+    rows: &mut Rows<'_>,
     function: &Function,
     relation: &Relation,
     columns: [&str; 3],
@@ -62,7 +62,7 @@ fn add_relation(
 
 const TABLE: [&str; 3] = ["table_catalog", "table_schema", "table_name"];
 
-fn routine_table_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn routine_table_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (function, dependency) in dependencies(context) {
         if let Dependency::Relation(oid) = dependency
             && let Some(relation @ (Relation::Table(_) | Relation::View(_))) = context.catalog.relation_by_oid(oid)
@@ -73,7 +73,7 @@ fn routine_table_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<(
     Ok(())
 }
 
-fn routine_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn routine_column_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (function, dependency) in dependencies(context) {
         if let Dependency::Column(oid, at) = dependency
             && let Some((relation, name)) =
@@ -86,7 +86,7 @@ fn routine_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
     Ok(())
 }
 
-fn routine_sequence_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn routine_sequence_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (function, dependency) in dependencies(context) {
         if let Some(sequence @ Relation::Sequence(_)) =
             dependency.object().and_then(|oid| context.catalog.relation_by_oid(oid))
@@ -103,7 +103,7 @@ fn used_function<'a>(context: &SystemContext<'a>, dependency: &Dependency) -> Op
     context.catalog.function(*oid).map(|function| &**function).filter(|function| is_enabled(context, function.owner))
 }
 
-fn routine_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn routine_routine_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let catalog = context.catalog;
     let database = context.database_name();
     for (function, dependency) in dependencies(context).into_iter().filter(|(function, _)| function.aggregate.is_none())
@@ -117,7 +117,7 @@ fn routine_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result
     Ok(())
 }
 
-fn view_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn view_routine_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let catalog = context.catalog;
     let database = context.database_name();
     for view in catalog.views() {
@@ -130,7 +130,7 @@ fn view_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
     Ok(())
 }
 
-fn check_constraint_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn check_constraint_routine_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let catalog = context.catalog;
     let database = context.database_name();
     for (dependent, dependency) in context.edges() {
@@ -152,7 +152,7 @@ fn check_constraint_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) 
 
 /// Adds the grants by or to roles whose privileges the current role has. With `with_public`, also adds the grants to
 /// PUBLIC.
-fn add_grants(context: &SystemContext<'_>, rows: &mut Rows, with_public: bool) {
+fn add_grants(context: &SystemContext<'_>, rows: &mut Rows<'_>, with_public: bool) {
     let database = context.database_name();
     for function in context.catalog.functions() {
         let schema = context.catalog.schema_name(function.schema);
@@ -173,12 +173,12 @@ fn add_grants(context: &SystemContext<'_>, rows: &mut Rows, with_public: bool) {
     }
 }
 
-fn routine_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn routine_privileges(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     add_grants(context, rows, true);
     Ok(())
 }
 
-fn role_routine_grants(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn role_routine_grants(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     add_grants(context, rows, false);
     Ok(())
 }

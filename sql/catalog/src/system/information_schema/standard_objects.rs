@@ -26,7 +26,7 @@ system_views! {
 
 /// Adds a row with the element type of each array column. `collection_type_identifier` matches the column's
 /// `dtd_identifier` in `columns`.
-fn element_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn element_types(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let database = context.database_name();
     for table in visible_tables(context) {
         for (at, column) in table.live_columns() {
@@ -42,7 +42,7 @@ fn element_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn data_type_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn data_type_privileges(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in visible_tables(context) {
         for (at, _) in table.live_columns() {
             row!(rows,
@@ -53,7 +53,7 @@ fn data_type_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
     Ok(())
 }
 
-fn constraint_table_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn constraint_table_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in visible_tables(context) {
         let keys = indexes_of(table).filter(|index| index.constraint_oid().is_some() && !index.is_exclusion());
         let keys = keys.map(|index| (index.name().to_owned(), table.schema));
@@ -70,7 +70,7 @@ fn constraint_table_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Resul
     Ok(())
 }
 
-fn column_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn column_privileges(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in visible_tables(context) {
         let whole = Acl::of(Securable::Relation, table.owner, &table.privileges, None);
         for (position, column) in table.live_columns() {
@@ -91,7 +91,7 @@ fn column_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()>
 }
 
 /// Adds a row for each grant of USAGE on a sequence.
-fn usage_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn usage_privileges(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for sequence in context.catalog.sequences() {
         let acl = Acl::of(Securable::Sequence, sequence.owner, &sequence.privileges, None);
         for entry in acl.entries().filter(|entry| entry.held.contains(Privileges::of(&[Privilege::Usage]))) {
@@ -108,7 +108,7 @@ fn usage_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 
 /// Adds the memberships of the roles that the current role is a member of. With `only_grantable`, adds only memberships
 /// that may be granted to others.
-fn add_roles(context: &SystemContext<'_>, rows: &mut Rows, only_grantable: bool) {
+fn add_roles(context: &SystemContext<'_>, rows: &mut Rows<'_>, only_grantable: bool) {
     let reader = context.information().current_role();
     for member in context.catalog.roles().filter(|role| context.catalog.is_member(reader, role.oid)) {
         let listed = member.member_of.iter().filter(|found| found.admin_option || !only_grantable);
@@ -125,17 +125,17 @@ fn add_roles(context: &SystemContext<'_>, rows: &mut Rows, only_grantable: bool)
     }
 }
 
-fn applicable_roles(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn applicable_roles(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     add_roles(context, rows, false);
     Ok(())
 }
 
-fn administrable_roles(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn administrable_roles(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     add_roles(context, rows, true);
     Ok(())
 }
 
-fn character_sets(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn character_sets(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     row!(rows,
         character_set_name: "UTF8", character_repertoire: "UCS", form_of_use: "UTF8",
         default_collate_catalog: context.database_name(), default_collate_schema: "pg_catalog",
@@ -143,7 +143,7 @@ fn character_sets(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn collations(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn collations(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for collation in context.catalog.all_collations() {
         row!(rows,
             collation_catalog: context.database_name(), collation_schema: context.catalog.schema_name(collation.schema),
@@ -152,7 +152,7 @@ fn collations(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn collation_character_set_applicability(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn collation_character_set_applicability(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for collation in context.catalog.all_collations() {
         row!(rows,
             collation_catalog: context.database_name(), collation_schema: context.catalog.schema_name(collation.schema),

@@ -53,7 +53,7 @@ fn described_type(context: &SystemContext<'_>, data_type: DataType) -> (String, 
     (shown, schema.to_owned(), data_type.internal_name(context.eval))
 }
 
-fn routines(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn routines(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let database = context.database_name();
     for routine in all_routines() {
         let (data_type, udt_name) = shown_type(routine.result);
@@ -91,7 +91,7 @@ fn routines(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn parameters(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn parameters(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let database = context.database_name();
     for routine in all_routines() {
         let inputs = routine.args.iter().map(|oid| ("IN", None, *oid));

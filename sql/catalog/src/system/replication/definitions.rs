@@ -60,7 +60,7 @@ impl Deparser<'_> {
     }
 }
 
-fn pg_publication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_publication(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for found in context.catalog.publications() {
         let PublishedActions { insert, update, delete, truncate } = found.actions;
         row!(rows,
@@ -71,7 +71,7 @@ fn pg_publication(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn alluvium_publications(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_publications(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for found in context.catalog.publications() {
         row!(rows, pubid: found.oid, pubname: &found.name, ddl: found.ddl, postgres_encoding: found.postgres_encoding.as_ref());
     }
@@ -79,14 +79,14 @@ fn alluvium_publications(context: &SystemContext<'_>, rows: &mut Rows) -> Result
 }
 
 /// Lists how often DDL has rewritten each table. A publication of rows alone does not replicate the rewritten values.
-fn alluvium_table_rewrites(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_table_rewrites(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.catalog.tables() {
         row!(rows, relid: table.oid, rewrites: table.rewrites.cast_signed());
     }
     Ok(())
 }
 
-fn pg_publication_rel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_publication_rel(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for member in context.catalog.publication_members() {
         let Some(table) = context.catalog.table(member.object) else { continue };
         row!(rows,
@@ -97,14 +97,14 @@ fn pg_publication_rel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
     Ok(())
 }
 
-fn pg_publication_namespace(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_publication_namespace(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for member in context.catalog.publication_members().filter(|member| member.is_schema) {
         row!(rows, oid: member.oid, pnpubid: member.publication, pnnspid: member.object);
     }
     Ok(())
 }
 
-fn pg_publication_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_publication_tables(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let catalog = context.catalog;
     for found in catalog.publications().flat_map(|publication| catalog.published_tables(publication)) {
         let table = found.root;
@@ -117,7 +117,7 @@ fn pg_publication_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result
     Ok(())
 }
 
-fn pg_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_subscription(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let catalog = context.catalog;
     // Besides the privilege on the column: neither a view nor a read of the past gives a password away.
     let role = context.information().current_role();

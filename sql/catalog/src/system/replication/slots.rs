@@ -13,7 +13,7 @@ system_views! {
     pg_stat_replication_slots,
 }
 
-fn pg_replication_slots(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_replication_slots(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for slot in context.eval.ask_service(ListSlots, &[])? {
         let database = context.catalog.database(slot.database).map(|database| database.name.clone());
         row!(rows,
@@ -30,7 +30,7 @@ fn pg_replication_slots(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
     Ok(())
 }
 
-fn pg_stat_replication_slots(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_replication_slots(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for slot in context.eval.ask_service(ListSlots, &[])? {
         row!(rows,
             slot_name: slot.name, total_txns: slot.total_transactions.cast_signed(),
@@ -40,7 +40,7 @@ fn pg_stat_replication_slots(context: &SystemContext<'_>, rows: &mut Rows) -> Re
 }
 
 /// Adds this compute's replication connections to `pg_stat_replication`.
-pub(in crate::system) fn add_senders(context: &SystemContext<'_>, rows: &mut Rows) {
+pub(in crate::system) fn add_senders(context: &SystemContext<'_>, rows: &mut Rows<'_>) {
     let position = |lsn: u64| (lsn > 0).then_some(Datum::PgLsn(lsn));
     let interval = |microseconds: i64| Datum::Interval(Interval { microseconds, ..Interval::default() });
     for session in context.information().activity() {

@@ -11,7 +11,7 @@ system_views! {
     alluvium_stores,
 }
 
-fn alluvium_stores(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_stores(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let catalog = context.catalog;
     let role = context.information().current_role();
     for store in context.information().named_stores()?.iter().filter(|store| catalog.may_use_store(role, store)) {

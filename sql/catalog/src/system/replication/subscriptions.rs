@@ -30,7 +30,7 @@ fn of_database(context: &SystemContext<'_>) -> Result<Vec<SubscriptionStatus>> {
     Ok(all)
 }
 
-fn pg_replication_origin(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_replication_origin(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for origin in context.eval.ask_service(ListOrigins, &[])? {
         row!(rows, roident: origin.id, roname: origin.name);
     }
@@ -40,7 +40,7 @@ fn pg_replication_origin(context: &SystemContext<'_>, rows: &mut Rows) -> Result
     Ok(())
 }
 
-fn pg_replication_origin_status(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_replication_origin_status(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for origin in context.eval.ask_service(ListOrigins, &[])?.into_iter().filter(|origin| origin.remote_lsn > 0) {
         row!(rows, local_id: origin.id, external_id: origin.name, remote_lsn: Datum::PgLsn(origin.remote_lsn),
             local_lsn: Datum::PgLsn(origin.local_lsn));
@@ -53,7 +53,7 @@ fn pg_replication_origin_status(context: &SystemContext<'_>, rows: &mut Rows) ->
     Ok(())
 }
 
-fn pg_stat_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_subscription(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for SubscriptionStatus { oid, name, worker, tables, .. } in context.eval.ask_service(ListSubscriptions, &[])? {
         match worker.process.zip(worker.received) {
             Some((process, last)) => {
@@ -75,7 +75,7 @@ fn pg_stat_subscription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
     Ok(())
 }
 
-fn pg_stat_subscription_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_subscription_stats(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for SubscriptionStatus { oid, name, worker, .. } in context.eval.ask_service(ListSubscriptions, &[])? {
         row!(rows, subid: oid, subname: name, apply_error_count: worker.apply_errors.cast_signed(),
             sync_error_count: worker.copy_errors.cast_signed());
@@ -83,7 +83,7 @@ fn pg_stat_subscription_stats(context: &SystemContext<'_>, rows: &mut Rows) -> R
     Ok(())
 }
 
-fn pg_subscription_rel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_subscription_rel(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for status in of_database(context)? {
         for table in &status.tables {
             let (state, snapshot) = match table.state {
@@ -97,7 +97,7 @@ fn pg_subscription_rel(context: &SystemContext<'_>, rows: &mut Rows) -> Result<(
     Ok(())
 }
 
-fn alluvium_subscriptions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_subscriptions(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let is_superuser = context.catalog.is_superuser(context.information().current_role());
     for SubscriptionStatus { oid, name, state, applied_lsn, lag_us, worker, .. } in of_database(context)? {
         let defined = context.catalog.subscription(oid);
@@ -121,7 +121,7 @@ fn alluvium_subscriptions(context: &SystemContext<'_>, rows: &mut Rows) -> Resul
     Ok(())
 }
 
-fn alluvium_subscription_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_subscription_tables(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for status in of_database(context)? {
         for table in &status.tables {
             let state = match table.state {

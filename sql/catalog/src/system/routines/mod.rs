@@ -332,9 +332,12 @@ pub(super) fn operators() -> impl Iterator<Item = (&'static ScalarFunction, Oper
     operators.filter_map(|function| Some((function, operator_oids(function.name, function.args)?)))
 }
 
-fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for (routine, extension) in with_extensions().filter(|(routine, _)| context.wants(routine.oid, &routine.name)) {
         let Some(schema) = context.catalog.schema_of_builtin(extension) else { continue };
+        if !rows.admits("pronamespace", schema) || !rows.admits("proname", &*routine.name) {
+            continue;
+        }
         let volatility = match routine.volatility {
             Volatility::Immutable => "i",
             Volatility::Stable => "s",
@@ -395,7 +398,7 @@ pub(crate) fn builtin_operator(oid: u32) -> Option<&'static ScalarFunction> {
     BY_OID.get(&oid).copied()
 }
 
-fn pg_operator(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_operator(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     super::routines::user_routines::add_operators(context, rows);
     for (function, found) in operators() {
         let Some(schema) = context.catalog.schema_of_builtin(FunctionRef::builtin(function).extension()) else {
@@ -424,7 +427,7 @@ fn pg_operator(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_aggregate(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_aggregate(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     super::routines::user_routines::add_aggregates(context, rows);
     let existing = with_extensions().filter(|(_, extension)| context.catalog.schema_of_builtin(*extension).is_some());
     for (routine, _) in existing.filter(|(routine, _)| routine.kind == "a") {

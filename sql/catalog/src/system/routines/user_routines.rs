@@ -31,7 +31,7 @@ fn mode_letter(mode: ParameterMode) -> &'static str {
     }
 }
 
-pub(crate) fn add_functions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+pub(crate) fn add_functions(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     context.deparse(|shown| {
         for function in context.functions() {
             let all = &function.parameters;
@@ -79,7 +79,7 @@ pub(crate) fn add_functions(context: &SystemContext<'_>, rows: &mut Rows) -> Res
     })
 }
 
-pub(crate) fn add_aggregates(context: &SystemContext<'_>, rows: &mut Rows) {
+pub(crate) fn add_aggregates(context: &SystemContext<'_>, rows: &mut Rows<'_>) {
     for function in context.catalog.functions() {
         let Some(aggregate) = &function.aggregate else { continue };
         let steps = &aggregate.steps;
@@ -118,7 +118,7 @@ fn counterpart(
     .unwrap_or(0)
 }
 
-pub(crate) fn add_operators(context: &SystemContext<'_>, rows: &mut Rows) {
+pub(crate) fn add_operators(context: &SystemContext<'_>, rows: &mut Rows<'_>) {
     for operator in context.catalog.operators() {
         let operands = operator.operands();
         let hints = &operator.hints;
@@ -134,7 +134,7 @@ pub(crate) fn add_operators(context: &SystemContext<'_>, rows: &mut Rows) {
     }
 }
 
-pub(crate) fn add_casts(context: &SystemContext<'_>, rows: &mut Rows) {
+pub(crate) fn add_casts(context: &SystemContext<'_>, rows: &mut Rows<'_>) {
     for cast in context.catalog.casts() {
         let letter = match cast.context {
             CastContext::Implicit => "i",

@@ -29,7 +29,7 @@ fn shown(context: &SystemContext<'_>, condition: Option<&Definition>) -> Result<
     condition.map(|condition| context.deparse(|shown| shown.policy_condition(condition))).transpose()
 }
 
-fn pg_policy(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_policy(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.tables() {
         for policy in &table.row_security.policies {
             row!(rows,
@@ -41,7 +41,7 @@ fn pg_policy(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_policies(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_policies(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.tables() {
         for policy in &table.row_security.policies {
             let name = |role: &u32| if *role == PUBLIC_ROLE { "public".to_owned() } else { context.role_name(*role) };

@@ -27,7 +27,7 @@ impl SystemContext<'_> {
     }
 }
 
-fn pg_default_acl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_default_acl(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let database = context.catalog.database_oid();
     for role in context.catalog.roles() {
         for (number, defaults) in role.default_privileges.iter().enumerate().filter(|(_, it)| it.database == database) {
@@ -50,7 +50,7 @@ fn pg_default_acl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn pg_parameter_acl(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_parameter_acl(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for acl in context.catalog.parameter_acls() {
         let items = context.bootstrap_acl(Securable::Parameter, &acl.privileges, None);
         row!(rows, oid: acl.oid, parname: &acl.name, paracl: items);

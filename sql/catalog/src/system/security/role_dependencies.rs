@@ -20,7 +20,7 @@ fn is_pinned(role: Oid) -> bool {
     role == PUBLIC_ROLE || role == BOOTSTRAP_ROLE_OID || is_predefined(role)
 }
 
-fn pg_shdepend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_shdepend(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let own = context.catalog;
     // Without a role to depend on, the catalogs of the other databases need not be read.
     if own.roles().all(|role| is_pinned(role.oid)) {
@@ -36,13 +36,13 @@ fn pg_shdepend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// The rows of the objects of one database.
-struct Dependencies<'a> {
-    rows: &'a mut Rows,
+struct Dependencies<'a, 'f> {
+    rows: &'a mut Rows<'f>,
     /// The OID of the database, or 0 for the objects that all databases share.
     database: Oid,
 }
 
-impl Dependencies<'_> {
+impl Dependencies<'_, '_> {
     fn add_shared_objects(&mut self, catalog: &Catalog) {
         catalog.databases().for_each(|it| self.add_object(class::DATABASE, it.oid, it.owner, &it.privileges));
         catalog.subscriptions().for_each(|it| self.add_object(class::SUBSCRIPTION, it.oid, it.owner, &[]));

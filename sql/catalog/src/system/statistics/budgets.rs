@@ -26,7 +26,7 @@ impl ServiceRequest for ListBudgets {
     }
 }
 
-fn alluvium_budgets(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_budgets(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let sees_all = context.catalog.acts_as(context.information().current_role(), READ_ALL_STATS_OID);
     rows.extend(context.eval.ask_service(ListBudgets { sees_all }, &[])?);
     Ok(())

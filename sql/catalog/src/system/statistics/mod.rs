@@ -49,57 +49,60 @@ system_views! {
 }
 
 /// Adds the rows of an index advisor view, which the advisor's service computes.
-fn add_advice(call: AdviceCall, context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn add_advice(call: AdviceCall, context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     context.eval.ask_service(call, &[]).map(|found| rows.extend(found))
 }
 
-fn missing_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn missing_indexes(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     add_advice(AdviceCall::Missing, context, rows)
 }
 
-fn unneeded_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn unneeded_indexes(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     add_advice(AdviceCall::Unneeded, context, rows)
 }
 
-fn statement_samples(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn statement_samples(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     add_advice(AdviceCall::Samples, context, rows)
 }
 
 /// The counters of a table or an index, by its OID.
 type Usage<'a> = &'a dyn Fn(Oid) -> Counters;
 
-fn user_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn user_tables(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     add_user_tables(context, &|oid| context.information().relation_usage(oid), rows)
 }
 
-fn system_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn system_tables(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     add_system_tables(context, &|oid| context.information().relation_usage(oid), rows);
     Ok(())
 }
 
-fn all_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn all_tables(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     user_tables(context, rows)?;
     system_tables(context, rows)
 }
 
-fn user_tables_in_transaction(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn user_tables_in_transaction(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let usage = transaction_usage(context.eval);
     add_user_tables(context, &|oid| usage.get(&oid).copied().unwrap_or_default(), rows)
 }
 
-fn system_tables_in_transaction(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn system_tables_in_transaction(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let usage = transaction_usage(context.eval);
     add_system_tables(context, &|oid| usage.get(&oid).copied().unwrap_or_default(), rows);
     Ok(())
 }
 
-fn all_tables_in_transaction(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn all_tables_in_transaction(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     user_tables_in_transaction(context, rows)?;
     system_tables_in_transaction(context, rows)
 }
 
-fn add_user_tables(context: &SystemContext<'_>, usage: Usage<'_>, rows: &mut Rows) -> Result<()> {
+fn add_user_tables(context: &SystemContext<'_>, usage: Usage<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in context.tables() {
+        if !rows.admits("schemaname", schema(context, table.schema)) || !rows.admits("relname", &table.name) {
+            continue;
+        }
         row!(rows, relid: table.oid, schemaname: schema(context, table.schema), relname: &table.name);
         let of_indexes = indexes_of(table).map(|index| usage(index.oid())).reduce(|mut sum, more| {
             sum += more;
@@ -122,7 +125,7 @@ fn add_user_tables(context: &SystemContext<'_>, usage: Usage<'_>, rows: &mut Row
     Ok(())
 }
 
-fn add_system_tables(context: &SystemContext<'_>, usage: Usage<'_>, rows: &mut Rows) {
+fn add_system_tables(context: &SystemContext<'_>, usage: Usage<'_>, rows: &mut Rows<'_>) {
     for view in context.system_views().filter(|view| view.is_table()) {
         row!(rows, relid: view.oid, schemaname: view.schema, relname: view.name);
         amend_table(rows, usage(view.oid), None);
@@ -135,7 +138,7 @@ fn add_system_tables(context: &SystemContext<'_>, usage: Usage<'_>, rows: &mut R
 }
 
 /// Sets the counters of the last row. `of_indexes`: the sums over the table's indexes, if it has any.
-fn amend_table(rows: &mut Rows, own: Counters, of_indexes: Option<Counters>) {
+fn amend_table(rows: &mut Rows<'_>, own: Counters, of_indexes: Option<Counters>) {
     let indexed = |counter, more| of_indexes.map_or(Datum::Null, |sum| count(sum[counter] + more));
     if rows.has("heap_blks_read") {
         rows.amend("heap_blks_read", count(own[Counter::TableReads]));
@@ -157,7 +160,7 @@ fn amend_table(rows: &mut Rows, own: Counters, of_indexes: Option<Counters>) {
     }
 }
 
-fn user_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn user_indexes(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let columns: &[_] = match rows.has("idx_scan") {
         true => {
             &[("idx_scan", Counter::Scans), ("idx_tup_read", Counter::Returned), ("idx_tup_fetch", Counter::Fetched)]
@@ -179,14 +182,14 @@ fn user_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-fn user_sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn user_sequences(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for sequence in context.sequences() {
         row!(rows, relid: sequence.oid, schemaname: schema(context, sequence.schema), relname: &sequence.name);
     }
     Ok(())
 }
 
-fn pg_stat_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_database(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let activity = context.information().activity();
     for database in context.catalog.databases() {
         let connected = activity.iter().filter(|session| session.database == database.oid).count();
@@ -210,7 +213,7 @@ fn pg_stat_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
     Ok(())
 }
 
-fn pg_stat_io(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_io(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let usage = context.information().io_usage();
     for (backend, counts) in [("client backend", usage.clients), ("background worker", usage.background)] {
         let read_bytes = i128::from(counts.pages.reads) * PAGE_SIZE_BYTES as i128;
@@ -224,17 +227,17 @@ fn pg_stat_io(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// Adds the row of a background process of PostgreSQL whose work a compute never does. The description has its counters.
-fn idle_process(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn idle_process(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     row!(rows, stats_reset: context.started());
     Ok(())
 }
 
-fn pg_stat_wal(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_wal(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     row!(rows, wal_bytes: Datum::Numeric(Numeric::new(i128::from(context.store.durable_lsn().0), 0)));
     Ok(())
 }
 
-fn pg_stat_database_conflicts(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_database_conflicts(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for database in context.catalog.databases() {
         row!(rows, datid: database.oid, datname: &database.name);
     }

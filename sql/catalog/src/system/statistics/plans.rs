@@ -45,7 +45,7 @@ pub struct PlanPeriod {
 
 /// Lists the plans that statements have used. Texts and identifiers are visible as in `pg_stat_statements`, but only
 /// superusers see comments.
-fn alluvium_statement_plans(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn alluvium_statement_plans(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let reader = context.information().current_role();
     let sees_all = context.catalog.acts_as(reader, READ_ALL_STATS_OID);
     let disclosure = Disclosure::to_role(context.catalog.is_superuser(reader));

@@ -14,7 +14,7 @@ system_views! {
 }
 
 /// Adds the rows of `pg_stat_statements`. Planning is included in a statement's execution time.
-fn pg_stat_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_statements(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let reader = context.information().current_role();
     let sees_all = context.catalog.acts_as(reader, READ_ALL_STATS_OID);
     for totals in context.information().statements() {
@@ -36,7 +36,7 @@ fn pg_stat_statements(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
     Ok(())
 }
 
-fn pg_stat_statements_info(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_stat_statements_info(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let removals = context.information().statement_removals();
     row!(rows, dealloc: count(removals.evictions), stats_reset: counted_since(removals.reset_us, context.eval));
     Ok(())

@@ -1,12 +1,14 @@
 //! Row sources other than tables: VALUES, constants, system views.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_base::usage::{AccessPath, Counter, Counters};
-use alluvium_catalog::system::{KeyKind, RowStream, Wanted};
+use alluvium_catalog::system::{ColumnFilter, KeyKind, RowStream, Wanted};
 use alluvium_catalog::{SystemContext, SystemView};
-use alluvium_types::{Datum, Row};
+use alluvium_types::functions::ValueTest;
+use alluvium_types::{DataType, Datum, Row};
 
 use crate::operators::{Factory, Operator, eval_into, passes};
 use crate::{CompiledExpr, Context};
@@ -77,13 +79,43 @@ impl Operator for Constant {
 pub(crate) struct SystemScanCode {
     pub(crate) view: &'static SystemView,
     /// Only rows that have one of these keys can pass the filter. Empty: any row can.
-    pub(crate) keys: Vec<(KeyKind, CompiledExpr)>,
+    pub(crate) keys: Vec<(KeyKind, ValueTest, CompiledExpr)>,
     /// The keys run no routine and no subquery, so an error in one leaves nothing to roll back.
     pub(crate) are_keys_pure: bool,
-    pub(crate) filter: Option<CompiledExpr>,
+    /// The terms of the filter.
+    pub(crate) conditions: Vec<CompiledExpr>,
+    pub(crate) tests: Vec<ColumnTest>,
+    /// For each column of the view, whether one of `tests` reads it.
+    pub(crate) is_tested: Vec<bool>,
+}
+
+/// A condition that is also tested as soon as its only column is known. It runs no routine and is not volatile.
+pub(crate) struct ColumnTest {
+    pub(crate) column: usize,
+    /// The position in [`SystemScanCode::conditions`].
+    pub(crate) condition: usize,
+    pub(crate) has_subquery: bool,
+}
+
+/// Returns whether an error reports an invalid value or name. The filter raises it again, unless another condition is its guard.
+fn is_left_to_filter(error: &SqlError) -> bool {
+    matches!(&error.code()[..2], "0A" | "22" | "3F" | "42")
 }
 
 impl SystemScanCode {
+    /// Returns false if the value of one column rules a row out. The other columns of `row` are not read.
+    fn admits(&self, column: usize, row: &[Datum], cx: &Context) -> Result<bool> {
+        cx.poll()?;
+        for test in self.tests.iter().filter(|test| test.column == column) {
+            match self.conditions[test.condition].test(row, cx) {
+                Ok(true) => {}
+                Err(error) if !test.has_subquery && is_left_to_filter(&error) => break,
+                other => return other,
+            }
+        }
+        Ok(true)
+    }
+
     /// The rows that may pass the filter.
     fn rows(&self, cx: &Context) -> Result<RowStream> {
         let exec = cx.exec();
@@ -98,8 +130,20 @@ impl SystemScanCode {
         let statement_plans = &|| exec.runner.as_ref().map_or_else(Vec::new, |runner| runner.statement_plans());
         let eval = &*exec.eval;
         let session = eval.session.system_information()?;
-        let rows =
-            self.view.rows(&SystemContext { catalog, store, statement, eval, session, wanted, statement_plans })?;
+        let context = SystemContext { catalog, store, statement, eval, session, wanted, statement_plans };
+        // Each column keeps its last value and verdict, because many consecutive rows have the same schema or kind.
+        let width = if self.tests.is_empty() { 0 } else { self.is_tested.len() };
+        let last = RefCell::new((vec![Datum::Null; width], vec![None; width]));
+        let admits = &|column: usize, value: &Datum| {
+            let (row, verdicts) = &mut *last.borrow_mut();
+            if let Some(verdict) = verdicts[column].filter(|_| row[column].is_identical(value)) {
+                return Ok(verdict);
+            }
+            row[column] = value.clone();
+            Ok(*verdicts[column].insert(self.admits(column, row, cx)?))
+        };
+        let filter = (!self.tests.is_empty()).then_some(ColumnFilter { is_tested: &self.is_tested, admits });
+        let rows = self.view.filtered_rows(&context, filter)?;
         if self.view.is_table() {
             let scan = Counters::of([(Counter::Scans, 1), (Counter::Returned, rows.len() as u64)]);
             cx.tally.update(AccessPath::of_table(self.view.oid), |counters| *counters += scan);
@@ -110,15 +154,21 @@ impl SystemScanCode {
     /// The objects that the keys name; `None` if they may be any.
     fn wanted(&self, cx: &Context) -> Result<Option<Wanted>> {
         let mut wanted = Wanted::default();
-        for (kind, key) in &self.keys {
+        for (kind, test, key) in &self.keys {
             let key = match key.eval(&[], cx) {
-                // An invalid value or name. The filter raises the error again, unless another condition guards the key.
-                Err(error) if self.are_keys_pure && matches!(&error.code()[..2], "22" | "3F" | "42") => {
-                    return Ok(None);
-                }
+                Err(error) if self.are_keys_pure && is_left_to_filter(&error) => return Ok(None),
                 key => key?,
             };
-            let values = if let Datum::Array(array) = &key { &array.elements[..] } else { std::slice::from_ref(&key) };
+            let names;
+            let values = match &key {
+                _ if test.is_pattern() => {
+                    names = test.values(&key, DataType::TEXT, cx.eval()).points();
+                    let Some(names) = &names else { return Ok(None) };
+                    names
+                }
+                Datum::Array(array) => &array.elements[..],
+                _ => std::slice::from_ref(&key),
+            };
             for value in values {
                 // One value can name thousands of objects.
                 cx.poll()?;
@@ -148,13 +198,16 @@ impl Operator for SystemScan {
             Some(rows) => rows,
             empty => empty.insert(self.code.rows(cx)?),
         };
-        for row in rows {
+        'rows: for row in rows {
             cx.poll()?;
             let row = row?;
-            if passes(self.code.filter.as_ref(), &row, cx)? {
-                *out = row;
-                return Ok(true);
+            for condition in &self.code.conditions {
+                if !passes(Some(condition), &row, cx)? {
+                    continue 'rows;
+                }
             }
+            *out = row;
+            return Ok(true);
         }
         Ok(false)
     }
