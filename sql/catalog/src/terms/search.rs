@@ -1,14 +1,16 @@
 //! Translation of an operator and a value into the terms that a row must have.
 
+use std::ops::Bound;
+
 use alluvium_base::error::Result;
 use alluvium_types::functions::extensions::intarray;
 use alluvium_types::functions::extensions::trigram::{self, Measure};
 use alluvium_types::functions::strings::pattern::required_trigrams;
-use alluvium_types::functions::{Comparison, EvalContext, Intrinsic as I};
+use alluvium_types::functions::{Comparison, EvalContext, Intrinsic as I, ValueTest};
 use alluvium_types::required::Required;
 use alluvium_types::scalars::ltree;
 use alluvium_types::text_search::{Node, Operator, Query};
-use alluvium_types::{BaseType, Category, DataType, Datum};
+use alluvium_types::{BaseType, Category, DataType, Datum, ValueSet};
 
 use super::{
     KEPT_BYTES, KeyOrder, Term, TermClass, TermRange, distinct, encode_key, interval, json_path, key_term, limited,
@@ -68,6 +70,28 @@ impl TermSearch {
             Comparison::Equal => Self::Term(term),
             _ => Self::Ranges(TermRange::compared(comparison, &term)),
         }
+    }
+
+    /// Returns the search for a set of texts in a column of [`TermClass::Scalar`].
+    fn of_texts(texts: &ValueSet) -> Result<Self> {
+        if texts.has_all_values() {
+            return Ok(Self::EVERYTHING);
+        }
+        let beside = |bound: &Bound<Datum>, inclusive, exclusive| -> Result<Vec<TermRange>> {
+            let (text, comparison) = match bound {
+                Bound::Included(text) => (text, inclusive),
+                Bound::Excluded(text) => (text, exclusive),
+                Bound::Unbounded => return Ok(vec![TermRange::ALL]),
+            };
+            Ok(TermRange::compared(comparison, &TermClass::Scalar.terms(text, DataType::TEXT)?[0]))
+        };
+        let mut ranges = Vec::new();
+        for span in texts.spans() {
+            let above = beside(&span.lower, Comparison::GreaterOrEqual, Comparison::Greater)?;
+            let below = beside(&span.upper, Comparison::LessOrEqual, Comparison::Less)?;
+            ranges.extend(TermRange::intersection(&above, &below));
+        }
+        Ok(Self::ranges(ranges))
     }
 
     /// Combines two searches of a column in which a row has one term. Two bounds then give one range, whose entries alone are read.
@@ -173,6 +197,17 @@ impl TermSearch {
     }
 }
 
+/// Returns the test of an operator that confines a text to ranges in the order of its bytes.
+fn text_test(operator: I) -> Option<ValueTest> {
+    match operator {
+        I::CompareBytes(comparison) => Some(ValueTest::Compare(comparison)),
+        I::StartsWith => Some(ValueTest::StartsWith),
+        I::Like | I::ILike => Some(ValueTest::Like { ignores_case: operator == I::ILike }),
+        I::RegexMatch | I::RegexIMatch => Some(ValueTest::Regex { ignores_case: operator == I::RegexIMatch }),
+        _ => None,
+    }
+}
+
 /// Returns whether equal values of two types have equal keys in an inverted index.
 fn are_alike(a: DataType, b: DataType) -> bool {
     use BaseType::{Cidr, Inet, Int2, Int4, Int8, Text, Varchar};
@@ -216,6 +251,9 @@ impl TermClass {
                 I::MatchesPattern | I::MatchesAnyPattern | I::MatchesLabels => true,
                 _ => is_ordering && is(BaseType::Ltree),
             },
+            Self::Scalar if text_test(operator).is_some() => {
+                are_alike(column, DataType::TEXT) && are_alike(column, value)
+            }
             Self::Scalar => matches!(operator, I::Compare(_)) && are_alike(column, value),
         }
     }
@@ -283,6 +321,9 @@ impl TermClass {
                 contents if contents.is_no_condition() => TermSearch::EVERYTHING,
                 contents => TermSearch::Containing(vec![TermRange::ALL], contents),
             },
+            (Self::Scalar, ..) if let Some(test) = text_test(operator) => {
+                TermSearch::of_texts(&test.values(value, DataType::TEXT, eval))?
+            }
             (_, I::Compare(comparison), _) if self.has_one_term(data_type) => {
                 terms()?.pop().map_or(TermSearch::EVERYTHING, |term| TermSearch::compared(comparison, term))
             }

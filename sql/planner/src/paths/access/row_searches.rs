@@ -3,6 +3,8 @@
 
 use alluvium_base::error::Result;
 use alluvium_catalog::access_method::IndexCondition;
+use alluvium_catalog::terms::{TermClass, TermSearch};
+use alluvium_types::BaseType;
 use alluvium_types::functions::{Intrinsic, MEMBER_LOCATOR, MEMBER_POSITION, ROW_POSITION};
 
 use super::indexes::IndexInfo;
@@ -107,7 +109,7 @@ impl Planner<'_> {
         let answered = matcher.predicates.iter().enumerate().filter_map(|(at, predicate)| {
             Some((at, matcher.operation(predicate, keys, |key, operator, value| method.answers(key, operator, value))?))
         });
-        let mut answered: Vec<_> = answered.collect();
+        let mut answered: Vec<_> = answered.filter(|(_, condition)| self.may_narrow(index, condition)).collect();
         if answered.is_empty() || !index.has_rows_of(matcher.predicates) {
             return None;
         }
@@ -119,6 +121,21 @@ impl Planner<'_> {
         let total_cost = work_cost(work);
         let search = RowSearch::Conditions { index: index.index.clone()?, conditions };
         Some(KeySet { search, found, startup_cost, total_cost, decided: Vec::new(), used })
+    }
+
+    /// Returns false for a known pattern from which an index of whole texts or of documents gets no terms. Its search would scan the
+    /// table, and might be chosen instead of an index that does help.
+    fn may_narrow(&self, index: &IndexInfo, condition: &IndexCondition<Scalar>) -> bool {
+        let IndexCondition { column, operator, value, value_type } = condition;
+        let Some(class) = index.keys[*column].column.class.map(|class| class.terms) else { return true };
+        let is_pattern = match class {
+            TermClass::Scalar => !matches!(operator, Intrinsic::Compare(_)),
+            _ => value_type.base == BaseType::Jsonpath,
+        };
+        !is_pattern
+            || self.known_value(value).is_none_or(|known| {
+                class.search(*operator, &known, *value_type, &self.context.eval).ok() != Some(TermSearch::EVERYTHING)
+            })
     }
 
     /// Removes the wide inequalities from the conditions on an index of `width` columns, because a search reads and sorts all of their
