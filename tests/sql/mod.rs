@@ -11,6 +11,7 @@ pub(crate) mod interleavings;
 pub(crate) mod isolation;
 pub(crate) mod lock_oracle;
 pub(crate) mod migrations;
+pub(crate) mod operator_classes;
 pub(crate) mod options;
 pub(crate) mod parquet;
 pub(crate) mod patterns;

@@ -94,6 +94,7 @@ impl<'a> Check<'a> {
             return check.of_export(&mut registry);
         }
         check.catalogs()?;
+        check.operator_classes()?;
         check.replication()?;
         check.long_keys()?;
         let locale = check.database(&mut registry)?;
@@ -132,6 +133,14 @@ impl<'a> Check<'a> {
                 _ => Level::Error,
             };
             self.add(level, row.text(1)?, row.text(2)?);
+        }
+        Ok(())
+    }
+
+    fn operator_classes(&mut self) -> Result<()> {
+        for row in self.source.rows(include_str!("../sql/unserved_operators.sql"))? {
+            let message = format!("will not be searched by these operators of {}: {}", row.text(1)?, row.text(2)?);
+            self.add(Level::Warning, &format!("INDEX {}", row.text(0)?), &message);
         }
         Ok(())
     }
