@@ -6,6 +6,7 @@
 //! 3. Each subtree gives a few paths, each with an order, the outer columns that it requires, and its start-up and total
 //!    cost (`paths`).
 //! 4. The cheapest path becomes the plan (`physical`): each subtree gets its engine, and column ids become positions.
+//! 5. If the caller wants only the first rows and the plan starts slowly, steps 3 and 4 are repeated for those rows ([`WantedRows`]).
 //!
 //! # Invariants
 //!
