@@ -18,7 +18,7 @@ use super::operators::{Counters, CteState, MemoizeCache, SortBound};
 use super::row_writer::held::Holding;
 use super::row_writer::postponed::PostponedRows;
 use super::row_writer::references::References;
-use crate::table::{TableAccess, WriteContext, Written};
+use crate::table::{ColumnDecoder, TableAccess, WriteContext, Written};
 use crate::tally::Tally;
 
 /// The maximum number of rows that searches may read on a thread shared with other connections. Reading them takes
@@ -35,6 +35,8 @@ pub(super) struct Shape {
     pub(super) lists: usize,
     pub(super) constants: usize,
     pub(super) memoized: usize,
+    /// The decoders of the columns for which scans return references to long values, if there are any.
+    pub(super) deferred_columns: Option<Arc<[ColumnDecoder]>>,
     /// The number of INSERT, UPDATE, DELETE and MERGE nodes.
     pub(super) writers: usize,
     /// The greatest volatility of the user-defined functions that the plan calls, if it calls any.
@@ -97,6 +99,8 @@ pub(crate) struct Context {
     pub(super) tally: Tally,
     /// The buffers of the strings that scans decode.
     pub(super) strings: StringBuffers,
+    /// See [`Shape::deferred_columns`].
+    pub(super) deferred_columns: Option<Arc<[ColumnDecoder]>>,
     /// The row count and distance bound of the innermost top-N sort. The vector scans below that sort use it to stop
     /// early.
     pub(super) sort_bound: Cell<SortBound>,
@@ -135,6 +139,7 @@ impl Context {
             eval: Arc::clone(&exec.eval),
             tally: Tally::new(exec.statement.interrupt()),
             exec: Some(exec),
+            deferred_columns: shape.deferred_columns.clone(),
             operands: RefCell::default(),
             outer: RefCell::new(Vec::new()),
             subqueries: (0..shape.subqueries).map(|_| RefCell::default()).collect(),
@@ -170,6 +175,7 @@ impl Context {
             eval: Arc::clone(eval),
             tally: Tally::default(),
             exec: None,
+            deferred_columns: None,
             operands: RefCell::default(),
             outer: RefCell::default(),
             subqueries: Box::default(),

@@ -174,7 +174,7 @@ impl Compiler {
     fn statement(&mut self, plan: &Plan) -> Result<Node> {
         self.deferral = deferral::Deferral::of(plan)?;
         let root = self.node(plan, true)?;
-        std::mem::take(&mut self.deferral).finish();
+        self.shape.deferred_columns = std::mem::take(&mut self.deferral).into_sources();
         Ok(root)
     }
 

@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 
 use super::{Arithmetic, CompiledExpr, compare_polled};
 use crate::Context;
+use crate::table::Reference;
 
 impl CompiledExpr {
     /// The value over an input row.
@@ -42,7 +43,7 @@ impl CompiledExpr {
                 // The only calls that are given a reference are those of lengths in bytes (see `compile::deferral`).
                 if let [argument] = &**args
                     && let CompiledExpr::Column(index) = argument.without_widening()
-                    && let Some(reference) = crate::table::Reference::of(&row[*index])
+                    && let Some(reference) = Reference::of(&row[*index])
                     && matches!(function.intrinsic(), Some(Intrinsic::OctetLength | Intrinsic::Length))
                 {
                     return Ok(Datum::Int4(reference.length_bytes()? as i32));
@@ -176,6 +177,10 @@ impl CompiledExpr {
                 let right = right.operand(row, cx, &mut right_value)?;
                 if left.is_null() || right.is_null() {
                     return Ok(None);
+                }
+                if let Some(reference) = Reference::of(left) {
+                    assert!(matches!(comparison, Comparison::Equal | Comparison::NotEqual), "a reference has no order");
+                    return Ok(Some(reference.equals(right, cx)? == (*comparison == Comparison::Equal)));
                 }
                 Ok(Some(comparison.holds(compare_polled(left, right)?)))
             }

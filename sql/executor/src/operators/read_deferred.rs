@@ -1,6 +1,6 @@
 //! Replaces [references](Reference) by the long values that they stand for. The operator has no node in the plan.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::KeyBatch;
@@ -10,15 +10,13 @@ use alluvium_types::{Datum, Row};
 use super::{Factory, Need, Node, Operator, Sink, drain_singly};
 use crate::Context;
 use crate::read_ahead::{LookAheadBuffer, Window};
-use crate::table::{ColumnDecoder, Reference};
+use crate::table::Reference;
 
 /// The compiled operator.
 pub(crate) struct ReadDeferredCode {
     pub(crate) input: Node,
     /// The positions of the columns whose references are replaced.
     pub(crate) columns: Vec<usize>,
-    /// The decoders of the plan's deferred columns. They are set when the whole plan has been compiled.
-    pub(crate) sources: Arc<OnceLock<Vec<ColumnDecoder>>>,
     /// Whether taking rows from the input ahead of time has no side effects.
     pub(crate) may_read_ahead: bool,
     /// The consumer may stop early.
@@ -26,10 +24,6 @@ pub(crate) struct ReadDeferredCode {
 }
 
 impl ReadDeferredCode {
-    fn sources(&self) -> &[ColumnDecoder] {
-        self.sources.get().expect("the plan has been compiled")
-    }
-
     fn references<'r>(&self, row: &'r [Datum]) -> impl Iterator<Item = Reference<'r>> {
         self.columns.iter().filter_map(|at| Reference::of(&row[*at]))
     }
@@ -39,7 +33,7 @@ impl ReadDeferredCode {
         for at in &self.columns {
             if let Some(reference) = Reference::of(&row[*at]) {
                 cx.poll()?;
-                row[*at] = reference.read(self.sources(), cx.statement())?;
+                row[*at] = reference.read(cx)?;
             }
         }
         Ok(())
@@ -63,8 +57,7 @@ impl ReadDeferredCode {
         let mut pages = 0;
         let mut covered = 0;
         while covered < rows.len() && pages < cx.exec().store.batch_pages() {
-            self.references(&rows[covered])
-                .for_each(|reference| pages += reference.add_keys(self.sources(), &mut keys));
+            self.references(&rows[covered]).for_each(|reference| pages += reference.add_keys(cx, &mut keys));
             covered += 1;
         }
         cx.statement().load(&keys).map(|()| covered)

@@ -11,10 +11,11 @@
 //! still finds the value after the row has been updated or deleted.
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{KeyBatch, Statement};
+use alluvium_base::store::KeyBatch;
 use alluvium_types::Datum;
 
 use super::{ColumnDecoder, out_of_line};
+use crate::Context;
 
 /// A reference to a compressed or out-of-line value.
 #[derive(Clone, Copy)]
@@ -42,14 +43,28 @@ impl<'a> Reference<'a> {
         out_of_line::length_bytes(self.stored)
     }
 
-    /// Reads the value. `sources` are the plan's decoders of deferred columns.
-    pub(crate) fn read(self, sources: &[ColumnDecoder], statement: &Statement) -> Result<Datum> {
-        sources[self.source as usize].read_stored(self.stored, statement)
+    fn decoder(self, cx: &Context) -> &ColumnDecoder {
+        &cx.deferred_columns.as_ref().expect("a reference stays in its execution")[self.source as usize]
+    }
+
+    /// Reads the value.
+    pub(crate) fn read(self, cx: &Context) -> Result<Datum> {
+        self.decoder(cx).read_stored(self.stored, cx.statement())
+    }
+
+    /// Returns whether the value, which is a text or a `bytea`, equals another one. It is read only if the lengths agree.
+    #[cold]
+    pub(crate) fn equals(self, other: &Datum, cx: &Context) -> Result<bool> {
+        Ok(match other {
+            Datum::Text(text) if text.len() != self.length_bytes()? => false,
+            Datum::Bytea(bytes) if bytes.len() != self.length_bytes()? => false,
+            _ => self.read(cx)? == *other,
+        })
     }
 
     /// Adds the keys of the value's pieces to a batch. Returns an upper bound on the number of their pages.
-    pub(crate) fn add_keys(self, sources: &[ColumnDecoder], keys: &mut KeyBatch) -> usize {
-        let Some(tree) = sources[self.source as usize].out_of_line else { return 0 };
+    pub(crate) fn add_keys(self, cx: &Context, keys: &mut KeyBatch) -> usize {
+        let Some(tree) = self.decoder(cx).out_of_line else { return 0 };
         let Some((numbers, pages)) = out_of_line::place(self.stored) else { return 0 };
         numbers.for_each(|number| keys.push(tree, &number.to_be_bytes()));
         pages

@@ -10,18 +10,19 @@
 //!       Scan, deferring body
 //! ```
 //!
-//! An operator needs all columns of its inputs unless this module knows better. So no reference reaches a result, a write, a CTE or
-//! a function. The only expressions that see one are `IS NULL`, `count`, the lengths in bytes and some [`group_keys`].
+//! An operator needs all columns of its inputs unless this module knows better. So no reference reaches a result, a write or
+//! a function. The only expressions that see one are `IS NULL`, `count`, lengths in bytes, equalities with constants, and
+//! some [`group_keys`].
 
 mod group_keys;
 mod reads;
 
 use std::collections::HashMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::RowLockMode;
-use alluvium_catalog::Table;
+use alluvium_catalog::{Table, may_be_long};
 use alluvium_planner::plan::{self, Expr, Plan, ScanOutput, SetOperation, identity};
 
 use self::reads::{mark_outer_reads, mark_own_reads, mark_own_reads_except, mark_reads};
@@ -61,6 +62,14 @@ impl Use {
     }
 }
 
+/// A column of a CTE.
+struct CteColumn {
+    /// Whether the scans of the CTE expect references. They are visited before the CTE, so this depends only on the type.
+    may_be_long: bool,
+    /// Whether a scan needs most of the values. They are then read once for all scans.
+    is_read: bool,
+}
+
 /// The decisions for one plan.
 #[derive(Default)]
 pub(super) struct Deferral {
@@ -70,8 +79,8 @@ pub(super) struct Deferral {
     reads: HashMap<usize, Vec<usize>>,
     /// The decoders of the deferred columns that have been compiled so far.
     sources: Vec<ColumnDecoder>,
-    /// The place where the operators will find all of `sources`.
-    shared_sources: Option<Arc<OnceLock<Vec<ColumnDecoder>>>>,
+    /// The columns of each CTE that is not recursive, by its id.
+    ctes: HashMap<usize, Vec<CteColumn>>,
 }
 
 /// The use of the decisions during compilation.
@@ -111,16 +120,13 @@ impl Deferral {
     /// Adds the operator that reads references above `input`, the compiled form of `plan`, if its consumer needs that.
     pub(super) fn read_above(&mut self, plan: &Plan, input: Node, is_pure: bool, is_limited: bool) -> Node {
         let Some(columns) = self.reads.get(&identity(plan)).cloned() else { return input };
-        let sources = Arc::clone(self.shared_sources.get_or_insert_default());
         let may_read_ahead = is_pure || returns_buffered_rows(plan);
-        Node::hidden(Arc::new(ReadDeferredCode { input, columns, sources, may_read_ahead, is_limited }))
+        Node::hidden(Arc::new(ReadDeferredCode { input, columns, may_read_ahead, is_limited }))
     }
 
-    /// Completes the operators, after the whole plan has been compiled.
-    pub(super) fn finish(self) {
-        if let Some(shared) = self.shared_sources {
-            shared.get_or_init(|| self.sources);
-        }
+    /// Returns the decoders of all deferred columns, after the whole plan has been compiled.
+    pub(super) fn into_sources(self) -> Option<Arc<[ColumnDecoder]>> {
+        (!self.sources.is_empty()).then(|| self.sources.into())
     }
 }
 
@@ -179,13 +185,8 @@ impl Deferral {
                 probe.iter().try_for_each(|probe| self.visit_read(probe))?;
                 self.visit(input, &uses)
             }
-            N::With { ctes, input } => {
-                for cte in ctes {
-                    self.visit_read(&cte.plan)?;
-                    cte.recursive.iter().try_for_each(|(term, _)| self.visit_read(term))?;
-                }
-                self.visit(input, &uses)
-            }
+            N::With { ctes, input } => self.visit_with(ctes, input, &uses),
+            N::CteScan { id } => Ok(self.visit_cte_scan(*id, plan.rows, &uses)),
             // FOR KEY SHARE compares the columns of two versions of a row.
             N::LockRows { input, targets, .. } if targets.iter().all(|target| target.mode != RowLockMode::KeyShare) => {
                 // Reading ahead is possible below a lock, but not above it.
@@ -245,6 +246,42 @@ impl Deferral {
             self.scans.insert(output, (0..deferred.len()).filter(|at| deferred[*at]).collect());
         }
         deferred
+    }
+
+    fn visit_with(&mut self, ctes: &[plan::Cte], input: &Plan, uses: &[Use]) -> Result<Vec<bool>> {
+        for cte in ctes.iter().filter(|cte| cte.recursive.is_none()) {
+            let columns = cte.plan.columns.iter();
+            self.ctes.insert(
+                cte.id,
+                columns
+                    .map(|column| CteColumn { may_be_long: may_be_long(column.data_type), is_read: false })
+                    .collect(),
+            );
+        }
+        let deferred = self.visit(input, uses)?;
+        for cte in ctes.iter().rev() {
+            if let Some((term, _)) = &cte.recursive {
+                self.visit_read(&cte.plan)?;
+                self.visit_read(term)?;
+            } else {
+                let uses = Vec::from_iter(
+                    self.ctes[&cte.id]
+                        .iter()
+                        .map(|column| if column.may_be_long && !column.is_read { Use::Never } else { Use::Now }),
+                );
+                self.visit(&cte.plan, &uses)?;
+            }
+        }
+        Ok(deferred)
+    }
+
+    /// Visits a scan of a CTE that has an estimated number of `rows`.
+    fn visit_cte_scan(&mut self, id: usize, rows: f64, uses: &[Use]) -> Vec<bool> {
+        let Some(shared) = self.ctes.get_mut(&id) else { return Vec::new() };
+        for (shared, used) in shared.iter_mut().zip(uses) {
+            shared.is_read |= matches!(used, Use::Later { rows: read, .. } if read * MAX_REPEATED_READS >= rows);
+        }
+        shared.iter().map(|shared| shared.may_be_long).collect()
     }
 
     fn visit_projection(&mut self, input: &Plan, exprs: &[Expr], uses: &[Use]) -> Result<Vec<bool>> {

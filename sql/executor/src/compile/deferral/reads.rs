@@ -45,7 +45,7 @@ pub(super) fn mark_reads(expr: &Expr, uses: &mut [Use]) {
         _ if alluvium_base::stack::check().is_err() => return uses.fill(Use::Now),
         Expr::Column { index, .. } => return mark(*index, uses),
         Expr::IsNull { expr, .. } if matches!(**expr, Expr::Column { .. }) => return,
-        _ if is_length_of_column(expr) => return,
+        _ if is_length_of_column(expr) || is_equality_with_constant(expr) => return,
         Expr::Subquery(subquery) => mark_outer_reads(&subquery.plan, uses),
         _ => {}
     }
@@ -86,4 +86,12 @@ fn is_length_of_column(expr: &Expr) -> bool {
         _ => false,
     };
     is_length && !data_type.array
+}
+
+/// Returns whether an expression is `column = constant` or `column <> constant`, for texts or `bytea`. The lengths mostly decide it.
+fn is_equality_with_constant(expr: &Expr) -> bool {
+    let Expr::Call { function, args, .. } = expr else { return false };
+    matches!(function.intrinsic(), Some(Intrinsic::EQUAL | Intrinsic::NOT_EQUAL))
+        && matches!(args.as_slice(), [Expr::Column { .. }, Expr::Literal { .. } | Expr::Parameter { .. }])
+        && [DataType::TEXT, DataType::BYTEA].into_iter().any(|of| args.iter().all(|arg| arg.data_type() == of))
 }
