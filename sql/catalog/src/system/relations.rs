@@ -288,15 +288,16 @@ pub const SEQUENCE_COLUMNS: &[(&str, DataType)] =
 
 fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let add_plain = |rows: &mut Rows<'_>, oid: Oid, at: usize, name: &str, data_type: DataType, not_null: bool| {
-        if !rows.admits("attname", name) {
-            return;
-        }
         add_attribute(context.catalog, rows, oid, at as i16 + 1, &Column::new(name, data_type), None);
         rows.amend("attnotnull", Datum::Bool(not_null));
     };
     for table in context.tables() {
         let marked = table.ledger_mark();
         for (at, column) in table.columns.iter().enumerate() {
+            // A dropped column is listed under another name.
+            if !column.dropped && !rows.admits("attname", &column.name) {
+                continue;
+            }
             let acl = context.catalog.acl_items(Securable::Column, table.owner, &table.privileges, Some(at));
             add_attribute(context.catalog, rows, table.oid, at as i16 + 1, column, acl);
             if let Some((_, mark)) = marked.filter(|(position, _)| *position == at) {
@@ -318,6 +319,9 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> 
             let columns: Vec<_> =
                 index.columns().iter().map(|column| index.attribute(column)).chain(included).collect();
             for (at, (name, data_type)) in columns.iter().enumerate() {
+                if !rows.admits("attname", name) {
+                    continue;
+                }
                 add_plain(rows, index.oid(), at, name, *data_type, false);
                 let key = index.index.as_ref().and_then(|own| own.expressions.get(own.columns.get(at)?.expression()?));
                 if let Some(target) = key.and_then(|key| key.statistics_target) {
@@ -351,6 +355,9 @@ fn pg_attribute(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> 
     for view in context.system_views() {
         let stored = context.catalog.system_privileges(view);
         for (at, (name, data_type)) in view.columns.iter().enumerate() {
+            if !rows.admits("attname", *name) {
+                continue;
+            }
             let acl = context.catalog.acl_items(Securable::Column, BOOTSTRAP_ROLE_OID, stored, Some(at));
             add_attribute(context.catalog, rows, view.oid, at as i16 + 1, &Column::new(*name, *data_type), acl);
             rows.amend("attnotnull", Datum::Bool(view.not_null[at]));
@@ -363,6 +370,9 @@ fn pg_attrdef(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let views: Vec<_> = context.views().filter(|view| !view.defaults.is_empty()).map(|view| view.as_table()).collect();
     for table in context.tables().map(|table| &**table).chain(&views) {
         for (at, column) in table.live_columns() {
+            if !rows.admits("adnum", at as i16 + 1) {
+                continue;
+            }
             let text = context.deparse(|shown| shown.default_definition(table, column))?;
             if let Some((definition, text)) = column.default.as_ref().or(column.generated.as_ref()).zip(text) {
                 let tree = definition.node_tree(&text)?;
@@ -526,7 +536,6 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()>
             row!(rows,
                 oid: key.oid, conname: &key.name, connamespace: table.schema, contype: "f",
                 conenforced: !key.not_enforced, conperiod: key.has_period,
-                conpfeqop: listed(0), conppeqop: listed(1), conffeqop: listed(2),
                 condeferrable: key.deferral.is_deferrable(), condeferred: key.deferral == Deferral::Deferred,
                 convalidated: !key.not_valid, conrelid: table.oid, conindid: key.parent_index, confrelid: key.parent,
                 confupdtype: key.on_update.letter(), confdeltype: key.on_delete.letter(),
@@ -536,7 +545,8 @@ fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()>
                     [] => Datum::Null,
                     columns => int2_array(columns.iter().map(|column| *column as i16 + 1)),
                 },
-                confkey: int2_array(key.parent_columns.iter().map(|column| *column as i16 + 1)));
+                confkey: int2_array(key.parent_columns.iter().map(|column| *column as i16 + 1)),
+                conpfeqop: listed(0), conppeqop: listed(1), conffeqop: listed(2));
             rows.amend("connoinherit", Datum::Bool(!table.is_partitioned()));
             table.attached_to(key.oid).into_iter().for_each(|whole| mark_attached(rows, whole));
         }
