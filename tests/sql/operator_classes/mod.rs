@@ -77,7 +77,11 @@ impl Operator<'_> {
             false => format!("SELECT number FROM {table} WHERE {call} ORDER BY 1"),
         });
         let failed = |error| format!("{call}: {error:?}");
-        let expected = try_rows(client, &plain).await.map_err(failed)?;
+        let expected = match try_rows(client, &plain).await {
+            // The import must name an operator that does not exist, too.
+            Err(error) if error.code() == Some(&SqlState::UNDEFINED_FUNCTION) => return Ok(false),
+            other => other.map_err(failed)?,
+        };
         let found = try_rows(client, &format!("{READ}; {indexed}; {READ}")).await.map_err(failed)?;
         let [before, answer @ .., after] = &found[..] else { panic!("the counters are missing") };
         if answer != expected {

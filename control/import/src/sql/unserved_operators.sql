@@ -5,6 +5,8 @@ WITH unserved (method, class, only_if_collated, operators) AS (VALUES
     ('brin', 'box_inclusion_ops', false, '<< &< && &> >> ~= @> <@ &<| <<| |>> |&>'),
     ('brin', 'inet_inclusion_ops', false, '&& >> >>='),
     ('brin', 'range_inclusion_ops', false, '<< &< && &> >> @> <@ -|-'),
+    -- These operators do not exist.
+    ('btree', 'btree_hstore_ops', false, '#<# #<=# #>=# #>#'),
     -- The entries of networks do not tell IPv4 from IPv6.
     ('gist', 'inet_ops', false, '< <= > >= <>'),
     ('spgist', 'inet_ops', false, '< <= > >= <>'),

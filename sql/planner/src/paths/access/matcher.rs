@@ -127,6 +127,17 @@ impl Matcher<'_> {
         keys: &[IndexKey],
         takes: impl Fn(&KeyColumn, Intrinsic, DataType) -> bool,
     ) -> Option<IndexCondition<Scalar>> {
+        // A Boolean key is a condition by itself.
+        let (tested, truth) = match call {
+            Scalar::Not(inner) => (&**inner, false),
+            Scalar::BooleanTest { expr, value, negated: false } => (&**expr, *value),
+            other => (other, true),
+        };
+        let is_tested = |key: &IndexKey| takes(&key.column, Intrinsic::EQUAL, DataType::BOOL) && tested.same(&key.expr);
+        if let Some(column) = keys.iter().position(is_tested) {
+            let value = Scalar::bool(truth);
+            return Some(IndexCondition { column, operator: Intrinsic::EQUAL, value, value_type: DataType::BOOL });
+        }
         let Scalar::Call { function, args, .. } = call else { return None };
         let ([left, right], Some(operator)) = (args.as_slice(), function.intrinsic()) else { return None };
         let commutator = if operator == Intrinsic::Distance { Some(operator) } else { operator.commutator() };
