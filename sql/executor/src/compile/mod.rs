@@ -303,7 +303,9 @@ impl Compiler {
             plan::Node::OneTimeFilter { input, conditions } => {
                 Arc::new(OneTimeFilterCode { conditions: self.exprs(conditions)?, input: self.boxed(input)? })
             }
-            plan::Node::Choice { test, narrow, wide } => Arc::new(self.choice(test, narrow, wide)?),
+            plan::Node::Choice { tests, most_share, narrow, wide } => {
+                Arc::new(self.choice(tests, *most_share, narrow, wide)?)
+            }
             plan::Node::Precheck { input, operands, probe } => {
                 Arc::new(self.precheck(input, operands, probe.as_ref())?)
             }

@@ -13,8 +13,7 @@ use crate::{CompiledExpr, Context};
 
 /// The compiled [`alluvium_planner::plan::Node::Choice`].
 pub(crate) struct ChoiceCode {
-    pub(crate) restriction: Restriction<CompiledExpr>,
-    pub(crate) distribution: Distribution,
+    pub(crate) tests: Vec<(Restriction<CompiledExpr>, Distribution)>,
     pub(crate) most_share: f64,
     /// The arguments may run a routine, whose work must be undone if its error is dropped.
     pub(crate) needs_subtransaction: bool,
@@ -24,13 +23,14 @@ pub(crate) struct ChoiceCode {
 
 impl ChoiceCode {
     fn choose(&self, cx: &Context) -> Result<&Node> {
-        let distribution = &self.distribution;
-        let mut share = 1.0;
+        let mut share = 0.0;
         let outcome = attempt(self.needs_subtransaction, cx, &mut || {
             let arguments = &mut |test: &Test<CompiledExpr>| test.argument.eval(&[], cx).map(Some);
-            let values =
-                self.restriction.values(distribution.data_type(), distribution.collator(), cx.eval(), arguments)?;
-            share = distribution.share(&values, cx.eval());
+            for (restriction, distribution) in &self.tests {
+                let values =
+                    restriction.values(distribution.data_type(), distribution.collator(), cx.eval(), arguments)?;
+                share += distribution.share(&values, cx.eval());
+            }
             Ok(())
         });
         match outcome {

@@ -385,9 +385,9 @@ impl<'a> Explainer<'a> {
                 children.push((None, self.show(input, outer)));
                 "Result".into()
             }
-            Node::Choice { test, narrow, wide } => {
-                let condition = scans::restriction_term(&test.operand, &test.restriction, &text);
-                properties.push(("Chosen By", condition));
+            Node::Choice { tests, narrow, wide, .. } => {
+                let terms = tests.iter().map(|test| scans::restriction_term(&test.operand, &test.restriction, &text));
+                properties.push(("Chosen By", terms.collect::<Vec<_>>().join(" OR ")));
                 // EXPLAIN ANALYZE shows only the plan that has run, as it does for partitions.
                 let has_run = |input: &Plan| self.actuals.is_some_and(|actuals| measured(input, actuals).is_some());
                 let shown = [narrow, wide].into_iter().filter(|input| has_run(input) || !has_run(plan));

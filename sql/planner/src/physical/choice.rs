@@ -16,17 +16,13 @@ use crate::paths::Demand;
 use crate::paths::cost::{self, Estimate};
 use crate::plan::{ChoiceTest, Node, Plan};
 use crate::rewrite::projection_pull_up::run_once;
-use crate::statistics::late_bounds::LateBound;
+use crate::statistics::late_bounds::{LateBound, LatePart, NARROW_SHARE};
 use crate::{Planner, fingerprint};
 
-/// The share of the rows that a narrow value is taken to select.
-const NARROW_SHARE: f64 = 0.001;
 /// The share up to which the narrow plan always runs. It exceeds the estimate for the rows that are newer than the statistics.
 const ALWAYS_NARROW: f64 = 0.015;
 /// The share above which the wide plan always runs.
 const ALWAYS_WIDE: f64 = 0.1;
-/// The most arguments of one query whose evaluation is shared. Every call in the query is compared with each of them.
-const MAX_SHARED_VALUES: usize = 16;
 
 impl Planner<'_> {
     /// Plans a query, with a choice between plans if it has late bounds.
@@ -36,7 +32,7 @@ impl Planner<'_> {
             return self.plan_cheapest(query, demand);
         }
         let bounds = self.late_bounds(query);
-        // A correlated query would choose again for each outer row.
+        // A correlated query follows the choice of the query around it.
         if bounds.is_empty() || !ColumnSet::free(query).is_empty() {
             return self.plan_cheapest(query, demand);
         }
@@ -62,7 +58,7 @@ impl Planner<'_> {
         for (at, bound) in bounds.iter().enumerate().rev() {
             let narrow = self.plan_with_narrow(query, demand, bounds, Some(at))?;
             // The estimates decide how a statement is scheduled, so they are those of the likelier case.
-            let is_narrow_likelier = bound.default_share <= ALWAYS_NARROW;
+            let is_narrow_likelier = bound.parts.iter().all(|part| part.default_share <= ALWAYS_NARROW);
             let estimate = Estimate::of(if is_narrow_likelier { &narrow.plan } else { &chosen.plan });
             if fingerprint(&narrow.plan, 0) == wide_shape {
                 if is_narrow_likelier && !matches!(chosen.plan.node, Node::Choice { .. }) {
@@ -72,17 +68,13 @@ impl Planner<'_> {
             }
             // The narrow plan is taken to grow with the share, until it costs as much as the wide one.
             let narrow_cost = Estimate::of(&narrow.plan).cost_to(demand.limit).max(cost::ROW);
-            let test = Box::new(ChoiceTest {
-                operand: self.operand_name(bound.operand),
-                restriction: bound.restriction.try_map(&mut |test| self.lower(test.argument, &[]))?,
-                distribution: bound.distribution.clone(),
-                most_share: (NARROW_SHARE * wide_cost / narrow_cost).clamp(ALWAYS_NARROW, ALWAYS_WIDE),
-            });
+            let most_share = (NARROW_SHARE * wide_cost / narrow_cost).clamp(ALWAYS_NARROW, ALWAYS_WIDE);
+            let tests = bound.parts.iter().map(|part| self.lower_late_part(part)).collect::<Result<_>>()?;
             let mut layout = demand.columns.to_vec();
             layout.retain(|id| chosen.layout.contains(id));
             let narrow = Box::new(self.arrange(narrow, &layout)?);
             let wide = Box::new(self.arrange(chosen, &layout)?);
-            chosen = self.estimated(Node::Choice { test, narrow, wide }, layout, estimate);
+            chosen = self.estimated(Node::Choice { tests, most_share, narrow, wide }, layout, estimate);
         }
         Ok(chosen)
     }
@@ -95,14 +87,13 @@ impl Planner<'_> {
         bounds: &[LateBound<'_>],
         narrow: Option<usize>,
     ) -> Result<Physical> {
-        let share = |at: usize| if narrow == Some(at) { NARROW_SHARE } else { bounds[at].wide_share };
-        self.assumptions = (0..bounds.len()).flat_map(|at| bounds[at].assuming(share(at))).collect();
+        self.assumptions = (0..bounds.len()).flat_map(|at| bounds[at].assuming(narrow == Some(at))).collect();
         self.plan_cheapest(query, demand)
     }
 
     /// Makes the choice, the scans and the filters share one evaluation of each argument that calls a user's function.
     fn share_arguments(&mut self, bounds: &[LateBound<'_>]) -> Result<()> {
-        for assumption in bounds.iter().flat_map(|bound| bound.assuming(0.0)).take(MAX_SHARED_VALUES) {
+        for assumption in bounds.iter().flat_map(|bound| bound.assuming(false)) {
             let (value, _) = assumption.argument.ordered_by();
             if value.calls_routine() && !value.has_subquery() {
                 let subquery = run_once(value.clone(), &mut self.columns);
@@ -113,17 +104,19 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn operand_name(&self, operand: &Scalar) -> String {
-        match operand {
+    fn lower_late_part(&mut self, part: &LatePart<'_>) -> Result<ChoiceTest> {
+        let operand = match part.operand {
             Scalar::Column { id, .. } => self.columns.qualified_name(*id),
             _ => "index expression".to_owned(),
-        }
+        };
+        let restriction = part.restriction.try_map(&mut |test| self.lower(test.argument, &[]))?;
+        Ok(ChoiceTest { operand, restriction, distribution: part.distribution.clone() })
     }
 }
 
 /// Whether no operator of a plan is costly, even if a LIMIT does not stop it.
 fn is_small(plan: &Plan) -> bool {
-    let mut is_cheap = plan.total_cost <= cost::SMALL_SCAN;
-    plan.for_each_input(&mut |input| is_cheap = is_cheap && is_small(input));
+    let mut is_cheap = true;
+    plan.for_each_node(&mut |node| is_cheap &= node.total_cost <= cost::SMALL_SCAN);
     is_cheap
 }

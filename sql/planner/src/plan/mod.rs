@@ -350,9 +350,11 @@ pub enum Node {
         order: Vec<SortKey>,
         options: PartOptions,
     },
-    /// Runs one of two plans that give the same rows: `narrow` if `test` holds at the start, and otherwise `wide`.
+    /// Runs one of two plans that give the same rows. It runs `narrow` if the estimated shares of `tests` add up to at most
+    /// `most_share`. Otherwise, or if an argument of a test fails, it runs `wide`.
     Choice {
-        test: Box<ChoiceTest>,
+        tests: Vec<ChoiceTest>,
+        most_share: f64,
         narrow: Box<Plan>,
         wide: Box<Plan>,
     },
@@ -369,7 +371,7 @@ impl Node {
     }
 }
 
-/// The test whether a restriction selects few rows of its table. It does not hold if an argument fails.
+/// A restriction whose share of its table's rows is estimated when a query starts.
 #[derive(Clone, Debug)]
 pub struct ChoiceTest {
     /// The name of the restricted expression, for EXPLAIN.
@@ -377,8 +379,6 @@ pub struct ChoiceTest {
     /// The restriction. Its arguments read no row and no CTE, and are not volatile.
     pub restriction: Restriction<Expr>,
     pub distribution: crate::Distribution,
-    /// The largest estimated share of the rows for which the test holds.
-    pub most_share: f64,
 }
 
 /// An item of a select list with set-returning functions.

@@ -180,7 +180,9 @@ impl Plan {
             }
             Node::OneTimeFilter { conditions, .. } => conditions.iter().for_each(visit),
             Node::Precheck { operands, .. } => operands.iter().for_each(visit),
-            Node::Choice { test, .. } => test.restriction.for_each_test(&mut |test| visit(&test.argument)),
+            Node::Choice { tests, .. } => {
+                tests.iter().for_each(|own| own.restriction.for_each_test(&mut |test| visit(&test.argument)))
+            }
             Node::Memoize { keys, .. } => keys.iter().for_each(visit),
             Node::Sort { keys, limit, .. } | Node::IncrementalSort { keys, limit, .. } => {
                 keys.iter().for_each(|key| visit(&key.expr));

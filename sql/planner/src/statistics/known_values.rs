@@ -49,9 +49,10 @@ impl KnownValues<'_> {
                 let mut values = args.iter().map(|arg| self.of(arg));
                 values.find(|value| !matches!(value, Some(Datum::Null))).unwrap_or(Some(Datum::Null))
             }
-            // The form of a window's limit.
-            Scalar::Extremum { args, greatest: true, data_type } if *data_type == DataType::INT8 => {
-                self.of_all(args)?.into_iter().max_by_key(Datum::as_i64)
+            Scalar::Extremum { args, greatest, .. } => {
+                let values = self.of_all(args)?.into_iter().filter(|value| !value.is_null());
+                // Of equal values, the first is the result.
+                Some(values.min_by(|a, b| if *greatest { b.cmp(a) } else { a.cmp(b) }).unwrap_or_default())
             }
             Scalar::ArrayLiteral { elements, data_type } if !elements.first()?.data_type().array => {
                 Some(Parts::of(self.of_all(elements)?).ok()?.into_list(data_type.element()?))

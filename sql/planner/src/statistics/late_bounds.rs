@@ -22,6 +22,12 @@ use crate::proofs::casts::estimated_column;
 use crate::rewrite::ctes::{count_readers, locks_at_any_level};
 use crate::rewrite::one_time::has_one_time;
 
+/// The share of the rows that a narrow value is taken to select.
+pub(crate) const NARROW_SHARE: f64 = 0.001;
+/// The most arguments of one bound of which anything is assumed. Each is compared with the expressions of the query.
+const MAX_ASSUMPTIONS: usize = 16;
+/// The most branches of an OR that forms a late bound.
+const MAX_BRANCHES: usize = 8;
 /// The most late bounds of one query. Each adds a plan. Those on smaller tables keep the default estimates.
 const MAX_LATE_BOUNDS: usize = 3;
 /// The number of rows below which any plan for a table is cheap.
@@ -53,13 +59,18 @@ impl Distribution {
     }
 }
 
-/// All conditions of one filter on an expression, of which at least one has a late argument.
+/// A bound that is narrow if all of its parts are. It has a single part, or one for each late branch of an OR.
 pub(crate) struct LateBound<'r> {
+    pub parts: Vec<LatePart<'r>>,
+}
+
+/// All conditions of one conjunction on an expression, of which at least one has a late argument.
+pub(crate) struct LatePart<'r> {
     pub operand: &'r Scalar,
     pub restriction: Restriction<&'r Scalar>,
     pub distribution: Distribution,
     /// The share of the rows that a wide value is taken to select.
-    pub wide_share: f64,
+    wide_share: f64,
     /// The share of the rows that is estimated without any assumption.
     pub default_share: f64,
 }
@@ -79,27 +90,34 @@ impl Assumption {
 }
 
 impl LateBound<'_> {
-    /// Returns the assumptions under which the bound selects a share of the rows.
-    pub fn assuming(&self, share: f64) -> Vec<Assumption> {
+    /// Returns the assumptions under which the bound is narrow, or wide.
+    pub fn assuming(&self, is_narrow: bool) -> Vec<Assumption> {
         let mut assumptions = Vec::new();
-        self.restriction.for_each_test(&mut |test| {
-            if test.argument.any(&is_late) {
-                assumptions.push(Assumption { kind: test.kind, argument: test.argument.clone(), share });
-            }
-        });
+        for part in &self.parts {
+            let share = if is_narrow { NARROW_SHARE } else { part.wide_share };
+            part.restriction.for_each_test(&mut |test| {
+                if assumptions.len() < MAX_ASSUMPTIONS && test.argument.any(&is_late) {
+                    assumptions.push(Assumption { kind: test.kind, argument: test.argument.clone(), share });
+                }
+            });
+        }
         assumptions
+    }
+
+    fn table_rows(&self) -> f64 {
+        self.parts[0].distribution.variable.rows
     }
 }
 
 impl Planner<'_> {
-    /// Returns the late bounds of a query, without those of its subqueries. The bound on the largest table comes first.
+    /// Returns the late bounds of a query, with those of its correlated subqueries. The bound on the largest table comes first.
     pub(crate) fn late_bounds<'r>(&self, query: &'r Rel) -> Vec<LateBound<'r>> {
         let mut found = Vec::new();
         self.add_late_bounds(query, query, &mut found);
-        found.sort_by(|a, b| b.distribution.variable.rows.total_cmp(&a.distribution.variable.rows));
+        found.sort_by(|a, b| b.table_rows().total_cmp(&a.table_rows()));
         let mut assumed = Vec::<Assumption>::new();
         let is_new = |bound: &LateBound<'_>| {
-            let own = bound.assuming(0.0);
+            let own = bound.assuming(false);
             let is_new = !own.iter().any(|own| assumed.iter().any(|known| known.is_about(own.kind, &own.argument)));
             assumed.extend(own.into_iter().filter(|_| is_new));
             is_new
@@ -114,11 +132,38 @@ impl Planner<'_> {
             // Each end of a range finds the same bound.
             found.extend(bounds.take(2 * MAX_LATE_BOUNDS));
         }
+        rel.for_each_scalar(&mut |scalar| self.add_correlated_bounds(query, scalar, found));
         rel.for_each_input(&mut |input| self.add_late_bounds(query, input, found));
     }
 
-    /// Returns the late bound that a predicate forms with the other predicates of its filter.
+    /// Adds the late bounds of the correlated subqueries in an expression. Any other subquery makes a choice of its own.
+    fn add_correlated_bounds<'r>(&self, query: &Rel, scalar: &'r Scalar, found: &mut Vec<LateBound<'r>>) {
+        if let Scalar::Subquery(subquery) = scalar
+            && !ColumnSet::free(&subquery.query).is_empty()
+            && !has_one_time(&subquery.query)
+        {
+            self.add_late_bounds(query, &subquery.query, found);
+        }
+        scalar.for_each_child(&mut |child| self.add_correlated_bounds(query, child, found));
+    }
+
     fn late_bound<'r>(&self, query: &Rel, predicate: &'r Scalar, filter: &'r [Scalar]) -> Option<LateBound<'r>> {
+        let of_branch = |branch: &'r Scalar| {
+            let terms = if let Scalar::And(terms) = branch { terms } else { std::slice::from_ref(branch) };
+            terms.iter().find_map(|term| self.late_part(query, term, terms))
+        };
+        let parts = match (self.late_part(query, predicate, filter), predicate) {
+            (Some(part), _) => vec![part],
+            (None, Scalar::Or(branches)) if branches.len() <= MAX_BRANCHES => {
+                branches.iter().filter_map(of_branch).collect()
+            }
+            (None, _) => Vec::new(),
+        };
+        (!parts.is_empty()).then_some(LateBound { parts })
+    }
+
+    /// Returns the part of a late bound that a predicate forms with the other predicates of its conjunction.
+    fn late_part<'r>(&self, query: &Rel, predicate: &'r Scalar, filter: &'r [Scalar]) -> Option<LatePart<'r>> {
         let variable = self.variable(Operand::tested_by(predicate)?.expr).filter(|own| own.rows >= MIN_TABLE_ROWS)?;
         let (operand, _) = variable.with_distribution().and_then(|_| variable.restriction(predicate))?;
         let read = |condition: &'r Scalar| {
@@ -131,7 +176,7 @@ impl Planner<'_> {
         let wide_share = if is_range { INEQUALITY } else { dominant_share(&variable)? };
         let (conditions, parts): (Vec<_>, _) =
             filter.iter().filter_map(|condition| read(condition).map(|part| (condition.clone(), part))).unzip();
-        Some(LateBound {
+        Some(LatePart {
             operand: operand.expr,
             restriction: Restriction::All(parts),
             distribution: Distribution { variable, collator: operand.collator.cloned() },
@@ -173,7 +218,7 @@ fn dominant_share(variable: &Variable) -> Option<f64> {
 fn is_late(part: &Scalar) -> bool {
     match part {
         Scalar::Call { function, .. } => !is_callable(function),
-        other => matches!(other, Scalar::Subquery(_)),
+        other => matches!(other, Scalar::Subquery(_) | Scalar::Case { .. }),
     }
 }
 

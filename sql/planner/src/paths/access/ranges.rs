@@ -19,6 +19,10 @@ use crate::proofs::implication::implies;
 /// The minimum number of table rows per resulting range for a skip scan over a key.
 const ROWS_PER_SKIP: f64 = 64.0;
 
+/// The factor on the guessed size of a range whose only end comes from another relation, as in `id > watermark.id`. If the range is
+/// wide, the search costs a few scans of the table. If it is narrow, a scan costs thousands of searches. So the search is favoured.
+const OPEN_JOIN_FACTOR: f64 = 0.25;
+
 /// A range search of one index, with its estimates.
 pub(super) struct RangeSearch {
     pub range: IndexRange<Scalar>,
@@ -129,13 +133,29 @@ impl Planner<'_> {
             if let Some(list) = self.key_list(matcher, &operands) {
                 draft.range.leading.extend(list.values);
                 draft.lists.push((list.predicate, list.is_complete));
-                draft.list_selectivity *= list.selectivity;
+                draft.list_selectivity *= self.share_within_all(matcher, key).unwrap_or(1.0).min(list.selectivity);
                 draft.ranges *= list.count;
                 narrowing = draft.range.leading.len();
             } else if at + 1 >= index.width || !self.skip_key(matcher, keys, &mut draft) {
                 return searches;
             }
         }
+    }
+
+    /// Returns the share of the rows that meet all predicates on a key, if it has several and their arguments are known.
+    fn share_within_all(&self, matcher: Matcher<'_>, key: &IndexKey) -> Option<f64> {
+        if matcher.predicates.len() < 2 {
+            return None;
+        }
+        let restricts = |predicate: &&Scalar| {
+            predicate.size() <= Scalar::MAX_COPIED_SIZE
+                && key
+                    .operand()
+                    .restriction(predicate, &Scalar::is_stable_constant)
+                    .is_some_and(|own| own.is_selective())
+        };
+        let on_key: Vec<_> = matcher.predicates.iter().filter(restricts).collect();
+        if on_key.len() < 2 { None } else { self.enclosed_share(&Scalar::And(on_key.into_iter().cloned().collect())) }
     }
 
     /// Returns the shortest list of values that a predicate allows for the first of `keys`.
@@ -233,7 +253,10 @@ impl Planner<'_> {
         if !is_unique {
             let indexed = index.condition.as_ref().map_or(1.0, |condition| self.selectivity(condition));
             let share = (self.selectivity_of_used(matcher, &draft.used) * draft.list_selectivity).min(indexed);
-            found = (table_rows * share).max(1.0);
+            let is_open_join = index.index.is_some()
+                && matches!(&draft.range.bounds[..], [KeyBound { column: 0, limit: KeyLimit::Lower(end) | KeyLimit::Upper(end) }]
+                    if end.values.iter().any(|value| value.any(&|part| matches!(part, Scalar::Column { .. }))));
+            found = (table_rows * share * if is_open_join { OPEN_JOIN_FACTOR } else { 1.0 }).max(1.0);
             pages = if index.index.is_none() { self.pages_cost(&scan.table) * share } else { 0.0 };
         }
         let descent = if index.index.is_some() { cost::LOOKUP } else { self.lookup_cost(&scan.table) };

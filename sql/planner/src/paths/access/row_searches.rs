@@ -242,9 +242,14 @@ impl Planner<'_> {
             let within = Matcher { predicates: &predicates, ..matcher };
             let mut sets: Vec<KeySet> = self.by_tid(within).into_iter().collect();
             for index in indexes {
+                let first = sets.len();
                 sets.extend(self.range_searches(within, index).iter().map(|search| KeySet::of_range(index, search)));
                 sets.extend(self.by_operators(within, index));
                 sets.extend((0..own.len()).filter_map(|term| self.by_list(within, index, term)));
+                // A partial index that only this branch can use narrows the search even without a condition on its keys.
+                if sets.len() > first && !index.has_rows_of(matcher.predicates) {
+                    sets[first..].iter_mut().for_each(|set| set.used.push(0));
+                }
             }
             let by_branch = sets.into_iter().filter(|set| set.used.iter().any(|term| *term < own.len()));
             let Some(best) = by_branch.min_by(|a, b| a.compare(b, fetch)) else { return Ok(None) };
