@@ -148,6 +148,7 @@ impl OrderIndexBuilder {
             let Some(mut session) = session else { return Ok(false) };
             // A build waits for the table's present writers. One idle transaction must not keep all other tables waiting.
             session.context().set_setting("lock_timeout", Some("1min"), Scope::Session)?;
+            session.context().settings_changed();
             let is_done = session.runner()?.with_ddl(|context| repair_order_index(context, table))?;
             session.end_statement_group().map(|()| is_done)
         })
