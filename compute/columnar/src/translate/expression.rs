@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_executor::keyed_text;
 use alluvium_planner::plan::Expr;
 use alluvium_types::datetime::DAY_US;
 use alluvium_types::functions::{Comparison, FunctionRef, Intrinsic};
@@ -17,7 +18,7 @@ use super::paths::path_column;
 use super::{Output, Physical, Translator, column, columns_of, has_one_value, is_constant, is_text, untranslated};
 use crate::columns::values::{BYTES, null, scalar};
 use crate::copies::layout::refused;
-use crate::expressions::function::{coalesce, number, text};
+use crate::expressions::function::{coalesce, collated, number, text};
 use crate::expressions::stoppable::stoppable;
 use crate::operators::scan::is_by_rows;
 
@@ -154,9 +155,38 @@ impl Translator<'_> {
             Expr::Call { function, args, data_type } if function.is_widening() => {
                 self.cast(self.operand(&args[0], outputs, schema)?, *data_type)?
             }
+            Expr::Call { function, args, .. }
+                if let Some(found) = self.collated_comparison(function, args, outputs, schema) =>
+            {
+                found
+            }
             Expr::Call { function, args, data_type } => self.call(function, args, *data_type, outputs, schema)?,
             _ => return Err(refused("an expression requires the row engine")),
         })
+    }
+
+    /// Translates a comparison of the sort keys of columns and constants as one of their texts.
+    fn collated_comparison(
+        &self,
+        function: &FunctionRef,
+        args: &[Expr],
+        outputs: &[Output],
+        schema: &SchemaRef,
+    ) -> Option<Physical> {
+        let comparison = function.comparison()?;
+        let (_, collator) = args.iter().find_map(keyed_text)?;
+        let text_of = |key: &Expr| {
+            if let Expr::Literal { value: Datum::Collated(key), .. } = key {
+                return scalar(&key.value).filter(|_| matches!(key.value, Datum::Text(_))).map(literal);
+            }
+            let (text, _) = keyed_text(key)?;
+            let is_plain = matches!(text, Expr::Column { .. }) || has_one_value(text);
+            let is_string = matches!(text.data_type().base, BaseType::Text | BaseType::Varchar);
+            (is_plain && is_string).then(|| self.over_arrays(text, outputs, schema).ok())?
+        };
+        let texts: Vec<Physical> = args.iter().map(text_of).collect::<Option<_>>()?;
+        let are_strings = texts.iter().all(|text| text.data_type(schema).is_ok_and(|form| form == DataType::Utf8View));
+        are_strings.then(|| collated::comparison(comparison, texts, collator.clone()))
     }
 
     fn constant(&self, expr: &Expr) -> Result<Physical> {

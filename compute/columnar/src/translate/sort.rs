@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_executor::keyed_text;
 use alluvium_planner::plan::{Expr, MAX_COLUMNAR_HEAP_ROWS, Node, Plan, SortKey};
 use alluvium_types::Datum;
 use arrow::compute::SortOptions;
@@ -165,6 +166,10 @@ impl Translator<'_> {
         limit: Option<&Expr>,
         wanted: &BTreeSet<usize>,
     ) -> Result<Piece> {
+        // The row engine makes sort keys only for the rows that enter its heap.
+        if limit.is_some() && keys.first().is_some_and(|key| keyed_text(&key.expr).is_some()) {
+            return Err(refused("the first rows in the order of a collation are found faster by the row engine"));
+        }
         let limit = limit.and_then(|limit| usize::try_from(self.known(limit)?.as_i64()?).ok());
         let Keyed { piece, keys, .. } = self.sort_input(input, keys, 0, limit, wanted)?;
         let first = limit.and_then(|limit| self.in_heap(limit));
@@ -202,8 +207,13 @@ impl Translator<'_> {
     pub(super) fn distinct_on(&mut self, sort: &Plan, on: &[Expr], wanted: &BTreeSet<usize>) -> Result<Piece> {
         let unsorted = || refused("DISTINCT ON without a matching Sort node");
         let Node::Sort { input, keys, .. } = &sort.node else { return Err(unsorted()) };
-        let prefix = keys.iter().take_while(|key| on.iter().any(|expr| is_same(expr, &key.expr))).count();
-        if !on.iter().all(|expr| keys[..prefix].iter().any(|key| is_same(expr, &key.expr))) {
+        // The sort keys of a deterministic collation are equal only where their texts are.
+        let groups_by = |expr: &Expr, key: &SortKey| match keyed_text(&key.expr) {
+            Some((text, collator)) if collator.is_deterministic() => is_same(expr, text),
+            _ => is_same(expr, &key.expr),
+        };
+        let prefix = keys.iter().take_while(|key| on.iter().any(|expr| groups_by(expr, key))).count();
+        if !on.iter().all(|expr| keys[..prefix].iter().any(|key| groups_by(expr, key))) {
             return Err(unsorted());
         }
         let mut keyed = self.sort_input(input, keys, prefix, Some(1), wanted)?;

@@ -3,6 +3,7 @@
 //! A kernel fails on any value for which it has no result. The part then runs in the row engine, which has the result or the error.
 
 pub(crate) mod cast;
+pub(crate) mod collated;
 pub(crate) mod float;
 pub(crate) mod number;
 pub(crate) mod text;

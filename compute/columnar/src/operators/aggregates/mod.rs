@@ -12,7 +12,6 @@ mod semigroups;
 
 use std::sync::{Arc, LazyLock};
 
-use alluvium_types::Datum;
 use alluvium_types::collation::Collator;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, StringViewArray};
 use arrow::compute::{is_not_null, nullif};
@@ -21,7 +20,7 @@ use arrow::datatypes::{
     TimestampMicrosecondType,
 };
 use custom::States;
-use datafusion_common::{DataFusionError, Result, ScalarValue, not_impl_err};
+use datafusion_common::{Result, ScalarValue, not_impl_err};
 use datafusion_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility};
 use datafusion_functions_aggregate_common::aggregate::count_distinct::{
@@ -32,6 +31,7 @@ use datafusion_functions_aggregate_common::aggregate::groups_accumulator::prim_o
 use datafusion_functions_aggregate_common::min_max::{MaxAccumulator, MinAccumulator};
 
 use crate::expressions::function::cast::cast;
+use crate::expressions::function::collated::compare_texts;
 pub(crate) use fold::Fold;
 pub(crate) use primitive::Primitive;
 
@@ -276,17 +276,6 @@ impl States for Texts {
 
     fn size(&self) -> usize {
         self.found.capacity() * size_of::<Option<Box<str>>>() + self.bytes
-    }
-}
-
-#[inline]
-fn compare_texts(left: &str, right: &str, collator: Option<&Collator>) -> Result<std::cmp::Ordering> {
-    let Some(collator) = collator else { return Ok(left.cmp(right)) };
-    match collator.compare_utf8(left.as_bytes(), right.as_bytes()) {
-        Some(order) => Ok(order),
-        None => collator
-            .compare(&Datum::text(left), &Datum::text(right))
-            .map_err(|error| DataFusionError::External(Box::new(error))),
     }
 }
 
