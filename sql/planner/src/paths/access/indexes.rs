@@ -52,6 +52,14 @@ impl IndexInfo {
         self.method.ranges() == Ranges::Ordered
     }
 
+    /// Returns whether this is the order index of a primary key, and none of the scalars has a sort key of its columns. The table
+    /// itself then serves the same searches, and its keys are cheaper to read.
+    pub fn is_idle_order_index<'s>(&self, mut scalars: impl Iterator<Item = &'s Scalar>) -> bool {
+        let is_key = |part: &Scalar| self.keys.iter().any(|key| key.expr.same(part));
+        let sorts_key = |part: &Scalar| part.as_sort_key().is_some_and(|(operand, _)| operand.any(&is_key));
+        self.index.as_ref().is_some_and(|index| index.orders_key) && !scalars.any(|scalar| scalar.any(&sorts_key))
+    }
+
     /// Returns whether the index contains all rows that meet the predicates.
     pub fn has_rows_of(&self, predicates: &[Scalar]) -> bool {
         self.condition.as_ref().is_none_or(|condition| implies(predicates, condition))

@@ -170,6 +170,9 @@ impl Planner<'_> {
             if may_seek_ctid && index.searchable_keys().iter().any(|key| is_tid(&key.expr)) {
                 continue;
             }
+            if index.is_idle_order_index(predicates.iter().chain(demand.order.iter().map(|key| &key.expr))) {
+                continue;
+            }
             let mut searches = self.range_searches(matcher, &index);
             if let Some(search) = searches.pop_if(|search| search.is_unique && search.range.is_single()) {
                 let path = self.range_path(&request, &index, search);
@@ -228,10 +231,6 @@ impl Planner<'_> {
         let (sorted_keys, backward) = request.order.of_index(index);
         if sorted_keys > request.order.constant_keys() {
             return index.index.is_some() || backward || !self.scans.sequential;
-        }
-        // The entries of an order index hold the key three times, so they are seldom much shorter than the rows.
-        if index.index.as_ref().is_some_and(|index| index.orders_key) {
-            return false;
         }
         // Only if the index was declared for these columns: every index has the primary key, and the rows would lose its order.
         let declared = index.held(request.matcher.scan, index.width).filter(|_| self.scans.index_only);

@@ -8,6 +8,7 @@ use super::indexes::{IndexInfo, IndexKey};
 use super::matcher::{Matcher, is_search_value};
 use crate::conditions::Operand;
 use crate::logical::scalar::{Order, Scalar};
+use crate::proofs::casts::is_lossless;
 use crate::proofs::implication::implies;
 
 /// The sort order that the parent operator requests from a scan, simplified by the scan's predicates.
@@ -86,7 +87,10 @@ impl<'a> WantedOrder<'a> {
     /// in neither direction.
     fn is_reverse(&self, key: &IndexKey, wanted: &Order) -> Option<bool> {
         let (expr, collator) = wanted.expr.ordered_by();
-        if !expr.same(&key.expr) || collator != key.column.collator.as_ref() {
+        // A function that returns text may read a varchar column.
+        let is_converted = matches!(expr, Scalar::Cast { expr: operand, to, .. }
+            if operand.same(&key.expr) && is_lossless(operand.data_type(), *to));
+        if !(expr.same(&key.expr) || is_converted) || collator != key.column.collator.as_ref() {
             return None;
         }
         let is_reverse = wanted.descending != key.column.order.descending;
