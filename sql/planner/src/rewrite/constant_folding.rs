@@ -3,7 +3,7 @@
 
 use std::mem::{replace, take};
 
-use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::{EvalContext, field_function};
 use alluvium_types::{DataType, Datum};
 
 use super::simplify::with_type;
@@ -32,9 +32,20 @@ pub(super) fn fold(scalar: &mut Scalar, eval: &EvalContext) {
     if may_fold {
         *scalar = match evaluate(scalar) {
             Some(value) => Scalar::Literal { value, data_type: scalar.data_type() },
+            None if let Some(column) = selected_column(scalar) => column.clone(),
             None => reduce(replace(scalar, Scalar::bool(true)), eval),
         };
     }
+}
+
+/// Returns the column that a scalar selects from a row of columns. An inlined function of a table's row has such fields.
+fn selected_column(scalar: &Scalar) -> Option<&Scalar> {
+    let Scalar::Call { function, args, data_type } = scalar else { return None };
+    let [Scalar::Record { fields, .. }, Scalar::Literal { value: Datum::Int4(at), .. }] = args.as_slice() else {
+        return None;
+    };
+    let is_plain = *function == field_function() && fields.iter().all(|field| matches!(field, Scalar::Column { .. }));
+    fields.get(*at as usize).filter(|field| is_plain && field.data_type() == *data_type)
 }
 
 /// Simplifies a condition in which NULL has the same effect as false.

@@ -16,6 +16,7 @@ use alluvium_types::{BaseType, DataType};
 
 use super::routine_call::{BoundCall, argument_name};
 use crate::binder::collation::unmarked_argument;
+use crate::binder::definition::argument_fields::select_fields;
 use crate::binder::expressions::coerce::relabel;
 use crate::binder::names::{Clause, Level, Namespace, Scope};
 use crate::binder::{Binder, fold_cast};
@@ -70,7 +71,7 @@ fn may_repeat(arg: &Scalar) -> bool {
     !arg.is_volatile() && arg.size() <= Scalar::MAX_COPIED_SIZE && !arg.has_subquery()
 }
 
-/// Whether an argument calls a user-defined function, which may cost more than inlining an expression saves.
+/// Whether an argument calls a user-defined function, which may cost more than inlining saves.
 fn calls_routine(arg: &Scalar) -> bool {
     arg.any(&|part| matches!(part, Scalar::Call { function, .. } if !function.is_builtin()))
 }
@@ -166,7 +167,11 @@ impl Binder<'_> {
             Some([only]) if let Ok(Dml::Query(query)) = only.statement(catalog) => query,
             Some(_) => return None,
             None => match <[_; 1]>::try_from(alluvium_syntax::parse(&function.source).ok()?).ok()? {
-                [ast::ParsedStatement { ast: Statement::Dml(Dml::Query(query)), .. }] => query,
+                [ast::ParsedStatement { ast: Statement::Dml(mut statement), .. }] => {
+                    select_fields(&mut statement, function).ok()?;
+                    let Dml::Query(query) = statement else { return None };
+                    query
+                }
                 _ => return None,
             },
         };
@@ -276,10 +281,19 @@ impl Binder<'_> {
         let is_candidate = function.returns_set
             && !function.strict
             && function.volatility != Volatility::Volatile
-            && args.iter().all(may_repeat);
+            && args.iter().all(|arg| may_repeat(arg) && (arg.is_stable_constant() || !calls_routine(arg)));
         let query = is_candidate.then(|| self.inlinable_query(function)).flatten()?;
         let wrote = std::mem::take(&mut self.writes);
-        let parameters: Vec<Scalar> = args.iter().map(|arg| self.collated_as(arg.clone(), args)).collect();
+        // The parameters of a body in standard SQL have the collations of their types.
+        let sources = if function.body.is_some() { &[] } else { args.as_slice() };
+        let parameters: Vec<Scalar> = args
+            .iter()
+            .map(|arg| {
+                // The body would call the routine for each of its rows.
+                let value = if calls_routine(arg) { self.evaluated_once(arg.clone(), "argument") } else { arg.clone() };
+                self.collated_as(value, sources)
+            })
+            .collect();
         let first_column = self.columns.infos.len();
         // The body runs with the rights of the current role, and not with those of a view's owner.
         let caller = self.accesses.enter_definition(None);

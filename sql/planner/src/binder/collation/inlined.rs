@@ -90,8 +90,10 @@ impl Pass<'_> {
             [body, Scalar::Literal { value: Datum::Oid(oid), .. }] if function.is(&BODY) => {
                 let mut input = Derivation::None;
                 self.arguments_in(body, *oid, &mut input);
+                // The parameters of a body in standard SQL got the collations of their types when it was created.
+                let is_parsed = self.catalog.function(*oid).is_some_and(|found| found.body.is_some());
                 // No function is inlined into itself, and other calls of it among the arguments have been removed by now.
-                self.calls.insert(*oid, input.clone());
+                self.calls.insert(*oid, if is_parsed { Derivation::None } else { input.clone() });
                 self.scalar(body);
                 self.result(input, *data_type)
             }

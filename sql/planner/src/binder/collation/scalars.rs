@@ -36,7 +36,7 @@ pub(super) enum Need {
 /// The state of the pass that derives and applies the collations of one statement.
 pub(super) struct Pass<'a> {
     context: &'a PlanContext<'a>,
-    catalog: &'a Catalog,
+    pub catalog: &'a Catalog,
     pub columns: &'a mut Columns,
     /// The collation derived for each computed column.
     pub computed: HashMap<ColumnId, Derivation>,

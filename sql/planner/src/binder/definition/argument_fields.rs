@@ -12,7 +12,7 @@ struct RowArguments<'a>(Vec<(&'a str, u32)>);
 
 /// Rewrites the references to fields of routine arguments. An argument is hidden by a relation of the same name
 /// anywhere in the statement.
-pub(super) fn select_fields(statement: &mut Dml, function: &Function) -> Result<()> {
+pub(crate) fn select_fields(statement: &mut Dml, function: &Function) -> Result<()> {
     let rows = function.inputs().zip(1..).filter(|(input, _)| input.data_type.is_record());
     let mut arguments = RowArguments(rows.map(|(input, number)| (input.name.as_str(), number)).collect());
     arguments.hide(&function.name);

@@ -3,7 +3,7 @@
 //! The nodes of the tree are numbered, and the tree is bound like any other while a [`Recorder`] notes what each node was
 //! resolved to. Then the nodes are replaced by their identities. So names are resolved in one place only, the binder.
 
-mod argument_fields;
+pub(super) mod argument_fields;
 mod casts;
 mod change;
 mod implied_operators;

@@ -70,7 +70,7 @@ impl Binder<'_> {
     }
 
     /// Builds the expression `(SELECT value AS name)`.
-    fn evaluated_once(&mut self, value: Scalar, name: &'static str) -> Scalar {
+    pub(crate) fn evaluated_once(&mut self, value: Scalar, name: &'static str) -> Scalar {
         let data_type = value.data_type();
         let column = self.columns.add(data_type, name);
         let query = Rel::unit().mapped(vec![(column, value)]);
