@@ -258,18 +258,11 @@ fn plan_assuming(
         StatementKind::Insert => !physical::columnar::inserts_values(&rel),
         _ => false,
     };
-    let plan_for = |planner: &mut Planner<'_>, limit| match may_use_columnar {
-        true => planner.plan_for_both_engines(&rel, &output, limit),
-        false => planner.arranged_for(&rel, &output, limit),
+    let share = if kind == StatementKind::Select { bound.wanted_share } else { 1.0 };
+    let mut plan = match may_use_columnar {
+        true => planner.plan_for_both_engines(&rel, &output, share)?,
+        false => planner.plan_for_share(&rel, &output, share)?.0,
     };
-    let mut plan = plan_for(&mut planner, None)?;
-    if kind == StatementKind::Select
-        && let Some(rows) = wanted_rows::fast_start_rows(&plan, bound.wanted_share)
-    {
-        planner.run_once.clear();
-        planner.columnar_refusals.clear();
-        plan = plan_for(&mut planner, Some(rows))?;
-    }
     for (column, output) in plan.columns.iter_mut().zip(query.output) {
         column.name = output.name;
     }

@@ -2,8 +2,13 @@
 //!
 //! The expectation only guides the choice of the plan. Every plan returns all rows to a caller that goes on reading.
 
+use alluvium_base::error::Result;
+
+use crate::Planner;
+use crate::logical::rel::Rel;
+use crate::logical::scalar::ColumnId;
 use crate::paths::cost;
-use crate::plan::{BULK_COST, Plan};
+use crate::plan::Plan;
 
 /// The share of the rows for which a query is planned if its first row is wanted. A plan for exactly one row could cost any
 /// amount if that row turns out to come late. With a share, the whole plan costs at most a hundred times as much as the best one.
@@ -32,10 +37,17 @@ impl WantedRows {
     }
 }
 
-/// Returns the number of rows for which a query should be planned again, given the best plan for all of its rows. Returns `None`
-/// if that plan also serves a caller that reads only `share` of them.
-pub(crate) fn fast_start_rows(whole: &Plan, share: f64) -> Option<f64> {
-    // A large plan may have columnar parts, whose start-up the estimate does not show.
-    let starts_slowly = whole.startup_cost > cost::SMALL_SCAN || whole.total_cost >= BULK_COST;
-    (share < 1.0 && whole.rows > 1.0 && starts_slowly).then(|| (whole.rows * share).max(1.0))
+impl Planner<'_> {
+    /// Plans a statement for a caller that is expected to read `share` of its rows. Also returns the number of these rows, unless
+    /// the caller reads all.
+    pub(crate) fn plan_for_share(&mut self, rel: &Rel, output: &[ColumnId], share: f64) -> Result<(Plan, Option<f64>)> {
+        let whole = self.arranged(rel, output)?;
+        let limit = (share < 1.0 && whole.rows > 1.0).then(|| (whole.rows * share).max(1.0));
+        // The best plan for all rows is also the best for some of them, unless it starts slowly.
+        if limit.is_none() || whole.startup_cost <= cost::SMALL_SCAN {
+            return Ok((whole, limit));
+        }
+        self.run_once.clear();
+        Ok((self.arranged_for(rel, output, limit)?, limit))
+    }
 }

@@ -66,13 +66,19 @@ impl<'a> EngineChoice<'a> {
 }
 
 impl<'c> Planner<'c> {
-    /// Plans a query that only reads, or an INSERT, with columnar parts where they are cheaper. The caller may stop after about
-    /// `limit` rows.
-    pub(crate) fn plan_for_both_engines(&mut self, rel: &Rel, output: &[ColumnId], limit: Option<f64>) -> Result<Plan> {
+    /// Plans a query that only reads, or an INSERT, with columnar parts where they are cheaper. The caller is expected to read
+    /// `share` of the rows.
+    pub(crate) fn plan_for_both_engines(&mut self, rel: &Rel, output: &[ColumnId], share: f64) -> Result<Plan> {
         let choice = EngineChoice::new(self.context.other_engine, 0);
+        let mut limit = None;
         if !choice.is_forced() {
-            let rows = self.by_rows_with(self.scans, |planner| planner.arranged_for(rel, output, limit))?;
+            let (rows, wanted) = self.by_rows_with(self.scans, |planner| planner.plan_for_share(rel, output, share))?;
+            limit = wanted;
             if !choice.is_open || !self.scans.sequential {
+                return Ok(rows);
+            }
+            // A columnar part computes all of its rows at once. The share is only a guess, and the caller may stop after one row.
+            if limit.is_some() && starts_quickly(&rows) {
                 return Ok(rows);
             }
             let is_large = reads_much(&rows)
@@ -270,12 +276,19 @@ impl<'c> Planner<'c> {
 /// Returns whether a plan reads many rows. Subqueries that run once are checked too, because the plan's cost omits
 /// them.
 fn reads_much(plan: &Plan) -> bool {
-    let is_large_subquery = |expr: &Expr| {
-        let Expr::Subquery(query) = expr else { return false };
-        let limit = matches!(query.kind, SubqueryKind::Exists { .. }).then_some(1.0);
-        !query.correlated && cost::Estimate::of(&query.plan).cost_to(limit) >= BULK_COST
-    };
     plan.total_cost >= BULK_COST || has_expr(plan, is_large_subquery)
+}
+
+/// Returns whether the row engine has the first row of a plan before the columnar engine would have started.
+fn starts_quickly(plan: &Plan) -> bool {
+    cost::Estimate::of(plan).cost_to(Some(1.0)) <= cost::COLUMNAR_STARTUP && !has_expr(plan, is_large_subquery)
+}
+
+/// Returns whether an expression is a subquery that runs once and reads many rows.
+fn is_large_subquery(expr: &Expr) -> bool {
+    let Expr::Subquery(query) = expr else { return false };
+    let limit = matches!(query.kind, SubqueryKind::Exists { .. }).then_some(1.0);
+    !query.correlated && cost::Estimate::of(&query.plan).cost_to(limit) >= BULK_COST
 }
 
 /// Whether an expression is an EXISTS or IN whose query may read more than a small table.
