@@ -1,4 +1,4 @@
-//! Paths of window functions: with their own sorts, or as a stream over an input in the order of their one window.
+//! Paths of window functions: with their own sorts, or as a stream over an input in the order that their windows share.
 
 use std::rc::Rc;
 
@@ -21,7 +21,9 @@ impl Planner<'_> {
         demand: &Demand<'_>,
     ) -> Result<Option<Vec<PathRef<'r>>>> {
         let Rel::Window { input, calls } = rel else { return Ok(None) };
-        if !self.scans.index || common_order(calls, &[]).is_none() {
+        let shape = |call: &WindowCall| (call.partition_by.len(), call.order_by.len());
+        let has_one_shape = calls.iter().all(|(_, call)| shape(call) == shape(&calls[0].1));
+        if !self.scans.index || !has_one_shape || common_order(calls, &[]).is_none() {
             return Ok(None);
         }
         let run = self.run_condition(input, calls, predicates);
@@ -40,8 +42,10 @@ impl Planner<'_> {
         calls.iter().for_each(|(_, call)| call.for_each_scalar(&mut |scalar| read.push(scalar)));
         let columns = input_columns(input, demand.columns, read);
         let mut window = common_order(calls, demand.order).filter(|_| self.scans.index);
+        // These leading keys only form groups. One of the windows may be ordered by any further key.
+        let partition_keys = calls.iter().map(|(_, call)| call.partition_by.len()).min().unwrap_or(0);
         if let Some(order) = &mut window {
-            for at in shared_keys(order, demand.order)..calls[0].1.partition_by.len() {
+            for at in shared_keys(order, demand.order)..partition_keys {
                 self.collate_group_key(input, order, at);
             }
         }
@@ -67,7 +71,7 @@ impl Planner<'_> {
             let sorted = Rc::new(self.sort_path(path, &constants, &sorting));
             let mut estimate = sorted.estimate.streamed(rows, rows * cost::ROW);
             if calls.iter().any(|(_, call)| reads_whole_partition(call)) {
-                let partitions = self.runs(&order[..calls[0].1.partition_by.len()], &constants, rows);
+                let partitions = self.runs(&order[..partition_keys], &constants, rows);
                 estimate.startup = estimate.cost_of(1.0 / partitions.unwrap_or(1.0));
             }
             if let Some(run) = run {
@@ -82,8 +86,8 @@ impl Planner<'_> {
     }
 }
 
-/// Returns the sort order that the window calls need, if all share one window. The PARTITION BY keys take their
-/// directions and deterministic collations from `wanted`.
+/// Returns the sort order that the window calls need, if the order of each window is a prefix of it. The PARTITION BY keys
+/// take their directions and deterministic collations from `wanted`.
 fn common_order(calls: &[(ColumnId, WindowCall)], wanted: &[Order]) -> Option<Vec<Order>> {
     let order_of = |call: &WindowCall| -> Vec<Order> {
         let partitions = call.partition_by.iter().map(|key| {
@@ -95,12 +99,9 @@ fn common_order(calls: &[(ColumnId, WindowCall)], wanted: &[Order]) -> Option<Ve
         });
         partitions.chain(call.order_by.iter().cloned()).collect()
     };
-    let ((_, first), others) = calls.split_first()?;
-    let order = order_of(first);
-    let is_shared = others.iter().all(|(_, call)| {
-        (call.partition_by.len(), call.order_by.len()) == (first.partition_by.len(), first.order_by.len())
-            && shared_keys(&order_of(call), &order) == order.len()
-    });
+    let orders = Vec::from_iter(calls.iter().map(|(_, call)| order_of(call)));
+    let order = orders.iter().max_by_key(|own| own.len())?.clone();
+    let is_shared = orders.iter().all(|own| shared_keys(own, &order) == own.len());
     // The sort and the window would each evaluate a volatile key.
     (is_shared && !order.iter().any(|key| key.expr.is_volatile())).then_some(order)
 }

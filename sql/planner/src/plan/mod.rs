@@ -298,7 +298,7 @@ pub enum Node {
         input: Box<Plan>,
         calls: Vec<WindowCall>,
     },
-    /// Computes window functions like [`Node::Window`], for calls that share PARTITION BY and ORDER BY. The rows of
+    /// Computes window functions like [`Node::Window`], without a sort. For every call, the rows of
     /// each input partition are adjacent and sorted. The order is preserved.
     SortedWindow {
         input: Box<Plan>,
