@@ -44,8 +44,8 @@ impl CompiledExpr {
                 if let [argument] = &**args
                     && let CompiledExpr::Column(index) = argument.without_widening()
                     && let Some(reference) = Reference::of(&row[*index])
-                    && matches!(function.intrinsic(), Some(Intrinsic::OctetLength | Intrinsic::Length))
                 {
+                    assert!(super::is_byte_length(function, DataType::BYTEA), "{} needs the bytes", function.name());
                     return Ok(Datum::Int4(reference.length_bytes()? as i32));
                 }
                 // A single column needs no list of arguments.

@@ -7,6 +7,7 @@
 //! Expressions of the common operators also have [`Steps`], which compute on borrowed values. A [`ScanFilter`] tests stored rows
 //! without decoding them.
 
+mod byte_length;
 mod collated;
 mod compare;
 mod eval;
@@ -25,6 +26,7 @@ use std::sync::Arc;
 use alluvium_types::collation::Collator;
 use alluvium_types::functions::{Comparison, FunctionRef};
 use alluvium_types::{DataType, Datum, RowType, ValueKind};
+pub(crate) use byte_length::is_byte_length;
 pub(crate) use collated::TextExtremum;
 pub use collated::keyed_text;
 pub(crate) use compare::{compare, compare_polled};

@@ -5,6 +5,7 @@ use alluvium_types::functions::Intrinsic;
 use alluvium_types::{BaseType, DataType};
 
 use super::Use;
+use crate::expr::is_byte_length;
 
 /// Marks the columns whose bytes the expressions of an operator read. All of them must be expressions over the same row.
 pub(super) fn mark_own_reads(plan: &Plan, uses: &mut [Use]) {
@@ -71,7 +72,7 @@ fn mark(index: usize, uses: &mut [Use]) {
     }
 }
 
-/// Returns whether an expression is the length in bytes of a column of text or `bytea`.
+/// Returns whether an expression is the length in bytes of a column.
 fn is_length_of_column(expr: &Expr) -> bool {
     let Expr::Call { function, args, .. } = expr else { return false };
     let column = match args.as_slice() {
@@ -79,13 +80,7 @@ fn is_length_of_column(expr: &Expr) -> bool {
         [column] => column,
         _ => return false,
     };
-    let Expr::Column { data_type, .. } = column else { return false };
-    let is_length = match function.intrinsic() {
-        Some(Intrinsic::OctetLength) => matches!(data_type.base, BaseType::Text | BaseType::Varchar | BaseType::Bytea),
-        Some(Intrinsic::Length) => data_type.base == BaseType::Bytea,
-        _ => false,
-    };
-    is_length && !data_type.array
+    matches!(column, Expr::Column { data_type, .. } if is_byte_length(function, *data_type))
 }
 
 /// Returns whether an expression is `column = constant` or `column <> constant`, for texts or `bytea`. The lengths mostly decide it.
