@@ -13,12 +13,20 @@ use crate::logical::scalar::Scalar;
 use crate::plan::{KeyLimit, KeyMatch, RangeEnd, Restriction};
 
 /// The limits that one predicate puts on a key.
+#[derive(Clone)]
 pub(super) struct Bounds {
     /// The position of the predicate.
     pub predicate: usize,
     pub limits: Vec<KeyLimit<Scalar>>,
     /// Whether every entry within the limits meets the predicate.
     pub is_exact: bool,
+}
+
+impl Bounds {
+    /// Returns whether the scan must build a set of values, which may have many intervals.
+    pub fn has_set(&self) -> bool {
+        self.limits.iter().any(|limit| matches!(limit, KeyLimit::Within(_)))
+    }
 }
 
 impl Matcher<'_> {

@@ -1,6 +1,6 @@
 //! Searches of one index by ranges.
 //!
-//! The keys are taken from the first on. One that has a single value always narrows the search. A list or a skipped key
+//! The keys are taken from the first on. One that has a single value always narrows the search. A list, a set or a skipped key
 //! multiplies the descents, so the search that stops before it is offered as well.
 
 use alluvium_catalog::access_method::Ranges;
@@ -12,9 +12,10 @@ use crate::Planner;
 use crate::conditions::Operand;
 use crate::logical::scalar::Scalar;
 use crate::paths::cost;
-use crate::plan::{IndexRange, KeyBound, KeyLimit, KeyMatch};
+use crate::plan::{IndexRange, KeyBound, KeyLimit, KeyMatch, Restriction};
 use crate::proofs::casts::estimated_column;
 use crate::proofs::implication::implies;
+use crate::rewrite::simplify::equality;
 
 /// The minimum number of table rows per resulting range for a skip scan over a key.
 const ROWS_PER_SKIP: f64 = 64.0;
@@ -77,9 +78,11 @@ impl Draft {
         &self.used[first..]
     }
 
-    /// Adds the further bounds on the keys that have a value or a list, as in `a IN (1, 2) AND (a, b) > (2, 7)`.
-    fn bound_leading_keys(&mut self, matcher: Matcher<'_>, keys: &[IndexKey]) {
+    /// Adds the further bounds on the keys that have a value or a list, as in `a IN (1, 2) AND (a, b) > (2, 7)`. Returns the
+    /// position of a row comparison that reaches beyond these keys.
+    fn bound_leading_keys(&mut self, matcher: Matcher<'_>, keys: &[IndexKey]) -> Option<usize> {
         let is_outer = |part: &Scalar| matches!(part, Scalar::Column { id, .. } if !matcher.own.contains(*id));
+        let mut row_comparison = None;
         for (at, predicate) in matcher.predicates.iter().enumerate() {
             if self.used.iter().chain(&self.lists).any(|(used, _)| *used == at) {
                 continue;
@@ -87,15 +90,22 @@ impl Draft {
             let mut columns = 0..self.range.leading.len();
             let found = columns.find_map(|column| Some((column, matcher.bounds_of(at, &keys[column..])?)));
             let Some((column, bounds)) = found else { continue };
+            // A join would build the set again for each lookup, whereas a filter keeps its hash table.
+            if bounds.has_set() && matcher.predicates.iter().any(|own| own.any(&is_outer)) {
+                continue;
+            }
             // A further test of a single value passes all entries or none. It must not make a join look like a search.
             let is_single = matches!(self.range.leading[column], KeyMatch::Equal(_) | KeyMatch::Null);
-            let is_row =
-                matches!(&bounds.limits[..], [KeyLimit::Lower(end) | KeyLimit::Upper(end)] if end.values.len() > 1);
+            let is_row = matches!(&bounds.limits[..], [KeyLimit::Lower(end) | KeyLimit::Upper(end)] if column + end.values.len() > self.range.leading.len());
+            if is_row && is_single {
+                row_comparison = Some(at);
+            }
             if !is_single || is_row || !predicate.any(&is_outer) {
                 self.used.push((at, bounds.is_exact));
                 self.range.bounds.extend(bounds.limits.into_iter().map(|limit| KeyBound { column, limit }));
             }
         }
+        row_comparison
     }
 }
 
@@ -117,7 +127,7 @@ impl Planner<'_> {
             let at = draft.range.leading.len();
             let keys = &index.searchable_keys()[at..];
             let Some(key) = keys.first() else {
-                searches.extend(self.end_search(matcher, index, draft, narrowing));
+                searches.extend(self.end_search(matcher, index, draft, Vec::new(), narrowing));
                 return searches;
             };
             if let Some((predicate, value)) = matcher.single(key.operand()) {
@@ -128,7 +138,12 @@ impl Planner<'_> {
                 }
                 continue;
             }
-            searches.extend(self.end_search(matcher, index, draft.clone(), narrowing));
+            let bounds = if index.is_ordered() { matcher.bounds(keys) } else { Vec::new() };
+            if at > 0 && bounds.iter().any(Bounds::has_set) {
+                let ends = bounds.iter().filter(|own| !own.has_set()).cloned().collect();
+                searches.extend(self.end_search(matcher, index, draft.clone(), ends, narrowing));
+            }
+            searches.extend(self.end_search(matcher, index, draft.clone(), bounds, narrowing));
             let operands: Vec<_> = keys.iter().take_while(|key| !key.is_repeat).map(IndexKey::operand).collect();
             if let Some(list) = self.key_list(matcher, &operands) {
                 draft.range.leading.extend(list.values);
@@ -156,6 +171,23 @@ impl Planner<'_> {
         };
         let on_key: Vec<_> = matcher.predicates.iter().filter(restricts).collect();
         if on_key.len() < 2 { None } else { self.enclosed_share(&Scalar::And(on_key.into_iter().cloned().collect())) }
+    }
+
+    /// Returns about how many intervals the set of a restriction has.
+    fn interval_count(&self, restriction: &Restriction<Scalar>) -> f64 {
+        match restriction {
+            Restriction::Any(parts) => parts.iter().map(|part| self.interval_count(part)).sum(),
+            Restriction::All(parts) => parts.iter().map(|part| self.interval_count(part)).fold(1.0, f64::max),
+            Restriction::Test(test) if test.quantifier.is_some() => self.array_length(&test.argument),
+            _ => 1.0,
+        }
+    }
+
+    /// Returns the share of the rows that pass a row comparison among those that tie in its first field.
+    fn share_of_ties(&self, comparison: &Scalar) -> f64 {
+        let Scalar::Or(branches) = comparison else { return 1.0 };
+        let tie = branches.iter().filter(|branch| matches!(branch, Scalar::And(_))).flat_map(terms);
+        tie.filter(|term| equality(term).is_none()).map(|term| self.selectivity(term)).product()
     }
 
     /// Returns the shortest list of values that a predicate allows for the first of `keys`.
@@ -231,6 +263,7 @@ impl Planner<'_> {
         matcher: Matcher<'_>,
         index: &IndexInfo,
         mut draft: Draft,
+        bounds: Vec<Bounds>,
         narrowing: usize,
     ) -> Option<RangeSearch> {
         let Matcher { scan, predicates, table_rows, .. } = matcher;
@@ -238,7 +271,12 @@ impl Planner<'_> {
         if !index.is_ordered() && !rest.is_empty() {
             return None;
         }
-        let is_unbounded = draft.bound_next_key(matcher.bounds(rest)).is_empty();
+        let intervals = bounds.iter().flat_map(|own| &own.limits).map(|limit| match limit {
+            KeyLimit::Within(set) => self.interval_count(set),
+            KeyLimit::Lower(_) | KeyLimit::Upper(_) => 1.0,
+        });
+        draft.ranges *= intervals.fold(1.0, f64::max);
+        let is_unbounded = draft.bound_next_key(bounds).is_empty();
         if is_unbounded && draft.range.leading.drain(narrowing..).any(|idle| matches!(idle, KeyMatch::Skip)) {
             return None;
         }
@@ -261,9 +299,14 @@ impl Planner<'_> {
         }
         let descent = if index.index.is_some() { cost::LOOKUP } else { self.lookup_cost(&scan.table) };
         let descents = draft.ranges * index.method.search_work(found / draft.ranges).descents + draft.probes;
-        // These bounds overlap with the values of their keys, so they are left out of the estimate.
-        if index.is_ordered() && !(is_unique && draft.range.is_single()) {
-            draft.bound_leading_keys(matcher, index.searchable_keys());
+        // Most of these bounds overlap with the values of their keys, and are left out of the estimate.
+        if index.is_ordered()
+            && !(is_unique && draft.range.is_single())
+            && let Some(row_comparison) = draft.bound_leading_keys(matcher, index.searchable_keys())
+        {
+            let share = self.share_of_ties(&predicates[row_comparison]);
+            found = (found * share).max(1.0);
+            pages *= share;
         }
         let mut range = draft.range;
         range.bounds.sort_by_key(|bound| (bound.column, matches!(bound.limit, KeyLimit::Upper(_))));
