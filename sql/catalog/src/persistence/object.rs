@@ -237,6 +237,14 @@ impl Object {
         }
     }
 
+    /// Returns the oldest format version that can describe the object.
+    fn format_version(&self) -> u8 {
+        match self {
+            Object::Table(table) if table.indexes.iter().any(|index| index.lists_empty_values) => NEWER_INDEXES_FORMAT,
+            _ => FORMAT_VERSION,
+        }
+    }
+
     /// Encodes the object as the value of its catalog row.
     pub fn encode(&self) -> Result<Bytes> {
         let body = match self {
@@ -274,10 +282,7 @@ impl Object {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let mut bytes = Vec::with_capacity(body.len() + 5);
-        bytes.push(match self {
-            Object::Table(table) if table.indexes.iter().any(|index| index.lists_empty_values) => NEWER_INDEXES_FORMAT,
-            _ => FORMAT_VERSION,
-        });
+        bytes.push(self.format_version());
         bytes.extend((body.len() as u32).to_be_bytes());
         bytes.extend(body);
         Ok(Bytes::from(bytes))
@@ -309,13 +314,23 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         let message = format!("the catalog has format {version}: dump it with the release that wrote it, and restore");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    if version != FORMAT_VERSION && (version != NEWER_INDEXES_FORMAT || key.kind != ObjectKind::Table) {
-        return Err(corrupt(format!("format version {version} of {key:?}, this program reads {FORMAT_VERSION}")));
+    if version != FORMAT_VERSION && version != NEWER_INDEXES_FORMAT {
+        return Err(corrupt(format!(
+            "format version {version} of {key:?}, this program reads up to {NEWER_INDEXES_FORMAT}"
+        )));
     }
     let length = u32::from_be_bytes([a, b, c, d]) as usize;
     if length != body.len() || length > MAX_BODY_BYTES {
         return Err(corrupt(format!("{key:?} states {length} bytes and has {}", body.len())));
     }
+    let object = decode_body(key, body)?;
+    if version != object.format_version() {
+        return Err(corrupt(format!("format version {version} does not fit the contents of {key:?}")));
+    }
+    Ok(object)
+}
+
+fn decode_body(key: ObjectKey, body: &[u8]) -> Result<Object> {
     Ok(match key.kind {
         ObjectKind::Counters => Object::Counters(TreeId(PageNo(parse(key, body)?))),
         ObjectKind::Database => Object::Database(parse(key, body)?),
