@@ -30,7 +30,11 @@ pub(super) fn check(setup: &[&str], cases: &[(&str, &[&str])]) {
         let expected = run(&mut session, query);
         assert_ne!(expected, "SELECT 0", "{query}");
         run(&mut session, "set enable_indexscan = on; set enable_bitmapscan = on");
-        let plan = run(&mut session, &format!("explain (costs off) {query}"));
+        let mut plan = run(&mut session, &format!("explain (costs off) {query}"));
+        // Of several plans, the one that runs is judged.
+        if plan.contains("Choose Plan") {
+            plan = run(&mut session, &format!("explain (analyze, costs off) {query}"));
+        }
         for part in *parts {
             assert_eq!(plan.contains(part.trim_start_matches('!')), !part.starts_with('!'), "{part}: {query}\n{plan}");
         }

@@ -173,7 +173,8 @@ impl Planner<'_> {
         let own = read(predicate)
             .filter(|own| own.has_test(|test| test.argument.any(&is_late)) && self.is_key(operand.expr))?;
         let is_range = own.has_test(|test| !matches!(test.kind, ValueTest::EQUAL | ValueTest::Distinct { .. }));
-        let wide_share = if is_range { INEQUALITY } else { dominant_share(&variable)? };
+        let wide_share =
+            if is_range { INEQUALITY } else { dominant_share(&variable)?.max(self.selectivity(predicate)) };
         let (conditions, parts): (Vec<_>, _) =
             filter.iter().filter_map(|condition| read(condition).map(|part| (condition.clone(), part))).unzip();
         Some(LatePart {
