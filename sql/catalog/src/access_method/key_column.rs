@@ -1,5 +1,7 @@
 //! [`KeyColumn`]: the encoding of one column of a primary key or an index.
 
+use std::ffi::CStr;
+
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::key::{KeyOrder, KeyReader};
 use alluvium_types::codec::{decode_key, encode_key, skip_key};
@@ -41,6 +43,12 @@ impl KeyColumn {
         if self.collator.is_none() {
             return decode_key(reader, self.data_type, self.order);
         }
+        if !self.order.descending
+            && let Some((text, rest)) = borrowed_text(reader.rest(), self.order)
+        {
+            *reader = KeyReader::new(rest);
+            return Ok(Datum::text(text));
+        }
         let Datum::Bytea(key) = decode_key(reader, DataType::BYTEA, self.order)? else { return Ok(Datum::Null) };
         let damaged = || SqlError::new(SqlState::DATA_CORRUPTED, "a sort key in an index has no text");
         Collator::text_of_key(&key).map(Datum::text).ok_or_else(damaged)
@@ -51,6 +59,18 @@ impl KeyColumn {
     pub fn skip(&self, reader: &mut KeyReader<'_>) -> Result<()> {
         skip_key(reader, if self.collator.is_some() { key_type(self.data_type) } else { self.data_type }, self.order)
     }
+}
+
+/// Returns the text in the ascending sort key at the start of `key`, and the bytes after that column. Returns `None` for NULL and for a
+/// damaged key. Neither ICU's key nor the text has a zero byte, so only the byte between them is escaped and nothing must be copied.
+#[inline]
+fn borrowed_text(key: &[u8], order: KeyOrder) -> Option<(&str, &[u8])> {
+    let mut reader = KeyReader::new(key);
+    let value = reader.begin(order).ok()?.then(|| reader.rest())?;
+    let weights = CStr::from_bytes_until_nul(value).ok()?;
+    let rest = value[weights.count_bytes()..].strip_prefix(&[0x00, 0xFF])?;
+    let text = CStr::from_bytes_until_nul(rest).ok()?.to_str().ok()?;
+    Some((text, rest[text.len()..].strip_prefix(&[0x00, 0x00])?))
 }
 
 impl Table {
