@@ -70,8 +70,9 @@ impl Planner<'_> {
             let constants = self.constant_columns(input);
             let sorted = Rc::new(self.sort_path(path, &constants, &sorting));
             let mut estimate = sorted.estimate.streamed(rows, rows * cost::ROW);
-            if calls.iter().any(|(_, call)| reads_whole_partition(call)) {
-                let partitions = self.runs(&order[..partition_keys], &constants, rows);
+            let buffering = calls.iter().filter(|(_, call)| reads_whole_partition(call));
+            if let Some(keys) = buffering.map(|(_, call)| call.partition_by.len()).min() {
+                let partitions = self.runs(&order[..keys], &constants, rows);
                 estimate.startup = estimate.cost_of(1.0 / partitions.unwrap_or(1.0));
             }
             if let Some(run) = run {
