@@ -30,7 +30,7 @@ const SCHEMA: &str = "
     ANALYZE;";
 
 /// Statements, what psql prints for them, and the pages that they must fetch at least: without batches, as many round trips.
-const CASES: [(&str, &str, u64); 20] = [
+const CASES: [(&str, &str, u64); 23] = [
     ("SELECT sum(total) FROM orders WHERE shop = 1", "1000", 900),
     ("SELECT sum(total) FROM orders WHERE id = ANY (ARRAY(SELECT i * 19 FROM generate_series(1::bigint, 1000) i))", "1000", 900),
     ("SELECT sum(p.total) FROM orders o JOIN orders p ON p.id = o.parent WHERE o.id BETWEEN 5000 AND 5999", "1000", 500),
@@ -67,6 +67,9 @@ const CASES: [(&str, &str, u64); 20] = [
     ("INSERT INTO bookings SELECT i, int4range(i * 10 + 4, i * 10 + 6), 'x' FROM generate_series(1, 300) i", "INSERT 0 300", 50),
     ("INSERT INTO codes SELECT repeat(md5(i::text), 12) FROM generate_series(2001, 2300) i", "INSERT 0 300", 60),
     ("SELECT sum(length(body)) FROM documents", "1176000", 60),
+    ("SELECT sum(length(body)) FROM (SELECT * FROM documents ORDER BY md5(id::text) OFFSET 0) d", "1176000", 60),
+    ("SELECT sum(n) FROM (SELECT length(body) AS n FROM documents ORDER BY random() LIMIT 200 OFFSET 1) d", "1170120", 60),
+    ("SELECT sum(total) > 1000 FROM orders TABLESAMPLE SYSTEM (20)", "t", 150),
     ("UPDATE orders SET total = total + 1 WHERE shop = 3", "UPDATE 1000", 900),
     (
         "INSERT INTO orders SELECT i, 20, md5(i::text)::uuid, 1, 1, 'x' FROM generate_series(20001, 21000) i",
