@@ -16,6 +16,8 @@ use crate::harness::{Program, config, connect};
 use crate::sql::differential::grammar::Grammar;
 
 const GATE_SEEDS: u64 = 150;
+/// Further seeds of the gate, which have once found a fault. Each has a list and a wide range whose values are known only at execution.
+const MENDED_SEEDS: [u64; 3] = [1061, 1209, 2668];
 const TABLES: [&str; 3] = ["by_text", "by_uuid", "by_time"];
 /// The number of rows in each table.
 const ROWS: u64 = 9_000;
@@ -74,7 +76,7 @@ async fn conditions_are_cheap_in_every_order_spelling_and_wrapping() {
     let mut findings = BTreeMap::new();
     let mut queries = 0;
     let mut cheap_with_rows = 0;
-    for seed in seeds.iter() {
+    for seed in seeds.iter().chain(MENDED_SEEDS.into_iter().filter(|_| seeds.is_gate)) {
         let statements: Vec<String> = grammar.steps(seed).into_iter().map(|step| step.text).collect();
         let (our_outcome, their_outcome) = tokio::join!(run(&ours, &statements), run(&theirs, &statements));
         let (verdict, reason) = work::compare(&our_outcome, &their_outcome);

@@ -64,7 +64,7 @@ pub(crate) struct LateBound<'r> {
     pub parts: Vec<LatePart<'r>>,
 }
 
-/// All conditions of one conjunction on an expression, of which at least one has a late argument.
+/// The ranges, or else the lists, that one conjunction has for an expression, of which at least one has a late argument.
 pub(crate) struct LatePart<'r> {
     pub operand: &'r Scalar,
     pub restriction: Restriction<&'r Scalar>,
@@ -172,11 +172,12 @@ impl Planner<'_> {
         };
         let own = read(predicate)
             .filter(|own| own.has_test(|test| test.argument.any(&is_late)) && self.is_key(operand.expr))?;
-        let is_range = own.has_test(|test| !matches!(test.kind, ValueTest::EQUAL | ValueTest::Distinct { .. }));
         let wide_share =
-            if is_range { INEQUALITY } else { dominant_share(&variable)?.max(self.selectivity(predicate)) };
+            if is_range(&own) { INEQUALITY } else { dominant_share(&variable)?.max(self.selectivity(predicate)) };
+        let restrictions = filter.iter().filter_map(|condition| read(condition).map(|part| (condition.clone(), part)));
+        // A search by a range only filters by a list on the same key. So the list must not make the range look narrow.
         let (conditions, parts): (Vec<_>, _) =
-            filter.iter().filter_map(|condition| read(condition).map(|part| (condition.clone(), part))).unzip();
+            restrictions.filter(|(_, part)| is_range(part) == is_range(&own)).unzip();
         Some(LatePart {
             operand: operand.expr,
             restriction: Restriction::All(parts),
@@ -204,6 +205,11 @@ impl Planner<'_> {
         let applies = |assumed: &&Assumption| restriction.has_test(|test| assumed.is_about(test.kind, test.argument));
         self.assumptions.iter().find(applies).map(|assumed| assumed.share)
     }
+}
+
+/// Returns whether a restriction allows more than a list of values.
+fn is_range(restriction: &Restriction<&Scalar>) -> bool {
+    restriction.has_test(|test| !matches!(test.kind, ValueTest::EQUAL | ValueTest::Distinct { .. }))
 }
 
 /// Returns the share of the most common value, if that value needs another plan than a rare one.
