@@ -143,6 +143,8 @@ struct Compiler {
     vector_scans: usize,
     /// The offsets of the limits that are being compiled, by the identity of the sort below each.
     sort_offsets: HashMap<usize, Expr>,
+    /// The predicates of the filters directly above the windows that are about to be compiled, by the input of each window.
+    window_filters: HashMap<usize, Expr>,
     tids: tids::TidUse,
     deferral: deferral::Deferral,
 }
@@ -160,6 +162,7 @@ impl Compiler {
             ctes: HashMap::new(),
             accesses: HashMap::new(),
             run_once: HashMap::new(),
+            window_filters: HashMap::new(),
             is_limited: false,
             side_effects: 0,
             routine_calls: 0,
@@ -298,6 +301,9 @@ impl Compiler {
                 self.function_scan(function, args, *ordinality)?
             }
             plan::Node::Filter { input, predicate } => {
+                if let plan::Node::Window { input, .. } | plan::Node::SortedWindow { input, .. } = &input.node {
+                    self.window_filters.insert(identity(input), predicate.clone());
+                }
                 Arc::new(FilterCode { input: self.boxed(input)?, predicate: self.expr(predicate)? })
             }
             plan::Node::OneTimeFilter { input, conditions } => {

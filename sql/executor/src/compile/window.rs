@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_planner::plan::{Expr, Plan, SortKey, WindowCall, WindowFunction};
+use alluvium_types::functions::Comparison;
 
-use super::Compiler;
+use super::{Compiler, identity};
 use crate::CompiledExpr;
 use crate::operators::{Factory, Node, SortOrder, WindowCallCode, WindowCode, WindowFunctionCode};
 
@@ -18,6 +19,7 @@ impl Compiler {
         is_sorted: bool,
         run_condition: Option<&Expr>,
     ) -> Result<Arc<dyn Factory>> {
+        let filter = self.window_filters.remove(&identity(input));
         let mut width = input.columns.len();
         let mut input = self.limited(self.is_limited || run_condition.is_some(), |inner| inner.boxed(input))?;
         let window = |call: &WindowCall| format!("{:?} {:?}", call.partition_by, call.order_by);
@@ -27,7 +29,11 @@ impl Compiler {
             let keys =
                 partition_by.iter().map(|expr| SortKey { expr: expr.clone(), descending: false, nulls_first: false });
             let keys: Vec<SortKey> = keys.chain(order_by.iter().cloned()).collect();
+            // A later window must get all rows.
+            let bound =
+                filter.as_ref().filter(|_| runs.peek().is_none()).and_then(|filter| rank_bound(filter, calls, width));
             let code = Arc::new(WindowCode {
+                rank_bound: bound.map(|(column, most)| self.expr(most).map(|most| (column, most))).transpose()?,
                 input,
                 order: Arc::new(self.order(&keys, width)?),
                 partition_keys: partition_by.len(),
@@ -76,4 +82,24 @@ impl Compiler {
             }),
         })
     }
+}
+
+/// Returns a column of a window that only ranks, and the upper bound that a filter puts on it. The calls begin at the column `first`.
+fn rank_bound<'e>(filter: &'e Expr, calls: &[WindowCall], first: usize) -> Option<(usize, &'e Expr)> {
+    use WindowFunction::{DenseRank, Rank, RowNumber};
+    if !calls.iter().all(|call| matches!(call.function, RowNumber | Rank | DenseRank)) {
+        return None;
+    }
+    let terms = if let Expr::And(terms) = filter { terms.as_slice() } else { std::slice::from_ref(filter) };
+    terms.iter().find_map(|term| {
+        let Expr::Call { function, args, .. } = term else { return None };
+        let (column, comparison, bound) = match args.as_slice() {
+            [Expr::Column { index, .. }, bound] => (*index, function.comparison()?, bound),
+            [bound, Expr::Column { index, .. }] => (*index, function.comparison()?.commutator(), bound),
+            _ => return None,
+        };
+        let is_upper = comparison.is_upper_bound() || comparison == Comparison::Equal;
+        let is_fixed = matches!(bound, Expr::Literal { .. } | Expr::Parameter { .. });
+        (is_upper && is_fixed && column >= first).then_some((column, bound))
+    })
 }

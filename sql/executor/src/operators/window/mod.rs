@@ -66,6 +66,8 @@ pub(crate) struct WindowCode {
     pub(crate) calls: Vec<WindowCallCode>,
     /// A condition on the output rows. The output ends before the first row that fails the condition.
     pub(crate) run_condition: Option<CompiledExpr>,
+    /// The column of a rank, and a value beyond which the consumer rejects it. The rest of a partition is then skipped.
+    pub(crate) rank_bound: Option<(usize, CompiledExpr)>,
 }
 
 struct Window {
@@ -82,6 +84,8 @@ struct Window {
     calls: Vec<CallState>,
     /// A row has failed the run condition.
     has_ended: bool,
+    /// The rank of the last row has exceeded [`WindowCode::rank_bound`].
+    is_beyond_bound: bool,
 }
 
 impl Factory for WindowCode {
@@ -95,6 +99,7 @@ impl Factory for WindowCode {
             peers_end: Seeker::default(),
             calls: Vec::new(),
             has_ended: false,
+            is_beyond_bound: false,
             code: self,
         })
     }
@@ -104,6 +109,10 @@ impl Window {
     /// Reads the next row, and the rows that the calls need for it; false at the end.
     fn load(&mut self, cx: &Context) -> Result<bool> {
         let code = &*self.code;
+        if std::mem::take(&mut self.is_beyond_bound) {
+            self.partition.skip_rest(code, cx)?;
+            self.next = self.partition.rows.len();
+        }
         self.partition.load(Reach::row(self.next, 0), code, cx)?;
         if self.next == self.partition.rows.len() {
             self.next = 0;
@@ -171,6 +180,9 @@ impl Operator for Window {
             self.partition.rows.trim(needed.fold(self.next, usize::min), cx)?;
         }
         self.has_ended = !passes(self.code.run_condition.as_ref(), out, cx)?;
+        if let Some((column, most)) = &self.code.rank_bound {
+            self.is_beyond_bound = most.eval(out, cx)?.as_i64().is_some_and(|most| out[*column].as_i64() > Some(most));
+        }
         Ok(!self.has_ended)
     }
 }

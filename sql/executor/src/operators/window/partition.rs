@@ -97,6 +97,20 @@ impl Partition {
         Ok(())
     }
 
+    /// Completes the partition without keeping its further rows.
+    pub(super) fn skip_rest(&mut self, code: &WindowCode, cx: &Context) -> Result<()> {
+        let keys = &code.order.keys()[..code.partition_keys];
+        let mut row = Row::new();
+        while !self.is_complete && self.read_into(&mut row, code, cx)? {
+            if keys.iter().zip(&self.last_keys).any(|((at, _), last)| row[*at] != *last) {
+                self.ahead = Some(row);
+                break;
+            }
+        }
+        self.is_complete = true;
+        Ok(())
+    }
+
     /// Copies the keys of a row, from the first that has changed.
     fn note_keys(&mut self, code: &WindowCode, row: &[Datum], first: usize) {
         self.last_keys.truncate(first);
@@ -111,26 +125,31 @@ impl Partition {
 
     /// The next row in the window's order, with its computed keys.
     fn read(&mut self, code: &WindowCode, cx: &Context) -> Result<Option<Row>> {
+        let mut row = Row::with_capacity(code.order.extended_width() + 1);
+        Ok(self.read_into(&mut row, code, cx)?.then_some(row))
+    }
+
+    /// Reads the next row into a buffer. Returns false at the end.
+    fn read_into(&mut self, row: &mut Row, code: &WindowCode, cx: &Context) -> Result<bool> {
         cx.poll()?;
         let order = &code.order;
-        let mut row = Row::with_capacity(order.extended_width() + 1);
         if let Input::Operator(input) = &mut self.input
             && !code.is_sorted
         {
             let mut sorter = RowSorter::new(order, order.extended_width(), cx);
-            while order.read(&mut **input, &mut row, cx)? {
-                sorter.push(&mut row, cx)?;
+            while order.read(&mut **input, row, cx)? {
+                sorter.push(row, cx)?;
             }
             self.input = Input::Sorted(sorter.finish(cx)?);
         }
         let is_read = match &mut self.input {
-            Input::Operator(input) => order.read(&mut **input, &mut row, cx)?,
-            Input::Sorted(rows) => rows.next(&mut row)?,
+            Input::Operator(input) => order.read(&mut **input, row, cx)?,
+            Input::Sorted(rows) => rows.next(row)?,
             Input::Exhausted => false,
         };
         if !is_read {
             self.input = Input::Exhausted;
         }
-        Ok(is_read.then_some(row))
+        Ok(is_read)
     }
 }
