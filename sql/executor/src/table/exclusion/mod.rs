@@ -20,7 +20,7 @@ use alluvium_catalog::access_method::IndexCondition;
 use alluvium_catalog::{Index, Table};
 use alluvium_storage::key::KeyReader;
 use alluvium_types::codec::{decode_key, encode_key};
-use alluvium_types::functions::{EvalContext, FunctionRef, Overloads};
+use alluvium_types::functions::{EvalContext, FunctionRef, Intrinsic, Overloads};
 use alluvium_types::range::Span;
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
@@ -101,6 +101,14 @@ impl IndexAccess {
     }
 }
 
+/// Returns the conditions that find the searched values themselves, if `conditions` do not. No range is adjacent to itself.
+fn with_equality_for_adjacency(conditions: &[IndexCondition<Datum>]) -> Option<Vec<IndexCondition<Datum>>> {
+    let is_adjacency = |condition: &IndexCondition<Datum>| condition.operator == Intrinsic::Adjacent;
+    let mut changed = conditions.iter().any(is_adjacency).then(|| conditions.to_vec())?;
+    changed.iter_mut().filter(|own| is_adjacency(own)).for_each(|own| own.operator = Intrinsic::EQUAL);
+    Some(changed)
+}
+
 /// The key of a row, and its indexed values.
 type Found = (Bytes, Row);
 
@@ -156,7 +164,7 @@ impl Exclusion {
     }
 
     /// Visits a superset of the rows that conflict with `values`, until `visit` returns true. If any row can conflict
-    /// with `values`, the rows with the same values are visited too.
+    /// with `values`, the rows with the same values are visited too. Under `-|-`, a row may be visited twice.
     fn search(
         &self,
         context: &RunContext<'_>,
@@ -184,12 +192,18 @@ impl Exclusion {
             return Ok(());
         }
         let reader = index.reader(statement, eval, context.work_mem_bytes);
-        let Some(mut keys) = meter.in_index(|| index.method().search(reader, &self.conditions(values)))? else {
-            return self.scan(context, visit);
-        };
-        while let Some(key) = meter.in_index(|| keys.next_key(statement))?
-            && !fetch(key, &mut meter)?
-        {}
+        let conditions = self.conditions(values);
+        let of_same_values = with_equality_for_adjacency(&conditions);
+        for conditions in std::iter::once(conditions).chain(of_same_values) {
+            let Some(mut keys) = meter.in_index(|| index.method().search(reader, &conditions))? else {
+                return self.scan(context, visit);
+            };
+            while let Some(key) = meter.in_index(|| keys.next_key(statement))? {
+                if fetch(key, &mut meter)? {
+                    return Ok(());
+                }
+            }
+        }
         Ok(())
     }
 
