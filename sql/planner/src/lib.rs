@@ -132,6 +132,8 @@ pub(crate) struct Planner<'c> {
     assumptions: Vec<statistics::late_bounds::Assumption>,
     /// Stable expressions that are evaluated once, each with the subquery that stands for it in the plan.
     shared_values: Vec<(Scalar, Expr)>,
+    /// The number of queries around the present one that are planned more than once for their late bounds.
+    choice_depth: usize,
     /// The context in which estimates evaluate expressions.
     estimate_eval: alluvium_types::functions::EvalContext,
     /// Selectivities that were expensive to compute.
@@ -176,6 +178,7 @@ impl<'c> Planner<'c> {
             typical_values: Vec::new(),
             assumptions: Vec::new(),
             shared_values: Vec::new(),
+            choice_depth: 0,
             estimate_eval: context.eval.without_effects(),
             sampled_shares: Default::default(),
             null_extended: ColumnSet::default(),

@@ -23,6 +23,8 @@ use crate::{Planner, fingerprint};
 const ALWAYS_NARROW: f64 = 0.015;
 /// The share above which the wide plan always runs.
 const ALWAYS_WIDE: f64 = 0.1;
+/// The most nested queries that have a choice. Each level multiplies the plans within it, so deeper ones keep the default estimates.
+const MAX_CHOICE_DEPTH: usize = 2;
 
 impl Planner<'_> {
     /// Plans a query, with a choice between plans if it has late bounds.
@@ -38,7 +40,13 @@ impl Planner<'_> {
         }
         let assumptions = std::mem::take(&mut self.assumptions);
         let shared_values = std::mem::take(&mut self.shared_values);
-        let planned = self.plan_alternatives(query, demand, &bounds);
+        self.choice_depth += 1;
+        let planned = if self.choice_depth <= MAX_CHOICE_DEPTH {
+            self.plan_alternatives(query, demand, &bounds)
+        } else {
+            self.plan_cheapest(query, demand)
+        };
+        self.choice_depth -= 1;
         self.assumptions = assumptions;
         self.shared_values = shared_values;
         planned
