@@ -3,14 +3,14 @@
 use std::ops::Bound;
 
 use alluvium_types::SearchFit;
-use alluvium_types::functions::Comparison;
+use alluvium_types::functions::{Comparison, Intrinsic, ValueTest};
 
 use super::indexes::IndexKey;
 use super::matcher::{Matcher, is_search_value};
 use crate::binder::is_key_of;
 use crate::conditions::Operand;
 use crate::logical::scalar::Scalar;
-use crate::plan::{KeyLimit, KeyMatch, RangeEnd, Restriction};
+use crate::plan::{KeyLimit, KeyMatch, RangeEnd, Restriction, Test};
 
 /// The limits that one predicate puts on a key.
 #[derive(Clone)]
@@ -62,7 +62,8 @@ impl Matcher<'_> {
         let restriction = key.restriction(condition, &|value| is_search_value(value, self.own));
         let restriction = restriction.filter(Restriction::is_selective)?;
         // A pattern that is not known yet may well begin with a wildcard.
-        if restriction.has_test(|test| test.kind.is_pattern()) {
+        if restriction.has_test(|test| test.kind.is_pattern() && (key.collator.is_some() || !is_computed_prefix(test)))
+        {
             let values = Some(key.constant_set(&restriction).values).filter(|values| !values.has_all_values())?;
             let mut spans = values.spans();
             // The range of a single pattern need not be derived again for each scan.
@@ -125,6 +126,21 @@ impl Matcher<'_> {
         let end = RangeEnd { values: vec![value.clone()], included: operator.is_inclusive() };
         (operator != Comparison::Equal).then_some((operator.is_lower_bound(), end, fit == SearchFit::Exact))
     }
+}
+
+/// Returns whether a test is for a prefix that a user's function computes, as in `LIKE normalized('Ab') || '%'`. PostgreSQL calls an
+/// immutable function while it plans, and so searches by such a prefix.
+fn is_computed_prefix(test: &Test<&Scalar>) -> bool {
+    fn joined(text: &Scalar) -> Option<&[Scalar]> {
+        let Scalar::Call { function, args, .. } = text else { return None };
+        (function.intrinsic() == Some(Intrinsic::Concatenate)).then_some(args)
+    }
+    let prefix = match (test.kind, joined(test.argument)) {
+        (ValueTest::StartsWith, _) => test.argument,
+        (ValueTest::Like { ignores_case: false }, Some([first, _])) if joined(first).is_none() => first,
+        _ => return false,
+    };
+    test.quantifier.is_none() && test.argument.is_stable_constant() && prefix.calls_routine()
 }
 
 /// Converts a bound of a set to an end of a range.
