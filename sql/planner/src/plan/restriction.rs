@@ -6,6 +6,8 @@ use alluvium_types::collation::{Collator, key_type};
 use alluvium_types::functions::{EvalContext, ValueTest};
 use alluvium_types::{DataType, Datum, ValueSet};
 
+use super::equivalent_local_time;
+
 /// A condition on the values of one expression, its *operand*. `V` is the form of the arguments, which do not read the operand's row.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
@@ -138,6 +140,9 @@ fn passing_values(
     eval: &EvalContext,
 ) -> Result<ValueSet> {
     poll()?;
+    if let Some(local) = equivalent_local_time(argument, operand, eval) {
+        return Ok(kind.values(&local, operand, eval));
+    }
     let Some(collator) = collator else { return Ok(kind.values(argument, operand, eval)) };
     if !kind.is_pattern() {
         return Ok(kind.values(&collator.apply(argument)?, key_type(operand), eval));

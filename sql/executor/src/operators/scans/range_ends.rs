@@ -5,7 +5,7 @@ use std::ops::Bound;
 use alluvium_base::error::Result;
 use alluvium_base::store::KeyRange;
 use alluvium_catalog::access_method::KeyColumn;
-use alluvium_planner::plan::{KeyBound, KeyLimit, RangeEnd, Test};
+use alluvium_planner::plan::{KeyBound, KeyLimit, RangeEnd, Test, equivalent_local_time};
 use alluvium_storage::key::KeyReader;
 use alluvium_types::{Datum, Place, Row, SearchEnd, ValueSet, place};
 use bytes::Bytes;
@@ -219,7 +219,10 @@ fn eval_end(
     for (key, column) in end.values.iter().zip(columns) {
         let place = match key.value.eval(row, cx)? {
             Datum::Null => None,
-            value if key.foreign => Some(place(&value, column.data_type, side, cx.eval())),
+            value if key.foreign => {
+                let value = equivalent_local_time(&value, column.data_type, cx.eval()).unwrap_or(value);
+                Some(place(&value, column.data_type, side, cx.eval()))
+            }
             value => Some(Place::At(value)),
         };
         let (last, included) = match place {
