@@ -193,6 +193,35 @@ async fn an_index_is_rebuilt_and_dropped_although_a_writer_is_always_open() {
     program.stop();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_repair_of_an_order_index_gives_way_to_a_writer_that_alters_the_table() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let writer = program.connect().await;
+    let other = program.connect().await;
+    run(&writer, r#"CREATE TABLE t (id text COLLATE "en-x-icu" PRIMARY KEY)"#).await;
+
+    // Overlapping writers make the rebuild publish an invalid index, which it leaves behind when its wait times out.
+    run(&other, "ALTER DATABASE postgres SET lock_timeout = '5s'").await;
+    run(&other, "BEGIN; INSERT INTO t VALUES ('a')").await;
+    let rebuild = start(&program, &writer, "REINDEX TABLE CONCURRENTLY t").await;
+    run(&writer, "BEGIN; INSERT INTO t VALUES ('b')").await;
+    run(&other, "ROLLBACK").await;
+    rebuild.await.expect("it ends").expect_err("the writer stays open");
+
+    let mut attempts = 0..600;
+    while count(&other, "pg_locks WHERE NOT granted").await == 0 {
+        attempts.next().expect("the removal of that index waits for the writer");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    // The repair has then searched for a deadlock, so the writer is the one to find it.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    run(&writer, "ALTER TABLE t ADD note text; COMMIT").await;
+    assert_eq!(count(&other, "t WHERE note IS NULL").await, 1);
+    assert_eq!(program.check(), "");
+    program.stop();
+}
+
 /// Changes rows of one remainder of `id`, keeping `code` unique at each commit.
 async fn write(client: Client, remainder: u64, stop: Arc<AtomicBool>) -> u64 {
     let mut random = Random(remainder + 1);

@@ -149,7 +149,9 @@ impl OrderIndexBuilder {
             // A build waits for the table's present writers. One idle transaction must not keep all other tables waiting.
             session.context().set_setting("lock_timeout", Some("1min"), Scope::Session)?;
             session.context().settings_changed();
-            let is_done = session.runner()?.with_ddl(|context| repair_order_index(context, table))?;
+            // A writer that the step waits for may go on to alter the table. That writer must not fail for the sake of background work.
+            let repair = || session.runner()?.with_ddl(|context| repair_order_index(context, table));
+            let is_done = interrupt.losing_deadlocks(repair)?;
             session.end_statement_group().map(|()| is_done)
         })
     }
