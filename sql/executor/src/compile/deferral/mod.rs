@@ -38,10 +38,11 @@ const MAX_REPEATED_READS: f64 = 1.5;
 enum Use {
     Never,
     /// An operator further up reads the values of an estimated number of `rows`. `saves_work` says whether rows are dropped or
-    /// buffered on the way there.
+    /// buffered on the way there, and `is_sorted` whether all of them pass through a sort.
     Later {
         rows: f64,
         saves_work: bool,
+        is_sorted: bool,
     },
     /// The consumer must not get a reference.
     Now,
@@ -50,13 +51,23 @@ enum Use {
 impl Use {
     /// Returns the use below an operator that drops or buffers rows.
     fn saving(self) -> Self {
-        if let Self::Later { rows, .. } = self { Self::Later { rows, saves_work: true } } else { self }
+        if let Self::Later { rows, is_sorted, .. } = self {
+            Self::Later { rows, saves_work: true, is_sorted }
+        } else {
+            self
+        }
+    }
+
+    /// Returns the use below an operator that sorts its rows.
+    fn sorting(self) -> Self {
+        if let Self::Later { rows, .. } = self { Self::Later { rows, saves_work: true, is_sorted: true } } else { self }
     }
 
     /// Returns the use below an operator that may repeat the rows of `input`.
     fn repeating(self, input: &Plan) -> Self {
         match self {
-            Self::Later { rows, .. } if rows > input.rows.max(1.0) * MAX_REPEATED_READS => Self::Now,
+            // A sort would write each copy of a value to its file, which costs more than reading the value again.
+            Self::Later { rows, is_sorted: false, .. } if rows > input.rows.max(1.0) * MAX_REPEATED_READS => Self::Now,
             other => other,
         }
     }
@@ -146,9 +157,11 @@ impl Deferral {
         if let plan::Node::Memoize { input, .. } = &plan.node {
             return self.visit(input, uses);
         }
-        let here = Use::Later { rows: plan.rows, saves_work: false };
+        let here = Use::Later { rows: plan.rows, saves_work: false, is_sorted: false };
         let saves_work = drops_or_buffers(plan, !subplans.is_empty());
         let below = uses.iter().map(|used| if *used == Use::Now { here } else { *used });
+        let sorts = matches!(plan.node, plan::Node::Sort { .. } | plan::Node::Window { .. });
+        let below = below.map(|used| if sorts { used.sorting() } else { used });
         let mut deferred =
             self.visit_inputs(plan, below.map(|used| if saves_work { used.saving() } else { used }).collect())?;
         deferred.resize(uses.len(), false);
