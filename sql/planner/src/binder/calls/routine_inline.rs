@@ -76,6 +76,12 @@ fn calls_routine(arg: &Scalar) -> bool {
     arg.any(&|part| matches!(part, Scalar::Call { function, .. } if !function.is_builtin()))
 }
 
+/// Whether an argument may have a collation other than the default. A constant has that of its type, which is "C" for `name`.
+fn may_have_own_collation(arg: &Scalar) -> bool {
+    let is_plain_constant = matches!(arg, Scalar::Literal { data_type: DataType::TEXT, .. });
+    is_collatable(arg.data_type()) && !is_plain_constant
+}
+
 /// Removes the conversions from `varchar` to `text` of the operands of a node that takes either type. The same node has none
 /// where it is written, so an index on `lower(name)` would not match otherwise.
 fn drop_relabeling(node: &mut Scalar) {
@@ -240,9 +246,7 @@ impl Binder<'_> {
         body.for_each_column(&mut |id| read.push(id));
         let keeps_meaning = |(id, arg): (&ColumnId, &Scalar)| match read.iter().filter(|found| *found == id).count() {
             // An argument that is left out could not contribute its collation to the call.
-            0 if self.has_collations && is_collatable(arg.data_type()) && !matches!(arg, Scalar::Literal { .. }) => {
-                false
-            }
+            0 if self.has_collations && may_have_own_collation(arg) => false,
             0 => !function.strict && !arg.is_volatile(),
             1 => true,
             _ => may_repeat(arg) && !calls_routine(arg),
