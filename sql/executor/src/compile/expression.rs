@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Catalog;
-use alluvium_planner::plan::{Expr, Node, Plan, Subquery, SubqueryKind};
+use alluvium_planner::plan::{Expr, Node, Plan, SAMPLE_SEED, Subquery, SubqueryKind};
 use alluvium_types::functions::framework::operand;
 use alluvium_types::functions::strings::collation::SORT_KEY;
 use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, MEMBER_POSITION, ROW_POSITION, Volatility};
@@ -196,6 +196,14 @@ impl Compiler {
         let is_constant = self.has_slots && (is_constant_routine || is_constant_key);
         let steps = Steps::for_call(function, &codes).map(Box::new);
         let call = CompiledExpr::Call { function: function.clone(), args: codes.into(), types, steps };
+        // The planner may have copied a sampled scan, and all copies must find the same rows.
+        if function.is(&SAMPLE_SEED) {
+            let slot = *self.sample_seed.get_or_insert_with(|| {
+                self.shape.constants += 1;
+                self.shape.constants - 1
+            });
+            return Ok(CompiledExpr::Once { slot, call: Box::new(call) });
+        }
         if !is_constant {
             return Ok(call);
         }

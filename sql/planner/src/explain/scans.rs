@@ -6,7 +6,7 @@ use alluvium_types::text::quote_identifier;
 
 use super::deparse::{Names, array_of, deparse};
 use super::{Shown, aliased, conjunction};
-use crate::plan::{Expr, IndexRange, KeyLimit, KeyMatch, Node, Quantifier, Restriction, RowSearch};
+use crate::plan::{Expr, IndexRange, KeyLimit, KeyMatch, Node, Quantifier, Restriction, RowSearch, SAMPLE_SEED};
 
 /// Describes a node that [`Node::table_scan`] recognizes. `names` are the column names of the row that the node's
 /// filter reads.
@@ -75,7 +75,8 @@ fn row_search(table: &Table, search: &RowSearch, names: &Names<'_>) -> Shown {
             return leaf("Tid Scan".into(), "TID Cond", match_terms(&["ctid".to_owned()], "=", tids, names));
         }
         RowSearch::Sample(sample) => {
-            let seed = sample.seed.as_ref().map(|seed| format!(" REPEATABLE ({})", deparse(seed, names)));
+            let is_drawn = matches!(&sample.seed, Expr::Call { function, .. } if function.is(&SAMPLE_SEED));
+            let seed = (!is_drawn).then(|| format!(" REPEATABLE ({})", deparse(&sample.seed, names)));
             let method = format!("system ({}){}", deparse(&sample.percent, names), seed.unwrap_or_default());
             return Shown { properties: vec![("Sampling", method)], ..titled("Sample Scan".into()) };
         }

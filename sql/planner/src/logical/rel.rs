@@ -380,7 +380,7 @@ macro_rules! visit_scalars {
             Rel::Scan(scan) => {
                 if let Some(sample) = &$($mut)? scan.sample {
                     $visit(&$($mut)? sample.percent);
-                    sample.seed.$iter().for_each($visit);
+                    $visit(&$($mut)? sample.seed);
                 }
             }
             Rel::With { .. } => {}

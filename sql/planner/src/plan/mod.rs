@@ -38,7 +38,7 @@ pub(crate) use pruning::{Branch, KeyCondition, PruningLevel};
 pub use pruning::{Operand, Pruning};
 pub use recheck::{Recheck, RecheckStep};
 pub use restriction::{Quantifier, Restriction, Test};
-pub use sample::{Sample, is_in_sample, null_sample_seed, sample_share};
+pub use sample::{SAMPLE_SEED, Sample, is_in_sample, null_sample_seed, sample_share};
 pub use search::{IndexRange, KeyBound, KeyLimit, KeyMatch, RangeEnd, RowSearch, VectorSearch};
 pub use system_search::SystemKey;
 pub use trigger::PlannedTrigger;

@@ -1,21 +1,36 @@
 //! The arguments of TABLESAMPLE.
 
+use std::sync::atomic::{AtomicI64, Ordering};
+
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_types::Datum;
+use alluvium_types::functions::framework::define::scalar;
+use alluvium_types::functions::{EvalContext, ScalarFunction, Volatility};
+use alluvium_types::{DataType, Datum};
+
+/// The seed of the samples without REPEATABLE. It is stable, because the executor calls it only once in an execution.
+pub static SAMPLE_SEED: ScalarFunction =
+    ScalarFunction { volatility: Volatility::Stable, ..scalar("sample_seed", &[], DataType::FLOAT8, new_seed) };
+
+/// Returns a number that has not been a seed before. It need not be random, because it is hashed with the table's secret.
+fn new_seed(context: &EvalContext, _: &[Datum]) -> Result<Datum> {
+    // All queries of a routine have the same timestamp.
+    static DRAWN: AtomicI64 = AtomicI64::new(0);
+    Ok(Datum::Float8((context.statement_timestamp_us + DRAWN.fetch_add(1, Ordering::Relaxed)) as f64))
+}
 
 /// The arguments of TABLESAMPLE SYSTEM. They read no column of the sampled table.
 #[derive(Clone, Debug)]
 pub struct Sample<V> {
     /// The size of the sample in percent, of type `real`.
     pub percent: V,
-    /// The argument of REPEATABLE, of type `double precision`.
-    pub seed: Option<V>,
+    /// The argument of REPEATABLE, of type `double precision`, or else a call of [`SAMPLE_SEED`].
+    pub seed: V,
 }
 
 impl<V> Sample<V> {
     /// Returns a copy with each argument converted by `map`.
     pub fn try_map<W>(&self, mut map: impl FnMut(&V) -> Result<W>) -> Result<Sample<W>> {
-        Ok(Sample { percent: map(&self.percent)?, seed: self.seed.as_ref().map(map).transpose()? })
+        Ok(Sample { percent: map(&self.percent)?, seed: map(&self.seed)? })
     }
 }
 

@@ -246,7 +246,7 @@ impl<V> RowSearch<V> {
             Self::Range { range, .. } | Self::TidRange(range) => range.for_each_value(visit),
             Self::Conditions { conditions, .. } => conditions.iter().for_each(|condition| visit(&condition.value)),
             Self::Listed { condition, .. } => condition.value.for_each_value(visit),
-            Self::Sample(sample) => std::iter::once(&sample.percent).chain(&sample.seed).for_each(visit),
+            Self::Sample(sample) => [&sample.percent, &sample.seed].into_iter().for_each(visit),
             Self::Tids(tids) => tids.for_each_value(visit),
             Self::All { parts, .. } | Self::Any(parts) => parts.iter().for_each(|part| part.for_each_value(visit)),
         }

@@ -22,11 +22,8 @@ const BLOCK_ROWS: u64 = 64;
 /// Returns the ranges of a sample in ascending order.
 pub(super) fn sampled_ranges(sample: &Sample<CompiledExpr>, table: &Table, cx: &Context) -> Result<Vec<KeyRange>> {
     let share = sample_share(&sample.percent.eval(&[], cx)?)?;
-    let seed = match &sample.seed {
-        // The addition turns a negative zero into zero.
-        Some(seed) => (seed.eval(&[], cx)?.as_f64().ok_or_else(null_sample_seed)? + 0.0).to_bits(),
-        None => cx.eval().statement_timestamp_us.cast_unsigned(),
-    };
+    // The addition turns a negative zero into zero.
+    let seed = (sample.seed.eval(&[], cx)?.as_f64().ok_or_else(null_sample_seed)? + 0.0).to_bits();
     if share >= 1.0 {
         return Ok(vec![KeyRange::ALL]);
     }

@@ -11,7 +11,7 @@ use crate::binder::Binder;
 use crate::binder::names::{Clause, Level, Namespace, Scope};
 use crate::logical::rel::Rel;
 use crate::logical::scalar::Scalar;
-use crate::plan::{Sample, is_in_sample, null_sample_seed, sample_share};
+use crate::plan::{SAMPLE_SEED, Sample, is_in_sample, null_sample_seed, sample_share};
 
 // No name in SQL stands for the function, so it is not in the registry.
 static BERNOULLI: ScalarFunction = ScalarFunction {
@@ -39,16 +39,12 @@ pub(super) fn secret_of(argument: &Datum) -> Result<KeySecret> {
     }
 }
 
-fn is_sampled(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn is_sampled(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let [Datum::Bytea(locator), percent, seed, secret] = args else {
         return Err(SqlError::internal("invalid TABLESAMPLE arguments"));
     };
     let share = sample_share(percent)?;
-    let seed = match seed {
-        Datum::Float8(seed) => seed.to_bits(),
-        // Another sample for each statement.
-        _ => context.statement_timestamp_us.cast_unsigned(),
-    };
+    let seed = seed.as_f64().ok_or_else(null_sample_seed)?.to_bits();
     let (key, _) = alluvium_types::functions::split_locator(locator)?;
     Ok(Datum::Bool(is_in_sample(secret_of(secret)?.hash(&[&seed.to_be_bytes(), key]), share)))
 }
@@ -109,15 +105,18 @@ impl Binder<'_> {
                 if matches!(&seed, Scalar::Literal { value, .. } if value.is_null()) {
                     return Err(null_sample_seed());
                 }
-                Some(self.coerce(seed, DataType::FLOAT8, Context::Assignment)?)
+                self.coerce(seed, DataType::FLOAT8, Context::Assignment)?
             }
-            None => None,
+            None => Scalar::Call {
+                function: FunctionRef::builtin(&SAMPLE_SEED),
+                args: Vec::new(),
+                data_type: DataType::FLOAT8,
+            },
         };
         if method.name != BERNOULLI.name {
             sample_blocks(&mut rel, &Sample { percent, seed });
             return Ok(rel);
         }
-        let seed = seed.unwrap_or_else(|| Scalar::null(DataType::FLOAT8));
         let args = vec![self.columns.scalar(scan.key()), percent, seed, scan.sample_secret()];
         Ok(rel.filtered(vec![Scalar::Call {
             function: FunctionRef::builtin(&BERNOULLI),
