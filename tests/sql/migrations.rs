@@ -216,6 +216,8 @@ async fn the_repair_of_an_order_index_gives_way_to_a_writer_that_alters_the_tabl
     }
     // The repair has then searched for a deadlock, so the writer is the one to find it.
     tokio::time::sleep(Duration::from_millis(200)).await;
+    // The change of a large table gives way in a deadlock with any client.
+    run(&writer, "SET alluvium.online_ddl_min_rows = 0").await;
     run(&writer, "ALTER TABLE t ADD note text; COMMIT").await;
     assert_eq!(count(&other, "t WHERE note IS NULL").await, 1);
     assert_eq!(program.check(), "");

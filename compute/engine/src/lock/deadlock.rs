@@ -62,7 +62,9 @@ impl LockTable {
         };
         let loses = |edge: &Edge| waits.get(&edge.waiter).is_some_and(|(_, waiter)| waiter.loses_deadlocks);
         // The path begins at the searching session, which is the victim unless another one has volunteered.
-        let place = path.iter().position(loses).unwrap_or(0);
+        // A client's schema change volunteers too, but background work goes first, because no client sees it fail.
+        let background = path.iter().position(|edge| loses(edge) && edge.waiter.is_background());
+        let place = background.or_else(|| path.iter().position(loses)).unwrap_or(0);
         path.rotate_left(place);
         let victim = waits.remove(&path[0].waiter);
         drop(waits);

@@ -44,6 +44,11 @@ impl OwnerId {
         Self(self.0 & !(Self::SESSION | Self::STAND_IN))
     }
 
+    /// Returns whether the owner is background work of the server. The process numbers of clients fit into an `integer`.
+    pub(super) fn is_background(self) -> bool {
+        u32::try_from(self.session().0).is_ok_and(|process| i32::try_from(process).is_err())
+    }
+
     /// Whether both belong to one session, and so never wait for each other.
     pub(super) fn is_same_session(self, other: Self) -> bool {
         self.session() == other.session()
