@@ -7,6 +7,7 @@ use alluvium_base::budget::Limits;
 use alluvium_budgets::{DEFAULT_BRANCH_WEIGHT, set_branch_limits};
 use alluvium_compute::Compute;
 use alluvium_failover::{Branch, Clients};
+use alluvium_maintenance::MaintenanceService;
 use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_pageserver::cluster::terms::ResourceLimits;
@@ -46,6 +47,7 @@ impl Enforcers {
         };
         set_branch_limits(&server, budget);
         compute.set_size_limit(size_bytes);
+        MaintenanceService::set_size_limited(&server, size_bytes.is_some());
         self.connections.set(connections);
     }
 }

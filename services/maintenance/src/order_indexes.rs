@@ -3,6 +3,7 @@
 //! A round takes one step for one table, beside its readers and writers. It locks out DDL on that table, and gives way if a
 //! transaction waits for it. A table whose step has failed or given way is tried again after a pause, which doubles each time.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use alluvium_base::error::Result;
@@ -17,6 +18,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use crate::AutoAnalyzeSettings;
+use crate::MaintenanceService;
 
 /// A process number that no client and no other service gets.
 const PROCESS: u32 = u32::MAX - 2;
@@ -124,7 +126,13 @@ impl OrderIndexBuilder {
     fn most_urgent(&self, databases: &mut HashMap<Oid, DatabaseState>) -> Option<(Oid, Oid)> {
         let in_use = self.server.catalogs.databases_in_use();
         databases.retain(|database, _| in_use.binary_search(database).is_ok());
-        let may_build = AutoAnalyzeSettings::of(&self.server).is_enabled;
+        let is_enabled = AutoAnalyzeSettings::of(&self.server).is_enabled;
+        let is_size_limited = MaintenanceService::of(&self.server).is_size_limited.load(Ordering::Relaxed);
+        let is_allowed = |step: OrderRepair| match step {
+            OrderRepair::Invalidate => true,
+            OrderRepair::Drop => is_enabled,
+            OrderRepair::Build => is_enabled && !is_size_limited,
+        };
         let now_us = (self.server.clock)();
         let of_database = |database: Oid| {
             // The sessions of a database report the error if its catalog cannot be read.
@@ -134,7 +142,7 @@ impl OrderIndexBuilder {
             let is_rested = |table| {
                 state.pauses.get(table).is_none_or(|pause: &Pause| (now_us - pause.since_us).abs() >= pause.length_us)
             };
-            let allowed = state.due.iter().filter(|(_, step)| may_build || **step == OrderRepair::Invalidate);
+            let allowed = state.due.iter().filter(|(_, step)| is_allowed(**step));
             allowed.filter(|(table, _)| is_rested(*table)).map(|(table, step)| (*step, database, *table)).min()
         };
         in_use.into_iter().filter_map(of_database).min().map(|(_, database, table)| (database, table))

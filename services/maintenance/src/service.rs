@@ -1,5 +1,7 @@
 //! [`MaintenanceService`]: the state of maintenance in a server, and the SQL that it answers.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use alluvium_executor::table::OweVectorStep;
 use alluvium_session::{Registry, Server, Service, ServiceWorker};
 use alluvium_types::functions::system::check::MeasureRecall;
@@ -14,12 +16,20 @@ use crate::vector_indexes::writers::OwedSteps;
 pub struct MaintenanceService {
     pub(crate) auto_analyze: AutoAnalyzeSettings,
     pub(crate) step_sessions: StepSessions,
+    /// See [`MaintenanceService::set_size_limited`].
+    pub(crate) is_size_limited: AtomicBool,
 }
 
 impl MaintenanceService {
     /// A service with these settings, which ALTER SYSTEM can override.
     pub fn new(auto_analyze: AutoAnalyzeSettings) -> Self {
-        Self { auto_analyze, step_sessions: StepSessions::default() }
+        Self { auto_analyze, ..Self::default() }
+    }
+
+    /// Tells the maintenance of a server whether its branch has a size limit. No order index is built in the background under a limit,
+    /// because it could take the room that the application's writes need.
+    pub fn set_size_limited(server: &Server, is_limited: bool) {
+        Self::of(server).is_size_limited.store(is_limited, Ordering::Relaxed);
     }
 
     /// The service of a server. It panics if the server has been assembled without it.
