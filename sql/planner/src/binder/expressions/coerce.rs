@@ -170,8 +170,10 @@ impl Binder<'_> {
     /// Builds a cast that is known to be allowed. A literal is converted immediately.
     fn cast(&mut self, scalar: Scalar, to: DataType, context: Context) -> Scalar {
         self.note_restricted(|catalog| catalog.restricted_for_cast(scalar.data_type(), to));
+        // A name passes its collation on to a text. The pass that applies collations folds such a cast.
+        let passes_collation = scalar.data_type().base == BaseType::Name && self.passes_collation(to);
         let cast = Scalar::Cast { expr: Box::new(scalar), to, explicit: context == Context::Explicit };
-        fold_cast(cast, &self.context.eval)
+        if passes_collation { cast } else { fold_cast(cast, &self.context.eval) }
     }
 
     /// The value of a string literal. Plans are shared between roles, so USAGE on the schema of a regclass literal is checked

@@ -20,7 +20,8 @@ impl Planner<'_> {
     /// Returns those of a table and its descendants that may have rows which meet the predicates.
     pub(super) fn possible_children(&mut self, scan: &Scan, predicates: &[Scalar]) -> Result<Vec<Arc<Table>>> {
         let catalog = &self.context.catalog;
-        // An older snapshot may show rows that the present constraints forbid.
+        // A rewritten table shows an older snapshot rows to which its present constraints do not apply. As in PostgreSQL, a
+        // constraint that was merely added after the snapshot does exclude its table.
         let may_exclude = !catalog.has_adapted_descendant(scan.table.oid);
         let mut tables = vec![scan.table.clone()];
         for child in catalog.descendants(scan.table.oid) {

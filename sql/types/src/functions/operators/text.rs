@@ -143,7 +143,13 @@ matchers! {
     matches_not("!~") = |text, pattern| !matches_pattern(text, pattern, false)?;
     matches_ignoring_case("~*") = |text, pattern| matches_pattern(text, pattern, true)?;
     matches_not_ignoring_case("!~*") = |text, pattern| !matches_pattern(text, pattern, true)?;
-    starts_with("^@") = |text, prefix| text.starts_with(prefix);
+}
+
+/// Unlike a pattern, a prefix does not see the blanks at the end of a padded value, which PostgreSQL converts to text first.
+fn starts_with(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    let (text, prefix) = texts("^@", args)?;
+    let text = if matches!(args[0], Datum::Bpchar(_)) { text.trim_end_matches(' ') } else { text };
+    Ok(Datum::Bool(text.starts_with(prefix)))
 }
 
 macro_rules! text_operators {
