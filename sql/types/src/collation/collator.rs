@@ -1,9 +1,8 @@
 //! [`Collator`]: the sort keys of a locale, computed by ICU4X.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
 use std::cmp::Ordering;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::{memory, supervision};
@@ -36,11 +35,9 @@ struct State {
     ascii: Option<&'static AsciiWeights>,
 }
 
-thread_local! {
-    /// The collator that this thread has opened last, with its locale as it was written. Every statement that is bound in a
-    /// database asks for the same one.
-    static LAST_OPENED: RefCell<Option<(String, Collator)>> = const { RefCell::new(None) };
-}
+/// The first collators that the process has opened, each with its locale as it was written. Every statement that is bound in a database
+/// asks for the same collator, so reading them takes no lock. Any further collator is opened each time.
+static OPENED: [OnceLock<(String, Collator)>; 8] = [const { OnceLock::new() }; 8];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Settings {
@@ -54,12 +51,21 @@ impl Collator {
     /// `deterministic`, texts are equal only if their bytes are equal. Fails with 22023 for an invalid locale, and with
     /// 0A000 for a keyword that ICU4X does not support.
     pub fn new(written: &str, deterministic: bool) -> Result<Self> {
-        LAST_OPENED.with_borrow_mut(|last| match last {
-            Some((locale, known)) if locale == written && known.is_deterministic() == deterministic => {
-                Ok(known.clone())
+        for slot in &OPENED {
+            match slot.get() {
+                Some((locale, known)) if locale == written && known.is_deterministic() == deterministic => {
+                    return Ok(known.clone());
+                }
+                Some(_) => {}
+                None => {
+                    let new = Self::open(written, deterministic)?;
+                    // If another thread has taken the slot meanwhile, a later call takes the next one.
+                    slot.get_or_init(|| (written.to_owned(), new.clone()));
+                    return Ok(new);
+                }
             }
-            _ => Self::open(written, deterministic).inspect(|new| *last = Some((written.to_owned(), new.clone()))),
-        })
+        }
+        Self::open(written, deterministic)
     }
 
     fn open(written: &str, deterministic: bool) -> Result<Self> {
