@@ -76,6 +76,11 @@ class Builds:
         self.run("unshare", "--net", "true")
 
     @property
+    def valgrind(self):
+        """Fails if Valgrind is not installed."""
+        self.run("env", "valgrind", "--version")
+
+    @property
     def drivers(self):
         """Installs the drivers that the gate does not need. The command keeps the terminal, because `sudo` may ask for a password."""
         subprocess.run([self.source / "tests/setup", "drivers"], check=True)

@@ -124,6 +124,11 @@ def benchmarks(builds, _):
     builds.run("benches/smallest", "--binary", builds.shipped)
 
 
+def instructions(builds, _):
+    """Compares the instructions of short transactions with those of version 0.4.0, so that small losses cannot add up unseen."""
+    builds.run("benches/transactions/instructions", builds.oldest, builds.shipped, "--max-growth-percent=5")
+
+
 def rustdoc(builds, _):
     # Rustdoc needs the checked metadata of all crates. With the two variables that `cargo clippy` sets, Cargo reuses the gate's.
     document = 'RUSTC_WORKSPACE_WRAPPER="$(rustc --print sysroot)/bin/clippy-driver" exec cargo doc --workspace --no-deps --locked'
@@ -180,5 +185,6 @@ SUITES = {
     "tripwires": search(5, "test(tripwires::no_generated)", "ALLUVIUM_TRIPWIRES_SEED", build="shipped"),
     "work-oracle": search(500, "test(work_oracle::queries)", "ALLUVIUM_WORK_SEED", build="shipped"),
     "cliffs": search(3_000, "test(work_oracle::cliffs)", "ALLUVIUM_WORK_SEED"),
+    "instructions": Suite(instructions, ("valgrind", "shipped", "oldest")),
     "benchmarks": Suite(benchmarks, ("tests", "shipped")),
 }
