@@ -15,9 +15,13 @@ use super::{World, begin, rows};
 use crate::testing::{MemoryLog, ReplayPages};
 use crate::{Compute, ComputeConfig};
 
-/// Inserts, updates, deletes, large values and loads from several threads.
-fn workload(world: &World) -> Vec<TreeId> {
-    let trees = [world.tree(), world.tree()];
+/// Inserts, updates, deletes, large values and loads from several threads. Returns the trees that remain, each with the
+/// position of the commit that created it.
+fn workload(world: &World) -> Vec<(TreeId, Lsn)> {
+    let creator = world.begin();
+    let trees = [(); 2].map(|()| creator.create_tree().expect("create"));
+    let created_at = creator.commit().expect("commit").expect("wrote");
+    world.compute.engine().block_durable(created_at).expect("durable");
     let threads: Vec<_> = (0..3_u32)
         .map(|number| {
             let compute = world.compute.clone();
@@ -60,7 +64,7 @@ fn workload(world: &World) -> Vec<TreeId> {
     }
     loader.finish().expect("finish");
     transaction.end_statement(alluvium_base::store::StatementOutcome::Keep);
-    world.commit(&transaction).expect("commit");
+    let loaded_at = transaction.commit().expect("commit").expect("wrote");
     let dropper = world.begin();
     dropper.drop_tree(trees[1]).expect("drop");
     world.commit(&dropper).expect("commit");
@@ -69,7 +73,7 @@ fn workload(world: &World) -> Vec<TreeId> {
     }
     let engine = world.compute.engine();
     engine.block_durable(engine.positions.applied()).expect("durable");
-    vec![trees[0], loaded]
+    vec![(trees[0], created_at), (loaded, loaded_at)]
 }
 
 #[test]
@@ -103,21 +107,24 @@ fn check_prefixes(world: &World) {
     let mut pages: BTreeMap<PageNo, Box<Page>> = BTreeMap::new();
     let batches = decode_log(&log);
     let count = batches.len();
-    for (number, batch) in batches.into_iter().enumerate() {
+    for (number, batch) in batches.iter().enumerate() {
         for record in batch.records() {
             let record = record.expect("sound");
             let page = pages.entry(record.page).or_insert_with(Page::unused);
             redo(page, &record.op).expect("applies");
             page.set_lsn(batch.end_lsn);
         }
-        if number % 40 == 0 || number + 1 == count {
-            check_database(&log[..batch.end_lsn.0 as usize], &trees, &pages);
+        let is_before_creation =
+            batches.get(number + 1).is_some_and(|next| trees.iter().any(|(_, at)| *at == next.end_lsn));
+        if number % 40 == 0 || number + 1 == count || is_before_creation {
+            check_database(&log[..batch.end_lsn.0 as usize], &trees);
         }
     }
 }
 
 /// Opens a compute on a prefix of the log, reads everything, writes.
-fn check_database(log: &[u8], trees: &[TreeId], pages: &BTreeMap<PageNo, Box<Page>>) {
+fn check_database(log: &[u8], trees: &[(TreeId, Lsn)]) {
+    let end = Lsn(log.len() as u64);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = runtime.expect("a runtime");
     let log = Arc::new(MemoryLog::holding(Bytes::copy_from_slice(log)));
@@ -129,13 +136,17 @@ fn check_database(log: &[u8], trees: &[TreeId], pages: &BTreeMap<PageNo, Box<Pag
         ..ComputeConfig::new(BranchId(1), 0)
     };
     let compute = runtime.block_on(Compute::start(config, log, server)).expect("start");
-    for tree in trees {
+    // The new primary frees the trees of transactions that the prefix cuts off.
+    while !compute.reclaiming_is_done() {
+        thread::yield_now();
+    }
+    compute.engine().block_durable(compute.engine().positions.applied()).expect("durable");
+    for (tree, created_at) in trees {
         let transaction = begin(&compute, IsolationLevel::ReadCommitted);
-        let is_root = pages.get(&tree.0).is_some_and(|page| page.is_slotted() && page.tree() == *tree);
         let mut cursor = transaction
             .scan(*tree, alluvium_base::store::KeyRange::ALL, alluvium_base::store::Direction::Forward)
             .expect("scan");
-        if !is_root {
+        if end < *created_at {
             assert_eq!(cursor.advance().expect_err("the tree does not exist").code(), "XX000");
             continue;
         }
