@@ -3,11 +3,14 @@
 #     docker build -f deploy/Dockerfile -t alluvium .
 ARG BUILD_IMAGE=docker.io/library/rust:1.95-bookworm
 FROM ${BUILD_IMAGE} AS build
-ARG PROFILE=release
+# The profile `release` is built sooner, and gives a slower program. See docs/internals/build-time.md.
+ARG PROFILE=production
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
-    cargo build --profile "$PROFILE" --locked --bin alluvium && cp "target/$PROFILE/alluvium" /alluvium
+    if [ "$PROFILE" = production ]; then rustup component add llvm-tools && deploy/production/build; \
+    else cargo build --profile "$PROFILE" --locked --bin alluvium; fi \
+    && cp "target/$PROFILE/alluvium" /alluvium
 RUN mkdir -p /image/bin /image/tmp /image/etc/ssl/certs /mounts/data /mounts/all-secrets /mounts/secrets/cluster /mounts/secrets/store \
     /mounts/audit /mounts/access /mounts/secrets/clients /mounts/secrets/gateway /mounts/secrets/authorities /mounts/secrets/store-log \
     /mounts/secrets/store-pages /mounts/secrets/store-compute /mounts/secrets/store-control /mounts/secrets/encryption \

@@ -126,7 +126,7 @@ def benchmarks(builds, _):
 
 def instructions(builds, _):
     """Compares the instructions of short transactions with those of version 0.4.0, so that small losses cannot add up unseen."""
-    builds.run("benches/transactions/instructions", builds.oldest, builds.shipped, "--max-growth-percent=5")
+    builds.run("benches/transactions/instructions", builds.oldest, builds.release, "--max-growth-percent=5")
 
 
 def rustdoc(builds, _):
@@ -185,6 +185,6 @@ SUITES = {
     "tripwires": search(5, "test(tripwires::no_generated)", "ALLUVIUM_TRIPWIRES_SEED", build="shipped"),
     "work-oracle": search(500, "test(work_oracle::queries)", "ALLUVIUM_WORK_SEED", build="shipped"),
     "cliffs": search(3_000, "test(work_oracle::cliffs)", "ALLUVIUM_WORK_SEED"),
-    "instructions": Suite(instructions, ("valgrind", "shipped", "oldest")),
+    "instructions": Suite(instructions, ("valgrind", "release", "oldest")),
     "benchmarks": Suite(benchmarks, ("tests", "shipped")),
 }
