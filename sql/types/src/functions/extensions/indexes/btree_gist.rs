@@ -4,10 +4,11 @@
 use alluvium_base::error::Result;
 
 use super::btree_gin::scalar_classes;
+use crate::datetime::is_infinite;
 use crate::functions::extensions::AvailableExtension;
 use crate::functions::framework::define::scalar;
 use crate::functions::{EvalContext, Overloads, ScalarFunction};
-use crate::{DataType as T, Datum};
+use crate::{DataType as T, Datum, Interval};
 
 /// The extension `btree_gist`.
 pub static EXTENSION: AvailableExtension = AvailableExtension {
@@ -37,9 +38,24 @@ static OPERATORS: &[ScalarFunction] = distances! {
 };
 
 fn distance(of: T, args: &[Datum], context: &EvalContext) -> Result<Datum> {
-    // OIDs have no subtraction.
-    if let [Datum::Oid(left), Datum::Oid(right)] = args {
-        return Ok(Datum::Oid(left.abs_diff(*right)));
+    let are_equal = args[0].compare(&args[1]).is_eq();
+    match args {
+        // OIDs have no subtraction.
+        [Datum::Oid(left), Datum::Oid(right)] => return Ok(Datum::Oid(left.abs_diff(*right))),
+        // A subtraction would give NaN or a negative zero for some of these.
+        [Datum::Float4(_), _] if are_equal => return Ok(Datum::Float4(0.0)),
+        [Datum::Float8(_), _] if are_equal => return Ok(Datum::Float8(0.0)),
+        [Datum::Float4(left), Datum::Float4(right)] if left.is_nan() || right.is_nan() => {
+            return Ok(Datum::Float4(f32::INFINITY));
+        }
+        [Datum::Float8(left), Datum::Float8(right)] if left.is_nan() || right.is_nan() => {
+            return Ok(Datum::Float8(f64::INFINITY));
+        }
+        // An infinite time is infinitely far even from itself.
+        [Datum::Timestamp(time) | Datum::Timestamptz(time), _] if is_infinite(*time) => {
+            return Ok(Datum::Interval(Interval::infinite(true)));
+        }
+        _ => {}
     }
     let (greater, less) = if args[0].compare(&args[1]).is_lt() { (1, 0) } else { (0, 1) };
     let subtract = Overloads::builtin("-").operator(Some(of), of)?.function;
