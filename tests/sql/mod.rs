@@ -9,6 +9,7 @@ pub(crate) mod crossing;
 pub(crate) mod differential;
 pub(crate) mod interleavings;
 pub(crate) mod isolation;
+mod locales;
 pub(crate) mod lock_oracle;
 pub(crate) mod migrations;
 pub(crate) mod operator_classes;

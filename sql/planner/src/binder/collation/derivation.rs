@@ -7,8 +7,10 @@ use alluvium_catalog::{Oid, collation};
 pub(super) enum Strength {
     /// The database's default.
     Default,
-    /// The collation of the type `name` and of the system catalogs, which is the byte order of C.UTF-8.
+    /// The collation of the texts of the system catalogs, which is the byte order of C.UTF-8.
     System,
+    /// The collation of the type `name`. It differs from `System` only in the letters that patterns know.
+    Name,
     /// The collation of a column, a domain or a variable.
     Implicit,
     /// An explicit collation that is passed on through a column computed by an operator of the same query.
@@ -33,6 +35,12 @@ pub(super) enum Derivation {
 impl Derivation {
     pub const DEFAULT: Self = Self::Known(collation::DEFAULT, Strength::Default);
     pub const SYSTEM: Self = Self::Known(collation::C, Strength::System);
+    pub const NAME: Self = Self::Known(collation::C, Strength::Name);
+
+    /// Returns whether this is the collation of a name or of the system catalogs, which no definition has chosen.
+    pub fn is_system(&self) -> bool {
+        matches!(self, Self::Known(_, Strength::System | Strength::Name))
+    }
 
     /// Returns the implicit collation derivation of a column whose collation is `oid`.
     pub fn implicit(oid: Oid) -> Self {

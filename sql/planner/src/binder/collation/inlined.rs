@@ -131,7 +131,7 @@ impl Pass<'_> {
     fn parameter(&mut self, input: &Derivation, data_type: DataType) -> Derivation {
         let passed = match input.chosen() {
             Some(oid) => Derivation::implicit(oid),
-            None if *input == Derivation::SYSTEM => Derivation::SYSTEM,
+            None if input.is_system() => input.clone(),
             None => Derivation::None,
         };
         self.result(passed, data_type)

@@ -8,6 +8,7 @@ use alluvium_catalog::Oid;
 use alluvium_types::collation::key_type;
 use alluvium_types::functions::Intrinsic;
 use alluvium_types::functions::strings::collated_search::TABLE_FUNCTIONS;
+use alluvium_types::{BaseType, DataType};
 
 use super::derivation::{Derivation, Strength};
 use super::may_hold_text;
@@ -48,7 +49,9 @@ impl Pass<'_> {
         let mut values = Computed::new();
         match rel {
             Rel::System { columns, .. } => {
-                let texts = columns.iter().filter(|id| may_hold_text(self.columns.infos[**id].data_type));
+                // A name has the collation of its type.
+                let is_text = |of: DataType| may_hold_text(of) && of.base != BaseType::Name;
+                let texts = columns.iter().filter(|id| is_text(self.columns.infos[**id].data_type));
                 self.computed.extend(texts.map(|id| (*id, Derivation::SYSTEM)));
             }
             Rel::Values { rows, columns } => {

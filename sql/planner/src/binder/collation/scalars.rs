@@ -129,7 +129,7 @@ impl<'a> Pass<'a> {
     /// Returns the comparison rules of a derived collation. The derivation must have resolved to a single collation.
     fn rules(&mut self, derived: &Derivation) -> Rules {
         let oid = match derived {
-            Derivation::Known(oid, strength) if *strength != Strength::System => *oid,
+            Derivation::Known(oid, _) if !derived.is_system() => *oid,
             _ => return Rules::default(),
         };
         if !self.rules.contains_key(&oid) {
@@ -139,13 +139,20 @@ impl<'a> Pass<'a> {
         self.rules[&oid].clone()
     }
 
+    /// Returns the rules by which a pattern is matched. In a database with a linguistic locale, a name has only the letters of ASCII.
+    /// `lower` and `upper` do not follow these rules, because existing indexes hold their results.
+    fn pattern_rules(&mut self, derived: &Derivation) -> Rules {
+        if *derived == Derivation::NAME && self.rules(&Derivation::DEFAULT).collator.is_some() {
+            return self.rules(&Derivation::implicit(collation::C));
+        }
+        self.rules(derived)
+    }
+
     /// The collation that a column of a new table or view gets.
     pub fn output(&mut self, derived: &Derivation) -> OutputCollation {
         match derived {
             Derivation::Conflict(..) => OutputCollation::Indeterminate,
-            Derivation::Known(_, Strength::System) if self.rules(&Derivation::DEFAULT).collator.is_none() => {
-                OutputCollation::OfType
-            }
+            _ if derived.is_system() && self.rules(&Derivation::DEFAULT).collator.is_none() => OutputCollation::OfType,
             Derivation::Known(oid, _) => OutputCollation::Derived(*oid),
             Derivation::None | Derivation::Row(_) => OutputCollation::OfType,
         }
@@ -165,7 +172,7 @@ impl<'a> Pass<'a> {
         }
         match (declared, self.catalog.type_collation(data_type)) {
             (_, None) => Derivation::None,
-            (None, Some(collation::C)) if data_type.base == BaseType::Name => Derivation::SYSTEM,
+            (None, Some(collation::C)) if data_type.base == BaseType::Name => Derivation::NAME,
             (Some(oid), _) | (None, Some(oid)) => Derivation::implicit(oid),
         }
     }
@@ -390,7 +397,7 @@ impl<'a> Pass<'a> {
                     // A further operand can be another escape character. Without a mark, the planner can search an index for the pattern.
                     Classes::Posix | Classes::Standard => !others.is_empty() || may_name_class(pattern),
                 };
-                if let Some(rules) = self.rules(input).case.filter(needs_mark)
+                if let Some(rules) = self.pattern_rules(input).case.filter(needs_mark)
                     && is_collatable(data_type)
                 {
                     wrap(pattern, &MARKED_PATTERN, text(rules), data_type);
@@ -488,7 +495,7 @@ impl<'a> Pass<'a> {
 
     /// Rewrites ILIKE as LIKE on lower-case operands, for collations whose case mapping differs from Unicode's.
     fn caseless_match(&mut self, function: &FunctionRef, args: &[Scalar], input: &Derivation) -> Option<Scalar> {
-        let rules = self.rules(input);
+        let rules = self.pattern_rules(input);
         let is_special =
             |own: &&str| (*own == case::ASCII || case::is_turkic(own)) && rules.nondeterministic().is_none();
         let own = rules.case.filter(is_special)?;
