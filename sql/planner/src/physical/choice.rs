@@ -112,6 +112,14 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Lowers a part of a select list. It shares no value with the bounds, because a setting that it reads may change between two fetches.
+    pub(super) fn without_shared_values<T>(&mut self, lower: impl FnOnce(&mut Self) -> T) -> T {
+        let shared_values = std::mem::take(&mut self.shared_values);
+        let lowered = lower(self);
+        self.shared_values = shared_values;
+        lowered
+    }
+
     fn lower_late_part(&mut self, part: &LatePart<'_>) -> Result<ChoiceTest> {
         let operand = match part.operand {
             Scalar::Column { id, .. } => self.columns.qualified_name(*id),

@@ -135,7 +135,8 @@ impl Planner<'_> {
         if exprs.len() == layout.len() && exprs.iter().zip(&layout).all(is_column) {
             return Ok((input.node, columns));
         }
-        Ok((Node::Project { input, exprs: self.lower_all(&exprs, &layout)? }, columns))
+        let exprs = self.without_shared_values(|planner| planner.lower_all(&exprs, &layout))?;
+        Ok((Node::Project { input, exprs }, columns))
     }
 
     fn create_filter(&mut self, input: &Path<'_>, predicates: &[Scalar], consumer: Consumer) -> Result<Operator> {
@@ -173,7 +174,7 @@ impl Planner<'_> {
         let mut lowered = Vec::with_capacity(columns.len());
         for id in columns {
             lowered.push(match exprs.iter().find(|(column, _)| column == id) {
-                Some((_, expr)) => self.lower(expr, &layout)?,
+                Some((_, expr)) => self.without_shared_values(|planner| planner.lower(expr, &layout))?,
                 None if layout.contains(id) => self.lower(&self.columns.scalar(*id), &layout)?,
                 None => continue,
             });
@@ -195,7 +196,7 @@ impl Planner<'_> {
             exprs.push(ProjectSetItem::Scalar(self.lower(&self.columns.scalar(*id), &layout)?));
         }
         for set in sets {
-            let args = self.lower_all(&set.args, &layout)?;
+            let args = self.without_shared_values(|planner| planner.lower_all(&set.args, &layout))?;
             exprs.push(ProjectSetItem::Set { function: set.function.clone(), args, row_type: set.row_type.clone() });
         }
         Ok((
