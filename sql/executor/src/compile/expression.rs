@@ -197,8 +197,10 @@ impl Compiler {
         let steps = Steps::for_call(function, &codes).map(Box::new);
         let call = CompiledExpr::Call { function: function.clone(), args: codes.into(), types, steps };
         // The planner may have copied a sampled scan, and all copies must find the same rows.
-        if function.is(&SAMPLE_SEED) {
-            let slot = *self.sample_seed.get_or_insert_with(|| {
+        if function.is(&SAMPLE_SEED)
+            && let [Expr::Literal { value: Datum::Int8(clause), .. }] = args
+        {
+            let slot = *self.sample_seeds.entry(*clause).or_insert_with(|| {
                 self.shape.constants += 1;
                 self.shape.constants - 1
             });

@@ -145,8 +145,8 @@ struct Compiler {
     sort_offsets: HashMap<usize, Expr>,
     /// The predicates of the filters directly above the windows that are about to be compiled, by the input of each window.
     window_filters: HashMap<usize, Expr>,
-    /// The slot of the constant that seeds all samples without REPEATABLE.
-    sample_seed: Option<usize>,
+    /// The slot of the constant that seeds each TABLESAMPLE clause without REPEATABLE.
+    sample_seeds: HashMap<i64, usize>,
     tids: tids::TidUse,
     deferral: deferral::Deferral,
 }
@@ -170,7 +170,7 @@ impl Compiler {
             routine_calls: 0,
             vector_scans: 0,
             sort_offsets: HashMap::new(),
-            sample_seed: None,
+            sample_seeds: HashMap::new(),
             tids: tids::TidUse::default(),
             deferral: deferral::Deferral::default(),
         }

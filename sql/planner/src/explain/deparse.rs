@@ -31,6 +31,8 @@ pub(crate) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
         Expr::Literal { value: Datum::Collated(key), .. } => literal(&key.value, DataType::TEXT, names.eval),
         Expr::Literal { value, data_type } => literal(&unmarked(value), *data_type, names.eval),
         Expr::Call { function, args, .. } if function.is(&MARKED_PATTERN) => show(&args[0]),
+        // The number of the clause means nothing to a reader.
+        Expr::Call { function, .. } if function.is(&crate::plan::SAMPLE_SEED) => format!("{}()", function.name()),
         Expr::Call { function, args, .. } if function.is(&SORT_KEY) || function.is(&KEY_VALUE) => match args.get(1) {
             Some(Expr::Literal { value: Datum::Collated(rule), .. }) if let Some(name) = rule.value.as_str() => {
                 format!("{} COLLATE {name}", show(&args[0]))

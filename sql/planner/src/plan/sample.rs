@@ -7,9 +7,12 @@ use alluvium_types::functions::framework::define::scalar;
 use alluvium_types::functions::{EvalContext, ScalarFunction, Volatility};
 use alluvium_types::{DataType, Datum};
 
-/// The seed of the samples without REPEATABLE. It is stable, because the executor calls it only once in an execution.
-pub static SAMPLE_SEED: ScalarFunction =
-    ScalarFunction { volatility: Volatility::Stable, ..scalar("sample_seed", &[], DataType::FLOAT8, new_seed) };
+/// The seed of a sample without REPEATABLE. Its argument is a constant that identifies the TABLESAMPLE clause. The function is stable,
+/// because the executor calls it only once for each clause in an execution.
+pub static SAMPLE_SEED: ScalarFunction = ScalarFunction {
+    volatility: Volatility::Stable,
+    ..scalar("sample_seed", &[DataType::INT8], DataType::FLOAT8, new_seed)
+};
 
 /// Returns a number that has not been a seed before. It need not be random, because it is hashed with the table's secret.
 fn new_seed(context: &EvalContext, _: &[Datum]) -> Result<Datum> {

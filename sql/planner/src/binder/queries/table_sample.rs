@@ -109,7 +109,7 @@ impl Binder<'_> {
             }
             None => Scalar::Call {
                 function: FunctionRef::builtin(&SAMPLE_SEED),
-                args: Vec::new(),
+                args: vec![Scalar::Literal { value: Datum::Int8(scan.key() as i64), data_type: DataType::INT8 }],
                 data_type: DataType::FLOAT8,
             },
         };
