@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_catalog::{Catalog, Oid};
@@ -14,7 +14,7 @@ use alluvium_ddl::{OrderRepair, repair_order_index};
 use alluvium_session::Server;
 use alluvium_settings::Scope;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
 
 use crate::AutoAnalyzeSettings;
@@ -60,6 +60,10 @@ struct Control {
     running: Option<Arc<Interrupt>>,
     /// The time since which transactions have been waiting for that step.
     blocking_since_us: Option<i64>,
+    /// The databases that have been examined. It is empty until an index of another version of the collators has been found.
+    examined: HashSet<Oid>,
+    /// Whether the running step ends when any other database comes into use.
+    gives_way_to_databases: bool,
 }
 
 impl OrderIndexBuilder {
@@ -78,7 +82,15 @@ impl OrderIndexBuilder {
         let interrupt = Arc::new(Interrupt::of_process(PROCESS));
         match &mut *self.control.lock() {
             Control { is_stopped: true, .. } => return false,
-            control => *control = Control { running: Some(interrupt.clone()), ..Control::default() },
+            control => {
+                control.running = Some(interrupt.clone());
+                control.blocking_since_us = None;
+                let step = databases[&database].due[&table];
+                if step == OrderRepair::Invalidate || !control.examined.is_empty() {
+                    control.examined.extend(databases.keys());
+                }
+                control.gives_way_to_databases = step != OrderRepair::Invalidate && !control.examined.is_empty();
+            }
         }
         let outcome = self.step(database, table, &interrupt);
         self.control.lock().running = None;
@@ -95,7 +107,11 @@ impl OrderIndexBuilder {
         }
         if !matches!(outcome, Ok(true)) {
             let pauses = &mut databases.entry(database).or_default().pauses;
-            let length_us = pauses.get(&table).map_or(FIRST_PAUSE_US, |last| (2 * last.length_us).min(MAX_PAUSE_US));
+            let length_us = match &outcome {
+                // A key is too long for an entry. Each further attempt would read the table only to fail again.
+                Err(error) if error.state() == SqlState::PROGRAM_LIMIT_EXCEEDED => i64::MAX,
+                _ => pauses.get(&table).map_or(FIRST_PAUSE_US, |last| (2 * last.length_us).min(MAX_PAUSE_US)),
+            };
             pauses.insert(table, Pause { since_us: (self.server.clock)(), length_us });
         }
         true
@@ -105,6 +121,12 @@ impl OrderIndexBuilder {
     pub fn supervise(&self) {
         let mut control = self.control.lock();
         let Some(interrupt) = control.running.clone() else { return };
+        // The tables of a database that has just come into use take no writes until a round has set their stale indexes aside.
+        if control.gives_way_to_databases
+            && self.server.catalogs.databases_in_use().iter().any(|database| !control.examined.contains(database))
+        {
+            interrupt.raise(InterruptReason::Shutdown);
+        }
         let now_us = (self.server.clock)();
         if !self.server.store.locks(None).iter().any(|lock| lock.blocked_by.contains(&PROCESS)) {
             control.blocking_since_us = None;
@@ -135,9 +157,9 @@ impl OrderIndexBuilder {
         };
         let now_us = (self.server.clock)();
         let of_database = |database: Oid| {
+            let state = databases.entry(database).or_default();
             // The sessions of a database report the error if its catalog cannot be read.
             let catalog = self.server.catalogs.committed(database).ok()?;
-            let state = databases.entry(database).or_default();
             state.survey(&catalog);
             let is_rested = |table| {
                 state.pauses.get(table).is_none_or(|pause: &Pause| (now_us - pause.since_us).abs() >= pause.length_us)

@@ -35,6 +35,7 @@ mod replication;
 mod routines;
 mod security;
 mod tables;
+pub mod testing;
 mod types;
 mod views;
 

@@ -2,7 +2,7 @@
 //!
 //! A table gets the index whenever all its trees are new: at its creation, in a rewrite and by TRUNCATE. It also gets it when a column
 //! of the key changes its collation. Background maintenance [repairs](OrderRepair) the remaining cases, which are the tables of
-//! version 0.4.0, a new version of the collators, and an interrupted build.
+//! version 0.4.0, a new version of the collators, and an interrupted build. REINDEX of the key also builds a missing index.
 
 use std::sync::Arc;
 
@@ -92,7 +92,7 @@ impl DdlTransaction<'_> {
     }
 
     /// Returns the descriptor of a new order index, without its tree.
-    fn described_order_index(&self, table: &Table) -> Result<Index> {
+    pub(crate) fn described_order_index(&self, table: &Table) -> Result<Index> {
         let key = table.primary_key.as_ref().expect("only a primary key has an order index");
         let ascending = |column: &usize| IndexColumn { column: *column, descending: false, nulls_first: false };
         let mut index = Index {

@@ -345,10 +345,10 @@ fn reindex_relation(
         // System catalogs are computed when they are read, and have no indexes.
         (found @ Relation::System(_), ReindexScope::Table) => work.require_owner(found.owner(), "table", found.name()),
         (Relation::Index(found), ReindexScope::Index) if found.index.is_none() => {
-            notice_primary_key(work, &found.table);
-            if found.table.order_indexes().next().is_some() {
+            if work.catalog.needs_order_index(&found.table) {
                 return rebuild(work, found.table.oid, Some(found.oid()), concurrently);
             }
+            notice_primary_key(work, &found.table);
             work.note_reindexed(found.table.oid, Some(found.oid()));
             Ok(())
         }
@@ -439,6 +439,11 @@ fn rebuild_trees(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, c
             chosen.push(index);
         }
     }
+    // A missing order index is built only if the key is named. It may not fit, which must not fail the rebuild of the other indexes.
+    let names_key = old.primary_key.as_ref().is_some_and(|key| only == Some(key.oid));
+    if names_key && work.catalog.needs_order_index(&old) && !old.order_indexes().any(|index| index.valid) {
+        chosen.push(work.described_order_index(&old)?);
+    }
     if chosen.is_empty() {
         return Ok(());
     }
@@ -450,9 +455,10 @@ fn rebuild_trees(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, c
         false => chosen.into_iter().map(|index| work.build_locked(&old, index)).collect::<Result<_>>()?,
     };
     let mut table = Table::clone(&old);
-    for index in &mut table.indexes {
-        if let Some(built) = built.iter().find(|built| built.oid == index.oid) {
-            *index = Arc::clone(built);
+    for built in built {
+        match table.indexes.iter_mut().find(|index| index.oid == built.oid) {
+            Some(index) => *index = built,
+            None => table.indexes.push(built),
         }
     }
     work.put_table(table)
