@@ -29,7 +29,7 @@ const FORMAT_VERSION: u8 = 10;
 
 /// The format version of the row of a table whose indexes version 0.4.0 would maintain wrongly. That version refuses the row. The
 /// layout is that of [`FORMAT_VERSION`].
-const NEWER_INDEXES_FORMAT: u8 = 11;
+const NEWER_INDEXES_VERSION: u8 = 11;
 
 /// The maximum length of the body of a catalog row. A longer body is refused both when written and when read.
 const MAX_BODY_BYTES: usize = 64 << 20;
@@ -240,7 +240,7 @@ impl Object {
     /// Returns the oldest format version that can describe the object.
     fn format_version(&self) -> u8 {
         match self {
-            Object::Table(table) if table.indexes.iter().any(|index| index.lists_empty_values) => NEWER_INDEXES_FORMAT,
+            Object::Table(table) if table.indexes.iter().any(|index| index.lists_empty_values) => NEWER_INDEXES_VERSION,
             _ => FORMAT_VERSION,
         }
     }
@@ -314,9 +314,9 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         let message = format!("the catalog has format {version}: dump it with the release that wrote it, and restore");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    if version != FORMAT_VERSION && version != NEWER_INDEXES_FORMAT {
+    if version != FORMAT_VERSION && version != NEWER_INDEXES_VERSION {
         return Err(corrupt(format!(
-            "format version {version} of {key:?}, this program reads up to {NEWER_INDEXES_FORMAT}"
+            "format version {version} of {key:?}, this program reads up to {NEWER_INDEXES_VERSION}"
         )));
     }
     let length = u32::from_be_bytes([a, b, c, d]) as usize;
