@@ -177,7 +177,10 @@ impl Session {
         match statement {
             Some(Statement::Transaction(Begin { .. })) => self.check_block(),
             Some(Statement::Transaction(Release(_))) if self.is_loss_untold() => Ok(()),
-            Some(Statement::Transaction(RollbackTo(_))) if self.refuses_statements => self.check_not_failed(),
+            // A lost block has its own rule for ROLLBACK TO, which holds however often the request has been lost.
+            Some(Statement::Transaction(RollbackTo(_))) if self.refuses_statements && self.loss.is_none() => {
+                self.check_not_failed()
+            }
             None | Some(Statement::Transaction(Commit { .. } | Rollback { .. } | RollbackTo(_))) => Ok(()),
             Some(Statement::Unsupported(found))
                 if found.feature == alluvium_syntax::ast::Unsupported::PREPARE_TRANSACTION =>

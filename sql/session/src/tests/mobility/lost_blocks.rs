@@ -61,3 +61,15 @@ fn a_refused_request_still_begins_and_ends_blocks() {
     assert_eq!(query(session, "COMMIT"), "40001");
     assert_eq!(query(session, "SELECT 1"), "1 SELECT 1");
 }
+
+#[test]
+fn a_refused_request_still_ends_an_inner_transaction_that_had_failed() {
+    for (had_failed, answer) in [(true, "ROLLBACK"), (false, "40001")] {
+        let session = &mut Carried::new().session;
+        session.enter_lost_block(had_failed).unwrap();
+        session.refuse_statements(true);
+        assert_eq!(query(session, "ROLLBACK TO s"), answer);
+        session.refuse_statements(false);
+        assert_eq!(query(session, "COMMIT"), "40001");
+    }
+}
