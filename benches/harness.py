@@ -93,6 +93,13 @@ class Server:
         command = ["psql", "-X", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-c", sql, self.url]
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
+    def use_locale(self, locale):
+        """Points `url` at a database with an ICU locale, such as `en-US`. The database is created if it is missing."""
+        name = "locale_" + re.sub(r"\W", "_", locale).lower()
+        if not self.psql(f"SELECT 1 FROM pg_database WHERE datname = '{name}'"):
+            self.psql(f"CREATE DATABASE {name} TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE '{locale}'")
+        self.url = f"{self.url.rpartition('/')[0]}/{name}"
+
     def log_bytes(self):
         high, low = self.psql("SELECT pg_current_wal_lsn()").split("/")
         return (int(high, 16) << 32) + int(low, 16)

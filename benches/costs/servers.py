@@ -96,13 +96,16 @@ class MeasuredServer:
 
 
 @contextlib.contextmanager
-def both(options):
-    """Starts Alluvium and PostgreSQL with empty databases, and yields them in that order."""
+def both(options, locale=None):
+    """Starts Alluvium and PostgreSQL with empty databases, and yields them in that order. `locale` is an ICU locale for both."""
     settings = common.SETTINGS | {"checkpoint_timeout": "1h", "max_parallel_maintenance_workers": 0}
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="alluvium-costs-"))
         ours = stack.enter_context(harness.Alluvium(directory, options.binary, f"{options.memory_mib}MiB"))
         theirs = stack.enter_context(harness.PostgreSQL(directory, options.postgres, f"{options.memory_mib // 3}MB", settings, common.LOCALE))
+        if locale:
+            ours.use_locale(locale)
+            theirs.use_locale(locale)
         pair = [MeasuredServer(ours), MeasuredServer(theirs)]
         for server in pair:
             stack.callback(server.connection.close)

@@ -96,8 +96,13 @@ def fault(ours, theirs, compared=lambda rows: rows):
 
 
 @contextlib.contextmanager
-def servers(options, name, load):
-    """Sessions of Alluvium and PostgreSQL, and their directory. `load` gets the same, unless the data `name` was kept."""
+def servers(options, name, load, locale=None):
+    """Sessions of Alluvium and PostgreSQL, and their directory. `load` gets the same, unless the data `name` was kept.
+
+    With `locale`, both sessions are in a database with that ICU locale.
+    """
+    if locale:
+        name = f"{name}-{locale}"
     with contextlib.ExitStack() as stack:
         if options.directory:
             directory = pathlib.Path(options.directory, name).resolve()
@@ -108,6 +113,9 @@ def servers(options, name, load):
             directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=f"alluvium-{name}-")))
         ours = stack.enter_context(harness.Alluvium(directory, options.binary, f"{options.memory_mib}MiB"))
         theirs = stack.enter_context(harness.PostgreSQL(directory, options.postgres, f"{options.memory_mib // 3}MB", SETTINGS, LOCALE))
+        if locale:
+            ours.use_locale(locale)
+            theirs.use_locale(locale)
         pair = [Session(server, options.timeout) for server in (ours, theirs)]
         for session in pair:
             stack.callback(session.connection.close)
