@@ -172,6 +172,7 @@ impl OperatorClass {
             TermClass::Extent if self.input == Input::Base(BaseType::Point) => &["~="],
             TermClass::Extent if self.input == Input::Base(BaseType::Cube) => &["&&", "="],
             TermClass::Extent => &["&&", "~="],
+            TermClass::Array => &["&&", "="],
             TermClass::Scalar => &["=", "<>"],
             TermClass::Path | TermClass::Trigrams => &["="],
             _ => &[],
