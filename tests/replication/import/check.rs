@@ -17,6 +17,8 @@ fn the_check_lists_every_obstacle_and_changes_nothing() {
          CREATE TABLE tagged (id text PRIMARY KEY, tags text[]); CREATE INDEX ON tagged USING gin (tags);
          INSERT INTO tagged VALUES (repeat('x', 2600)); ALTER TABLE orders_0 ENABLE ALWAYS TRIGGER record;
          CREATE TABLE stays (id int PRIMARY KEY, during daterange); CREATE INDEX coarse ON stays USING brin (during);
+         CREATE TYPE words AS RANGE (subtype = text); CREATE TABLE volumes (id int PRIMARY KEY, covers words);
+         CREATE INDEX by_words ON volumes USING gist (covers);
          SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'x' IN ROLE shop;
          CREATE FUNCTION valid(int) RETURNS bool LANGUAGE sql AS 'SELECT true'; ALTER TABLE deferred ADD CHECK (valid(id));
          CREATE DOMAIN amount AS int; ALTER DOMAIN amount ADD CHECK (VALUE > 0) NOT VALID;
@@ -37,6 +39,7 @@ fn the_check_lists_every_obstacle_and_changes_nothing() {
         r#"warning: "public"."derived": would have a generated column"#,
         r#"warning: "public"."tagged": has primary keys that may be too long"#,
         "warning: INDEX public.coarse: will not be searched by these operators of range_inclusion_ops: << &< &&",
+        "warning: INDEX public.by_words: will not be searched by these operators of range_ops: << &< &&",
         "warning: DOMAIN public.amount",
         "warning: FUNCTION public.valid(integer)",
         "warning: ROLE readers: is a superuser only at the target",

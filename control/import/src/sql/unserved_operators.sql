@@ -25,12 +25,23 @@ WITH unserved (method, class, only_if_collated, operators) AS (VALUES
         WHEN 'i' THEN true
         WHEN 'b' THEN false
         ELSE CASE collprovider WHEN 'd' THEN datcollate ELSE collcollate END !~ '^(C|POSIX)([.]|$)' END
+), key_columns AS (
+    SELECT indexrelid::regclass::text AS index_name, amname, opcname, indcollation[place] AS key_collation,
+        coalesce(of_table.atttypid, of_index.atttypid) AS key_type
+    FROM pg_index CROSS JOIN generate_series(0, indnkeyatts - 1) place
+    JOIN pg_opclass c ON c.oid = indclass[place]
+    JOIN pg_am m ON m.oid = opcmethod
+    JOIN pg_class i ON i.oid = indexrelid AND NOT relispartition AND relpersistence <> 't'
+    JOIN pg_attribute of_index ON of_index.attrelid = indexrelid AND of_index.attnum = place + 1
+    LEFT JOIN pg_attribute of_table ON of_table.attrelid = indrelid AND of_table.attnum = indkey[place]
 )
-SELECT DISTINCT indexrelid::regclass::text, class, operators
-FROM pg_index CROSS JOIN generate_series(0, indnkeyatts - 1) place
-JOIN pg_opclass c ON c.oid = indclass[place]
-JOIN pg_am m ON m.oid = opcmethod
-JOIN unserved ON method = amname AND class = opcname
-JOIN pg_class i ON i.oid = indexrelid AND NOT relispartition AND relpersistence <> 't'
-WHERE NOT only_if_collated OR indcollation[place] IN (SELECT oid FROM collated)
+SELECT index_name, class, operators
+FROM key_columns JOIN unserved ON method = amname AND class = opcname
+WHERE NOT only_if_collated OR key_collation IN (SELECT oid FROM collated)
+UNION
+-- The entries of ranges tell only numbers, dates and times apart. Older versions of PostgreSQL have no multiranges.
+SELECT index_name, opcname, '<< &< && &> >> @> <@ -|- ='
+FROM key_columns JOIN pg_range r ON key_type IN (rngtypid, (to_jsonb(r) ->> 'rngmultitypid')::oid)
+WHERE amname IN ('gist', 'spgist')
+    AND rngsubtype <> ALL ('{int2, int4, int8, numeric, float4, float8, date, time, timestamp, timestamptz}'::regtype[])
 ORDER BY 1, 2
