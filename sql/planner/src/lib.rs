@@ -202,13 +202,13 @@ pub fn plan(ast: &Dml, context: &PlanContext<'_>) -> Result<PlannedStatement> {
 
 /// Resolves names and types, which do not depend on the values of parameters.
 pub fn bind(ast: &Dml, context: &PlanContext<'_>) -> Result<Bound> {
-    Binder::new(context).statement(ast)
+    Binder::statement(ast, &|| Binder::new(context))
 }
 
 /// Binds a statement like [`bind`], but without row-level security. This is for referential actions and for statements
 /// that are not run.
 pub fn bind_without_policies(ast: &Dml, context: &PlanContext<'_>) -> Result<Bound> {
-    Binder::new(context).without_policies().statement(ast)
+    Binder::statement(ast, &|| Binder::new(context).without_policies())
 }
 
 /// Plans a bound statement for these values of its parameters, as if they had been written as literals.

@@ -48,11 +48,15 @@ impl<'c> Binder<'c> {
         client_parameters: usize,
         context: &'c PlanContext<'c>,
     ) -> Result<(Bound, LiteralUses)> {
-        let mut binder =
-            Self { parameters, client_parameters, literal_uses: Some((shape, Box::default())), ..Self::new(context) };
-        let (query, kind) = binder.top_level(statement)?;
+        let fresh = || Self {
+            parameters: parameters.clone(),
+            client_parameters,
+            literal_uses: Some((shape, Box::default())),
+            ..Self::new(context)
+        };
+        let (mut binder, query) = Self::top_level(statement, &fresh)?;
         let (_, uses) = binder.literal_uses.take().expect("the record has just been set");
-        Ok((binder.finish(query, kind)?, *uses))
+        Ok((binder.finish(query, super::statement_kind(statement))?, *uses))
     }
 
     /// Returns the record and the literal of a node, if a record is kept and the node is of the client's text.

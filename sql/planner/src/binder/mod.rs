@@ -230,6 +230,16 @@ pub struct Binder<'c> {
     client_parameters: usize,
 }
 
+fn statement_kind(statement: &Dml) -> StatementKind {
+    match statement {
+        Dml::Query(_) => StatementKind::Select,
+        Dml::Insert(_) => StatementKind::Insert,
+        Dml::Update(_) => StatementKind::Update,
+        Dml::Delete(_) => StatementKind::Delete,
+        Dml::Merge(_) => StatementKind::Merge,
+    }
+}
+
 impl<'c> Binder<'c> {
     pub fn new(context: &'c PlanContext<'c>) -> Self {
         let hint = |hint: &Option<DataType>| hint.unwrap_or(DataType::UNKNOWN);
@@ -263,23 +273,27 @@ impl<'c> Binder<'c> {
         }
     }
 
-    /// Binds a whole statement.
-    pub fn statement(mut self, statement: &Dml) -> Result<Bound> {
-        let (query, kind) = self.top_level(statement)?;
-        self.finish(query, kind)
+    /// Binds a whole statement with a binder that `fresh` creates.
+    pub fn statement(statement: &Dml, fresh: &dyn Fn() -> Self) -> Result<Bound> {
+        let (binder, query) = Self::top_level(statement, fresh)?;
+        binder.finish(query, statement_kind(statement))
     }
 
-    fn top_level(&mut self, statement: &Dml) -> Result<(Query, StatementKind)> {
-        let kind = match statement {
-            Dml::Query(_) => StatementKind::Select,
-            Dml::Insert(_) => StatementKind::Insert,
-            Dml::Update(_) => StatementKind::Update,
-            Dml::Delete(_) => StatementKind::Delete,
-            Dml::Merge(_) => StatementKind::Merge,
-        };
-        self.at_top_level = true;
-        self.inlining.calls_left = calls::routine_inline::MAX_INLINED_CALLS;
-        Ok((self.dml(statement, None)?, kind))
+    /// Binds a statement as a query, and returns that with the binder which must finish it.
+    fn top_level(statement: &Dml, fresh: &dyn Fn() -> Self) -> Result<(Self, Query)> {
+        let mut binder = fresh();
+        loop {
+            let had_collations = binder.has_collations;
+            binder.at_top_level = true;
+            binder.inlining.calls_left = calls::routine_inline::MAX_INLINED_CALLS;
+            let query = binder.dml(statement, None);
+            if binder.has_collations == had_collations {
+                return Ok((binder, query?));
+            }
+            // The statement has brought the first collation. The expressions before it were folded and inlined without regard to
+            // collations, so GROUP BY and DISTINCT would not recognize them in later clauses. The second pass is the last one.
+            binder = Self { has_collations: true, ..fresh() };
+        }
     }
 
     fn dml(&mut self, statement: &Dml, parent: Option<&names::Scope<'_>>) -> Result<Query> {

@@ -94,14 +94,21 @@ impl Definer {
     ) -> Result<Definition> {
         let origin = prepare::take_origin(&mut written)?;
         written.walk_mut(&mut prepare::RepeatConstants)?;
-        // Each further round has fewer joins with an alias, or fewer implied operators.
+        let mut has_collations = Binder::new(context).has_collations;
+        // Each further round has fewer joins with an alias, fewer implied operators, or collations for the first time.
         loop {
             let mut tree = written.clone();
             tree.walk_mut(&mut Numbering::default())?;
             let mut binder = Binder::new(context).without_policies();
             binder.has_source = false;
+            binder.has_collations = has_collations;
             binder.recorder = Some(Box::new(Recorder::new(self, &tree)?));
             let bound = binder.with_origin(origin.clone(), |binder| bind(binder, &tree));
+            // As in `Binder::top_level`, the expressions before the first collation must be bound again.
+            if binder.has_collations && !has_collations {
+                has_collations = true;
+                continue;
+            }
             let joined_row = binder.recorder.as_ref().and_then(|recorder| recorder.joined_row.clone());
             if let Some(node) = binder.recorder.as_ref().and_then(|recorder| recorder.operators.to_write_out) {
                 implied_operators::write_out(node, &tree, &mut written)?;
