@@ -94,7 +94,7 @@ impl ConsistencyCheck<'_> {
     pub fn check_alone(&self, oid: Oid) -> Result<Vec<String>> {
         let catalog = self.catalog_of(oid)?;
         let (table, index) = find(&catalog, oid)?;
-        let indexes = table.index(oid).into_iter().cloned().collect();
+        let indexes = table.indexes.iter().filter(|index| table.shown_oid(index) == oid).cloned().collect();
         let rows = self.check_table(&catalog, Arc::new(Table { indexes, ..Table::clone(&table) }), index)?;
         let message = |row: &Row| {
             let [_, relation, page, problem] = row.as_slice() else { unreachable!("a problem has four columns") };
@@ -110,12 +110,14 @@ impl ConsistencyCheck<'_> {
         if is_temporary_oid(relation) { (self.session_catalog)() } else { Ok(self.catalog.clone()) }
     }
 
-    /// Checks the pages and rows of a table. With `index`, only the pages of that tree are checked.
+    /// Checks the pages and rows of a table. With `index`, only the pages of that tree are checked. The tree of a primary key
+    /// includes its order index.
     fn check_table(&self, catalog: &Arc<Catalog>, table: Arc<Table>, index: Option<TreeId>) -> Result<Vec<Row>> {
         let mut problems = Problems { rows: Vec::new() };
         let mut trees = names(self.database, catalog, std::iter::once(&table));
         if let Some(index) = index {
-            trees.retain(|named| named.tree == index);
+            let is_order_index = |tree: TreeId| table.order_indexes().any(|own| own.tree() == tree);
+            trees.retain(|named| named.tree == index || index == table.tree && is_order_index(named.tree));
         }
         check_pages(self.statement, &trees, false, &mut problems)?;
         self.check_rows(catalog, self.database, &[table], &mut problems)?;

@@ -400,6 +400,16 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     assert_eq!(query(&mut session, "SELECT * FROM verify_heapam('t')"), "SELECT 0");
     assert_eq!(query(&mut session, "REINDEX INDEX t_c"), "REINDEX");
     assert_eq!(problems(&mut session), "SELECT 0", "REINDEX repairs an index");
+    // The order index of a primary key gets the entry of a deleted row back.
+    query(&mut session, "CREATE TABLE word (a text COLLATE \"en-x-icu\" PRIMARY KEY); INSERT INTO word VALUES ('a')");
+    let catalog = server.catalogs.committed(alluvium_catalog::POSTGRES_DATABASE_OID).expect("readable");
+    let order = catalog.tables().find(|table| table.name == "word").expect("it is there").indexes[0].tree();
+    let entry = store.last_key(order).expect("readable").expect("the row has an entry");
+    assert!(query(&mut session, "SELECT bt_index_check('word_pkey')").ends_with("SELECT 1"));
+    query(&mut session, "DELETE FROM word");
+    store.put_immediate(order, &entry, bytes::Bytes::new()).expect("put");
+    assert_eq!(query(&mut session, "SELECT bt_index_check('word_pkey')"), "XX002");
+    query(&mut session, "DROP TABLE word");
     // A row that is there and has no entries, and stands under a foreign key.
     let access = alluvium_executor::table::TableAccess::new(&table, &EvalContext::detached());
     let row = [Datum::Int4(1000), Datum::text("new"), Datum::Null];
