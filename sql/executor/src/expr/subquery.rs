@@ -14,7 +14,7 @@ use super::CompiledExpr;
 use super::eval::{array_of, call_predicate};
 use super::in_set::{InSet, row_matches};
 use crate::Context;
-use crate::operators::{Node, Operator};
+use crate::operators::{Node, Operator, is_of_environment};
 use crate::spill::{RowBuffer, RowCursor};
 
 /// The maximum number of cached results of a correlated subquery.
@@ -62,7 +62,9 @@ pub(crate) struct SubqueryCode {
 /// A subquery's state within one execution.
 #[derive(Default)]
 pub(crate) struct SubqueryState {
-    answer: Option<Datum>,
+    /// The outcome of a subquery that runs once. An error is kept too, because the choice of a plan drops it and the plan asks again.
+    /// A second run would double the work at each level of a recursive routine.
+    answer: Option<Result<Datum>>,
     set: Option<Box<InSet>>,
     rows: Option<Box<RowBuffer>>,
     remembered: RowSet,
@@ -116,11 +118,13 @@ impl SubqueryCode {
             }
             _ if self.constant => {
                 if let Some(answer) = &cx.subquery(self.slot).borrow().answer {
-                    return Ok(answer.clone());
+                    return answer.clone();
                 }
-                let answer = self.ask(row, cx)?;
-                cx.subquery(self.slot).borrow_mut().answer = Some(answer.clone());
-                Ok(answer)
+                let answer = self.ask(row, cx);
+                if !answer.as_ref().is_err_and(is_of_environment) {
+                    cx.subquery(self.slot).borrow_mut().answer = Some(answer.clone());
+                }
+                answer
             }
             CompiledSubqueryKind::Exists { negated } => match self.exists_in_set(row, cx)? {
                 Some(found) => Ok(Datum::Bool(found != *negated)),

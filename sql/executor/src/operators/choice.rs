@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlState};
 use alluvium_planner::Distribution;
 use alluvium_planner::plan::{Restriction, Test};
 use alluvium_types::Row;
@@ -35,7 +35,8 @@ impl ChoiceCode {
         });
         match outcome {
             Ok(()) if share <= self.most_share => Ok(&self.narrow),
-            Err(error) if is_of_environment(&error) => Err(error),
+            // An endless recursion must not start again at each of its levels.
+            Err(error) if is_of_environment(&error) || error.state() == SqlState::STATEMENT_TOO_COMPLEX => Err(error),
             // The query raises the error of an argument again if it needs the value.
             Ok(()) | Err(_) => Ok(&self.wide),
         }

@@ -49,7 +49,7 @@ pub(super) use look_ahead::{LookAheadCode, Lookup, RowBound};
 pub(super) use memoize::{MemoizeCache, MemoizeCode};
 pub(super) use nearest_page::NearestPageCode;
 pub(super) use one_time_filter::OneTimeFilterCode;
-pub(super) use precheck::PrecheckCode;
+pub(super) use precheck::{PrecheckCode, is_of_environment};
 pub(super) use project_set::{ProjectSetCode, ProjectSetItemCode};
 pub(super) use read_deferred::ReadDeferredCode;
 pub(super) use scans::function_scan::FunctionScanCode;

@@ -42,7 +42,7 @@ pub(super) fn attempt(
 }
 
 /// Whether an error concerns the connection, the transaction or the server, and not the expression.
-pub(super) fn is_of_environment(error: &SqlError) -> bool {
+pub(crate) fn is_of_environment(error: &SqlError) -> bool {
     matches!(&error.code()[..2], "08" | "25" | "40" | "53" | "57" | "58" | "72" | "XX")
 }
 
