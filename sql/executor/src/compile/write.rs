@@ -213,16 +213,19 @@ impl Compiler {
     }
 
     fn conflict(&mut self, access: &TableAccess, action: &plan::OnConflict) -> Result<ConflictAction> {
-        let arbiters = match &action.arbiter {
-            None => access.unique_keys().collect(),
-            Some(None) => vec![UniqueKey::Primary],
-            Some(Some(index)) if index.is_exclusion() => Vec::new(),
-            Some(Some(index)) => {
-                let position = access.indexes().iter().position(|known| known.index().oid == index.oid);
-                let position = position.ok_or_else(|| SqlError::internal("ON CONFLICT names another table's index"))?;
-                vec![UniqueKey::Index(position)]
-            }
+        let table = access.table();
+        let primary = table.primary_key.as_ref().map(|key| key.oid);
+        let oid_of = |arbiter: &plan::Arbiter| {
+            let oid = arbiter.as_ref().map_or(primary, |index| table.index(index.oid).map(|own| own.oid));
+            oid.ok_or_else(|| SqlError::internal("ON CONFLICT names another table's index"))
         };
+        let named: Option<Vec<_>> = action.arbiters.as_ref().map(|all| all.iter().map(oid_of).collect()).transpose()?;
+        let is_arbiter = |oid| named.as_ref().is_none_or(|named| named.contains(&oid));
+        let arbiters = access.unique_keys().filter(|key| match key {
+            UniqueKey::Primary => primary.is_some_and(is_arbiter),
+            UniqueKey::Index(at) => is_arbiter(access.indexes()[*at].index().oid),
+        });
+        let arbiters = arbiters.collect();
         let update = match &action.update {
             None => None,
             Some(update) => Some(ConflictUpdateCode {
@@ -231,12 +234,8 @@ impl Compiler {
                 reads_locator: update.reads_locator,
             }),
         };
-        let is_arbiter =
-            |oid| action.arbiter.as_ref().is_none_or(|named| named.as_ref().is_some_and(|index| index.oid == oid));
-        let exclusions = access.table().indexes.iter().filter(|index| index.is_exclusion() && is_arbiter(index.oid));
-        let exclusions = exclusions.map(|index| Exclusion::new(access.table(), index, &self.eval));
-        let primary = access.table().primary_key.as_ref().map(|key| key.oid);
-        let index = action.arbiter.as_ref().and_then(|index| index.as_ref().map_or(primary, |index| Some(index.oid)));
-        Ok(ConflictAction { arbiters, exclusions: exclusions.collect::<Result<_>>()?, index, update })
+        let exclusions = table.indexes.iter().filter(|index| index.is_exclusion() && is_arbiter(index.oid));
+        let exclusions = exclusions.map(|index| Exclusion::new(table, index, &self.eval)).collect::<Result<_>>()?;
+        Ok(ConflictAction { arbiters, exclusions, named, update })
     }
 }

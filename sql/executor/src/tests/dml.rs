@@ -171,14 +171,14 @@ fn on_conflict() {
     let table = bed.table("t", 2, &[0], &[(&[1], true)]);
     bed.fill(&table, &[ints(&[1, 10]), ints(&[2, 20])]);
     let rows = [ints(&[1, 99]), ints(&[3, 20]), ints(&[4, 40]), ints(&[4, 41])];
-    let nothing = OnConflict { arbiter: None, update: None };
+    let nothing = OnConflict { arbiters: None, update: None };
     let (_, affected) = bed.run(with_conflict(insert(&table, values(&rows), None), nothing)).expect("insert");
     assert_eq!(affected, 1);
     assert_eq!(bed.contents(&table), "1 10; 2 20; 4 40");
 
     // Existing columns first, then the proposed ones.
     let update = |filter: Option<Expr>| OnConflict {
-        arbiter: Some(None),
+        arbiters: Some(vec![None]),
         update: Some(ConflictUpdate { assignments: vec![(1, add(col(1), col(3)))], filter, reads_locator: false }),
     };
     let rows = [ints(&[1, 5]), ints(&[7, 70])];
@@ -188,7 +188,7 @@ fn on_conflict() {
     assert_eq!(bed.run(filtered).expect("insert").1, 0);
 
     let by_index = OnConflict {
-        arbiter: Some(Some(Arc::clone(&table.indexes[0]))),
+        arbiters: Some(vec![Some(Arc::clone(&table.indexes[0]))]),
         update: Some(ConflictUpdate { assignments: vec![(1, int(21))], filter: None, reads_locator: false }),
     };
     bed.run(with_conflict(insert(&table, values(&[ints(&[9, 20])]), None), by_index)).expect("insert");

@@ -226,8 +226,9 @@ pub type ConflictUpdate = (Vec<(usize, Scalar)>, Option<Scalar>);
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub struct OnConflict {
-    pub arbiter: Option<Option<Arc<Index>>>,
-    /// Present if the arbiter depends on the values of parameters. `arbiter` is then only the first candidate.
+    /// See [`crate::plan::OnConflict::arbiters`].
+    pub arbiters: Option<Vec<crate::plan::Arbiter>>,
+    /// Present if further arbiters depend on the values of parameters.
     pub choice: Option<ArbiterChoice>,
     /// DO UPDATE; none is DO NOTHING.
     pub update: Option<ConflictUpdate>,

@@ -65,7 +65,7 @@ impl Planner<'_> {
                         }),
                     }),
                 };
-                Some(plan::OnConflict { arbiter: conflict.arbiter.clone(), update })
+                Some(plan::OnConflict { arbiters: conflict.arbiters.clone(), update })
             }
         };
         let assigned = insert.on_conflict.iter().flat_map(|conflict| &conflict.update);

@@ -499,11 +499,14 @@ pub struct Insert {
     pub returning: Option<Vec<Expr>>,
 }
 
+/// An index whose conflicts ON CONFLICT handles. `None` is the primary key by which the rows are stored.
+pub type Arbiter = Option<Arc<Index>>;
+
 /// ON CONFLICT.
 #[derive(Clone, Debug)]
 pub struct OnConflict {
-    /// Which unique index is meant: `None` any; `Some(None)` the primary key.
-    pub arbiter: Option<Option<Arc<Index>>>,
+    /// All indexes that the conflict target matches. Without a target, this is `None`, and every key and exclusion constraint counts.
+    pub arbiters: Option<Vec<Arbiter>>,
     /// DO UPDATE; `None` is DO NOTHING.
     pub update: Option<ConflictUpdate>,
 }

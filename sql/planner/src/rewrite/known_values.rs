@@ -28,9 +28,8 @@ pub(crate) fn put(bound: &mut Bound, values: &[Datum], eval: &EvalContext) -> Re
             {
                 choice.condition.rewrite(&mut put);
                 fold(&mut choice.condition, eval);
-                match choice.decide() {
-                    Ok(index) => conflict.arbiter = Some(Some(index)),
-                    Err(error) => decided = Err(error),
+                if let Err(error) = choice.decide(conflict.arbiters.get_or_insert_default()) {
+                    decided = Err(error);
                 }
             }
         });

@@ -28,9 +28,9 @@ pub(crate) struct ConflictAction {
     pub(crate) arbiters: Vec<UniqueKey>,
     /// The exclusion constraints that also act as arbiters for DO NOTHING.
     pub(crate) exclusions: Arc<[Exclusion]>,
-    /// The OID of the arbiter index that the statement names. It is used to find the corresponding index of each
-    /// partition.
-    pub(crate) index: Option<Oid>,
+    /// The OIDs of the indexes that the conflict target matches, if there is a target. They are used to find the corresponding
+    /// indexes of each partition.
+    pub(crate) named: Option<Vec<Oid>>,
     /// `None` is DO NOTHING.
     pub(crate) update: Option<ConflictUpdateCode>,
 }
@@ -193,8 +193,10 @@ impl ConflictAction {
 
     /// The arbiters among the exclusion constraints of a partition.
     fn exclusions_in(&self, member: &Member, cx: &Context) -> Result<Vec<Exclusion>> {
-        let is_named =
-            |at: usize| self.index.is_none_or(|whole| member.unique_key(whole) == Some(UniqueKey::Index(at)));
+        let is_named = |at: usize| {
+            let is_part = |whole: &Oid| member.unique_key(*whole) == Some(UniqueKey::Index(at));
+            self.named.as_ref().is_none_or(|named| named.iter().any(is_part))
+        };
         let indexes =
             member.table().indexes.iter().enumerate().filter(|(at, index)| index.is_exclusion() && is_named(*at));
         indexes.map(|(_, index)| Exclusion::new(member.table(), index, cx.eval())).collect()
@@ -202,7 +204,7 @@ impl ConflictAction {
 
     /// The arbiters among the unique keys of a partition.
     fn arbiters_in(&self, member: &Member) -> Result<Vec<UniqueKey>> {
-        let Some(index) = self.index else {
+        let Some(named) = &self.named else {
             if member.table().indexes.iter().any(|index| index.deferral.is_deferrable()) {
                 return Err(alluvium_planner::binder::deferrable_arbiter());
             }
@@ -212,9 +214,11 @@ impl ConflictAction {
         if self.arbiters.is_empty() {
             return Ok(Vec::new());
         }
-        member.unique_key(index).map(|key| vec![key]).ok_or_else(|| {
+        let Some(parts) = named.iter().map(|whole| member.unique_key(*whole)).collect::<Option<Vec<_>>>() else {
             let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
-            SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
-        })
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+        };
+        // The keys must be claimed in the order of the partition's own indexes.
+        Ok(member.writer.access().unique_keys().filter(|key| parts.contains(key)).collect())
     }
 }

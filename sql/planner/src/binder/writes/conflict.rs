@@ -15,6 +15,7 @@ use crate::binder::names::{Clause, Item, Level, Namespace, Scope};
 use crate::conditions::normal_form;
 use crate::logical::rel::{ArbiterChoice, OnConflict, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
+use crate::plan::Arbiter;
 use crate::proofs::implication::implies;
 use crate::proofs::keys::{is_arbiter, primary_arbiter};
 
@@ -53,45 +54,42 @@ impl Binder<'_> {
         }
         let opened = self.open_target(target, &seen, &excluded, &[]);
         let mut choice = None;
-        let arbiter = match &clause.target {
+        let arbiters = match &clause.target {
             None => None,
-            Some(wanted) => match self.arbiter(wanted, target, &existing.alias, &mut choice) {
-                // A definition does not store an inferred arbiter, and a dump creates routines before keys.
+            Some(wanted) => match self.arbiters(wanted, target, &existing.alias, &mut choice) {
+                // A definition does not store inferred arbiters, and a dump creates routines before keys.
                 Err(error) if self.recorder.is_some() && error.state() == SqlState::INVALID_COLUMN_REFERENCE => {
-                    Some(None)
+                    Some(Vec::new())
                 }
                 found => Some(found?),
             },
         };
-        if let (Some(ConflictTarget::Constraint(_)), Some(index)) = (&clause.target, &arbiter) {
+        if let (Some(ConflictTarget::Constraint(_)), Some([index])) = (&clause.target, arbiters.as_deref()) {
             self.record_constraint(clause.pos, table.newest(), index.as_deref());
         }
-        let named = arbiter.iter().flatten();
-        if named.clone().any(|index| index.is_exclusion()) && !matches!(clause.action, ConflictAction::Nothing) {
+        let undecided = choice.iter().flat_map(|choice| &choice.candidates).map(|(index, _)| index);
+        let named: Vec<&Arc<Index>> = arbiters.iter().flatten().flatten().chain(undecided).collect();
+        if named.iter().any(|index| index.is_exclusion()) && !matches!(clause.action, ConflictAction::Nothing) {
             let message = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
-        if named.chain(table.indexes.iter().filter(|_| arbiter.is_none())).any(|index| index.deferral.is_deferrable()) {
+        let implicit = table.indexes.iter().filter(|_| arbiters.is_none());
+        if named.iter().copied().chain(implicit).any(|index| index.deferral.is_deferrable()) {
             return Err(deferrable_arbiter());
         }
-        // Whether there is a conflict tells something of the key's columns.
-        if let Some(arbiter) = &arbiter {
-            let key = table.primary_key.iter().flat_map(|key| key.columns.iter().copied());
-            let columns: Vec<usize> = match arbiter {
-                None => key.collect(),
-                Some(index) => {
-                    let others = choice.iter().flat_map(|choice| &choice.candidates).map(|(index, _)| index);
-                    let computed = others.chain([index]).flat_map(|index| index.definitions());
-                    let plain = index.columns.iter().filter(|key| key.expression().is_none()).map(|key| key.column);
-                    plain.chain(computed.flat_map(|definition| definition.columns())).collect()
-                }
-            };
-            columns.into_iter().for_each(|column| self.accesses.read_column(excluded_first + column));
+        // Whether there is a conflict tells something of the keys' columns.
+        let names_primary_key = arbiters.iter().flatten().any(Option::is_none);
+        let primary_key = table.primary_key.iter().filter(|_| names_primary_key);
+        let mut columns: Vec<usize> = primary_key.flat_map(|key| key.columns.iter().copied()).collect();
+        for index in named {
+            columns.extend(index.columns.iter().filter(|key| key.expression().is_none()).map(|key| key.column));
+            columns.extend(index.definitions().flat_map(|definition| definition.columns()));
         }
+        columns.into_iter().for_each(|column| self.accesses.read_column(excluded_first + column));
         let update = match &clause.action {
             ConflictAction::Nothing => None,
             ConflictAction::Update { assignments, filter } => {
-                if arbiter.is_none() {
+                if arbiters.is_none() {
                     return Err(SqlError::new(
                         SqlState::SYNTAX_ERROR,
                         "ON CONFLICT DO UPDATE requires inference specification or constraint name",
@@ -113,7 +111,7 @@ impl Binder<'_> {
             }
         };
         self.needs_values |= choice.is_some();
-        Ok(OnConflict { arbiter, choice, update, updated: self.columns.add(DataType::BOOL, "updated") })
+        Ok(OnConflict { arbiters, choice, update, updated: self.columns.add(DataType::BOOL, "updated") })
     }
 
     /// `xmax` of a row that INSERT returns: 0 for a new row, and the transaction's number for one that DO UPDATE has locked.
@@ -133,24 +131,23 @@ impl Binder<'_> {
         Ok(Scalar::Case { branches, otherwise: Some(Box::new(zero)), data_type: DataType::XID })
     }
 
-    /// Finds the unique index that an ON CONFLICT target refers to. `None` means the primary key. Sets `choice` if the
-    /// index depends on parameter values.
-    fn arbiter(
+    /// Finds all keys that an ON CONFLICT target refers to. Sets `choice` if further indexes depend on parameter values.
+    fn arbiters(
         &mut self,
         wanted: &ConflictTarget,
         target: &WriteTarget,
         alias: &str,
         choice: &mut Option<ArbiterChoice>,
-    ) -> Result<Option<Arc<Index>>> {
+    ) -> Result<Vec<Arbiter>> {
         let table = target.table.newest();
         match wanted {
             ConflictTarget::Constraint(name) => {
                 let name = name.name.as_str();
                 if table.primary_key.as_ref().is_some_and(|key| key.name == name) {
-                    return Ok(None);
+                    return Ok(vec![None]);
                 }
                 let index = table.indexes.iter().find(|index| index.constraint && index.name == name);
-                index.cloned().map(Some).ok_or_else(|| {
+                index.map(|index| vec![Some(index.clone())]).ok_or_else(|| {
                     SqlError::new(
                         SqlState::UNDEFINED_OBJECT,
                         format!("constraint \"{name}\" for table \"{}\" does not exist", table.name),
@@ -180,17 +177,17 @@ impl Binder<'_> {
                     columns.sort_unstable();
                     columns == wanted
                 };
-                if primary_arbiter(catalog, table).is_some_and(|key| matches(&mut key.iter().copied())) {
-                    return Ok(None);
-                }
+                let primary = primary_arbiter(catalog, table).filter(|key| matches(&mut key.iter().copied()));
                 let unique = table.indexes.iter().filter(|index| index.is_plain() && is_arbiter(catalog, table, index));
-                let index = unique.into_iter().find(|index| matches(&mut index.columns.iter().map(|c| c.column)));
-                index.cloned().map(Some).ok_or_else(no_arbiter)
+                let matching = unique.filter(|index| matches(&mut index.columns.iter().map(|key| key.column)));
+                let found: Vec<Arbiter> =
+                    primary.map(|_| None).into_iter().chain(matching.cloned().map(Some)).collect();
+                if found.is_empty() { Err(no_arbiter()) } else { Ok(found) }
             }
         }
     }
 
-    /// Infers the unique index for a conflict target. The index must have the given columns and expressions, in any
+    /// Infers the unique indexes for a conflict target. Each must have the given columns and expressions, in any
     /// order. Its predicate must follow from the given predicate.
     fn inferred(
         &mut self,
@@ -199,7 +196,7 @@ impl Binder<'_> {
         table: &Table,
         alias: &str,
         choice: &mut Option<ArbiterChoice>,
-    ) -> Result<Option<Arc<Index>>> {
+    ) -> Result<Vec<Arbiter>> {
         let wanted: Vec<Scalar> =
             keys.iter().map(|key| self.over_row(&key.expr, table, alias)).collect::<Result<_>>()?;
         let condition =
@@ -219,11 +216,12 @@ impl Binder<'_> {
                 && wanted.iter().all(|wanted| keys.iter().any(|key| key.same(wanted)))
         };
         let column = |at: usize| Scalar::Column { id: at, data_type: table.columns[at].data_type };
+        let mut found = Vec::new();
         if let Some(key) = primary_arbiter(&self.context.catalog, table)
             && collated.iter().all(|(_, rules)| rules.nondeterministic().is_none())
             && matches(&key.iter().map(|at| column(*at)).collect::<Vec<_>>())
         {
-            return Ok(None);
+            found.push(None);
         }
         let mut candidates = Vec::new();
         for index in table.indexes.iter().filter(|index| is_arbiter(&self.context.catalog, table, index)) {
@@ -241,23 +239,23 @@ impl Binder<'_> {
                 continue;
             }
             match bound.predicate.as_ref().filter(|predicate| !is_implied(condition.as_ref(), predicate)) {
-                None => return Ok(Some(index.clone())),
+                None => found.push(Some(index.clone())),
                 Some(predicate) => candidates.push((index.clone(), predicate.clone())),
             }
         }
-        let condition = condition.filter(|found| found.any(&|part| matches!(part, Scalar::Parameter { .. })));
-        let (condition, (first, _)) = condition.zip(candidates.first().cloned()).ok_or_else(no_arbiter)?;
-        *choice = Some(ArbiterChoice { condition, candidates });
-        Ok(Some(first))
+        let has_parameter = |condition: &Scalar| condition.any(&|part| matches!(part, Scalar::Parameter { .. }));
+        let undecided = condition.filter(|condition| !candidates.is_empty() && has_parameter(condition));
+        *choice = undecided.map(|condition| ArbiterChoice { condition, candidates });
+        if found.is_empty() && choice.is_none() { Err(no_arbiter()) } else { Ok(found) }
     }
 }
 
 impl ArbiterChoice {
-    /// The arbiter, once the parameters of the condition have been replaced by their values.
-    pub(crate) fn decide(self) -> Result<Arc<Index>> {
-        let mut candidates = self.candidates.into_iter();
-        let chosen = candidates.find(|(_, predicate)| is_implied(Some(&self.condition), predicate));
-        chosen.map(|(index, _)| index).ok_or_else(no_arbiter)
+    /// Adds the chosen indexes to the arbiters, once the parameters of the condition have been replaced by their values.
+    pub(crate) fn decide(self, arbiters: &mut Vec<Arbiter>) -> Result<()> {
+        let chosen = self.candidates.into_iter().filter(|(_, predicate)| is_implied(Some(&self.condition), predicate));
+        arbiters.extend(chosen.map(|(index, _)| Some(index)));
+        if arbiters.is_empty() { Err(no_arbiter()) } else { Ok(()) }
     }
 }
 
