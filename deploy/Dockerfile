@@ -7,8 +7,10 @@ FROM ${BUILD_IMAGE} AS build
 ARG PROFILE=production
 WORKDIR /source
 COPY . .
-RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
-    if [ "$PROFILE" = production ]; then rustup component add llvm-tools && deploy/production/build; \
+# COPY keeps modification times. Cargo would take the cached build of another clone for that of older files.
+RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target,sharing=locked \
+    find . -path ./target -prune -o -type f -exec touch {} + \
+    && if [ "$PROFILE" = production ]; then rustup component add llvm-tools && deploy/production/build; \
     else cargo build --profile "$PROFILE" --locked --bin alluvium; fi \
     && cp "target/$PROFILE/alluvium" /alluvium
 RUN mkdir -p /image/bin /image/tmp /image/etc/ssl/certs /mounts/data /mounts/all-secrets /mounts/secrets/cluster /mounts/secrets/store \

@@ -23,7 +23,7 @@ STAND_INS = {
     "store": ("minio", ['ENTRYPOINT ["minio"]', "ENV HOME=/tmp", "ENV MINIO_UPDATE=off"]),
 }
 # The programs that the Dockerfile and the drills call in the build image.
-BUILD_TOOLS = ["sh", "bash", "cat", "chmod", "cp", "dd", "find", "grep", "ldd", "mkdir", "od", "rm", "sleep", "xargs"]
+BUILD_TOOLS = ["sh", "bash", "cat", "chmod", "cp", "dd", "find", "grep", "ldd", "mkdir", "od", "rm", "sleep", "touch", "xargs"]
 
 
 class Skipped(Exception):
