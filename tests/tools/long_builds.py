@@ -114,7 +114,7 @@ class Builds:
             (self.target / "release/alluvium").rename(kept)
         return kept
 
-    def run_tests(self, binary, selection, profile="default", **variables):
+    def run_tests(self, binary, selection, profile="long", **variables):
         """Runs the tests that a filter of nextest selects, against a binary. An empty selection fails."""
         metadata = self.tests / "nextest"
         self.run(
