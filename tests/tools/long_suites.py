@@ -181,7 +181,7 @@ SUITES = {
     "packages": Suite(packages, ("tests", "shipped")),
     "strict-limits": Suite(strict_limits, ("namespaces", "tests", "shipped"), seeds=1),
     "upgrade": Suite(upgrade, ("tests", "shipped", "oldest")),
-    "hostile": search(30, "test(hostile::no_generated)", "ALLUVIUM_HOSTILE_SEED", build="shipped"),
+    "hostile": search(100, "test(hostile::no_generated)", "ALLUVIUM_HOSTILE_SEED", build="shipped"),
     "tripwires": search(5, "test(tripwires::no_generated)", "ALLUVIUM_TRIPWIRES_SEED", build="shipped"),
     "work-oracle": search(500, "test(work_oracle::queries)", "ALLUVIUM_WORK_SEED", build="shipped"),
     "cliffs": search(3_000, "test(work_oracle::cliffs)", "ALLUVIUM_WORK_SEED"),
