@@ -158,3 +158,21 @@ async fn a_column_that_is_rolled_back_reaches_no_copy() {
     check(&client, "SELECT sum(fee) FROM t", &[" segments, "]).await;
     program.stop();
 }
+
+#[tokio::test]
+async fn fallbacks_do_not_double_the_work_at_each_level_of_a_recursion() {
+    let (_directory, program, client) = start(
+        "CREATE TABLE t AS SELECT generate_series(1, 100) AS n;
+         CREATE FUNCTION descend(depth int) RETURNS bigint STABLE LANGUAGE plpgsql AS $$
+         BEGIN
+             IF depth = 0 THEN RAISE 'bottom'; END IF;
+             RETURN (SELECT sum(n) FROM t WHERE n > (SELECT descend(depth - 1)));
+         END $$;
+         SET alluvium.columnar = force",
+    )
+    .await;
+    assert_eq!(state(client.simple_query("SELECT descend(40)").await), "P0001");
+    // The next statement may use the columnar engine again.
+    check(&client, "SELECT sum(n) FROM t", &[" segments, "]).await;
+    program.stop();
+}

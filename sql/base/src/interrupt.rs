@@ -104,6 +104,8 @@ pub struct Interrupt {
     logs_lock_waits: AtomicBool,
     /// Whether the session is the victim of any deadlock that its lock waits are part of.
     loses_deadlocks: AtomicBool,
+    /// Whether the row engine runs the subplans that were planned for the columnar engine.
+    uses_only_row_engine: AtomicBool,
     waker: Mutex<Option<Box<dyn Fn() + Send>>>,
     /// Wakes the session while it waits for its client.
     idle_waker: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -139,6 +141,7 @@ impl Default for Interrupt {
             deadlock_timeout_ms: AtomicU64::new(20),
             logs_lock_waits: AtomicBool::new(false),
             loses_deadlocks: AtomicBool::new(false),
+            uses_only_row_engine: AtomicBool::new(false),
             waker: Mutex::new(None),
             idle_waker: OnceLock::new(),
             observer: OnceLock::new(),
@@ -149,6 +152,18 @@ impl Default for Interrupt {
             worker_cpu: OnceLock::new(),
         }
     }
+}
+
+/// Calls `run` while a flag is set. The flag gets its earlier value back, also after a panic.
+fn with_flag<T>(flag: &AtomicBool, run: impl FnOnce() -> T) -> T {
+    struct Restore<'a>(&'a AtomicBool, bool);
+    impl Drop for Restore<'_> {
+        fn drop(&mut self) {
+            self.0.store(self.1, Ordering::Relaxed);
+        }
+    }
+    let _restore = Restore(flag, flag.swap(true, Ordering::Relaxed));
+    run()
 }
 
 /// A guard that ends the session's wait event when it is dropped.
@@ -491,14 +506,17 @@ impl Interrupt {
     /// Calls `run`. If one of its lock waits is part of a deadlock, that wait fails with 40P01, whichever session
     /// finds the cycle. Calls may nest.
     pub fn losing_deadlocks<T>(&self, run: impl FnOnce() -> T) -> T {
-        struct Restore<'a>(&'a AtomicBool, bool);
-        impl Drop for Restore<'_> {
-            fn drop(&mut self) {
-                self.0.store(self.1, Ordering::Relaxed);
-            }
-        }
-        let _restore = Restore(&self.loses_deadlocks, self.loses_deadlocks.swap(true, Ordering::Relaxed));
-        run()
+        with_flag(&self.loses_deadlocks, run)
+    }
+
+    /// Returns whether the session is inside [`Interrupt::using_only_row_engine`].
+    pub fn uses_only_row_engine(&self) -> bool {
+        self.uses_only_row_engine.load(Ordering::Relaxed)
+    }
+
+    /// Calls `run`. Meanwhile, the session starts no subplan in the columnar engine, but runs its fallback. Calls may nest.
+    pub fn using_only_row_engine<T>(&self, run: impl FnOnce() -> T) -> T {
+        with_flag(&self.uses_only_row_engine, run)
     }
 
     /// Sets `log_lock_waits`.

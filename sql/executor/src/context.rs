@@ -113,6 +113,8 @@ pub(crate) struct Context {
     pub(super) members: RefCell<Option<Box<super::hierarchy::OpenMembers>>>,
     /// The rows that searches have read. Counting stops beyond [`MAX_QUICK_ROWS`].
     searched_rows: Cell<u32>,
+    /// Whether the plan calls a user-defined function.
+    pub(super) calls_routines: bool,
     /// Whether the plan calls a VOLATILE routine, which may read and write any table.
     pub(super) calls_volatile_routine: bool,
     /// Whether rows may be computed before earlier rows have been consumed (see [`Shape::allows_read_ahead`]).
@@ -159,6 +161,7 @@ impl Context {
             change_order: RefCell::default(),
             members: RefCell::default(),
             searched_rows: Cell::new(0),
+            calls_routines: shape.routines.is_some(),
             calls_volatile_routine: shape.may_call_volatile_routine(),
             allows_read_ahead: shape.allows_read_ahead(),
             may_change_settings: shape.may_change_settings,
@@ -196,6 +199,7 @@ impl Context {
             change_order: RefCell::default(),
             members: RefCell::default(),
             searched_rows: Cell::new(0),
+            calls_routines: shape.routines.is_some(),
             calls_volatile_routine: shape.may_call_volatile_routine(),
             allows_read_ahead: shape.allows_read_ahead(),
             may_change_settings: shape.may_change_settings,

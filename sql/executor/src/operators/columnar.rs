@@ -49,21 +49,29 @@ pub(crate) struct ColumnarCode {
 struct Columnar {
     code: Arc<ColumnarCode>,
     running: Option<Box<dyn Operator>>,
+    /// Whether the part has failed, so that the running operator is the fallback and repeats the part's work.
+    has_failed: bool,
 }
 
 impl Factory for ColumnarCode {
     fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
-        Box::new(Columnar { code: self, running: None })
+        Box::new(Columnar { code: self, running: None, has_failed: false })
     }
 }
 
 impl Operator for Columnar {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        let interrupt = cx.statement().interrupt();
         if let Some(running) = &mut self.running {
+            // The statements of a routine could fail and be repeated too, which would double the work at each level of a recursion.
+            if self.has_failed && cx.calls_routines {
+                return interrupt.using_only_row_engine(|| running.next(cx, out));
+            }
             return running.next(cx, out);
         }
         // The fallback raises the error of a condition if it reaches that condition.
-        if !self.code.preconditions.iter().all(|condition| matches!(condition.test(&[], cx), Ok(true))) {
+        let holds = |condition: &CompiledExpr| matches!(condition.test(&[], cx), Ok(true));
+        if interrupt.uses_only_row_engine() || !self.code.preconditions.iter().all(holds) {
             cx.poll()?;
             return self.running.insert(self.code.fallback.open(cx)).next(cx, out);
         }
@@ -71,7 +79,9 @@ impl Operator for Columnar {
             // An interrupt ends the statement in either engine.
             cx.poll()?;
             tracing::debug!(%error, "falling back to the row engine for a subplan");
-            self.running.insert(self.code.fallback.open(cx)).next(cx, out)
+            self.has_failed = true;
+            self.running = Some(self.code.fallback.open(cx));
+            self.next(cx, out)
         })
     }
 }
