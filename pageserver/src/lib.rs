@@ -19,8 +19,9 @@
 //!   depends only on the generation.
 //! - A change of the manifest takes effect only when a second object holds it. That version replaces a damaged
 //!   manifest.
-//! - Ingest also waits while a read would touch more than eight layers. Rewrites are throttled beside transactions;
-//!   flushes never are (`pageserver/src/compaction/throttle.rs`).
+//! - Neither the ingest nor a flush waits for a merge. A merge is committed in pieces of bounded size, and each record is
+//!   in exactly one layer of a manifest (`pageserver/src/compaction/tiers/`).
+//! - Rewrites are throttled beside transactions; flushes never are (`pageserver/src/compaction/throttle.rs`).
 //! - A batch of pages needs one round of requests to the object store, and concurrent readers share requests.
 //! - The cost of a flush or a merge follows the size of the change, not that of the shard
 //!   (`pageserver/src/layer_map/`).

@@ -6,7 +6,7 @@
 //! - `ALLUVIUM_BENCH_ACCOUNT_PAGES` (default 20,000): size of the table;
 //! - `ALLUVIUM_BENCH_LOG_MIB` (default 512): length of the log of transactions;
 //! - `ALLUVIUM_BENCH_DIRECTORY` (default: a temporary one): where log and layers go;
-//! - `ALLUVIUM_BENCH_MEMORY_MIB` (384), `ALLUVIUM_BENCH_RUN_PLACES` (as ever): settings of the page server;
+//! - `ALLUVIUM_BENCH_MEMORY_MIB` (384), `ALLUVIUM_BENCH_FAN_IN` (8): settings of the page server;
 //! - `ALLUVIUM_BENCH_ONLY`: `rewrites` ends before the log is taken in whole, `ingest` before pages are read in earnest,
 //!   `reads` begins with them after a log of 16 MiB, and `layers` only compares a shard of 100,000 layers with one of 100.
 
@@ -85,8 +85,8 @@ fn main() {
 
 fn config() -> PageServerConfig {
     let mut config = PageServerConfig::new(BRANCH, setting("ALLUVIUM_BENCH_MEMORY_MIB", 384) << 20);
-    let places = setting("ALLUVIUM_BENCH_RUN_PLACES", config.compaction.run_places as u64);
-    config.compaction.run_places = usize::try_from(places).expect("a small number");
+    let fan_in = setting("ALLUVIUM_BENCH_FAN_IN", config.compaction.fan_in as u64);
+    config.compaction.fan_in = usize::try_from(fan_in).expect("a small number");
     // The workload's commits are of 1970.
     config.compaction.retention = alluvium_pageserver::compaction::Retention { bytes: 1 << 30, time_us: 0 };
     PageServerConfig { wait_timeout: Duration::from_secs(600), ..config }
@@ -131,8 +131,7 @@ async fn decoded_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn,
 /// Replays the log into level 0 layers without compaction: the work of a page server that has compactors.
 async fn flushed_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn) {
     let mut config = config();
-    config.compaction.run_places = usize::MAX;
-    config.compaction.max_depth = usize::MAX;
+    config.compaction.fan_in = usize::MAX;
     config.compaction.run_trigger = usize::MAX;
     config.compaction.layer_target_bytes = u64::MAX;
     log.end_at(from);

@@ -28,7 +28,8 @@ pub async fn run(directory: &Path, manifest: Manifest) {
     let next_name =
         || LayerName { generation: Generation(u64::from(u32::MAX)), sequence: next.fetch_add(1, Ordering::Relaxed) };
     let mut settings = config().compaction;
-    settings.run_places = 1;
+    settings.fan_in = LayerMap::new(&manifest).mergeable_runs().len();
+    settings.merge_job_bytes = u64::MAX;
     let context = JobContext {
         disk: None,
         store: &store,

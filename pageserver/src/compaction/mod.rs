@@ -5,18 +5,18 @@
 //! ```text
 //! buffers        in memory
 //! level 0        one run for each flush
-//! level 1…       merged runs: `run_places` at most, then the newest that were rewritten least often become one
+//! level 1…       merged runs: `fan_in` runs of one level become one run of the next, in pieces (`tiers/`)
 //! images         of parts of the page space, each part at an LSN of its own: made where the records since
 //!                the last one have become as much as the pages themselves
 //! older runs     history: kept down to the horizon, and removed below it by the expiry
 //! ```
 //!
 //! A *tile* is a part of the page space with one newest image. For reading a page, only records above its tile's image count:
-//! [`depth`] is the most that any tile has, and flushes wait when it reaches `max_depth`. So a read of the newest LSN
-//! touches at most `max_depth` layers of records and an image; reads of older LSNs start from an older image and see no
-//! more than were there at that time.
+//! [`depth`] is the most that any tile has. It stays below `fan_in` for each level while merges keep up. Flushes never wait
+//! for a merge, so the depth grows if merges lag. Reads of older LSNs start from an older image and see no more runs than
+//! were there at that time.
 //!
-//! Cost: each byte of records is written once by its flush, at most `w` times by merges (see [`plan_merge`]), and
+//! Cost: each byte of records is written once by its flush, about once for each level by merges, and
 //! causes at most `image_ratio` bytes of images.
 //!
 //! A layer of loaded pages is as good as their image, so it stays as it was flushed (`loads.rs`).
@@ -32,6 +32,7 @@ mod plan;
 mod remake;
 mod sample;
 mod throttle;
+mod tiers;
 mod tiling;
 
 #[cfg(test)]
@@ -44,20 +45,27 @@ pub use job::{JobContext, JobError, ReconstructedPages, apart, run_job};
 pub(crate) use loads::loaded_bytes;
 pub use loads::tile_loads;
 pub use plan::{
-    ALL_PAGES, Floor, Garbage, Job, JobKind, TileLoad, depth, image_job, keep_from, plan_garbage, plan_images,
-    plan_merge, runs_of,
+    ALL_PAGES, Floor, Garbage, Job, JobKind, TileLoad, depth, image_job, keep_from, plan_garbage, plan_images, runs_of,
 };
 pub use remake::{fill_holes, remake_image};
 pub use sample::{SampleError, compare_samples};
 pub use throttle::Throttle;
 pub(crate) use throttle::{Demand, ThrottleBudget};
+pub use tiers::plan_merge;
+pub(crate) use tiers::waiting_runs;
 pub use tiling::{Tile, Tiling};
 
 /// When and how layers are rewritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionSettings {
-    /// The number of runs of delta layers that may coexist. One more run triggers a merge.
-    pub run_places: usize,
+    /// The number of runs of one level that are merged into one run of the next level. It is at least 2.
+    /// `usize::MAX` turns merges off.
+    pub fan_in: usize,
+    /// The progress of one piece of a merge. A piece reads up to one more layer of each run, and the end of the previous piece.
+    pub merge_job_bytes: u64,
+    /// The size at which a merge closes a layer. Each piece rewrites a few layers of the previous piece, so this is a small
+    /// part of `merge_job_bytes`.
+    pub merged_layer_bytes: u64,
     /// The number of runs of delta layers above an image that justifies a new image.
     pub run_trigger: usize,
     /// The fraction (1/n) of an image's size that newer records must reach before a new image is made. A value of 4
@@ -68,11 +76,9 @@ pub struct CompactionSettings {
     /// The number of layers of loaded pages that may stand in for images. Older ones are rewritten, because each read checks the
     /// page range of every such layer, and an expiry job opens all of them at once.
     pub max_loaded_layers: usize,
-    /// The read amplification, in runs of delta layers, at which flushes wait.
-    pub max_depth: usize,
     /// Pages with this many records in one buffer get an image along with them.
     pub hot_page_records: usize,
-    /// A layer is closed at the first page boundary after this many bytes.
+    /// An image layer is closed at the first page boundary after this many bytes.
     pub layer_target_bytes: u64,
     /// The retention of a shard that runs without a directory, as in a test. By default it keeps everything.
     /// A shard with a directory ignores this, and follows the stored [policy](crate::cluster::policy).
@@ -98,16 +104,26 @@ impl Retention {
     }
 }
 
+impl CompactionSettings {
+    /// Returns the size at which a job closes a layer.
+    pub fn layer_bytes(&self, kind: JobKind) -> u64 {
+        match kind {
+            JobKind::Merge => self.merged_layer_bytes.min(self.layer_target_bytes),
+            JobKind::Image => self.layer_target_bytes,
+        }
+    }
+}
+
 impl Default for CompactionSettings {
     fn default() -> CompactionSettings {
         CompactionSettings {
-            run_places: 4,
+            fan_in: 8,
+            merge_job_bytes: 256 << 20,
+            merged_layer_bytes: 16 << 20,
             run_trigger: 2,
             image_ratio: 1,
             image_job_bytes: 256 << 20,
             max_loaded_layers: 64,
-            // With the image, eight layers at most are read for a page.
-            max_depth: 7,
             hot_page_records: 512,
             layer_target_bytes: 64 << 20,
             retention: Retention::EVERYTHING,

@@ -1,4 +1,4 @@
-//! Planning of compaction and garbage collection. Pure functions of the manifest.
+//! Jobs, and the planning of images and garbage collection. Pure functions of the manifest.
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
@@ -12,7 +12,6 @@ use alluvium_storage::{Lsn, PageNo, ShardId};
 
 use super::CompactionSettings;
 use super::tiling::{Tile, Tiling};
-use crate::layer_map::{LayerMap, Run};
 
 pub const ALL_PAGES: RangeInclusive<PageNo> = PageNo(0)..=PageNo(u64::MAX);
 
@@ -113,10 +112,10 @@ impl TileLoad {
 
 /// Groups delta layers into runs, oldest first, each in page order.
 ///
-/// Layers of one LSN range usually come from one job, and are one run. Where a branch point or the expiry has cut several runs to the
+/// Layers of one LSN range and level usually come from one flush or merge, and are one run. Where a branch point or the expiry has cut several runs to the
 /// same range, they may overlap.
 pub fn runs_of<'a>(layers: impl IntoIterator<Item = &'a LayerDescriptor>) -> Vec<Vec<LayerDescriptor>> {
-    let key = |layer: &LayerDescriptor| (layer.start_lsn, layer.visible_lsn, layer.level == APPENDED_LEVEL);
+    let key = |layer: &LayerDescriptor| (layer.start_lsn, layer.visible_lsn, layer.level);
     let mut layers: Vec<_> = layers.into_iter().collect();
     layers.sort_by_key(|layer| (key(layer), layer.first_page, layer.name));
     let mut runs: Vec<Vec<LayerDescriptor>> = Vec::new();
@@ -142,54 +141,6 @@ pub(super) fn floors(tiles: &[Tile]) -> Vec<Floor> {
     };
     tiles.iter().filter_map(floor).collect()
 }
-
-/// Runs to be merged, none of them `busy`, that is part of a merge already.
-///
-/// A run's level tells how often its records were rewritten. With `k` places for runs and each record rewritten `w` times,
-/// C(k + w, w) flushes find room, and that is the most that is possible: 3 places take 20 flushes at 3 rewrites, 56 at 5; 4 places 35 and 126.
-/// It is reached by merging, when all places are taken, the newest run that was rewritten less often than its elder
-/// neighbour, together with all that is newer.
-pub fn plan_merge(map: &LayerMap, settings: &CompactionSettings, busy: &HashSet<LayerId>) -> Option<Job> {
-    let runs = map.mergeable_runs();
-    // Merges take whole runs.
-    let is_busy = |run: &&Run| busy.contains(&run.layers[0].id());
-    let held = runs.iter().rposition(is_busy).map_or(0, |position| position + 1);
-    let free = &runs[held..];
-    // What a long merge holds counts until it ends: meanwhile there are fewer places.
-    let left = settings.max_depth.saturating_sub(held + 1);
-    let places = if held == 0 { settings.run_places } else { settings.run_places.min(left.max(1)) };
-    if free.len() <= places {
-        return None;
-    }
-    let may_rise = |number: &usize| *number == 0 || free[*number].level < free[*number - 1].level;
-    let mut first = (0..places).rev().find(may_rise).expect("the eldest may");
-    // A large run is not rewritten for the sake of little.
-    let newer_bytes = |first: usize| free[first + 1..].iter().map(|run| run.bytes).sum::<u64>();
-    while first + 2 < free.len() && free[first].bytes > newer_bytes(first).saturating_mul(MERGE_RATIO) {
-        first += 1;
-    }
-    let merged = &free[first..];
-    let start_lsn = merged.first()?.lsns().0;
-    // No record of these runs lies below an image at or below their start.
-    let floors = match start_lsn < map.horizon() {
-        true => floors(Tiling::new(map.all(), map.horizon()).tiles()),
-        false => Vec::new(),
-    };
-    Some(Job {
-        kind: JobKind::Merge,
-        pages: ALL_PAGES,
-        start_lsn,
-        end_lsn: merged.iter().map(|run| run.lsns().1).max()?,
-        runs: merged.iter().map(|run| run.layers.iter().map(|layer| (**layer).clone()).collect()).collect(),
-        base: Vec::new(),
-        holds: map.holds(),
-        floors,
-        level: merged.iter().map(|run| run.level + 1).max()?.min(APPENDED_LEVEL - 1),
-    })
-}
-
-/// The fraction (1/n) of a run's size that newer runs must reach before it is merged with them.
-const MERGE_RATIO: u64 = 8;
 
 /// Plans images for the page ranges whose records have reached `1 / image_ratio` of the size of their image. So at most
 /// `image_ratio` bytes of images are rewritten for each byte of records, however large the database is.

@@ -12,12 +12,13 @@ use super::*;
 use crate::layer_map::LayerMap;
 
 const SETTINGS: CompactionSettings = CompactionSettings {
-    run_places: 3,
+    fan_in: 4,
+    merge_job_bytes: 100,
+    merged_layer_bytes: 1000,
     run_trigger: 2,
     image_ratio: 1,
     image_job_bytes: 100,
     max_loaded_layers: 2,
-    max_depth: 7,
     hot_page_records: 512,
     layer_target_bytes: 1000,
     retention: Retention { bytes: 100, time_us: 1000 },
@@ -106,20 +107,25 @@ fn merges() {
     check(&[], &[], "nothing");
     check(&[flush(1), flush(2), flush(3)], &[], "nothing");
     check(&[flush(1), flush(2), flush(3), flush(4)], &[], "Merge of 0.. up to 4 from 0 1 2 3 at 1");
-    // The newest that was rewritten less often than its neighbour, with what is newer.
+    // Runs are merged only with runs of their level, and the lowest level comes first.
     let run = |level, start, end, bytes| ('d', level, ALL, start, end, bytes);
-    check(&[run(1, 0, 4, 36), flush(5), flush(6), flush(7)], &[], "Merge of 0.. up to 7 from 1 2 3 at 1");
-    check(&[run(1, 0, 4, 36), run(1, 4, 7, 27), flush(8), flush(9)], &[], "Merge of 0.. up to 9 from 2 3 at 1");
-    let full = [run(1, 0, 4, 36), run(1, 4, 7, 27), run(1, 7, 9, 18), flush(10)];
-    check(&full, &[], "Merge of 0.. up to 10 from 0 1 2 3 at 2");
-    // Not a large one for the sake of little.
-    let large = [run(1, 0, 4, 9000), run(1, 4, 7, 27), run(1, 7, 9, 18), flush(10)];
-    check(&large, &[], "Merge of 0.. up to 10 from 1 2 3 at 2");
-    // What is being merged is left alone, and takes places away.
-    check(&[flush(1), flush(2), flush(3), flush(4), flush(5)], &[0, 1, 2, 3], "nothing");
-    let beside: Vec<_> = (1..=7).map(flush).collect();
-    check(&beside, &[0, 1, 2, 3], "Merge of 0.. up to 7 from 4 5 6 at 1");
-    check(&beside, &[0, 1, 2, 3, 4], "Merge of 0.. up to 7 from 5 6 at 1");
+    check(&[run(1, 0, 4, 36), flush(5), flush(6), flush(7)], &[], "nothing");
+    let full = [run(1, 0, 2, 9), run(1, 2, 4, 9), run(1, 4, 6, 9), run(1, 6, 8, 9)];
+    check(&[&full[..], &[flush(9)]].concat(), &[], "Merge of 0.. up to 8 from 0 1 2 3 at 2");
+    check(&[full, [9, 10, 11, 12].map(flush)].concat(), &[], "Merge of 0.. up to 12 from 4 5 6 7 at 1");
+    // The runs of a running merge are left alone.
+    let beside: Vec<_> = (1..=9).map(flush).collect();
+    check(&beside[..7], &[0, 1, 2, 3], "nothing");
+    check(&beside, &[0, 1, 2, 3], "Merge of 0.. up to 8 from 4 5 6 7 at 1");
+    // A piece takes the first layers of the runs, and has the LSN range of the whole merge.
+    let part = |pages, end: u64| ('d', 1, pages, end - 1, end, 60);
+    let wide = [part((0, 9), 1), part((5, 19), 2), part((15, 29), 3), part((20, 39), 4), part((30, 49), 1)];
+    check(&wide, &[], "Merge of 0.. up to 4 from 0 1 2 at 2");
+    // The next piece also takes the end of the first. It waits while another job has a layer of the merge.
+    let begun = [('d', 2, (0, 17), 0, 4, 90), ('d', 2, (18, 29), 0, 4, 90), wide[3], wide[4]];
+    check(&begun, &[], "Merge of 0.. up to 4 from 3 2 1 at 2");
+    check(&begun, &[0], "nothing");
+    check(&begun, &[2], "nothing");
     // What an image stands for is not merged.
     let imaged = [flush(1), flush(2), ('i', 1, ALL, 2, 2, 9), flush(3), flush(4), flush(5)];
     check(&imaged, &[], "nothing");
@@ -131,7 +137,9 @@ fn merges() {
     let appended = ('d', alluvium_storage::layer::APPENDED_LEVEL, (900, 999), 2, 3, 9);
     check(&[flush(1), flush(2), flush(3), appended], &[], "nothing");
     check(&[flush(1), flush(2), flush(3), appended, flush(4)], &[], "Merge of 0.. up to 4 from 0 1 2 4 at 1");
-    // A branch point hides an image, so a run from within a merged one counts again. The result ends with the longer one.
+    // A branch point hides an image, so runs from within a merged one count again. A large run is not rewritten for them.
+    check(&[run(2, 0, 8, 9), run(1, 1, 3, 9), run(1, 3, 5, 9)], &[], "Merge of 0.. up to 8 from 1 2 0 at 2");
+    check(&[run(2, 0, 8, 9000), run(1, 1, 3, 9), run(1, 3, 5, 9)], &[], "nothing");
     let nested = [run(1, 0, 8, 9), run(1, 1, 3, 9), run(1, 3, 5, 9), run(1, 5, 7, 9)];
     check(&nested, &[], "Merge of 0.. up to 8 from 0 1 2 3 at 2");
 }

@@ -1,10 +1,11 @@
 //! The layer map: an index of a manifest's layers by page and LSN. Pure.
 //!
-//! The newest state of a page is in its tile's image and in the *live* runs, which are few. Flushes and merges change only those
+//! The newest state of a page is in its tile's image and in the *live* runs. Flushes and merges change only those
 //! runs, so the next map shares all else with the one before. Reads of older states use an index that is built when the first one
 //! comes. A lookup takes logarithmic time in both cases.
 
 mod interval_index;
+mod run;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,8 @@ use alluvium_storage::manifest::{LayerSet, Manifest};
 use alluvium_storage::{Lsn, PageNo, ShardId};
 
 use self::interval_index::IntervalIndex;
+pub use self::run::Run;
+pub(crate) use self::run::replace_layers;
 use crate::compaction::{Tiling, runs_of};
 
 /// An immutable index of a manifest's layers by page and LSN. A change creates a new map.
@@ -26,6 +29,10 @@ pub struct LayerMap {
     settled: Arc<Settled>,
     /// The runs of delta layers that reads of the newest state need, oldest first.
     live: Vec<Arc<Run>>,
+    /// The live runs that are not of appended pages. They are few, so a read looks at each.
+    mergeable: Vec<Arc<Run>>,
+    /// The live layers of appended pages, whose number grows with the size of the loads.
+    appended: Arc<IntervalIndex>,
     /// The time layers, in log order.
     times: Arc<[LayerDescriptor]>,
     holds: (ShardId, ShardLayout),
@@ -48,34 +55,6 @@ struct Settled {
 struct History {
     images: IntervalIndex,
     deltas: IntervalIndex,
-}
-
-/// Delta layers of one LSN range without a page in common.
-#[derive(Debug)]
-pub struct Run {
-    /// The run's layers in page order. There is at least one.
-    pub layers: Vec<Arc<LayerDescriptor>>,
-    /// The total size of the run's layers.
-    pub bytes: u64,
-    /// The highest level of the run's layers.
-    pub level: u8,
-}
-
-impl Run {
-    fn new(layers: Vec<LayerDescriptor>) -> Arc<Run> {
-        let bytes = layers.iter().map(|layer| layer.size_bytes).sum();
-        let level = layers.iter().map(|layer| layer.level).max().unwrap_or(0);
-        Arc::new(Run { layers: layers.into_iter().map(Arc::new).collect(), bytes, level })
-    }
-
-    /// Returns the exclusive lower bound and the inclusive upper bound of the run's LSNs.
-    pub fn lsns(&self) -> (Lsn, Lsn) {
-        (self.layers[0].start_lsn, self.layers[0].visible_lsn)
-    }
-
-    fn covering(&self, page: PageNo) -> Option<&Arc<LayerDescriptor>> {
-        self.layers.get(self.layers.partition_point(|layer| layer.last_page < page)).filter(|layer| layer.covers(page))
-    }
 }
 
 /// The layers to read for a page.
@@ -105,6 +84,15 @@ impl Settled {
     }
 }
 
+fn mergeable(live: &[Arc<Run>]) -> Vec<Arc<Run>> {
+    live.iter().filter(|run| run.level != APPENDED_LEVEL).cloned().collect()
+}
+
+fn index_of_appended(live: &[Arc<Run>]) -> Arc<IntervalIndex> {
+    let layers = live.iter().filter(|run| run.level == APPENDED_LEVEL).flat_map(|run| &run.layers);
+    Arc::new(IntervalIndex::new(layers.map(|layer| &**layer)))
+}
+
 impl LayerMap {
     /// Builds the map of a manifest, in O(n log n) time for n layers.
     pub fn new(manifest: &Manifest) -> LayerMap {
@@ -112,10 +100,13 @@ impl LayerMap {
         let images = tiling.tiles().iter().map(|tile| tile.image.clone().map(Arc::new)).collect();
         let settled = Settled { layers: manifest.layers.clone(), tiling, images, history: OnceLock::new() };
         let live = runs_of(manifest.layers.iter().filter(|layer| settled.is_live(layer)));
+        let live: Vec<_> = live.into_iter().map(Run::new).collect();
         LayerMap {
             layers: manifest.layers.clone(),
             settled: Arc::new(settled),
-            live: live.into_iter().map(Run::new).collect(),
+            mergeable: mergeable(&live),
+            appended: index_of_appended(&live),
+            live,
             times: manifest.time_layers().into(),
             holds: (manifest.shard, manifest.layout),
             durable_lsn: manifest.durable_lsn,
@@ -131,17 +122,16 @@ impl LayerMap {
         let (added, removed) = manifest.layers.changes_since(&self.layers);
         let (added_times, added): (Vec<_>, Vec<_>) = added.into_iter().partition(is_time);
         let (removed_times, removed): (Vec<_>, Vec<_>) = removed.into_iter().partition(is_time);
-        let gone: HashSet<_> = removed.iter().chain(&removed_times).map(|layer| layer.id()).collect();
-        let is_gone = |run: &Arc<Run>| run.layers.iter().all(|layer| gone.contains(&layer.id()));
-        let (replaced, mut live): (Vec<_>, Vec<_>) = self.live.iter().cloned().partition(is_gone);
-        let replaced: usize = replaced.iter().map(|run| run.layers.len()).sum();
-        if replaced != removed.len() || !added.iter().all(|layer| self.settled.is_live(layer)) {
+        if !added.iter().chain(&removed).all(|layer| self.settled.is_live(layer)) {
+            // The images or the history have changed.
             return LayerMap::new(manifest);
         }
-        live.extend(runs_of(added).into_iter().map(Run::new));
-        live.sort_by_key(|run| run.lsns());
+        let mut live = self.live.clone();
+        replace_layers(&mut live, &removed, &added);
+        let keeps_appended = added.iter().chain(&removed).all(|layer| layer.level != APPENDED_LEVEL);
         let mut times = self.times.clone();
         if !added_times.is_empty() || !removed_times.is_empty() {
+            let gone: HashSet<_> = removed_times.iter().map(|layer| layer.id()).collect();
             let kept = self.times.iter().filter(|layer| !gone.contains(&layer.id()));
             let mut layers: Vec<_> = kept.chain(added_times).cloned().collect();
             layers.sort_by_key(|layer| layer.start_lsn);
@@ -150,6 +140,8 @@ impl LayerMap {
         LayerMap {
             layers: manifest.layers.clone(),
             settled: self.settled.clone(),
+            mergeable: mergeable(&live),
+            appended: if keeps_appended { self.appended.clone() } else { index_of_appended(&live) },
             live,
             times,
             holds: (manifest.shard, manifest.layout),
@@ -194,8 +186,8 @@ impl LayerMap {
     }
 
     /// Returns the live runs of delta layers that may be merged. Runs of newly appended pages are excluded.
-    pub fn mergeable_runs(&self) -> Vec<&Run> {
-        self.live.iter().map(|run| &**run).filter(|run| run.level != APPENDED_LEVEL).collect()
+    pub fn mergeable_runs(&self) -> &[Arc<Run>] {
+        &self.mergeable
     }
 
     /// Returns a page number above all pages in live delta layers, and in all image layers except the last.
@@ -216,7 +208,8 @@ impl LayerMap {
         let above = if from_known { known } else { image.as_ref().map(|layer| layer.end_lsn) };
         let concerns = |run: &&Arc<Run>| run.lsns().0 < at && Some(run.lsns().1) > above;
         let mut deltas: Vec<_> =
-            self.live.iter().filter(concerns).filter_map(|run| run.covering(page).cloned()).collect();
+            self.mergeable.iter().filter(concerns).filter_map(|run| run.covering(page).cloned()).collect();
+        self.appended.between(page, above, at, &mut deltas);
         if let Some(history) = history {
             history.deltas.between(page, above, at, &mut deltas);
         }

@@ -16,7 +16,7 @@ fn layer(sequence: u64, kind: LayerKind, start: u64, end: u64, random: &mut Rand
         shard: ShardId(0),
         name: LayerName { generation: Generation(1), sequence },
         kind,
-        level: 1,
+        level: if sequence.is_multiple_of(5) { APPENDED_LEVEL } else { 1 },
         first_page: PageNo(first),
         last_page: PageNo(last),
         start_lsn: Lsn(start),
@@ -50,9 +50,9 @@ fn updated_maps_find_what_a_search_of_all_layers_finds() {
         match random.below(10) {
             0 | 1 => manifest.layers.extend([layer(now, LayerKind::Image, now, now, &mut random)]),
             2 => manifest.layers.retain(|_| random.below(100) > 0),
-            // A merge of the newest run.
+            // A piece of a merge, which takes the first layer of the newest run.
             3 if let Some(run) = map.live_runs().last() => {
-                manifest.layers.remove(&run.layers.iter().map(|layer| layer.id()).collect());
+                manifest.layers.remove(&[run.layers[0].id()].into());
                 manifest.layers.extend([layer(now, LayerKind::Delta, run.lsns().0.0, now, &mut random)]);
             }
             // Layers of one LSN range may overlap where a branch point cuts them.

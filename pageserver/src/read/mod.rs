@@ -33,6 +33,8 @@ const READ_TRIALS: usize = 4;
 /// The number of pages that are reconstructed together, equal to the size of a stripe. Their blocks are in memory at
 /// the same time.
 const PAGES_TOGETHER: usize = 64;
+/// The maximum number of layers that are read at a time for one group of pages. More are needed only while merges lag.
+const LAYERS_TOGETHER: usize = 40;
 
 type Answer = Result<PageImage, PageError>;
 
@@ -295,15 +297,18 @@ impl Shard {
                 asked.entry(layer.id()).or_insert_with(|| (layer, Vec::new())).1.push(index);
             }
         }
-        let reads = asked.values().map(|(layer, pages)| {
-            let up_to = |page: &Making| if layer.kind == LayerKind::Image { Lsn::MAX } else { page.at };
-            let wanted: Vec<Wanted> = pages.iter().map(|&page| (making[page].page, up_to(&making[page]))).collect();
-            async move { self.read_layer(layer, &wanted).await }
-        });
-        let found = try_join_all(reads).await?;
-        for ((layer, pages), (found, holes)) in asked.values().zip(found) {
-            for (&page, entries) in pages.iter().zip(found) {
-                making[page].take(layer, entries, &holes);
+        let asked: Vec<_> = asked.into_values().collect();
+        for asked in asked.chunks(LAYERS_TOGETHER) {
+            let reads = asked.iter().map(|(layer, pages)| {
+                let up_to = |page: &Making| if layer.kind == LayerKind::Image { Lsn::MAX } else { page.at };
+                let wanted: Vec<Wanted> = pages.iter().map(|&page| (making[page].page, up_to(&making[page]))).collect();
+                async move { self.read_layer(layer, &wanted).await }
+            });
+            let found = try_join_all(reads).await?;
+            for ((layer, pages), (found, holes)) in asked.iter().zip(found) {
+                for (&page, entries) in pages.iter().zip(found) {
+                    making[page].take(layer, entries, &holes);
+                }
             }
         }
         Ok(())

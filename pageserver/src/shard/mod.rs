@@ -34,7 +34,7 @@ use self::owner::{ManifestOwner, WriterIdentity};
 use self::usage::{ShardUsage, size_for_split};
 use self::version::ShardVersion;
 use crate::admission::Admission;
-use crate::compaction::{Demand, Job, JobContext, Throttle, ThrottleBudget};
+use crate::compaction::{Demand, Job, JobContext, Throttle, ThrottleBudget, waiting_runs};
 use crate::compactors::{Assignment, LeaseId, NAMES_OF_LEASE};
 use crate::config::PageServerConfig;
 use crate::damage::Findings;
@@ -64,8 +64,6 @@ pub(crate) struct Shard {
     spill_is_full: AtomicBool,
     /// The number of the manifest's layers that had no copy on local disk at the last check.
     layers_not_local: AtomicUsize,
-    /// Whether layer merges were still unfinished at the last flush.
-    merges_lag: AtomicBool,
     throttle_budget: ThrottleBudget,
     pub admission: Admission,
     pub stream_lengths: crate::ingest::stream_lengths::SharedLengths,
@@ -162,7 +160,6 @@ impl Shard {
             spill_is_full: AtomicBool::new(false),
             // Until it is known better.
             layers_not_local: AtomicUsize::new(manifest.layers.len()),
-            merges_lag: AtomicBool::new(false),
             throttle_budget: caches.throttle_budget.clone(),
             admission: caches.admission.clone(),
             stream_lengths: caches.stream_lengths.clone(),
@@ -639,14 +636,11 @@ impl Shard {
     /// A throttle for one rewrite.
     pub fn throttle(self: &Arc<Self>) -> Throttle {
         let shard = self.clone();
-        let demand =
-            move || Demand { ingested: shard.ingested(), merges_lag: shard.merges_lag.load(Ordering::Relaxed) };
+        let demand = move || {
+            let merges_lag = !waiting_runs(shard.view().layers().mergeable_runs(), &shard.config.compaction).is_empty();
+            Demand { ingested: shard.ingested(), merges_lag }
+        };
         Throttle::new(self.throttle_budget.clone(), demand)
-    }
-
-    /// Records the number of runs that a flush finds. More than `run_places` means that merges lag behind flushes.
-    pub fn note_depth(&self, depth: usize) {
-        self.merges_lag.store(depth > self.config.compaction.run_places, Ordering::Relaxed);
     }
 
     /// A layer's name that was never used before.
@@ -661,7 +655,7 @@ impl Shard {
         Assignment {
             lease: LeaseId { branch: self.config.branch, shard: self.config.shard, first_name },
             job: job.clone(),
-            layer_target_bytes: self.config.compaction.layer_target_bytes,
+            layer_target_bytes: self.config.compaction.layer_bytes(job.kind),
             names: NAMES_OF_LEASE,
         }
     }

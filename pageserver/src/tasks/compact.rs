@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_storage::layer::{Hole, LayerDescriptor, LayerError, LayerId};
+use alluvium_storage::layer::{Hole, LayerDescriptor, LayerId};
 use alluvium_storage::manifest::Manifest;
 use tokio::time::Instant;
 
@@ -29,7 +29,7 @@ pub(crate) enum Compactor {
 }
 
 impl Compactor {
-    /// The compaction tasks of a shard. While one task runs a long merge, a second merges newly flushed layers.
+    /// The compaction tasks of a shard. While one task runs a piece of a long merge, a second merges newly flushed layers.
     pub const ALL: [Compactor; 3] = [Compactor::Merges, Compactor::Merges, Compactor::Images];
 }
 
@@ -91,13 +91,7 @@ pub(crate) async fn compact(shard: Arc<Shard>, compactor: Compactor) {
         };
         match outcome {
             Ok(()) | Err(JobError::Stopped) => {}
-            Err(error) => {
-                // Flushes wait for merges, and would never learn of it.
-                if matches!(&error, JobError::Layer(LayerError::Object(error)) if error.is_transient()) {
-                    shard.note_store_failure();
-                }
-                after_failure(&shard, "compaction", &error).await;
-            }
+            Err(error) => after_failure(&shard, "compaction", &error).await,
         }
     }
 }
@@ -166,7 +160,8 @@ async fn rewrite(shard: &Arc<Shard>, job: &Job) -> Result<Vec<LayerDescriptor>, 
         let next_name = || owned.next_name();
         let stopped = || owned.stopping() || owned.is_lost();
         let context = owned.job_context(&owned.reader, &owned.store, &next_name, &stopped);
-        run_job(&JobContext { throttle: Some(&owned.throttle()), ..context }, &rewrite).await
+        let layer_target_bytes = owned.config.compaction.layer_bytes(rewrite.kind);
+        run_job(&JobContext { layer_target_bytes, throttle: Some(&owned.throttle()), ..context }, &rewrite).await
     };
     let outcome = apart(work).await;
     ended("server", if outcome.is_ok() { "done" } else { "failed" });

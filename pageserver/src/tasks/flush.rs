@@ -19,7 +19,7 @@ use crate::ingest::spill::{SpilledBuffer, is_gone};
 use crate::metrics as names;
 use crate::shard::{Shard, layer_bytes};
 
-/// The number of spilled buffers that are flushed as one run. If flushed one by one, each would wait for a merge.
+/// The number of spilled buffers that are flushed as one run. This saves the first merge of their records.
 const SPILLED_TOGETHER: usize = 8;
 
 /// The next buffer to flush.
@@ -100,21 +100,10 @@ fn upload(shard: &Shard, buffers: &[Arc<SpilledBuffer>]) -> Job {
     }
 }
 
-/// Returns whether a flush must wait, because reads may already touch the maximum number of runs and a merge will
-/// reduce it.
-fn must_wait(shard: &Shard) -> bool {
-    let view = shard.view();
-    let settings = &shard.config.compaction;
-    let mergeable = view.layers().mergeable_runs().len();
-    // A page is in at most one of the other runs.
-    let depth = mergeable + usize::from(view.layers().live_runs().len() > mergeable);
-    shard.note_depth(mergeable);
-    !shard.stopping() && depth >= settings.max_depth && mergeable > settings.run_places
-}
-
 /// Writes frozen buffers as layers, oldest first, and reports the progress to the log so that it can be trimmed.
+///
+/// A flush never waits for a merge. The ingest would stop behind it, and with the ingest all reads of recent changes.
 pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
-    let mut changes = shard.watch_changes();
     loop {
         let Some(oldest) = Oldest::of(&shard) else {
             // What was frozen before the stop is still written.
@@ -132,14 +121,6 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
         };
         if shard.is_lost() {
             return;
-        }
-        if must_wait(&shard) {
-            // Until a compaction makes room.
-            tokio::select! {
-                _ = changes.changed() => {}
-                () = shard.stopped() => {}
-            }
-            continue;
         }
         let write = async { Ok((oldest.write_times(&shard).await?, oldest.write(&shard).await?)) };
         let (layers, recent_commits) = match shard.in_time(write).await {

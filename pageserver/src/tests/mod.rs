@@ -6,6 +6,7 @@ mod expiry;
 pub(crate) mod fake_log;
 mod filtered;
 mod manifests;
+mod merges;
 mod over_s3;
 mod repair;
 mod spill;
@@ -38,6 +39,10 @@ pub(crate) fn config() -> PageServerConfig {
     config.retry_pause = Duration::from_millis(1);
     config.wait_timeout = Duration::from_secs(20);
     config.compaction.layer_target_bytes = 16 << 10;
+    // Merges of several pieces.
+    config.compaction.fan_in = 3;
+    config.compaction.merge_job_bytes = 12 << 10;
+    config.compaction.merged_layer_bytes = 8 << 10;
     // Images of a few pages each, of different ages.
     config.compaction.image_job_bytes = 40 << 10;
     config.compaction.max_loaded_layers = 2;
@@ -363,9 +368,6 @@ async fn layers_stay_few_and_history_goes() {
     for _ in 0..20 {
         fixture.workload.run(&fixture.log, 150);
         fixture.check(server.client().as_ref(), 20).await;
-        let manifest = server.manifest().await;
-        let depth = crate::compaction::depth(&manifest);
-        assert!(depth <= config.compaction.max_depth, "a read may touch {depth} runs");
     }
     eventually("compaction comes to rest", async || {
         let manifest = server.manifest().await;
@@ -377,7 +379,7 @@ async fn layers_stay_few_and_history_goes() {
     .await;
     let manifest = server.manifest().await;
     let depth = crate::compaction::depth(&manifest);
-    assert!(depth <= config.compaction.run_places, "{depth} runs at rest");
+    assert!(depth <= 4, "{depth} runs at rest");
     assert!(manifest.horizon > Lsn::ZERO, "old history is dropped");
     fixture.check(server.client().as_ref(), 200).await;
     let request = GetPage { page: PageNo(1), at: Lsn(1), not_modified_since: Lsn(1), priority: Priority::Foreground };

@@ -30,9 +30,8 @@ enum Fault {
 pub(super) fn without_rewrites() -> PageServerConfig {
     let mut config = config();
     let compaction = &mut config.compaction;
-    compaction.run_places = usize::MAX - 1;
+    compaction.fan_in = usize::MAX;
     compaction.run_trigger = usize::MAX;
-    compaction.max_depth = usize::MAX;
     compaction.layer_target_bytes = u64::MAX;
     config
 }
@@ -115,7 +114,7 @@ async fn rewrites_carry_holes_and_a_late_copy_fills_them() {
         let key = layer.key();
         // Merges first, so that they meet the layer before an image covers it.
         let mut merging = without_rewrites();
-        merging.compaction.run_places = 1;
+        merging.compaction.fan_in = 2;
         let server = fixture.start(merging).await;
         while server.manifest().await.layers.contains_all(&[layer.id()].into()) {
             write(&mut fixture, &server, 10).await;

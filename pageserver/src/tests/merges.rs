@@ -1,0 +1,42 @@
+//! Merges in pieces, on a server with real layers.
+
+use alluvium_storage::manifest::Manifest;
+
+use super::repair::without_rewrites;
+use super::*;
+use crate::layer_map::LayerMap;
+
+/// Returns whether a merge has been committed in part: a run lies within the LSN range of a run of a higher level.
+fn has_unfinished_merge(manifest: &Manifest) -> bool {
+    let map = LayerMap::new(manifest);
+    map.mergeable_runs().windows(2).any(|pair| pair[0].level != pair[1].level && pair[1].lsns().0 < pair[0].lsns().1)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_merge_is_continued_after_a_crash_between_its_pieces() {
+    let mut fixture = Fixture::new(71, 60);
+    let slow =
+        object_store::throttle::ThrottleConfig { wait_put_per_call: Duration::from_millis(5), ..Default::default() };
+    let slow = object_store::throttle::ThrottledStore::new(object_store::memory::InMemory::new(), slow);
+    fixture.store = ObjectStore::new(Arc::new(slow), Path::default(), RetryPolicy::none());
+    let mut config = without_rewrites();
+    config.compaction.fan_in = 3;
+    fixture.workload.run(&fixture.log, 600);
+    let mut server = fixture.start(config.clone()).await;
+    let mut crashes = 0;
+    for _ in 0..40 {
+        tokio::time::sleep(Duration::from_millis(150)).await;
+        if has_unfinished_merge(&server.manifest().await) {
+            crashes += 1;
+            drop(server);
+            server = fixture.start(config.clone()).await;
+            let at = server.manifest().await.durable_lsn;
+            check_pages(&mut fixture.workload.branched(BRANCH, at, crashes), server.client().as_ref(), 30).await;
+        }
+    }
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    let manifest = server.manifest().await;
+    assert!(crashes >= 5 && !has_unfinished_merge(&manifest), "{crashes} crashes: {manifest:#?}");
+    assert!(LayerMap::new(&manifest).mergeable_runs().iter().any(|run| run.level >= 2), "{manifest:#?}");
+    fixture.check(server.client().as_ref(), 300).await;
+}
