@@ -17,6 +17,7 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority};
+use crate::compaction::merge_lag;
 use crate::config::PageServerConfig;
 use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, ShardCheck, scrub};
@@ -318,6 +319,7 @@ impl PageClient for LocalPageClient {
             horizon_lsn: view.layers().horizon(),
             layers: view.layers().all().len() as u64,
             store_fails: self.shard.store_fails(),
+            merge_lag: merge_lag(view.layers().mergeable_runs(), &self.shard.config.compaction),
         })
     }
 }

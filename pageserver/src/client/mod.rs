@@ -135,6 +135,25 @@ pub struct PageServerStatus {
     pub layers: u64,
     /// Whether writes to the object store are failing. The data is kept on local disk until they succeed.
     pub store_fails: bool,
+    /// The lag of the merges, of the shard that is closest to its limit.
+    pub merge_lag: MergeLag,
+}
+
+/// The records that wait for a merge. They make reads of their shard visit more layers, so computes slow their writers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MergeLag {
+    /// The stored size of the waiting runs.
+    pub bytes: u64,
+    /// The size that they should not exceed. Zero if no run waits.
+    pub limit_bytes: u64,
+}
+
+impl MergeLag {
+    /// Returns the lag that is the larger part of its limit.
+    fn worse(self, other: MergeLag) -> MergeLag {
+        let scaled = |lag: MergeLag, by: MergeLag| u128::from(lag.bytes) * u128::from(by.limit_bytes.max(1));
+        if scaled(self, other) >= scaled(other, self) { self } else { other }
+    }
 }
 
 impl PageServerStatus {
@@ -147,6 +166,7 @@ impl PageServerStatus {
             horizon_lsn: self.horizon_lsn.max(other.horizon_lsn),
             layers: self.layers + other.layers,
             store_fails: self.store_fails || other.store_fails,
+            merge_lag: self.merge_lag.worse(other.merge_lag),
         }
     }
 }

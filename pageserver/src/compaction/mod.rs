@@ -13,8 +13,8 @@
 //!
 //! A *tile* is a part of the page space with one newest image. For reading a page, only records above its tile's image count:
 //! [`depth`] is the most that any tile has. It stays below `fan_in` for each level while merges keep up. Flushes never wait
-//! for a merge, so the depth grows if merges lag. Reads of older LSNs start from an older image and see no more runs than
-//! were there at that time.
+//! for a merge, so the depth grows if merges lag, and computes then slow their writers ([`crate::client::MergeLag`]). Reads of
+//! older LSNs start from an older image and see no more runs than were there at that time.
 //!
 //! Cost: each byte of records is written once by its flush, about once for each level by merges, and
 //! causes at most `image_ratio` bytes of images.
@@ -52,7 +52,7 @@ pub use sample::{SampleError, compare_samples};
 pub use throttle::Throttle;
 pub(crate) use throttle::{Demand, ThrottleBudget};
 pub use tiers::plan_merge;
-pub(crate) use tiers::waiting_runs;
+pub(crate) use tiers::{merge_lag, waiting_runs};
 pub use tiling::{Tile, Tiling};
 
 /// When and how layers are rewritten.

@@ -25,7 +25,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
 use super::MAX_PAGES_PER_REQUEST;
-use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use crate::client::{CommitAt, GetPage, MergeLag, PageClient, PageError, PageImage, PageServerStatus};
 use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, ShardCheck};
 use crate::shard::usage::ShardUsage;
@@ -218,6 +218,7 @@ impl PageClient for GrpcPageClient {
             horizon_lsn: Lsn(status.horizon_lsn),
             layers: status.layers,
             store_fails: status.store_fails,
+            merge_lag: MergeLag { bytes: status.merge_lag_bytes, limit_bytes: status.merge_limit_bytes },
         })
     }
 }

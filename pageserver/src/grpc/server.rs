@@ -222,6 +222,8 @@ impl page_service_server::PageService for PageService {
             horizon_lsn: status.horizon_lsn.0,
             layers: status.layers,
             store_fails: status.store_fails,
+            merge_lag_bytes: status.merge_lag.bytes,
+            merge_limit_bytes: status.merge_lag.limit_bytes,
         }))
     }
 }

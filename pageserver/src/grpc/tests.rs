@@ -48,6 +48,7 @@ impl PageClient for Oracle {
             horizon_lsn: Lsn(3),
             layers: 4,
             store_fails: true,
+            merge_lag: crate::client::MergeLag { bytes: 5, limit_bytes: 6 },
         })
     }
 }

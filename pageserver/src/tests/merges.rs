@@ -4,6 +4,7 @@ use alluvium_storage::manifest::Manifest;
 
 use super::repair::without_rewrites;
 use super::*;
+use crate::compactors::{JobQueue, JobSource};
 use crate::layer_map::LayerMap;
 
 /// Returns whether a merge has been committed in part: a run lies within the LSN range of a run of a higher level.
@@ -39,4 +40,44 @@ async fn a_merge_is_continued_after_a_crash_between_its_pieces() {
     assert!(crashes >= 5 && !has_unfinished_merge(&manifest), "{crashes} crashes: {manifest:#?}");
     assert!(LayerMap::new(&manifest).mergeable_runs().iter().any(|run| run.level >= 2), "{manifest:#?}");
     fixture.check(server.client().as_ref(), 300).await;
+}
+
+/// Flushes used to wait for merges at a depth of seven. The ingest then stopped, and reads of recent changes timed out.
+#[tokio::test(start_paused = true)]
+async fn the_ingest_and_reads_go_on_while_no_job_ends() {
+    let mut fixture = Fixture::new(72, 40);
+    let offers = Arc::new(JobQueue::default());
+    let server = fixture.start(PageServerConfig { offers: Some(offers.clone()), ..config() }).await;
+    let holds_jobs = tokio::spawn(async move {
+        let mut leases = Vec::new();
+        loop {
+            leases.extend(offers.take("slow").await.unwrap().map(|job| job.lease));
+            for lease in &leases {
+                assert_eq!(offers.renew(*lease).await, Ok(true));
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    });
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let client = server.client();
+    for _ in 0..50 {
+        fixture.workload.run(&fixture.log, 10);
+        let began = tokio::time::Instant::now();
+        fixture.check(client.as_ref(), 10).await;
+        assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
+        server.freeze();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let status = client.status(BRANCH).await.unwrap();
+    assert!(
+        status.durable_lsn == fixture.workload.end && status.merge_lag.bytes > status.merge_lag.limit_bytes,
+        "{status:?}"
+    );
+    assert!(crate::compaction::depth(&server.manifest().await) >= 50);
+    fixture.check(client.as_ref(), 200).await;
+
+    holds_jobs.abort();
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(client.status(BRANCH).await.unwrap().merge_lag.bytes, 0);
+    fixture.check(client.as_ref(), 200).await;
 }

@@ -63,6 +63,7 @@ struct Observer {
     began: Instant,
     ingest: Named,
     flush: Named,
+    merge: Named,
     archive: Named,
     undroppable: Named,
     /// The growth rate of the log itself.
@@ -134,6 +135,8 @@ impl Observer {
             began: now,
             ingest: named("page servers", "log not yet replayed", "ingest", ingest_lag_bytes, true),
             flush: named("page servers", "log not yet flushed to the object store", "flush", flush_lag_bytes, false),
+            // The page servers send the limit with the lag.
+            merge: named("page servers", "data files not yet merged", "merge", 0, false),
             archive: named("archiver", "log not yet archived", "archive", archive_lag_bytes, false),
             undroppable: named(
                 "log",
@@ -174,6 +177,10 @@ impl Observer {
         self.head.observe(at, head.0, u64::MAX);
         self.ingest.component.observe(at, self.reached.ingested_lsn.0, head.0);
         self.flush.component.observe(at, self.reached.durable_lsn.0, head.0);
+        let merge_lag = self.reached.merge_lag;
+        self.merge.component.set_limit(merge_lag.limit_bytes);
+        // Merges have no position in the log. Under a steady lag they take as much as is flushed.
+        self.merge.component.observe(at, self.reached.durable_lsn.0, self.reached.durable_lsn.0 + merge_lag.bytes);
         self.archive.component.observe(at, self.archived.unwrap_or(head).0, head.0);
         self.undroppable.component.set_limit(undroppable_bytes(engine));
         self.undroppable.component.observe(at, droppable * page_bytes, made * page_bytes);
@@ -182,7 +189,7 @@ impl Observer {
         let mut most_ps = 0;
         let mut limits = Vec::new();
         let mut is_behind = false;
-        for named in [&self.ingest, &self.flush, &self.archive, &self.undroppable] {
+        for named in [&self.ingest, &self.flush, &self.merge, &self.archive, &self.undroppable] {
             let component = &named.component;
             let delay_ps = component.delay_ps_per_byte();
             let lag_bytes = component.lag_bytes();

@@ -30,10 +30,13 @@ use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerId};
 
 use super::plan::{ALL_PAGES, Job, JobKind, floors};
 use super::{CompactionSettings, LsnRange, Tiling};
+use crate::client::MergeLag;
 use crate::layer_map::{LayerMap, Run};
 
 /// The most that a piece rewrites of its target, as a multiple of [`CompactionSettings::merge_job_bytes`].
 const MAX_OVERLAP: u64 = 2;
+/// The number of waiting runs at which the lag of a shard's merges reaches its limit. Writers are slowed from a quarter of it.
+const MAX_WAITING_RUNS: u64 = 32;
 
 /// The inputs and the place of one merge job.
 struct Piece {
@@ -70,6 +73,14 @@ pub fn plan_merge(map: &LayerMap, settings: &CompactionSettings, busy: &HashSet<
 pub(crate) fn waiting_runs<'a>(runs: &'a [Arc<Run>], settings: &CompactionSettings) -> Vec<&'a Run> {
     let tiers = tiers(runs.iter().map(|run| &**run));
     tiers.into_values().flat_map(|tier| tier.into_iter().skip(settings.fan_in)).collect()
+}
+
+/// Returns the lag of the merges. The cost of a read depends on the number of runs and not on their size, so the limit is the
+/// size of [`MAX_WAITING_RUNS`] runs like those that wait.
+pub(crate) fn merge_lag(runs: &[Arc<Run>], settings: &CompactionSettings) -> MergeLag {
+    let waiting = waiting_runs(runs, settings);
+    let bytes: u64 = waiting.iter().map(|run| run.bytes).sum();
+    MergeLag { bytes, limit_bytes: bytes * MAX_WAITING_RUNS / waiting.len().max(1) as u64 }
 }
 
 /// Groups runs by level, and keeps their order.

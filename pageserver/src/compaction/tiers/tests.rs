@@ -147,3 +147,19 @@ fn uneven_flushes_and_concurrent_pieces_keep_the_bounds() {
     assert!(tiers(model.runs.iter().map(|run| &**run)).values().all(|tier| tier.len() < model.settings.fan_in));
     assert!(merges <= 4.5 && model.largest_job_bytes <= 1024 * MIB);
 }
+
+#[test]
+fn the_lag_follows_the_number_of_waiting_runs_in_the_worst_shard() {
+    let status = |flushes: u64, bytes: u64| {
+        let mut model = Model::default();
+        (0..flushes).for_each(|_| model.flush(0..PAGES, bytes));
+        crate::client::PageServerStatus { merge_lag: merge_lag(&model.runs, &model.settings), ..Default::default() }
+    };
+    assert_eq!(status(8, MIB).merge_lag, MergeLag::default());
+    assert_eq!(status(16, MIB).merge_lag, MergeLag { bytes: 8 * MIB, limit_bytes: 32 * MIB });
+    let deep = status(48, 100);
+    assert_eq!(deep.merge_lag, MergeLag { bytes: 4000, limit_bytes: 3200 });
+    for other in [status(0, 0), status(16, MIB)] {
+        assert_eq!([deep.beside(other), other.beside(deep)], [deep; 2]);
+    }
+}
