@@ -17,9 +17,9 @@ use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerKind, LayerReade
 use alluvium_storage::manifest::Manifest;
 use alluvium_storage::{Lsn, PageNo};
 
-use super::plan::{ALL_PAGES, Job, JobKind, floors, image_job_at, runs_of};
+use super::plan::{ALL_PAGES, Job, JobKind, floors, runs_of};
 use super::tiling::{Tile, Tiling};
-use super::{CompactionSettings, Retention};
+use super::{CompactionSettings, Retention, bounded_image_job};
 
 /// The number of expiry passes per retention window. History outlasts the window by at most one step. A page range that
 /// is written constantly is rewritten once per step.
@@ -140,14 +140,26 @@ pub fn plan_expiry_images(
         is_first || bytes <= settings.image_job_bytes
     };
     let due = tiling.tiles().iter().skip_while(|tile| !is_due(tile)).take_while(is_due);
-    image_job_at(manifest, due.take(MAX_JOB_TILES).take_while(has_room).cloned().collect(), cutoff)
+    let tiles = due.take(MAX_JOB_TILES).take_while(has_room).cloned().collect();
+    bounded_image_job(manifest, tiles, cutoff, settings.image_job_bytes)
 }
 
-/// The job that rewrites one run without its records at or below `cutoff`, all of which images must cover. Layers for which
-/// `is_busy` holds are left out.
-pub fn plan_trim(manifest: &Manifest, cutoff: Lsn, is_busy: impl Fn(&LayerDescriptor) -> bool) -> Option<Job> {
+/// The job that rewrites the first layers of one run without their records at or below `cutoff`, all of which images must
+/// cover. Layers for which `is_busy` holds are left out.
+pub fn plan_trim(
+    manifest: &Manifest,
+    cutoff: Lsn,
+    settings: &CompactionSettings,
+    is_busy: impl Fn(&LayerDescriptor) -> bool,
+) -> Option<Job> {
     let straddling = expired_layers(manifest, cutoff).filter(|layer| layer.visible_lsn > cutoff && !is_busy(layer));
-    let run = runs_of(straddling).into_iter().next()?;
+    let mut run = runs_of(straddling).into_iter().next()?;
+    let mut bytes = 0;
+    run.retain(|layer| {
+        let has_room = bytes <= settings.merge_job_bytes;
+        bytes += layer.size_bytes;
+        has_room
+    });
     Some(Job {
         kind: JobKind::Merge,
         pages: ALL_PAGES,

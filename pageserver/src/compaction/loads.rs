@@ -2,13 +2,12 @@
 //!
 //! A bulk load logs whole pages, and a flush puts them into a delta layer of their own. An image of such a *loaded layer* would hold
 //! the same bytes again, and would make no read faster. The layer therefore counts as the image of its pages. It is rewritten only when
-//! later records outweigh it, when it leaves the retention window, or when there are too many such layers. The contents of pages that
-//! have been freed by then are never written again.
+//! later records outweigh it, or once when it leaves the retention window. The contents of pages that have been freed by then are never
+//! written again.
 
 use alluvium_storage::PageNo;
 use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerReader};
 
-use super::CompactionSettings;
 use super::plan::TileLoad;
 use super::tiling::Tile;
 use crate::layer_map::LayerMap;
@@ -47,26 +46,17 @@ pub(crate) fn loaded_bytes(map: &LayerMap) -> u64 {
 
 /// Returns the amount of delta records above the image of each tile, in page order. Reads the indexes of the live
 /// layers that span several tiles. Each loaded layer begins a tile, so that it is not rewritten for the sake of other pages.
-pub async fn tile_loads(
-    reader: &LayerReader,
-    map: &LayerMap,
-    settings: &CompactionSettings,
-) -> Result<Vec<TileLoad>, LayerError> {
+pub async fn tile_loads(reader: &LayerReader, map: &LayerMap) -> Result<Vec<TileLoad>, LayerError> {
     let loaded = || map.live_runs().iter().flat_map(|run| &run.layers).filter(|layer| is_loaded(map, layer));
     let mut tiling = map.tiling().clone();
     loaded().for_each(|layer| tiling.split_before(layer));
-    let mut surplus = loaded().count().saturating_sub(settings.max_loaded_layers);
-    let empty =
-        |tile: &Tile| TileLoad { tile: tile.clone(), record_bytes: 0, runs: 0, loaded_bytes: 0, is_overdue: false };
+    let empty = |tile: &Tile| TileLoad { tile: tile.clone(), record_bytes: 0, runs: 0, loaded_bytes: 0 };
     let mut loads: Vec<TileLoad> = tiling.tiles().iter().map(empty).collect();
     for run in map.live_runs() {
         // The last tile that counts this run already.
         let mut counted = None;
         for layer in &run.layers {
             let is_loaded = is_loaded(map, layer);
-            // The oldest runs come first.
-            let is_surplus = is_loaded && surplus > 0;
-            surplus -= usize::from(is_surplus);
             let first = tiling.position(layer.first_page);
             let last = tiling.position(layer.last_page);
             let index = if first == last { None } else { Some(reader.with_missing_as_lost().index(layer).await?) };
@@ -77,11 +67,10 @@ pub async fn tile_loads(
                     let to = index.blocks.partition_point(|block| block.first_page <= load.tile.last_page);
                     index.blocks[from..to].iter().map(|block| u64::from(block.stored_bytes)).sum()
                 });
-                if is_loaded && !is_surplus {
+                if is_loaded {
                     load.loaded_bytes += bytes;
                     continue;
                 }
-                load.is_overdue |= is_surplus;
                 load.record_bytes += bytes;
                 load.runs += usize::from(counted.replace(position) != Some(position));
             }

@@ -26,6 +26,7 @@
 
 mod expiry;
 mod holes;
+mod image_size;
 mod job;
 mod loads;
 mod plan;
@@ -40,6 +41,7 @@ mod tests;
 
 pub(crate) use expiry::STEPS;
 pub use expiry::{expired_layers, has_expired_history, plan_expiry_images, plan_trim, stale_ranges};
+pub(crate) use image_size::bounded_image_job;
 pub(crate) use job::LsnRange;
 pub use job::{JobContext, JobError, ReconstructedPages, apart, run_job};
 pub(crate) use loads::loaded_bytes;
@@ -71,11 +73,9 @@ pub struct CompactionSettings {
     /// The fraction (1/n) of an image's size that newer records must reach before a new image is made. A value of 4
     /// means a quarter.
     pub image_ratio: u64,
-    /// The size up to which adjacent tiles are combined in one image job. Other tiles wait while the job runs.
+    /// The size up to which adjacent tiles are combined in one image job, and the size of records at which a job ends within a
+    /// tile. Other tiles wait while the job runs.
     pub image_job_bytes: u64,
-    /// The number of layers of loaded pages that may stand in for images. Older ones are rewritten, because each read checks the
-    /// page range of every such layer, and an expiry job opens all of them at once.
-    pub max_loaded_layers: usize,
     /// Pages with this many records in one buffer get an image along with them.
     pub hot_page_records: usize,
     /// An image layer is closed at the first page boundary after this many bytes.
@@ -123,7 +123,6 @@ impl Default for CompactionSettings {
             run_trigger: 2,
             image_ratio: 1,
             image_job_bytes: 256 << 20,
-            max_loaded_layers: 64,
             hot_page_records: 512,
             layer_target_bytes: 64 << 20,
             retention: Retention::EVERYTHING,

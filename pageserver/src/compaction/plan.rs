@@ -10,8 +10,8 @@ use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::Manifest;
 use alluvium_storage::{Lsn, PageNo, ShardId};
 
-use super::CompactionSettings;
 use super::tiling::{Tile, Tiling};
+use super::{CompactionSettings, bounded_image_job};
 
 pub const ALL_PAGES: RangeInclusive<PageNo> = PageNo(0)..=PageNo(u64::MAX);
 
@@ -41,7 +41,7 @@ pub struct Job {
     pub kind: JobKind,
     /// The pages whose records are rewritten.
     pub pages: RangeInclusive<PageNo>,
-    /// Runs of records, oldest first, each sorted by page.
+    /// Runs of records, each sorted by page. The layers of a run have no page in common.
     pub runs: Vec<Vec<LayerDescriptor>>,
     /// For [`JobKind::Image`]: the pages with their images before the records, sorted by page.
     pub base: Vec<Tile>,
@@ -99,8 +99,6 @@ pub struct TileLoad {
     pub runs: usize,
     /// The approximate stored size of the loaded pages that stand in for an image. They do not count as records or runs.
     pub loaded_bytes: u64,
-    /// Whether the tile needs an image because the shard has too many layers of loaded pages.
-    pub is_overdue: bool,
 }
 
 impl TileLoad {
@@ -129,6 +127,18 @@ pub fn runs_of<'a>(layers: impl IntoIterator<Item = &'a LayerDescriptor>) -> Vec
     runs
 }
 
+/// Joins runs that follow each other in the page space, as the layers of a load do. A job holds a buffer for each of its runs.
+fn chained(runs: Vec<Vec<LayerDescriptor>>) -> Vec<Vec<LayerDescriptor>> {
+    let mut chains: Vec<Vec<LayerDescriptor>> = Vec::new();
+    for run in runs {
+        match chains.iter_mut().find(|chain| chain.last().is_some_and(|last| last.last_page < run[0].first_page)) {
+            Some(chain) => chain.extend(run),
+            None => chains.push(run),
+        }
+    }
+    chains
+}
+
 /// Layers of records that a read of the newest LSN may touch, besides one image.
 pub fn depth(manifest: &Manifest) -> usize {
     Tiling::new(&manifest.layers, Lsn::MAX).depth(&manifest.layers)
@@ -147,7 +157,7 @@ pub(super) fn floors(tiles: &[Tile]) -> Vec<Floor> {
 pub fn plan_images(manifest: &Manifest, settings: &CompactionSettings, loads: &[TileLoad]) -> Option<Job> {
     let due = |load: &TileLoad| {
         let enough = load.runs >= settings.run_trigger || load.record_bytes >= settings.layer_target_bytes;
-        load.is_overdue || (enough && load.record_bytes.saturating_mul(settings.image_ratio) >= load.base_bytes())
+        enough && load.record_bytes.saturating_mul(settings.image_ratio) >= load.base_bytes()
     };
     // Neighbours together, but not so many that others wait long for their turn.
     let mut groups: Vec<(&[TileLoad], u64, u64)> = Vec::new();
@@ -170,7 +180,8 @@ pub fn plan_images(manifest: &Manifest, settings: &CompactionSettings, loads: &[
     groups.push((&loads[first..], records, all));
     let (group, ..) =
         groups.into_iter().filter(|(group, ..)| !group.is_empty()).max_by_key(|(_, records, _)| *records)?;
-    let mut job = image_job(manifest, group.iter().map(|load| load.tile.clone()).collect())?;
+    let tiles = group.iter().map(|load| load.tile.clone()).collect();
+    let mut job = bounded_image_job(manifest, tiles, manifest.durable_lsn, settings.image_job_bytes)?;
     // During a load the images end with the last record. Otherwise the next job would copy the last of them again.
     let last_record = job.runs.iter().flatten().map(|layer| layer.last_page).max();
     if let (Some(last_record), Some(tile)) = (last_record, job.base.last_mut())
@@ -204,7 +215,7 @@ pub(super) fn image_job_at(manifest: &Manifest, tiles: Vec<Tile>, at: Lsn) -> Op
         kind: JobKind::Image,
         pages: first_page..=last_page,
         start_lsn: layers.iter().map(|layer| layer.start_lsn).min().unwrap_or(at),
-        runs: runs_of(&layers),
+        runs: chained(runs_of(&layers)),
         floors: floors(&tiles),
         holds: (manifest.shard, manifest.layout),
         base: tiles,

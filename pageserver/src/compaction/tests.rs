@@ -18,7 +18,6 @@ const SETTINGS: CompactionSettings = CompactionSettings {
     run_trigger: 2,
     image_ratio: 1,
     image_job_bytes: 100,
-    max_loaded_layers: 2,
     hot_page_records: 512,
     layer_target_bytes: 1000,
     retention: Retention { bytes: 100, time_us: 1000 },
@@ -156,7 +155,6 @@ fn images() {
             record_bytes,
             runs,
             loaded_bytes: 0,
-            is_overdue: false,
         };
         let loads: Vec<_> = tiling.tiles().iter().zip(loads).map(load).collect();
         assert_eq!(describe(plan_images(&manifest, &SETTINGS, &loads)), expected, "{layers:?}");
@@ -182,6 +180,30 @@ fn images() {
     check(&tiles, &[(10, 2), (44, 2), (41, 2)], "Image of 10..=19 up to 9 from 4 5 1 at 1");
     let small = tiles.map(|(kind, level, pages, start, end, bytes)| (kind, level, pages, start, end, bytes / 4));
     check(&small, &[(10, 2), (11, 2), (41, 2)], "Image of 0.. up to 9 from 3 4 5 0 1 2 at 1");
+}
+
+/// All loaded layers lie in one tile without an image.
+#[test]
+fn the_expiry_of_a_large_load_is_done_in_small_jobs() {
+    let level = alluvium_storage::layer::APPENDED_LEVEL;
+    let loads: Vec<_> =
+        (0..100).map(|number| ('d', level, (number * 10, number * 10 + 9), number, number + 1, 30)).collect();
+    let mut manifest = Manifest { horizon: Lsn(100), ..manifest(&loads) };
+    let mut jobs = 0;
+    while let Some(job) = plan_expiry_images(&manifest, Lsn(100), &[ALL_PAGES], &SETTINGS) {
+        assert!(job.runs.len() == 1 && job.reads().count() == 4, "{job:?}");
+        jobs += 1;
+        let pages = (job.pages.start().0, job.pages.end().0);
+        manifest.layers.extend([layer(1000 + jobs, &('i', 1, pages, 100, 100, 120))]);
+    }
+    assert_eq!((jobs, depth(&manifest)), (25, 0));
+}
+
+#[test]
+fn a_large_run_is_trimmed_in_small_jobs() {
+    let run: Vec<_> = (0..10).map(|number| ('d', 2, (number * 10, number * 10 + 9), 0, 9, 40)).collect();
+    let job = plan_trim(&manifest(&run), Lsn(5), &SETTINGS, |_| false);
+    assert_eq!(describe(job), "Merge of 0.. up to 9 from 0 1 2 at 2");
 }
 
 #[test]

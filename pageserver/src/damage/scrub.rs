@@ -16,7 +16,7 @@ use alluvium_storage::record::Record;
 use alluvium_storage::{Lsn, PageNo, ShardId, stored_columns};
 
 use crate::client::{GetPage, PageError, Priority};
-use crate::compaction::{ALL_PAGES, JobError, ReconstructedPages, Tiling, image_job};
+use crate::compaction::{ALL_PAGES, JobError, ReconstructedPages, Tile, Tiling, bounded_image_job};
 use crate::damage::{Damage, ScrubPosition};
 use crate::metrics as names;
 use crate::shard::Shard;
@@ -206,7 +206,7 @@ async fn check_layer(shard: &Shard, layer: &LayerDescriptor) -> Result<(), Layer
     Ok(())
 }
 
-/// Checks the pages from `first_page` to the end of its tile. Returns the first page of the next tile.
+/// Checks the pages from `first_page` to the end of its tile, or as many as one image job takes. Returns the next page.
 async fn check_tile(
     shard: &Shard,
     first_page: PageNo,
@@ -216,8 +216,11 @@ async fn check_tile(
     let manifest = shard.manifest().await;
     let tiling = Tiling::new(&manifest.layers, Lsn::MAX);
     let Some(tile) = tiling.overlapping(first_page, first_page).first() else { return Ok(None) };
-    let next_page = tile.last_page.0.checked_add(1).map(PageNo);
-    let Some(job) = image_job(&manifest, vec![tile.clone()]) else { return Ok(next_page) };
+    let rest = vec![Tile { first_page, ..tile.clone() }];
+    let job = bounded_image_job(&manifest, rest, manifest.durable_lsn, shard.config.compaction.image_job_bytes);
+    let job = job.expect("there is a tile");
+    let last_page = *job.pages.end();
+    let next_page = last_page.0.checked_add(1).map(PageNo);
     let in_use = shard.use_layers(job.reads(), false);
     let at = job.end_lsn;
     let outcome: Result<(), JobError> = async {
@@ -248,7 +251,7 @@ async fn check_tile(
         Err(JobError::Layer(LayerError::Object(error))) => {
             return Err(PageError::Unavailable { reason: error.to_string() });
         }
-        Err(error) => report.note(format!("pages {}..={}: {error}", tile.first_page, tile.last_page)),
+        Err(error) => report.note(format!("pages {first_page}..={last_page}: {error}")),
     }
     let bytes = job.runs.iter().flatten().map(|layer| layer.size_bytes).sum::<u64>();
     pace(shard, bytes, bytes_per_second).await?;

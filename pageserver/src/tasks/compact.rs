@@ -102,7 +102,7 @@ async fn plan(shard: &Shard, compactor: Compactor) -> Result<Option<(Job, Layers
     if compactor == Compactor::Images {
         shard.measure().await;
         let manifest = shard.manifest().await;
-        let loads = tile_loads(&shard.reader, &shard.view().layers().updated(&manifest), settings).await?;
+        let loads = tile_loads(&shard.reader, &shard.view().layers().updated(&manifest)).await?;
         let job = plan_images(&manifest, settings, &loads);
         return Ok(job.map(|job| (job.clone(), shard.use_layers(job.reads(), false))));
     }

@@ -192,6 +192,7 @@ async fn remove_times(shard: &Shard, cutoff: Lsn) -> Result<(), JobError> {
 /// Drops and trims the expired layers. Those that a merge is rewriting are dealt with in its result.
 async fn remove_records(shard: &Arc<Shard>, cutoff: Lsn) -> Result<(), JobError> {
     let mut changes = shard.watch_changes();
+    let settings = &shard.config.compaction;
     let droppable = |manifest: &Manifest| -> HashSet<_> {
         let whole = expired_layers(manifest, cutoff).filter(|layer| layer.visible_lsn <= cutoff);
         whole.map(LayerDescriptor::id).filter(|layer| !shard.is_being_merged(*layer)).collect()
@@ -206,7 +207,7 @@ async fn remove_records(shard: &Arc<Shard>, cutoff: Lsn) -> Result<(), JobError>
             let change = |manifest: &mut Manifest| discard(manifest, &droppable(manifest));
             shard.update_manifest(change).await.map_err(|_| JobError::Stopped)?;
         } else if let Some((job, in_use)) =
-            shard.use_for_merge(|merging| plan_trim(&manifest, cutoff, |layer| merging.contains(&layer.id())))
+            shard.use_for_merge(|merging| plan_trim(&manifest, cutoff, settings, |layer| merging.contains(&layer.id())))
         {
             let outcome = compact_once(shard, &job, |_| true).await;
             drop(in_use);

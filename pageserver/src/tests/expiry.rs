@@ -139,9 +139,8 @@ async fn pages_equal_replay_while_the_window_moves() {
 }
 
 /// Loads 1,500 pages with 1,500 bytes each, and lets the background work come to rest.
-async fn loaded(max_loaded_layers: usize) -> (Aging, PageServer) {
+async fn loaded() -> (Aging, PageServer) {
     let mut aging = Aging::new(4, 1500);
-    aging.config.compaction.max_loaded_layers = max_loaded_layers;
     aging.config.buffer_bytes = 400 << 10;
     aging.config.frozen_bytes = 400 << 10;
     aging.config.compaction.layer_target_bytes = 300 << 10;
@@ -157,7 +156,7 @@ async fn loaded(max_loaded_layers: usize) -> (Aging, PageServer) {
 
 #[tokio::test(start_paused = true)]
 async fn a_load_is_written_once_and_its_freed_pages_never_again() {
-    let (mut aging, server) = loaded(64).await;
+    let (mut aging, server) = loaded().await;
     assert!(aging.bytes().await < 1500 * 1500 * 13 / 10, "{:#?}", server.manifest().await.layers);
     aging.fixture.check(server.client().as_ref(), 300).await;
     aging.fixture.workload.commit(&aging.fixture.log, 100..1501, &[RedoOp::Free]);
@@ -168,16 +167,24 @@ async fn a_load_is_written_once_and_its_freed_pages_never_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn loaded_layers_beyond_the_limit_become_images_but_are_not_merged() {
-    let (mut aging, server) = loaded(2).await;
-    let map = crate::layer_map::LayerMap::new(&server.manifest().await);
-    let kept = map.live_runs().iter().filter(|run| run.level == APPENDED_LEVEL).count();
-    assert!((1..=2).contains(&kept), "{:#?}", map.live_runs());
+async fn any_number_of_loaded_layers_is_written_once() {
+    let mut aging = Aging::new(4, 1000);
+    // Each commit is flushed.
+    aging.config.buffer_bytes = 1;
+    aging.config.compaction.image_job_bytes = 4 << 10;
+    let server = aging.fixture.start(aging.config.clone()).await;
+    let format = [RedoOp::Format { level: 0, flags: 0, tree: alluvium_storage::TreeId(PageNo(1)), prefix: b"" }];
+    for first in (1..1000).step_by(10) {
+        aging.fixture.workload.commit(&aging.fixture.log, first..first + 10, &format);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    tokio::time::sleep(Duration::from_secs(100)).await;
     let layers = server.manifest().await.layers;
-    let deltas = || layers.iter().filter(|layer| layer.kind == LayerKind::Delta);
-    let appended: u64 = deltas().filter(|layer| layer.level == APPENDED_LEVEL).map(|layer| layer.size_bytes).sum();
-    assert!(appended > deltas().map(|layer| layer.size_bytes).sum::<u64>() * 9 / 10, "{layers:#?}");
-    assert!(aging.bytes().await < 1500 * 1500 * 23 / 10, "{layers:#?}");
+    let levels: Vec<_> =
+        layers.iter().filter(|layer| layer.kind != LayerKind::Times).map(|layer| layer.level).collect();
+    assert_eq!(levels, [APPENDED_LEVEL; 100]);
+    let report = server.scrub(u64::MAX).await.unwrap();
+    assert_eq!((report.pages, report.damages), (1000, 0));
     aging.fixture.check(server.client().as_ref(), 300).await;
 }
 

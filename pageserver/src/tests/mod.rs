@@ -45,7 +45,6 @@ pub(crate) fn config() -> PageServerConfig {
     config.compaction.merged_layer_bytes = 8 << 10;
     // Images of a few pages each, of different ages.
     config.compaction.image_job_bytes = 40 << 10;
-    config.compaction.max_loaded_layers = 2;
     config.compaction.hot_page_records = 4;
     // The workload's commits are of 1970.
     config.compaction.retention =

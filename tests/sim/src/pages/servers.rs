@@ -91,7 +91,6 @@ impl Plane {
                 ),
                 compaction: CompactionSettings {
                     hot_page_records: 24,
-                    max_loaded_layers: 2,
                     image_job_bytes: options.layer_target_bytes * 3,
                     layer_target_bytes: options.layer_target_bytes,
                     ..defaults.compaction
