@@ -42,6 +42,8 @@ pub struct PageServerConfig {
     pub buffer_bytes: usize,
     /// The total size of the buffers awaiting a flush above which the shard stops reading the log.
     pub frozen_bytes: usize,
+    /// The memory for the compaction jobs that a process runs itself, over all its shards. One job may always run.
+    pub job_memory_bytes: u64,
     /// Records are held in memory no longer than this before they become a layer.
     pub buffer_age: Duration,
     /// The amount of log after which a buffer is flushed, even if most of that log belongs to other shards. The log
@@ -95,7 +97,8 @@ impl PageServerConfig {
     /// Defaults within a memory limit.
     pub fn new(branch: BranchId, memory_bytes: u64) -> PageServerConfig {
         let share = |parts: u64| memory_bytes / parts;
-        let buffer = usize::try_from(share(8)).unwrap_or(usize::MAX).clamp(1 << 20, 64 << 20);
+        // Up to three buffers are in memory. A small server gives them a larger part, because small flushes need more merges.
+        let buffer = usize::try_from(share(8).clamp(1 << 20, 64 << 20).max(share(12))).unwrap_or(usize::MAX);
         PageServerConfig {
             branch,
             branch_history: BranchHistory::root(branch),
@@ -107,6 +110,7 @@ impl PageServerConfig {
             spill_disk_bytes: 0,
             buffer_bytes: buffer,
             frozen_bytes: buffer * 2,
+            job_memory_bytes: share(6),
             buffer_age: Duration::from_secs(60),
             buffer_log_bytes: 256 << 20,
             burst_bytes: 4 << 20,

@@ -23,6 +23,7 @@ use crate::config::PageServerConfig;
 use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, ShardCheck, branch_objects, branch_prefixes};
 use crate::demand::Demand;
+use crate::ingest::buffer_budget::MAX_SHARD_BUFFER_BYTES;
 use crate::read::caches::Caches;
 use crate::server::{PageServer, ShardProblem, StartError};
 use crate::shard::Shard;
@@ -66,7 +67,7 @@ pub struct PageHost {
 
 impl PageHost {
     /// Creates a host without shards. The cache limits in `config` apply to all shards together, and the buffer limits
-    /// to all shards of a branch.
+    /// to the shards of a branch that this host has.
     pub fn new(config: PageServerConfig, store: ObjectStore, log: Arc<dyn LogClient>) -> PageHost {
         let caches = Caches::new(&config, &store);
         PageHost {
@@ -168,9 +169,9 @@ impl PageHost {
             layout,
             shard,
             first_generation: self.first_generation(),
-            // One server may come to serve all of them.
-            buffer_bytes: share(self.config.buffer_bytes),
-            frozen_bytes: share(self.config.frozen_bytes),
+            // The limits for a server that has all shards. They grow while it has fewer.
+            buffer_bytes: share(self.config.buffer_bytes).min(MAX_SHARD_BUFFER_BYTES),
+            frozen_bytes: share(self.config.frozen_bytes).min(2 * MAX_SHARD_BUFFER_BYTES),
             ..self.config.clone()
         }
     }

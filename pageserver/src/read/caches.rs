@@ -4,14 +4,19 @@ use std::sync::Arc;
 
 use alluvium_storage::layer::{DiskCache, LayerCache};
 use alluvium_storage::object::ObjectStore;
+use tokio::sync::Semaphore;
 
 use crate::admission::Admission;
 use crate::compaction::ThrottleBudget;
 use crate::config::PageServerConfig;
+use crate::ingest::buffer_budget::BufferBudget;
 use crate::ingest::spill::SpillSpace;
 use crate::ingest::stream_lengths::SharedLengths;
 use crate::read::page_cache::PageCache;
 use crate::shard::local_manifests::LocalManifests;
+
+/// The memory of one compaction job: the parts of an upload, and a window of each input run.
+const JOB_BYTES: u64 = 32 << 20;
 
 /// Caches, each below its own limit, and admission control. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -23,6 +28,9 @@ pub struct Caches {
     pub(crate) spill: Option<SpillSpace>,
     pub(crate) admission: Admission,
     pub(crate) throttle_budget: ThrottleBudget,
+    pub(crate) buffer_budget: BufferBudget,
+    /// One permit for each compaction job that fits into [`PageServerConfig::job_memory_bytes`].
+    pub(crate) job_slots: Arc<Semaphore>,
     pub(crate) stream_lengths: SharedLengths,
 }
 
@@ -50,6 +58,8 @@ impl Caches {
             spill: SpillSpace::new(config),
             admission: Admission::new(config.admission),
             throttle_budget: ThrottleBudget::default(),
+            buffer_budget: BufferBudget::new(config.buffer_bytes),
+            job_slots: Arc::new(Semaphore::new((config.job_memory_bytes / JOB_BYTES).max(1) as usize)),
             stream_lengths: SharedLengths::default(),
         }
     }

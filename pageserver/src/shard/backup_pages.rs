@@ -127,7 +127,7 @@ impl BackupPages {
 
     /// Whether a shard reads no more log until a later manifest frees its buffers.
     pub fn is_full(&self) -> bool {
-        let is_full = |shard: &Arc<Shard>| shard.view().frozen_bytes() > shard.config.frozen_bytes;
+        let is_full = |shard: &Arc<Shard>| shard.view().frozen_bytes() > shard.buffers.limits().frozen_bytes;
         self.served.read().iter().flat_map(|served| &served.shards).any(is_full)
     }
 

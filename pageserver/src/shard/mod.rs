@@ -25,7 +25,7 @@ use alluvium_storage::manifest::{KEPT_VERSIONS, Manifest};
 use alluvium_storage::object::ObjectStore;
 use alluvium_storage::{Generation, Lsn, PageNo};
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use uuid::Uuid;
 
 use self::error::OwnerError;
@@ -38,6 +38,7 @@ use crate::compaction::{Demand, Job, JobContext, Throttle, ThrottleBudget, waiti
 use crate::compactors::{Assignment, LeaseId, NAMES_OF_LEASE};
 use crate::config::PageServerConfig;
 use crate::damage::Findings;
+use crate::ingest::buffer_budget::BufferShare;
 use crate::ingest::decode::LogDecoder;
 use crate::ingest::spill::{Spill, SpilledBuffer};
 use crate::metrics as names;
@@ -65,6 +66,10 @@ pub(crate) struct Shard {
     /// The number of the manifest's layers that had no copy on local disk at the last check.
     layers_not_local: AtomicUsize,
     throttle_budget: ThrottleBudget,
+    /// The shard's part of the process's memory for buffers.
+    pub buffers: BufferShare,
+    /// The permits for compaction jobs, shared by all shards.
+    pub job_slots: Arc<Semaphore>,
     pub admission: Admission,
     pub stream_lengths: crate::ingest::stream_lengths::SharedLengths,
     pub meters: ReadMetrics,
@@ -161,6 +166,8 @@ impl Shard {
             // Until it is known better.
             layers_not_local: AtomicUsize::new(manifest.layers.len()),
             throttle_budget: caches.throttle_budget.clone(),
+            buffers: caches.buffer_budget.share(&config, matches!(role, Role::Secondary)),
+            job_slots: caches.job_slots.clone(),
             admission: caches.admission.clone(),
             stream_lengths: caches.stream_lengths.clone(),
             meters: ReadMetrics::new(),

@@ -154,6 +154,11 @@ async fn rewrite(shard: &Arc<Shard>, job: &Job) -> Result<Vec<LayerDescriptor>, 
     if let Some(layers) = hand_over(shard, job).await? {
         return Ok(layers);
     }
+    let _slot = tokio::select! {
+        biased;
+        slot = shard.job_slots.acquire() => slot.expect("the semaphore is never closed"),
+        () = shard.stopped() => return Err(JobError::Stopped),
+    };
     let owned = shard.clone();
     let rewrite = job.clone();
     let work = move || async move {

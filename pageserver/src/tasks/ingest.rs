@@ -131,10 +131,11 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                     stalls.count = 0;
                 }
                 decoder.feed(piece)?;
+                let buffer_bytes = shard.buffers.limits().buffer_bytes.min(MAX_BUFFER_BYTES);
                 loop {
                     let (more, held_bytes) =
                         shard.insert_next(&mut decoder, until)?;
-                    if held_bytes >= shard.config.buffer_bytes.min(MAX_BUFFER_BYTES) {
+                    if held_bytes >= buffer_bytes {
                         shard.announce_log();
                         shard.freeze();
                         opened = Instant::now();
@@ -200,7 +201,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
 /// Waits until the frozen buffers are within their size limit. The log is not read meanwhile, which bounds memory.
 async fn wait_for_room(shard: &Shard) {
     let mut changes = shard.watch_changes();
-    while shard.view().frozen_bytes() > shard.config.frozen_bytes && !shard.stopping() {
+    while shard.view().frozen_bytes() > shard.buffers.limits().frozen_bytes && !shard.stopping() {
         tokio::select! {
             _ = changes.changed() => {}
             () = shard.stopped() => {}

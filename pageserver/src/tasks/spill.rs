@@ -58,7 +58,7 @@ pub(crate) async fn spill(shard: Arc<Shard>) {
 fn due(shard: &Shard) -> Option<Arc<RecordBuffer>> {
     let view = shard.view();
     let goes_on = shard.store_fails() || !view.spilled().is_empty();
-    let is_due = goes_on && view.frozen_bytes() > shard.config.frozen_bytes / 2;
+    let is_due = goes_on && view.frozen_bytes() > shard.buffers.limits().frozen_bytes / 2;
     view.oldest_frozen().filter(|_| is_due).cloned()
 }
 

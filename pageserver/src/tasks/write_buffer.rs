@@ -12,7 +12,7 @@ use crate::read::replay::{CatchUp, image_record, initializes_page};
 use crate::shard::Shard;
 
 /// The fraction (1/n) of a full buffer that newly appended pages must occupy to be written as a separate layer.
-const APPENDED_PART: usize = 4;
+const APPENDED_PART: u64 = 4;
 
 /// Writes a frozen buffer as one layer of level 0; none if it holds no record. With `frontier`, many pages at or above it become a
 /// second layer, which no merge has to copy.
@@ -30,7 +30,10 @@ pub(super) async fn write_buffer(
     let images_until = images_within.map(|within| Instant::now() + within);
     let lsns = LsnRange { start_lsn: buffer.start_lsn(), end_lsn: buffer.end_lsn() };
     let mut writer = context.writer(LayerKind::Delta, 0, lsns, ALL_PAGES, u64::MAX);
-    let mut frontier = frontier.filter(|page| buffer.bytes_from(*page) >= shard.config.buffer_bytes / APPENDED_PART);
+    // A buffer is also full when it spans too much log, of which each shard has its part.
+    let full_bytes =
+        (shard.config.buffer_log_bytes / u64::from(shard.config.layout.shards())).min(shard.config.buffer_bytes as u64);
+    let mut frontier = frontier.filter(|page| buffer.bytes_from(*page) as u64 >= full_bytes / APPENDED_PART);
     let mut scan = BufferScan::new(buffer);
     let mut layers = Vec::new();
     while let Some(page) = scan.next_page() {

@@ -6,6 +6,7 @@ mod expiry;
 pub(crate) mod fake_log;
 mod filtered;
 mod manifests;
+mod memory;
 mod merges;
 mod over_s3;
 mod repair;
