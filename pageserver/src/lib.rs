@@ -27,8 +27,9 @@
 //!   (`pageserver/src/layer_map/`).
 //! - Garbage collection publishes its horizon, then checks leases and branches. Their creators write the record, then
 //!   check the horizon. One of them always sees the other.
-//! - History leaves the store at most an eighth of the retention window late (`pageserver/src/compaction/expiry.rs`). A
-//!   freed page has a record that erases it, so page servers know nothing of trees or free lists.
+//! - History leaves the store at most an eighth of the retention window late, or a whole window if that would rewrite
+//!   more than 1 GiB of a shard to remove little (`pageserver/src/compaction/expiry.rs`).
+//! - A freed page has a record that erases it, so page servers know nothing of trees or free lists.
 //! - Every shard has the time of every commit since its horizon. A time resolves exactly or not at all
 //!   (`pageserver/src/commit_times/`).
 //! - An idle shard does not poll. Its process fetches the stream lengths and the directory once for all shards.

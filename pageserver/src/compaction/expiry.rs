@@ -9,20 +9,25 @@
 //!
 //! The cutoff follows the retention window in steps, and is a function of the clock alone. So a pass that a restart or a move has
 //! interrupted goes on without any stored state.
+//!
+//! A few changes all over a large table make each pass rewrite the whole table. Steps 2 and 3 of such a pass are postponed until
+//! they remove enough, or until the oldest history is a whole window late.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerKind, LayerReader, UNSPLIT_LEVEL};
+use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerKind, LayerReader, UNSPLIT_LEVEL};
 use alluvium_storage::manifest::Manifest;
+use alluvium_storage::page::PAGE_SIZE_BYTES;
+use alluvium_storage::record::Record;
 use alluvium_storage::{Lsn, PageNo};
 
 use super::plan::{ALL_PAGES, Job, JobKind, floors, runs_of};
 use super::tiling::{Tile, Tiling};
 use super::{CompactionSettings, Retention, bounded_image_job};
 
-/// The number of expiry passes per retention window. History outlasts the window by at most one step. A page range that
-/// is written constantly is rewritten once per step.
+/// The number of expiry passes per retention window. History outlasts the window by at most one step, unless a pass is
+/// postponed. A page range that is written constantly is rewritten once per pass.
 pub(crate) const STEPS: u64 = 8;
 /// The minimum step by which the history expiry cutoff advances, and the cutoff's minimum age, in microseconds. Older
 /// snapshots are protected by leases.
@@ -32,6 +37,8 @@ const MIN_STEP_US: u64 = 5_000_000;
 const MAX_JOB_TILES: usize = 64;
 /// The fraction (1/n) of the target layer size below which the image layer of a page range counts as small.
 const SMALL_TILE: u64 = 8;
+/// The most that a large pass may rewrite for each byte that it removes, unless it is overdue.
+const MAX_REWRITE_RATIO: u64 = 2;
 
 impl Retention {
     /// Returns the time between two expiry passes, in microseconds.
@@ -119,6 +126,42 @@ pub async fn stale_ranges(
         stale.extend((stale.contains(&at) && is_small(&tiles[at - 1])).then_some(at - 1));
     }
     Ok(stale.into_iter().map(|at| tiles[at].first_page..=tiles[at].last_page).collect())
+}
+
+/// Returns whether a pass that rewrites the `stale` ranges is small, or removes enough records and freed pages for its size. The
+/// expired layers of a large pass are read until that is known.
+pub async fn is_worth_a_pass(
+    reader: &LayerReader,
+    manifest: &Manifest,
+    cutoff: Lsn,
+    stale: &[RangeInclusive<PageNo>],
+    settings: &CompactionSettings,
+) -> Result<bool, LayerError> {
+    let tiling = Tiling::new(&manifest.layers, manifest.horizon);
+    let tiles = stale.iter().flat_map(|range| tiling.overlapping(*range.start(), *range.end()));
+    // Appended pages are copied into images, not removed.
+    let (appended, changes): (Vec<_>, Vec<_>) =
+        expired_layers(manifest, cutoff).partition(|layer| layer.level == APPENDED_LEVEL);
+    let appended_bytes = appended.iter().filter(|layer| tiling.needs(layer)).map(|layer| layer.size_bytes);
+    let rewritten_bytes: u64 = tiles.map(Tile::image_bytes).chain(appended_bytes).sum();
+    if rewritten_bytes <= settings.prompt_expiry_bytes {
+        return Ok(true);
+    }
+    let mut removed_bytes = 0;
+    for layer in changes {
+        let mut scan = reader.scan(layer, ALL_PAGES).await?;
+        scan.advance().await?;
+        while let Some((_, lsn, record)) = scan.head() {
+            if lsn <= cutoff {
+                removed_bytes += if Record::bytes_free_page(record) { PAGE_SIZE_BYTES } else { record.len() } as u64;
+            }
+            scan.advance().await?;
+        }
+        if removed_bytes >= rewritten_bytes / MAX_REWRITE_RATIO {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The next job that makes images at `cutoff` for ranges of [`stale_ranges`]; none if all their pages have images there or later.

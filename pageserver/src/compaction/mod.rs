@@ -40,7 +40,7 @@ mod tiling;
 mod tests;
 
 pub(crate) use expiry::STEPS;
-pub use expiry::{expired_layers, has_expired_history, plan_expiry_images, plan_trim, stale_ranges};
+pub use expiry::{expired_layers, has_expired_history, is_worth_a_pass, plan_expiry_images, plan_trim, stale_ranges};
 pub(crate) use image_size::bounded_image_job;
 pub(crate) use job::LsnRange;
 pub use job::{JobContext, JobError, ReconstructedPages, apart, run_job};
@@ -76,6 +76,8 @@ pub struct CompactionSettings {
     /// The size up to which adjacent tiles are combined in one image job, and the size of records at which a job ends within a
     /// tile. Other tiles wait while the job runs.
     pub image_job_bytes: u64,
+    /// The size up to which a pass of the expiry is never postponed, in bytes of pages that it rewrites.
+    pub prompt_expiry_bytes: u64,
     /// Pages with this many records in one buffer get an image along with them.
     pub hot_page_records: usize,
     /// An image layer is closed at the first page boundary after this many bytes.
@@ -123,6 +125,7 @@ impl Default for CompactionSettings {
             run_trigger: 2,
             image_ratio: 1,
             image_job_bytes: 256 << 20,
+            prompt_expiry_bytes: 1 << 30,
             hot_page_records: 512,
             layer_target_bytes: 64 << 20,
             retention: Retention::EVERYTHING,

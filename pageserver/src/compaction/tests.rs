@@ -18,6 +18,7 @@ const SETTINGS: CompactionSettings = CompactionSettings {
     run_trigger: 2,
     image_ratio: 1,
     image_job_bytes: 100,
+    prompt_expiry_bytes: 1000,
     hot_page_records: 512,
     layer_target_bytes: 1000,
     retention: Retention { bytes: 100, time_us: 1000 },

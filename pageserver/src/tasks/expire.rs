@@ -16,7 +16,8 @@ use super::{AGING, after_failure, repair};
 use crate::cluster::descendants::Kept;
 use crate::commit_times;
 use crate::compaction::{
-    JobError, STEPS, apart, expired_layers, has_expired_history, keep_from, plan_expiry_images, plan_trim, stale_ranges,
+    JobError, STEPS, apart, expired_layers, has_expired_history, is_worth_a_pass, keep_from, plan_expiry_images,
+    plan_trim, stale_ranges,
 };
 use crate::damage::Damage;
 use crate::shard::Shard;
@@ -51,11 +52,22 @@ impl Budget {
     }
 }
 
+/// The outcome of a pass.
+enum Pass {
+    /// No history is left at or below the cutoff.
+    Done,
+    /// The pass waits for damage to be repaired.
+    Blocked,
+    /// The pass would rewrite much and remove little.
+    Postponed,
+}
+
 /// Removes history from the layers once the retention no longer asks for it, also while nothing is written.
 pub(crate) async fn expire(shard: Arc<Shard>) {
     let mut changes = shard.watch_changes();
     let mut budget = Budget { bytes: BURST_BYTES, refilled: Instant::now() };
     let mut known = None;
+    let mut postponed = None;
     while !shard.stopping() && !shard.is_lost() {
         shard.pause(CHECK_DISTANCE).await;
         changes.borrow_and_update();
@@ -69,8 +81,8 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
             continue;
         }
         // The directory is asked only when the result would be another.
-        if known.is_none() || cutoff(&shard, &manifest, kept_of_late(&shard)).await != known {
-            known = cutoff(&shard, &manifest, kept(&shard).await).await;
+        if known.is_none() || cutoff(&shard, &manifest, kept_of_late(&shard), 0).await != known {
+            known = cutoff(&shard, &manifest, kept(&shard).await, 0).await;
         }
         let Some((cutoff, step)) = known else {
             shard.pause(AGING).await;
@@ -78,9 +90,15 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
         };
         shard.set_cutoff(cutoff);
         if cutoff > done && cutoff <= manifest.horizon {
+            if postponed == Some(cutoff) && !is_overdue(&shard, &manifest).await {
+                // The layers would be read again with the same result.
+                shard.pause(step.min(AGING)).await;
+                continue;
+            }
             match pass(&shard, cutoff, &mut budget, step).await {
-                Ok(true) => shard.set_expired_until(cutoff),
-                Ok(false) => shard.pause(step.min(AGING)).await,
+                Ok(Pass::Done) => shard.set_expired_until(cutoff),
+                Ok(Pass::Blocked) => shard.pause(step.min(AGING)).await,
+                Ok(Pass::Postponed) => postponed = Some(cutoff),
                 Err(JobError::Stopped) => {}
                 Err(error) => after_failure(&shard, "expiry", &error).await,
             }
@@ -95,16 +113,18 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
 }
 
 /// Returns the LSN below which history is to be removed, and the interval at which it advances. The LSN is the end of a
-/// commit or the LSN of a lease. Returns `None` while these are unknown.
-async fn cutoff(shard: &Shard, manifest: &Manifest, kept: Option<Kept>) -> Option<(Lsn, Duration)> {
+/// commit or the LSN of a lease. Returns `None` while these are unknown. With `steps_ago`, returns an earlier cutoff.
+async fn cutoff(shard: &Shard, manifest: &Manifest, kept: Option<Kept>, steps_ago: u64) -> Option<(Lsn, Duration)> {
     let config = &shard.config;
     let kept = kept?;
     let retention = kept.retention;
     let clocks = kept.clocks(&config.clock);
     let phase = (config.branch.0 << 8 ^ config.shard.0).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let age_us = retention.cutoff_age_us(clocks.reached().to_unix_us(), phase);
+    let age_us = age_us.saturating_add(retention.step_us().saturating_mul(steps_ago));
     let mut cutoff = shard.retained_from(age_us, clocks).await;
-    let by_bytes = retention.cutoff_by_bytes(manifest.durable_lsn);
+    let by_bytes =
+        retention.cutoff_by_bytes(Lsn(manifest.durable_lsn.0.saturating_sub(retention.bytes / STEPS * steps_ago)));
     if retention.bytes > 0 && by_bytes < cutoff {
         cutoff = shard.commit_at(Moment::Lsn(by_bytes)).await.ok()?.at.map_or(Lsn::ZERO, |commit| commit.lsn);
     }
@@ -114,6 +134,12 @@ async fn cutoff(shard: &Shard, manifest: &Manifest, kept: Option<Kept>) -> Optio
         config.branch_history.ancestors().last().is_some_and(|(_, begin)| manifest.durable_lsn <= *begin);
     let cutoff = if is_unwritten && cutoff < manifest.durable_lsn { Lsn::ZERO } else { cutoff };
     Some((cutoff, Duration::from_micros(retention.step_us())))
+}
+
+/// Returns whether history is left that a pass should have removed almost a window ago. Returns false while that is unknown.
+async fn is_overdue(shard: &Shard, manifest: &Manifest) -> bool {
+    let earlier = cutoff(shard, manifest, kept(shard).await, STEPS - 1).await;
+    earlier.is_some_and(|(cutoff, _)| has_expired_history(manifest, cutoff))
 }
 
 /// Returns the damaged objects whose holes an expiry pass may carry into images. Returns `None` if any damage was found
@@ -135,10 +161,9 @@ async fn given_up(shard: &Arc<Shard>, step: Duration) -> Result<Option<HashSet<S
 }
 
 /// Creates images at `cutoff`, and then removes the records at or below it. `cutoff` must be at or below the horizon.
-/// Returns false if the pass must wait for damage to be repaired.
-async fn pass(shard: &Arc<Shard>, cutoff: Lsn, budget: &mut Budget, step: Duration) -> Result<bool, JobError> {
+async fn pass(shard: &Arc<Shard>, cutoff: Lsn, budget: &mut Budget, step: Duration) -> Result<Pass, JobError> {
     if given_up(shard, step).await?.is_none() {
-        return Ok(false);
+        return Ok(Pass::Blocked);
     }
     let settings = &shard.config.compaction;
     let manifest = shard.manifest().await;
@@ -149,32 +174,43 @@ async fn pass(shard: &Arc<Shard>, cutoff: Lsn, budget: &mut Budget, step: Durati
     let rate = (shard_bytes as f64 / step.max(MIN_PASS).as_secs_f64()).max(MIN_BYTES_PER_SECOND);
 
     // Merges move records between layers, but no record at or below the cutoff is new. So this holds for the whole pass.
-    let stale = {
+    let (stale, is_worthwhile) = {
         let _in_use = shard.use_layers(expired_layers(&manifest, cutoff).map(LayerDescriptor::id), false);
         let owned = shard.clone();
+        let manifest = manifest.clone();
         let survey = move || async move {
+            let settings = &owned.config.compaction;
+            let read = async {
+                let stale = stale_ranges(&owned.reader, &manifest, cutoff, settings).await?;
+                let is_worthwhile = is_worth_a_pass(&owned.reader, &manifest, cutoff, &stale, settings).await?;
+                Ok((stale, is_worthwhile))
+            };
             tokio::select! {
-                stale = stale_ranges(&owned.reader, &manifest, cutoff, &owned.config.compaction) => Ok(stale?),
+                found = read => found,
                 () = owned.stopped() => Err(JobError::Stopped),
             }
         };
         apart(survey).await?
     };
+    if !is_worthwhile && !is_overdue(shard, &manifest).await {
+        // The commit times stay, because they tell when the pass is overdue.
+        remove_columns(shard, cutoff).await?;
+        return Ok(Pass::Postponed);
+    }
     while plan_expiry_images(&shard.manifest().await, cutoff, &stale, settings).is_some() {
         budget.wait(shard, rate).await;
-        let Some(lost) = given_up(shard, step).await? else { return Ok(false) };
+        let Some(lost) = given_up(shard, step).await? else { return Ok(Pass::Blocked) };
         let Some(job) = plan_expiry_images(&shard.manifest().await, cutoff, &stale, settings) else { break };
         let _in_use = shard.use_layers(job.reads(), false);
         budget.bytes -= compact_once(shard, &job, |hole| lost.contains(&hole.source.key())).await? as f64;
     }
     remove_records(shard, cutoff).await?;
     remove_times(shard, cutoff).await?;
-    let prefix = stored_columns::prefix(shard.config.branch, shard.generation().timeline());
-    stored_columns::expire(&shard.store, &prefix, cutoff).await.map_err(LayerError::Object)?;
-    Ok(true)
+    remove_columns(shard, cutoff).await?;
+    Ok(Pass::Done)
 }
 
-/// Drops the expired time layers. Garbage collection does so only when it has something else to do.
+/// Drops the expired time layers. Garbage collection does so only when no other expired history is left.
 async fn remove_times(shard: &Shard, cutoff: Lsn) -> Result<(), JobError> {
     // The cutoff decides what is dropped. The clock only limits for how long a dropped commit makes later times doubtful.
     let now_us = shard.config.clock.now().to_unix_us();
@@ -186,6 +222,13 @@ async fn remove_times(shard: &Shard, cutoff: Lsn) -> Result<(), JobError> {
         };
         shard.update_manifest(change).await.map_err(|_| JobError::Stopped)?;
     }
+    Ok(())
+}
+
+/// Deletes the stored columnar copies that may show expired rows.
+async fn remove_columns(shard: &Shard, cutoff: Lsn) -> Result<(), JobError> {
+    let prefix = stored_columns::prefix(shard.config.branch, shard.generation().timeline());
+    stored_columns::expire(&shard.store, &prefix, cutoff).await.map_err(LayerError::Object)?;
     Ok(())
 }
 

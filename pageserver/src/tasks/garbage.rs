@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::{after_failure, consumer_name};
 use crate::cluster::descendants::Kept;
 use crate::commit_times::expire;
-use crate::compaction::{Garbage, keep_from, plan_garbage};
+use crate::compaction::{Garbage, has_expired_history, keep_from, plan_garbage};
 use crate::damage::STAGED_PREFIX;
 use crate::shard::Shard;
 use crate::shard::error::OwnerError;
@@ -129,8 +129,11 @@ async fn drop_history(shard: &Shard, intended: Lsn, clocks: TwoClocks) -> Result
         if let Some(garbage) = due_garbage(shard, manifest, keep_from) {
             discard(manifest, &garbage.layers);
             manifest.horizon = garbage.horizon;
-            let times = expire(manifest, shard.cutoff(), clocks.reached().to_unix_us());
-            discard(manifest, &times);
+            // Otherwise the expiry needs the commit times to tell the age of that history, and drops them after it.
+            if !has_expired_history(manifest, shard.cutoff().min(manifest.horizon)) {
+                let times = expire(manifest, shard.cutoff(), clocks.reached().to_unix_us());
+                discard(manifest, &times);
+            }
             dropped = true;
         }
     };

@@ -1,6 +1,7 @@
 //! History leaves the object store once the window has passed, also while nothing is written.
 
 use alluvium_storage::layer::{APPENDED_LEVEL, LayerKind};
+use alluvium_storage::page::EntryBytes;
 use alluvium_storage::record::RedoOp;
 
 use super::*;
@@ -112,6 +113,37 @@ async fn tiles_without_changes_are_not_rewritten() {
     let (_, replaced) = after.changes_since(&before);
     assert!(before.len() > 15 && replaced.len() <= 4, "{} of {} layers were replaced", replaced.len(), before.len());
     aging.fixture.check(server.client().as_ref(), 600).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_table_with_few_changes_is_rewritten_once_in_a_window() {
+    let step_us = WINDOW_US / 8;
+    let mut aging = Aging::new(7, 100);
+    aging.config.compaction.prompt_expiry_bytes = 50 << 10;
+    let server = aging.fixture.start(aging.config.clone()).await;
+    aging.write(1..100, "ROW");
+    aging.rest(3 * WINDOW_US).await;
+    let mut image_lsns = HashSet::new();
+    let start_us = aging.now_us.load(Ordering::SeqCst);
+    for step in 0..40 {
+        let now_us = start_us + step * step_us;
+        aging.fixture.workload.set_clock(now_us);
+        let change = RedoOp::Insert { slot: 1, entry: EntryBytes { suffix: b"m", value: b"v", out_of_line: false } };
+        aging.fixture.workload.commit(&aging.fixture.log, 1..100, &[change, RedoOp::Delete { slot: 1, count: 1 }]);
+        aging.rest(0).await;
+        let manifest = server.manifest().await;
+        let images = manifest.layers.iter().filter(|layer| layer.kind == LayerKind::Image && layer.covers(PageNo(50)));
+        image_lsns.extend(images.map(|image| image.end_lsn));
+        let overdue = aging.fixture.workload.committed(now_us.saturating_sub(2 * WINDOW_US)).unwrap_or_default();
+        assert_eq!(crate::compaction::expired_layers(&manifest, overdue).count(), 0, "step {step}");
+    }
+    assert!((4..=7).contains(&image_lsns.len()), "images at {image_lsns:?}");
+    aging.fixture.check(server.client().as_ref(), 300).await;
+
+    // Freed pages are worth a pass at once.
+    aging.fixture.workload.commit(&aging.fixture.log, 1..100, &[RedoOp::Free]);
+    aging.rest(WINDOW_US + step_us).await;
+    assert!(!aging.holds("ROW").await);
 }
 
 #[tokio::test(start_paused = true)]
