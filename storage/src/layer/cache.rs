@@ -6,6 +6,7 @@ use moka::sync::Cache;
 
 use super::block::Block;
 use super::format::LayerIndex;
+use super::page_filters::PageFilters;
 use super::single_flight::SingleFlight;
 use super::spare_buffers::SpareBuffers;
 use super::{LayerError, LayerId};
@@ -14,6 +15,8 @@ use super::{LayerError, LayerId};
 /// time.
 #[derive(Clone, Debug)]
 pub struct LayerCache {
+    /// The summaries of blocks. They take up to a quarter of the limit for blocks, in addition to it.
+    pub(super) filters: PageFilters,
     blocks: Cache<(LayerId, u32), Arc<Block>>,
     /// The memory of evicted blocks.
     pub(super) spares: Arc<SpareBuffers>,
@@ -33,6 +36,7 @@ impl LayerCache {
     /// Creates a cache with the given size limits for blocks and for indexes.
     pub fn new(block_bytes: u64, index_bytes: u64) -> LayerCache {
         LayerCache {
+            filters: PageFilters::new(block_bytes / 4),
             blocks: Cache::builder()
                 .max_capacity(block_bytes)
                 .weigher(|_, block: &Arc<Block>| weigh(block.memory_bytes()))

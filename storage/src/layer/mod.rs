@@ -19,6 +19,7 @@ mod disk_records;
 mod format_error;
 mod hole;
 mod page_entries;
+mod page_filters;
 mod reader;
 mod recovery;
 mod scan;
@@ -32,6 +33,8 @@ mod xor;
 mod block_tests;
 #[cfg(test)]
 mod cold_tests;
+#[cfg(test)]
+mod page_filter_tests;
 #[cfg(test)]
 mod tests;
 

@@ -339,6 +339,9 @@ impl LayerReader {
             index.holes.iter().filter(is_wanted).filter_map(|hole| hole.seen_through(layer)).collect();
         let blocks_of = |page: PageNo| {
             let first = index.blocks.partition_point(|block| block.last_page < page);
+            if index.blocks.get(first).is_some_and(|block| self.cache.filters.excludes(layer, block, page)) {
+                return first..first;
+            }
             first..index.blocks.partition_point(|block| block.first_page <= page).max(first)
         };
         let mut unread: Vec<Range<usize>> = wanted.iter().map(|(page, _)| blocks_of(*page)).collect();
@@ -361,6 +364,9 @@ impl LayerReader {
                     let entries = block.entries_from(*page);
                     let entries = entries_of_page(entries, *page, (*up_to).min(layer.visible_lsn));
                     let entries = entries.map_err(|reason| self.damaged(layer, reason))?;
+                    if entries.is_empty() {
+                        self.cache.filters.learn(layer, &index.blocks[number], block, *page);
+                    }
                     unread.end = if entries.iter().any(&enough) { unread.start } else { number };
                     newest_first.push(entries);
                     if unread.start == unread.end {
