@@ -53,7 +53,7 @@ pub use remake::{fill_holes, remake_image};
 pub use sample::{SampleError, compare_samples};
 pub use throttle::Throttle;
 pub(crate) use throttle::{Demand, ThrottleBudget};
-pub use tiers::plan_merge;
+pub use tiers::{has_unfinished_merge, plan_merge};
 pub(crate) use tiers::{merge_lag, waiting_runs};
 pub use tiling::{Tile, Tiling};
 

@@ -1,17 +1,10 @@
 //! Merges in pieces, on a server with real layers.
 
-use alluvium_storage::manifest::Manifest;
-
 use super::repair::without_rewrites;
 use super::*;
+use crate::compaction::has_unfinished_merge;
 use crate::compactors::{JobQueue, JobSource};
 use crate::layer_map::LayerMap;
-
-/// Returns whether a merge has been committed in part: a run lies within the LSN range of a run of a higher level.
-fn has_unfinished_merge(manifest: &Manifest) -> bool {
-    let map = LayerMap::new(manifest);
-    map.mergeable_runs().windows(2).any(|pair| pair[0].level != pair[1].level && pair[1].lsns().0 < pair[0].lsns().1)
-}
 
 #[tokio::test(start_paused = true)]
 async fn a_merge_is_continued_after_a_crash_between_its_pieces() {
@@ -27,7 +20,7 @@ async fn a_merge_is_continued_after_a_crash_between_its_pieces() {
     let mut crashes = 0;
     for _ in 0..40 {
         tokio::time::sleep(Duration::from_millis(150)).await;
-        if has_unfinished_merge(&server.manifest().await) {
+        if has_unfinished_merge(&LayerMap::new(&server.manifest().await)) {
             crashes += 1;
             drop(server);
             server = fixture.start(config.clone()).await;
@@ -37,7 +30,7 @@ async fn a_merge_is_continued_after_a_crash_between_its_pieces() {
     }
     tokio::time::sleep(Duration::from_secs(100)).await;
     let manifest = server.manifest().await;
-    assert!(crashes >= 5 && !has_unfinished_merge(&manifest), "{crashes} crashes: {manifest:#?}");
+    assert!(crashes >= 5 && !has_unfinished_merge(&LayerMap::new(&manifest)), "{crashes} crashes: {manifest:#?}");
     assert!(LayerMap::new(&manifest).mergeable_runs().iter().any(|run| run.level >= 2), "{manifest:#?}");
     fixture.check(server.client().as_ref(), 300).await;
 }

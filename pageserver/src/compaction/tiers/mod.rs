@@ -69,6 +69,12 @@ pub fn plan_merge(map: &LayerMap, settings: &CompactionSettings, busy: &HashSet<
     })
 }
 
+/// Returns whether some pieces of a merge have been committed, and others have not.
+pub fn has_unfinished_merge(map: &LayerMap) -> bool {
+    let runs = map.mergeable_runs();
+    runs.iter().any(|target| runs.iter().any(|run| is_source(run, target)))
+}
+
 /// Returns the runs that have arrived in tiers that were already full. There are none while merges keep up with flushes.
 pub(crate) fn waiting_runs<'a>(runs: &'a [Arc<Run>], settings: &CompactionSettings) -> Vec<&'a Run> {
     let tiers = tiers(runs.iter().map(|run| &**run));

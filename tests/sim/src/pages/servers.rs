@@ -71,6 +71,14 @@ impl Plane {
             let options = world.options.pages.as_ref().expect("there are page servers");
             let cache_bytes = if options.caches { 256 << 20 } else { 0 };
             let defaults = PageServerConfig::new(MAIN, 64 << 20);
+            let mut compaction = defaults.compaction;
+            if options.crash_points {
+                // Merges are frequent and have several pieces. Late images let them reach higher levels.
+                compaction.fan_in = 2 + options.buffer_bytes / 1024 % 3;
+                compaction.merge_job_bytes = options.buffer_bytes as u64 / 4;
+                compaction.merged_layer_bytes = options.buffer_bytes as u64 / 4;
+                compaction.run_trigger = if options.layer_target_bytes.is_multiple_of(2048) { 2 } else { 6 };
+            }
             PageServerConfig {
                 cache_dir: cache.map(|directory| directory.path().to_owned()),
                 cache_disk_bytes: 1 << 30,
@@ -93,7 +101,7 @@ impl Plane {
                     hot_page_records: 24,
                     image_job_bytes: options.layer_target_bytes * 3,
                     layer_target_bytes: options.layer_target_bytes,
-                    ..defaults.compaction
+                    ..compaction
                 },
                 retention_options: RetentionOptions {
                     bytes: Some(options.retention_bytes),

@@ -206,6 +206,23 @@ impl StoreHandle {
         done
     }
 
+    /// Sometimes ends the process soon after it has stored a manifest with an unfinished merge. Crashes at random points would
+    /// rarely hit that state.
+    fn crash_between_pieces(&self, location: &Path) {
+        let sim = &self.store.sim;
+        let may_crash = sim.with(|world| {
+            let has_points = world.options.pages.as_ref().is_some_and(|pages| pages.crash_points);
+            has_points && world.faulty && world.spared != Some(self.process.id)
+        });
+        if may_crash
+            && self.store.watch.lock().is_between_pieces(location.as_ref())
+            && sim.random(|random| random.percent(5))
+        {
+            sim.count("ServerCrashBetweenPieces");
+            self.process.crash_in(sim.random(|random| random.between(1, 6)));
+        }
+    }
+
     /// A request that changes something: before and after it the process may end.
     pub(super) async fn change<T: Send + 'static>(
         &self,
@@ -221,8 +238,10 @@ impl StoreHandle {
 #[async_trait]
 impl ObjectStore for StoreHandle {
     async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
-        let location = location.clone();
-        self.change(move |store| store.put(&location, payload, options)).await
+        let path = location.clone();
+        let put = self.change(move |store| store.put(&path, payload, options)).await?;
+        self.crash_between_pieces(location);
+        Ok(put)
     }
 
     async fn put_multipart_opts(

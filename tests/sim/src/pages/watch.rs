@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use alluvium_pageserver::compaction::has_unfinished_merge;
+use alluvium_pageserver::layer_map::LayerMap;
 use alluvium_storage::layer::LayerName;
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::{Head, Manifest};
@@ -177,6 +179,12 @@ impl StoreWatch {
     pub fn durable(&self, branch: BranchId) -> Lsn {
         let manifests = self.manifests.range((branch, ShardId(0))..=(branch, ShardId(u64::MAX)));
         manifests.map(|(_, manifest)| manifest.durable_lsn).min().unwrap_or_default()
+    }
+
+    /// Whether a key is that of a manifest in which a merge has been committed in part.
+    pub fn is_between_pieces(&self, key: &str) -> bool {
+        let Key::Manifest(branch, shard) = parse(key) else { return false };
+        self.manifests.get(&(branch, shard)).is_some_and(|manifest| has_unfinished_merge(&LayerMap::new(manifest)))
     }
 
     /// The layout in the manifest of a shard that is served under it.
