@@ -117,6 +117,8 @@ fn merges() {
     let beside: Vec<_> = (1..=9).map(flush).collect();
     check(&beside[..7], &[0, 1, 2, 3], "nothing");
     check(&beside, &[0, 1, 2, 3], "Merge of 0.. up to 8 from 4 5 6 7 at 1");
+    // A tier waits for the result of a merge that lies between its runs.
+    check(&[full[0], flush(3), flush(4), full[2], full[3], run(1, 8, 9, 9)], &[1, 2], "nothing");
     // A piece takes the first layers of the runs, and has the LSN range of the whole merge.
     let part = |pages, end: u64| ('d', 1, pages, end - 1, end, 60);
     let wide = [part((0, 9), 1), part((5, 19), 2), part((15, 29), 3), part((20, 39), 4), part((30, 49), 1)];

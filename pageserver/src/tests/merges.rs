@@ -15,6 +15,8 @@ async fn a_merge_is_continued_after_a_crash_between_its_pieces() {
     fixture.store = ObjectStore::new(Arc::new(slow), Path::default(), RetryPolicy::none());
     let mut config = without_rewrites();
     config.compaction.fan_in = 3;
+    config.compaction.merge_job_bytes = 12 << 10;
+    config.compaction.merged_layer_bytes = 16 << 10;
     fixture.workload.run(&fixture.log, 600);
     let mut server = fixture.start(config.clone()).await;
     let mut crashes = 0;

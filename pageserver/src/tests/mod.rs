@@ -42,8 +42,7 @@ pub(crate) fn config() -> PageServerConfig {
     config.compaction.layer_target_bytes = 16 << 10;
     // Merges of several pieces.
     config.compaction.fan_in = 3;
-    config.compaction.merge_job_bytes = 12 << 10;
-    config.compaction.merged_layer_bytes = 8 << 10;
+    config.compaction.merge_job_bytes = 24 << 10;
     // Images of a few pages each, of different ages.
     config.compaction.image_job_bytes = 40 << 10;
     config.compaction.hot_page_records = 4;
@@ -370,16 +369,20 @@ async fn layers_stay_few_and_history_goes() {
         fixture.check(server.client().as_ref(), 20).await;
     }
     eventually("compaction comes to rest", async || {
+        server.freeze();
         let manifest = server.manifest().await;
         let keep_from = Lsn(manifest.durable_lsn.0 - config.compaction.retention.bytes);
         crate::compaction::plan_merge(&crate::layer_map::LayerMap::new(&manifest), &config.compaction, &HashSet::new())
             .is_none()
+            && manifest.durable_lsn == fixture.workload.end
             && crate::compaction::plan_garbage(&manifest, keep_from, Lsn::ZERO).is_none()
     })
     .await;
     let manifest = server.manifest().await;
-    let depth = crate::compaction::depth(&manifest);
-    assert!(depth <= 4, "{depth} runs at rest");
+    let map = crate::layer_map::LayerMap::new(&manifest);
+    let levels: Vec<_> = map.mergeable_runs().iter().map(|run| run.level).collect();
+    let runs_at = |level: &u8| levels.iter().filter(|other| *other == level).count();
+    assert!(levels.iter().all(|level| runs_at(level) < config.compaction.fan_in), "levels at rest: {levels:?}");
     assert!(manifest.horizon > Lsn::ZERO, "old history is dropped");
     fixture.check(server.client().as_ref(), 200).await;
     let request = GetPage { page: PageNo(1), at: Lsn(1), not_modified_since: Lsn(1), priority: Priority::Foreground };

@@ -33,8 +33,6 @@ use super::{CompactionSettings, LsnRange, Tiling};
 use crate::client::MergeLag;
 use crate::layer_map::{LayerMap, Run};
 
-/// The most that a piece rewrites of its target, as a multiple of [`CompactionSettings::merge_job_bytes`].
-const MAX_OVERLAP: u64 = 2;
 /// The number of waiting runs at which the lag of a shard's merges reaches its limit. Writers are slowed from a quarter of it.
 const MAX_WAITING_RUNS: u64 = 32;
 
@@ -111,7 +109,8 @@ fn next_piece(runs: &[Arc<Run>], settings: &CompactionSettings, busy: &HashSet<L
     let mut free: Vec<&Run> = runs.iter().map(|run| &**run).filter(|run| !is_busy(run)).collect();
     for target in runs.iter().map(|run| &**run) {
         let sources = runs.iter().map(|run| &**run).filter(|run| is_source(run, target));
-        let sources: Vec<&Run> = sources.take(settings.fan_in).collect();
+        // The LSN range of a merge can include older runs that it did not begin with.
+        let sources: Vec<&Run> = sources.take(settings.fan_in.saturating_mul(2)).collect();
         if sources.is_empty() {
             // The merge that wrote this run is complete.
             continue;
@@ -124,8 +123,16 @@ fn next_piece(runs: &[Arc<Run>], settings: &CompactionSettings, busy: &HashSet<L
             pieces.push(piece);
         }
     }
-    let full_tier = tiers(free.into_iter()).into_values().find(|tier| tier.len() >= settings.fan_in);
-    pieces.extend(full_tier.map(|tier| begin_merge(&tier[..settings.fan_in], settings)));
+    let is_free = |run: &Run| free.iter().any(|other| std::ptr::eq(*other, run));
+    let taken: Vec<&Run> = runs.iter().map(|run| &**run).filter(|run| !is_free(run)).collect();
+    // Merges may end out of order. The result of one that is still running would arrive within the new merge's LSN range.
+    let has_no_gap = |group: &&[&Run]| {
+        let lsns = group[0].lsns().0..group[group.len() - 1].lsns().1;
+        !taken.iter().any(|run| run.level <= group[0].level && lsns.contains(&run.lsns().0))
+    };
+    let tiers = tiers(free.iter().copied());
+    let full_tier = tiers.values().find_map(|tier| tier.windows(settings.fan_in).find(has_no_gap));
+    pieces.extend(full_tier.map(|sources| begin_merge(sources, settings)));
     pieces.into_iter().min_by_key(|piece| piece.level)
 }
 
@@ -153,7 +160,9 @@ fn continue_merge(sources: &[&Run], target: &Run, settings: &CompactionSettings)
     let last_page = runs.iter().flatten().map(|layer| layer.last_page).max()?;
     let overlap = target.overlapping(first_page, last_page);
     let overlap_bytes: u64 = overlap.iter().map(|layer| layer.size_bytes).sum();
-    if overlap_bytes > settings.merge_job_bytes.saturating_mul(MAX_OVERLAP) {
+    // The previous piece has written ahead at most one layer of each source.
+    let ahead_bytes = settings.layer_target_bytes.saturating_mul(settings.fan_in as u64);
+    if overlap_bytes > settings.merge_job_bytes.max(ahead_bytes) {
         return None;
     }
     if !overlap.is_empty() {
