@@ -20,7 +20,7 @@ fn block(spares: &Arc<SpareBuffers>) -> Block {
     let mut raw = spares.take(BLOCK_TARGET_BYTES);
     raw.clear();
     raw.extend_from_slice(builder.raw());
-    let handle = BlockHandle { first_page: PageNo(10), last_page: PageNo(100), offset: 0, stored_bytes: 0 };
+    let handle = BlockHandle { first_page: PageNo(10), last_page: PageNo(100), offset: 0, stored_bytes: 0, number: 0 };
     Block::new(raw.freeze(), Lsn(7), &handle, spares.clone())
 }
 

@@ -6,6 +6,7 @@ use moka::sync::Cache;
 
 use super::block::Block;
 use super::format::LayerIndex;
+use super::index_parts::{Outline, PART_BLOCKS};
 use super::page_filters::PageFilters;
 use super::single_flight::SingleFlight;
 use super::spare_buffers::SpareBuffers;
@@ -21,6 +22,10 @@ pub struct LayerCache {
     /// The memory of evicted blocks.
     pub(super) spares: Arc<SpareBuffers>,
     indexes: Cache<LayerId, Arc<LayerIndex>>,
+    /// The outlines of the indexes that have more than one part.
+    outlines: Cache<LayerId, Arc<Outline>>,
+    /// Single parts of indexes, by their numbers.
+    parts: Cache<(LayerId, usize), Arc<LayerIndex>>,
     /// The indexes that are being fetched.
     pub(super) index_reads: Arc<SingleFlight<LayerId, Result<Arc<LayerIndex>, LayerError>>>,
 }
@@ -32,8 +37,13 @@ fn weigh(bytes: usize) -> u32 {
     u32::try_from(bytes + ENTRY_OVERHEAD_BYTES).unwrap_or(u32::MAX)
 }
 
+fn weigh_index(index: &LayerIndex) -> u32 {
+    weigh(size_of_val(&index.blocks[..]) + size_of_val(&index.holes[..]))
+}
+
 impl LayerCache {
-    /// Creates a cache with the given size limits for blocks and for indexes.
+    /// Creates a cache with the given size limits for blocks and for indexes. Whole indexes get half of the latter, outlines
+    /// three eighths, and parts the rest.
     pub fn new(block_bytes: u64, index_bytes: u64) -> LayerCache {
         LayerCache {
             filters: PageFilters::new(block_bytes / 4),
@@ -43,10 +53,16 @@ impl LayerCache {
                 .build(),
             spares: Arc::new(SpareBuffers::new(block_bytes)),
             indexes: Cache::builder()
-                .max_capacity(index_bytes)
-                .weigher(|_, index: &Arc<LayerIndex>| {
-                    weigh(size_of_val(&index.blocks[..]) + size_of_val(&index.holes[..]))
-                })
+                .max_capacity(index_bytes / 2)
+                .weigher(|_, index: &Arc<LayerIndex>| weigh_index(index))
+                .build(),
+            outlines: Cache::builder()
+                .max_capacity(index_bytes / 8 * 3)
+                .weigher(|_, outline: &Arc<Outline>| weigh(outline.memory_bytes()))
+                .build(),
+            parts: Cache::builder()
+                .max_capacity(index_bytes / 8)
+                .weigher(|_, part: &Arc<LayerIndex>| weigh_index(part))
                 .build(),
             index_reads: Arc::default(),
         }
@@ -64,7 +80,36 @@ impl LayerCache {
         self.indexes.get(&layer)
     }
 
+    /// Whether a whole index is in memory. The question does not count as a use of it.
+    pub(super) fn has_index(&self, layer: LayerId) -> bool {
+        self.indexes.contains_key(&layer)
+    }
+
+    /// Caches a whole index, and its outline for the time after its eviction.
     pub(super) fn keep_index(&self, layer: LayerId, index: Arc<LayerIndex>) {
+        if let Some(outline) = (index.blocks.len() > PART_BLOCKS).then(|| Outline::of(&index)).flatten() {
+            self.outlines.insert(layer, Arc::new(outline));
+        }
         self.indexes.insert(layer, index);
+    }
+
+    pub(super) fn outline(&self, layer: LayerId) -> Option<Arc<Outline>> {
+        self.outlines.get(&layer)
+    }
+
+    pub(super) fn part(&self, layer: LayerId, number: usize) -> Option<Arc<LayerIndex>> {
+        self.parts.get(&(layer, number))
+    }
+
+    pub(super) fn keep_part(&self, layer: LayerId, number: usize, part: Arc<LayerIndex>) {
+        self.parts.insert((layer, number), part);
+    }
+
+    /// Applies the pending evictions, which otherwise happen at some later use.
+    #[cfg(test)]
+    pub(super) fn settle(&self) {
+        self.indexes.run_pending_tasks();
+        self.outlines.run_pending_tasks();
+        self.parts.run_pending_tasks();
     }
 }

@@ -38,6 +38,10 @@ struct Cold {
 impl Cold {
     /// One delta layer with `versions` entries of 8 KiB for each of `pages`.
     async fn new(pages: u64, versions: u64) -> Cold {
+        Cold::at_level(1, pages, versions).await
+    }
+
+    async fn at_level(level: u8, pages: u64, versions: u64) -> Cold {
         let requests = Arc::new(AtomicU64::new(0));
         let counted = requests.clone();
         let slow = ThrottleConfig { wait_get_per_call: LATENCY, ..ThrottleConfig::default() };
@@ -49,7 +53,7 @@ impl Cold {
         let identity =
             LayerIdentity { branch: BranchId(1), kind: LayerKind::Delta, start_lsn: Lsn(0), end_lsn: Lsn(versions) };
         let all = PageNo(0)..=PageNo(u64::MAX);
-        let settings = RunSettings { shard: ShardId(0), identity, level: 1, pages: all, layer_target_bytes: u64::MAX };
+        let settings = RunSettings { shard: ShardId(0), identity, level, pages: all, layer_target_bytes: u64::MAX };
         let mut writer = RunWriter::new(&store, settings, || LayerName { generation: Generation(1), sequence: 0 });
         for (page, lsn) in (0..pages).flat_map(|page| (1..=versions).map(move |lsn| (page, lsn))) {
             writer.push(PageNo(page), Lsn(lsn), &content(page, lsn)).await.expect("memory takes it");
@@ -102,8 +106,8 @@ async fn concurrent_readers_share_their_requests() {
     let directory = tempfile::tempdir().expect("directory");
     let reader = cold.reader().with_disk_cache(DiskCache::open(directory.path(), 1 << 30).expect("opens"));
     let (round_trips, requests) = cold.read(&reader, &(0..24).map(|page| vec![page]).collect::<Vec<_>>()).await;
-    // The index may lie in two pieces.
-    assert!(round_trips == 2 && requests <= 3, "{round_trips} round trips, {requests} requests");
+    // The index, and six blocks of four pages.
+    assert!(round_trips == 2 && requests == 7, "{round_trips} round trips, {requests} requests");
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,27 +127,71 @@ async fn an_index_that_is_not_in_memory_costs_no_request() {
         LayerReader::new(cold.store.clone(), LayerCache::new(0, 0)).with_disk_cache(disk)
     };
     assert_eq!(open(1 << 20).keep_index(&cold.layer).await, Ok(false));
-    let reader = open(2 << 20);
+    let reader = open(3 << 20);
     assert_eq!(reader.keep_index(&cold.layer).await, Ok(true));
-    cold.read(&reader, &[(0..PAGES).collect()]).await;
-    // Pieces have not displaced it, and it outlives the process.
-    let files = || std::fs::read_dir(directory.path()).expect("listed").map(|file| file.expect("a file").path());
-    let drop_pieces = || {
-        let pieces = files().filter(|path| path.extension().is_some_and(|suffix| suffix == "piece"));
-        pieces.for_each(|path| std::fs::remove_file(path).expect("removed"));
-    };
+    // It outlives the process.
     drop(reader);
-    drop_pieces();
-    assert_eq!(cold.read(&open(2 << 20), &[vec![0]]).await, (1, 1));
+    assert_eq!(cold.read(&open(3 << 20), &[vec![0]]).await, (1, 1));
 
-    drop_pieces();
-    let index = files().next().expect("the index");
-    let mut bytes = std::fs::read(&index).expect("read");
-    bytes[9] ^= 1;
-    std::fs::write(index, bytes).expect("written");
-    assert_eq!(cold.read(&open(2 << 20), &[vec![0]]).await.0, 2);
-    drop_pieces();
-    assert_eq!(cold.read(&open(2 << 20), &[vec![0]]).await, (1, 1));
+    let path = directory.path().join("pieces.data");
+    let mut bytes = std::fs::read(&path).expect("read");
+    bytes.iter_mut().step_by(4096).for_each(|byte| *byte ^= 1);
+    std::fs::write(path, bytes).expect("written");
+    assert_eq!(cold.read(&open(3 << 20), &[vec![0]]).await.0, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loaded_layer_has_a_block_for_each_page() {
+    for (level, blocks) in [(APPENDED_LEVEL, 40), (1, 20)] {
+        let cold = Cold::at_level(level, 40, 2).await;
+        assert_eq!(cold.reader().index(&cold.layer).await.expect("the index").blocks.len(), blocks);
+        cold.read(&cold.reader(), &[(0..40).collect()]).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_decodes_only_its_part_of_an_index_that_exceeds_the_memory() {
+    // Pages of one block each, and pages of several blocks, some of which lie in two parts.
+    for (level, pages, versions) in [(APPENDED_LEVEL, 950, 1), (1, 340, 11)] {
+        let cold = Cold::at_level(level, pages, versions).await;
+        // The memory holds the outline and one part.
+        let cache = LayerCache::new(0, 56 << 10);
+        let reader = LayerReader::new(cold.store.clone(), cache.clone());
+        let index = reader.index(&cold.layer).await.expect("the index");
+        cache.settle();
+        assert!(!cache.has_index(cold.layer.id()));
+        for page in (0..pages).map(PageNo) {
+            let part = reader.index_of_pages(&cold.layer, &[(page, Lsn::MAX)]).await.expect("a part");
+            let of_page = |index: &format::LayerIndex| {
+                let blocks = index.blocks.iter().filter(|block| (block.first_page..=block.last_page).contains(&page));
+                blocks.copied().collect::<Vec<_>>()
+            };
+            assert!(part.blocks.len() <= 2 * index_parts::PART_BLOCKS);
+            assert_eq!(of_page(&part), of_page(&index), "page {page}");
+        }
+        cold.read(&reader, &[(0..pages).step_by(13).collect(), vec![pages - 1]]).await;
+        assert!(!cache.has_index(cold.layer.id()));
+
+        // The second copy of the index stands in for a damaged part.
+        let mut object = cold.store.get(&cold.layer.key()).await.expect("written").to_vec();
+        let index_offset = index.blocks.last().expect("a block").range().end as usize;
+        object[index_offset..][..index.blocks.len() * format::INDEX_ENTRY_BYTES].fill(1);
+        cold.store.put(&cold.layer.key(), object.into()).await.expect("memory takes it");
+        cache.settle();
+        cold.read(&reader.with_recovery(Arc::new(NoCopies)), &[(0..pages).step_by(13).collect()]).await;
+    }
+}
+
+#[derive(Debug)]
+struct NoCopies;
+
+#[async_trait::async_trait]
+impl Recovery for NoCopies {
+    fn suspect(&self, _: &LayerDescriptor) {}
+
+    async fn copies(&self, _: &LayerDescriptor, _: std::ops::Range<u64>) -> Vec<Bytes> {
+        Vec::new()
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,7 +199,10 @@ async fn a_layer_is_copied_to_local_disk_as_it_is_written() {
     let mut cold = Cold::new(1, 1).await;
     let directory = tempfile::tempdir().expect("directory");
     let disk = DiskCache::open(directory.path(), 1 << 30).expect("opens");
-    let files = || std::fs::read_dir(directory.path()).expect("listed").count();
+    let has_begun = |sequence| {
+        let name = LayerName { generation: Generation(1), sequence };
+        disk.has_object(&layer_key(&shard_prefix(BranchId(1), ShardId(0)), name), 500_000)
+    };
     for (sequence, is_finished) in [(1, false), (2, true)] {
         let identity =
             LayerIdentity { branch: BranchId(1), kind: LayerKind::Delta, start_lsn: Lsn(0), end_lsn: Lsn(1) };
@@ -159,11 +210,11 @@ async fn a_layer_is_copied_to_local_disk_as_it_is_written() {
         let settings = RunSettings { shard: ShardId(0), identity, level: 1, pages, layer_target_bytes: u64::MAX };
         let writer = RunWriter::new(&cold.store, settings, || LayerName { generation: Generation(1), sequence });
         let mut writer = writer.with_disk_cache(Some(disk.clone()));
-        assert_eq!(files(), 0, "an upload that was given up has left pieces");
+        assert!(!has_begun(1), "an upload that was given up has left pieces");
         for page in 0..100 {
             writer.push(PageNo(page), Lsn(1), &content(page, 1)).await.expect("memory takes it");
         }
-        assert_eq!(files(), 3);
+        assert!(has_begun(sequence));
         if is_finished {
             cold.layer = writer.finish().await.expect("memory takes it").remove(0);
         }

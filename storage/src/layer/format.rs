@@ -45,6 +45,8 @@ pub const BLOCK_HEAD_BYTES: usize = 8;
 pub const ENTRY_HEAD_BYTES: usize = 25;
 /// A block is closed once it holds this much.
 pub const BLOCK_TARGET_BYTES: usize = 32 << 10;
+/// In a layer of whole pages, a block that holds this much is closed before the next page. A read then decodes only its own page.
+pub const PAGE_BLOCK_BYTES: usize = 4 << 10;
 /// Longest record or page.
 pub const MAX_ENTRY_BYTES: usize = 1 << 20;
 /// The maximum size of an uncompressed block: a block just below the target size, plus one entry of the maximum size.
@@ -82,6 +84,8 @@ pub struct BlockHandle {
     pub offset: u64,
     /// Length in the file.
     pub stored_bytes: u32,
+    /// The block's position among all blocks of the file, from zero.
+    pub number: u32,
 }
 
 impl BlockHandle {
@@ -444,14 +448,32 @@ impl Iterator for Entries {
     }
 }
 
-/// The bytes that follow the blocks of a layer: index and footer. The descriptor's size is not used.
-pub fn encode_tail(layer: &LayerDescriptor, index: &LayerIndex) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(index.blocks.len() * INDEX_ENTRY_BYTES);
-    for block in &index.blocks {
+/// Returns the entries of the index for consecutive blocks.
+pub(super) fn encode_handles(blocks: &[BlockHandle]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(blocks.len() * INDEX_ENTRY_BYTES);
+    for block in blocks {
         bytes.extend_from_slice(&block.first_page.0.to_le_bytes());
         bytes.extend_from_slice(&block.last_page.0.to_le_bytes());
         bytes.extend_from_slice(&block.stored_bytes.to_le_bytes());
     }
+    bytes
+}
+
+/// Reads consecutive entries of an index. The first of their blocks has the number `first`, and lies at `offset`.
+pub(super) fn decode_handles(bytes: &[u8], first: u32, mut offset: u64) -> Vec<BlockHandle> {
+    let handle = |(number, mut entry): (u32, &[u8])| {
+        let first_page = PageNo(entry.get_u64_le());
+        let last_page = PageNo(entry.get_u64_le());
+        let block = BlockHandle { first_page, last_page, offset, stored_bytes: entry.get_u32_le(), number };
+        offset = block.range().end;
+        block
+    };
+    (first..u32::MAX).zip(bytes.chunks_exact(INDEX_ENTRY_BYTES)).map(handle).collect()
+}
+
+/// The bytes that follow the blocks of a layer: index and footer. The descriptor's size is not used.
+pub fn encode_tail(layer: &LayerDescriptor, index: &LayerIndex) -> Vec<u8> {
+    let mut bytes = encode_handles(&index.blocks);
     index.holes.iter().for_each(|hole| hole.encode(&mut bytes));
     let LayerDescriptor { branch, kind, start_lsn, end_lsn, first_page, last_page, entries, .. } = *layer;
     let footer = encode_footer(&Footer {
@@ -495,28 +517,24 @@ pub fn decode_tail(layer: &LayerDescriptor, bytes: &[u8]) -> Result<Tail, LayerE
 }
 
 /// Checks an index, of the length that [`decode_footer`] has checked, against its footer.
-fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, FormatError> {
+fn decode_index(footer: &Footer, bytes: &[u8]) -> Result<LayerIndex, FormatError> {
     if crc32fast::hash(bytes) != footer.index_crc {
         return Err(FormatError::IndexChecksum);
     }
-    let mut blocks = Vec::with_capacity(footer.blocks as usize);
-    let mut offset = HEAD_BYTES as u64;
+    let (entries, holes) = bytes.split_at(footer.blocks as usize * INDEX_ENTRY_BYTES);
+    let blocks = decode_handles(entries, 0, HEAD_BYTES as u64);
     let mut previous = footer.first_page;
-    for number in 0..footer.blocks {
-        let first_page = PageNo(bytes.get_u64_le());
-        let last_page = PageNo(bytes.get_u64_le());
-        let stored_bytes = bytes.get_u32_le();
+    for &BlockHandle { first_page, last_page, number, .. } in &blocks {
         if first_page < previous || last_page < first_page || last_page > footer.last_page {
             return Err(FormatError::BlockOrder { number, first_page, last_page });
         }
         previous = last_page;
-        blocks.push(BlockHandle { first_page, last_page, offset, stored_bytes });
-        offset += u64::from(stored_bytes);
     }
+    let offset = blocks.last().map_or(HEAD_BYTES as u64, |block| block.range().end);
     if offset != footer.index_offset {
         return Err(FormatError::IndexOffset { offset, index_offset: footer.index_offset });
     }
-    let holes = bytes.as_chunks::<HOLE_BYTES>().0.iter().map(Hole::decode).collect();
+    let holes = holes.as_chunks::<HOLE_BYTES>().0.iter().map(Hole::decode).collect();
     Ok(LayerIndex { blocks, holes })
 }
 

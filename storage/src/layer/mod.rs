@@ -18,6 +18,7 @@ mod disk_cache;
 mod disk_records;
 mod format_error;
 mod hole;
+mod index_parts;
 mod page_entries;
 mod page_filters;
 mod reader;
@@ -44,7 +45,7 @@ use crate::object::ObjectError;
 use crate::{BranchId, Generation, Lsn, PageNo, ShardId};
 
 pub use cache::LayerCache;
-pub use disk_cache::DiskCache;
+pub use disk_cache::{Claim, DiskCache};
 pub use disk_records::DiskRecords;
 pub use format_error::FormatError;
 pub use hole::Hole;

@@ -16,6 +16,8 @@ use crate::{Lsn, PageNo};
 const FETCH_BYTES: u64 = 1 << 20;
 /// The least that is read from the end of a layer to find its index.
 const TAIL_BYTES: u64 = 64 << 10;
+/// The bytes at the end of a layer that hold both copies of its footer.
+const FOOTERS_BYTES: u64 = 2 * format::FOOTER_BYTES as u64;
 /// The largest gap between two blocks that is read along with them to save a request.
 const GAP_BYTES: u64 = 64 << 10;
 /// The maximum number of concurrent requests for one read of a layer.
@@ -30,7 +32,7 @@ const ROUND_GROWTH: usize = 8;
 #[derive(Clone, Debug)]
 pub struct LayerReader {
     pub(super) store: ObjectStore,
-    cache: LayerCache,
+    pub(super) cache: LayerCache,
     pub(super) disk: Option<DiskCache>,
     pub(super) recovery: Option<Arc<dyn Recovery>>,
     /// Whether a missing object is treated as lost history (a hole) instead of as an error.
@@ -106,7 +108,7 @@ impl LayerReader {
 
     /// Fetches a range of a layer, and applies `decode` to it. Bytes that are damaged on local disk are fetched from
     /// the object store, and those that are damaged there from another copy.
-    async fn fetch_decoded<T>(
+    pub(super) async fn fetch_decoded<T>(
         &self,
         layer: &LayerDescriptor,
         range: Range<u64>,
@@ -156,6 +158,11 @@ impl LayerReader {
         self.damaged(layer, format!("pages {first} to {last} were lost with object {}", hole.source.key()))
     }
 
+    /// Reads a layer's index ahead of its first use, unless its outline is in memory. The whole index would only displace another.
+    pub async fn preload_index(&self, layer: &LayerDescriptor) -> Result<(), LayerError> {
+        if self.cache.outline(layer.id()).is_some() { Ok(()) } else { self.index(layer).await.map(drop) }
+    }
+
     pub(super) async fn stored_index(&self, layer: &LayerDescriptor) -> Result<Arc<LayerIndex>, LayerError> {
         match self.cache.index(layer.id()) {
             Some(index) => Ok(index),
@@ -165,32 +172,31 @@ impl LayerReader {
 
     /// Brings an index into memory, from local disk or else from the object store.
     async fn load_index(&self, layer: &LayerDescriptor) -> Result<Arc<LayerIndex>, LayerError> {
-        let local = if let Some(disk) = &self.disk { disk.index(&layer.key()).await } else { None };
-        let index = match local.map(|tail| format::decode_tail(layer, &tail)) {
-            Some(Ok(Tail::Index(index, _))) => index,
-            _ => {
-                // One request suffices for most: the index lies before the footer.
-                let index = self.fetch_index(layer, (layer.size_bytes / 128).clamp(TAIL_BYTES, 2 << 20)).await?;
-                if let Some(disk) = &self.disk {
-                    disk.keep_index(&layer.key(), format::encode_tail(layer, &index).into()).await;
-                }
-                index
-            }
-        };
-        let index = Arc::new(index);
+        // One request suffices for most: the index lies before the footer.
+        let guess_bytes = (layer.size_bytes / 64).clamp(TAIL_BYTES, 4 << 20);
+        let local = self.disk.as_ref().map(|disk| disk.cached_end_bytes(&layer.key(), layer.size_bytes, guess_bytes));
+        // The disk may have the index without the blocks before it.
+        let guess_bytes = local.filter(|bytes| *bytes >= FOOTERS_BYTES).unwrap_or(guess_bytes);
+        let index = Arc::new(self.fetch_index(layer, guess_bytes).await?);
         self.cache.keep_index(layer.id(), index.clone());
         Ok(index)
     }
 
-    /// Copies a layer's index to local disk, bypassing the piece cache and the memory cache. Returns false if there is
-    /// no room.
+    /// Copies a layer's index to local disk, without decoding it. Returns false if there is no room.
     pub async fn keep_index(&self, layer: &LayerDescriptor) -> Result<bool, LayerError> {
-        let Some(disk) = self.disk.as_ref().filter(|disk| !disk.has_index(&layer.key())) else { return Ok(true) };
-        if !disk.has_room_for_index(layer.size_bytes / 512 + TAIL_BYTES) {
+        let key = layer.key();
+        let size_bytes = layer.size_bytes;
+        let Some(disk) = self.disk.as_ref().filter(|disk| !disk.has_index(&key, size_bytes)) else { return Ok(true) };
+        if !disk.has_room_for_index(&key) {
             return Ok(false);
         }
-        let index = LayerReader { disk: None, ..self.clone() }.fetch_index(layer, TAIL_BYTES).await?;
-        Ok(disk.keep_index(&layer.key(), format::encode_tail(layer, &index).into()).await)
+        let footers = size_bytes.saturating_sub(FOOTERS_BYTES)..size_bytes;
+        let from = match self.fetch_decoded(layer, footers.clone(), |bytes| format::decode_tail(layer, bytes)).await? {
+            Tail::BeginsAt(from) => from,
+            // The layer has no blocks.
+            Tail::Index(..) => footers.start,
+        };
+        Ok(disk.keep_index(&self.store, &key, from..size_bytes).await?)
     }
 
     /// Reads the last `guess_bytes` of a layer, and more if its index is longer.
@@ -226,8 +232,8 @@ impl LayerReader {
         memory: BytesMut,
     ) -> Result<Bytes, LayerError> {
         let identity = identity_of(layer);
-        let first_page = index.blocks[number].first_page;
-        let raw = format::decode_block(&identity, block_number(number), first_page, stored, memory);
+        let block = &index.blocks[number];
+        let raw = format::decode_block(&identity, block.number, block.first_page, stored, memory);
         raw.map_err(|reason| self.damaged(layer, reason))
     }
 
@@ -239,7 +245,8 @@ impl LayerReader {
         index: &LayerIndex,
         numbers: &[usize],
     ) -> Result<Vec<Option<Arc<Block>>>, LayerError> {
-        let cached: Vec<_> = numbers.iter().map(|number| self.cache.block(layer.id(), block_number(*number))).collect();
+        let cached: Vec<_> =
+            numbers.iter().map(|number| self.cache.block(layer.id(), index.blocks[*number].number)).collect();
         let missing = numbers.iter().zip(&cached).filter(|(_, cached)| cached.is_none());
         let missing: Vec<usize> = missing.map(|(number, _)| *number).collect();
         let fetches: Vec<_> = coalesce(index, &missing).map(|run| self.fetch_run(layer, index, run)).collect();
@@ -289,15 +296,9 @@ impl LayerReader {
             };
             numbers.iter().map(block).collect::<Result<Vec<_>, LayerError>>()
         };
-        let local =
-            if let Some(disk) = &self.disk { disk.unverified_range(&layer.key(), begin..end).await } else { None };
-        let decoded = match local.and_then(|stored| decode(&stored).ok()) {
-            Some(decoded) => decoded,
-            // The blocks are not on local disk, are encrypted there, or have failed their checksums.
-            None => self.fetch_decoded(layer, begin..end, decode).await?,
-        };
+        let decoded = self.fetch_decoded(layer, begin..end, decode).await?;
         for (number, block) in numbers.iter().zip(&decoded) {
-            self.cache.keep_block(layer.id(), block_number(*number), block.clone());
+            self.cache.keep_block(layer.id(), index.blocks[*number].number, block.clone());
         }
         Ok(decoded)
     }
@@ -333,7 +334,7 @@ impl LayerReader {
         wanted: &[Wanted],
         enough: impl Fn(&LayerEntry) -> bool,
     ) -> Result<(Vec<Vec<LayerEntry>>, Vec<Hole>), LayerError> {
-        let index = self.index(layer).await?;
+        let index = self.index_of_pages(layer, wanted).await?;
         let is_wanted = |hole: &&Hole| wanted.iter().any(|(page, _)| hole.pages().contains(page));
         let mut holes: Vec<Hole> =
             index.holes.iter().filter(is_wanted).filter_map(|hole| hole.seen_through(layer)).collect();
@@ -395,10 +396,6 @@ pub(super) fn request_of(index: &LayerIndex, numbers: Range<usize>) -> (Range<us
 pub(super) fn block_range(index: &LayerIndex, number: usize, begin: u64) -> Range<usize> {
     let from = usize::try_from(index.blocks[number].offset - begin).expect("within what was read");
     from..from + index.blocks[number].stored_bytes as usize
-}
-
-fn block_number(number: usize) -> u32 {
-    u32::try_from(number).expect("an index is limited in length")
 }
 
 /// Returns the offset at which a block ends.

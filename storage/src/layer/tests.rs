@@ -340,13 +340,6 @@ fn names() {
     }
 }
 
-fn pieces(directory: &std::path::Path) -> Vec<std::path::PathBuf> {
-    let files = std::fs::read_dir(directory).expect("the cache's directory");
-    let mut paths: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
-    paths.sort();
-    paths
-}
-
 async fn check_reads(reader: &LayerReader, fixture: &Fixture, entries: &[LayerEntry]) {
     for page in (0..100).step_by(7).map(PageNo) {
         let expected: Vec<_> = entries.iter().filter(|entry| entry.page == page).cloned().collect();
@@ -374,7 +367,7 @@ async fn disk_cache_is_only_a_cache() {
     let path = directory.path().join("layers");
     let open = |limit| fixture.reader().with_disk_cache(DiskCache::open(&path, limit).expect("opens"));
     check_reads(&open(1 << 30), &fixture, &entries).await;
-    assert!(pieces(&path).len() > 2, "{:?}", pieces(&path));
+    assert_eq!(open(1 << 30).keep(&fixture.layers[0]).await, Ok(true));
 
     // What an earlier run left is used: the store is not asked.
     let key = layer_key(&shard_prefix(BRANCH, SHARD), fixture.layers[0].name);
@@ -388,30 +381,25 @@ async fn disk_cache_is_only_a_cache() {
     fixture.store.put(&key, object.clone()).await.expect("put");
     let small = opened(object.len() as u64 / 2);
     assert_eq!(small.keep(&fixture.store, &key, object.len() as u64, u64::MAX).await, Ok(false));
-    assert_eq!(pieces(&kept).len(), 0);
+    assert!(!small.has_object(&key, 1));
     let large = opened(1 << 30);
     assert_eq!(large.keep(&fixture.store, &key, object.len() as u64, 1).await, Ok(true));
-    assert_eq!(pieces(&kept).len(), 1);
+    assert!(large.has_object(&key, 1) && !large.has_object(&key, 100_000));
     assert_eq!(large.keep(&fixture.store, &key, object.len() as u64, u64::MAX).await, Ok(true));
     fixture.store.delete(&key).await.expect("delete");
     assert_eq!(large.keep(&fixture.store, &key, object.len() as u64, u64::MAX).await, Ok(true));
     check_reads(&fixture.reader().with_disk_cache(large.clone()), &fixture, &entries).await;
     large.forget_object("another".into()).await;
     large.forget_object(key.clone()).await;
-    assert_eq!(pieces(&kept).len(), 0);
+    assert!(!large.has_object(&key, 1));
     fixture.store.put(&key, object.clone()).await.expect("put");
 
     // Damage of every kind is repaired from the store.
-    let damaged = pieces(&path);
-    for (number, piece) in damaged.iter().enumerate() {
-        let mut bytes = std::fs::read(piece).expect("read");
-        match number % 3 {
-            0 => bytes[number * 100] ^= 1,
-            1 => bytes.truncate(100),
-            _ => bytes = std::fs::read(&damaged[0]).expect("read"),
-        }
-        std::fs::write(piece, bytes).expect("write");
-    }
+    let mut bytes = std::fs::read(path.join("pieces.data")).expect("read");
+    bytes.copy_within(..100_000, 4096);
+    bytes[200_000..].iter_mut().step_by(30_000).for_each(|byte| *byte ^= 1);
+    bytes.truncate(bytes.len() - 100_000);
+    std::fs::write(path.join("pieces.data"), bytes).expect("write");
     check_reads(&open(1 << 30), &fixture, &entries).await;
 
     // Deleted while in use.
@@ -428,18 +416,21 @@ async fn a_cached_block_is_read_and_verified_without_the_rest_of_its_piece() {
     let entry = |page| LayerEntry {
         page: PageNo(page),
         lsn: Lsn(1),
-        bytes: vec![page as u8; format::BLOCK_TARGET_BYTES].into(),
+        bytes: (0..format::BLOCK_TARGET_BYTES as u32 / 4)
+            .flat_map(|at| crc32fast::hash(&at.to_le_bytes()).to_le_bytes())
+            .collect(),
     };
     let fixture = write(LayerKind::Delta, &[entry(1), entry(2)], u64::MAX).await;
     let layer = &fixture.layers[0];
     let directory = tempfile::tempdir().unwrap();
     let disk = DiskCache::open(directory.path(), 1 << 20).unwrap();
     let reader = fixture.reader().with_disk_cache(disk.clone());
-    // The layer is one piece, which this read brings to local disk.
+    assert_eq!(reader.keep(layer).await, Ok(true));
     let index = reader.index(layer).await.unwrap();
-    let piece = directory.path().join(format!("{}.0.piece", layer.key().replace('/', "_")));
+    let piece = directory.path().join("pieces.data");
     let mut bytes = std::fs::read(&piece).unwrap();
-    bytes[index.blocks[1].range().end as usize - 1] ^= 1;
+    // The second block begins in the first piece.
+    bytes[index.blocks[1].offset as usize + 10_000] ^= 1;
     std::fs::write(&piece, bytes).unwrap();
     for (page, repairs) in [(1, 0), (2, 1)] {
         assert_eq!(reader.page(layer, (PageNo(page), Lsn::MAX), |_| false).await.unwrap(), [entry(page)]);

@@ -6,7 +6,9 @@ use lz4_flex::block::CompressTable;
 
 use super::disk_cache::{DiskCache, WriteThrough};
 use super::format::{self, BlockBuilder, BlockHandle, LayerIdentity, LayerIndex};
-use super::{Hole, LayerDescriptor, LayerError, LayerKind, LayerName, PageEntries, layer_key, shard_prefix};
+use super::{
+    APPENDED_LEVEL, Hole, LayerDescriptor, LayerError, LayerKind, LayerName, PageEntries, layer_key, shard_prefix,
+};
 use crate::object::{ObjectStore, Upload};
 use crate::{Lsn, PageNo, ShardId};
 
@@ -78,7 +80,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
         }
     }
 
-    /// Makes the writer also copy its layers into a cache on local disk, as long as there is room.
+    /// Makes the writer also copy its layers into a cache on local disk. A full cache evicts history for them first.
     #[must_use]
     pub fn with_disk_cache(self, disk: Option<DiskCache>) -> RunWriter<N> {
         RunWriter { disk, ..self }
@@ -126,10 +128,15 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
     }
 
     async fn make_room(&mut self, page: PageNo) -> Result<(), LayerError> {
-        if let Some((last_page, _)) = self.last.filter(|(last_page, _)| *last_page != page)
-            && self.layer_is_full()
-        {
-            self.finish_layer(last_page, last_page).await?;
+        if let Some((last_page, _)) = self.last.filter(|(last_page, _)| *last_page != page) {
+            // The records of a page in any other layer are few and short, and compress only together with those of other pages.
+            let has_whole_pages =
+                self.settings.identity.kind == LayerKind::Image || self.settings.level == APPENDED_LEVEL;
+            if self.layer_is_full() {
+                self.finish_layer(last_page, last_page).await?;
+            } else if has_whole_pages && self.block.raw().len() >= format::PAGE_BLOCK_BYTES {
+                self.finish_block(last_page).await?;
+            }
         }
         if self.open.is_none() { self.begin_layer(page).await } else { Ok(()) }
     }
@@ -184,7 +191,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
             local.write_pieces().await;
         }
         let stored_bytes = u32::try_from(open.upload.written_bytes() - offset).expect("blocks are limited in length");
-        open.blocks.push(BlockHandle { first_page, last_page, offset, stored_bytes });
+        open.blocks.push(BlockHandle { first_page, last_page, offset, stored_bytes, number });
         self.block.clear();
         Ok(())
     }

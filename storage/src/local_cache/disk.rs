@@ -16,10 +16,6 @@ const COLD_READS: u32 = 4096;
 pub trait Disk: std::fmt::Debug + Send + Sync {
     /// Fills `bytes`. A disk that survives restarts returns the checksum that was written with them.
     fn read(&self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<Option<u32>>;
-    /// Appends a part of the named entry to `bytes`. Only a disk that finds entries by name supports this.
-    fn read_part(&self, _name: &str, _part: Range<u64>, _bytes: &mut Vec<u8>) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
     /// Writes all of `bytes`.
     fn write(&self, name: &str, offset: u64, bytes: &[u8], checksum: u32) -> io::Result<()>;
     /// Frees the space of the named entry.
@@ -39,7 +35,7 @@ pub trait Disk: std::fmt::Debug + Send + Sync {
     fn start_writeback(&self) {}
 }
 
-/// One file, whose content is of no use to another process.
+/// One file, whose content has a meaning only together with an index.
 #[derive(Debug)]
 pub struct LocalFile {
     file: File,
@@ -53,29 +49,30 @@ impl LocalFile {
     pub fn new(file: File, wait: fn(&mut dyn FnMut() -> io::Result<()>) -> io::Result<()>) -> LocalFile {
         LocalFile { file, wait, cold_reads: AtomicU32::new(0) }
     }
+}
 
-    /// Reads without waiting for the device; `None` where the system cannot tell whether that is possible.
-    #[cfg(target_os = "linux")]
-    fn read_cached(&self, bytes: &mut [u8], offset: u64) -> Option<bool> {
-        let part = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: bytes.len() };
-        // SAFETY: the descriptor is open, and the one buffer is `bytes`, which is borrowed for the call.
-        let read = unsafe { libc::preadv2(self.file.as_raw_fd(), &part, 1, offset.try_into().ok()?, libc::RWF_NOWAIT) };
-        match usize::try_from(read) {
-            Ok(length) => Some(length == bytes.len()),
-            Err(_) => (io::Error::last_os_error().kind() == io::ErrorKind::WouldBlock).then_some(false),
-        }
+/// Reads without waiting for the device, and returns whether that has filled `bytes`. Returns `None` where the system cannot tell
+/// whether a read would wait.
+#[cfg(target_os = "linux")]
+pub(crate) fn read_cached(file: &File, bytes: &mut [u8], offset: u64) -> Option<bool> {
+    let part = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: bytes.len() };
+    // SAFETY: the descriptor is open, and the one buffer is `bytes`, which is borrowed for the call.
+    let read = unsafe { libc::preadv2(file.as_raw_fd(), &part, 1, offset.try_into().ok()?, libc::RWF_NOWAIT) };
+    match usize::try_from(read) {
+        Ok(length) => Some(length == bytes.len()),
+        Err(_) => (io::Error::last_os_error().kind() == io::ErrorKind::WouldBlock).then_some(false),
     }
+}
 
-    #[cfg(not(target_os = "linux"))]
-    fn read_cached(&self, _: &mut [u8], _: u64) -> Option<bool> {
-        None
-    }
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn read_cached(_: &File, _: &mut [u8], _: u64) -> Option<bool> {
+    None
 }
 
 impl Disk for LocalFile {
     fn read(&self, _: &str, offset: u64, bytes: &mut [u8]) -> io::Result<Option<u32>> {
         // Handing a runtime's worker to another thread costs more than a read from the kernel's cache.
-        match self.read_cached(bytes, offset) {
+        match read_cached(&self.file, bytes, offset) {
             Some(true) => {
                 let _ = self.cold_reads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
             }
@@ -113,14 +110,8 @@ impl Disk for LocalFile {
     }
 }
 
-impl Drop for LocalFile {
-    fn drop(&mut self) {
-        // The next start removes the file in any case.
-        let _ = self.file.set_len(0);
-    }
-}
-
-fn start_writeback(_file: &File) {
+/// Starts to pass the written bytes of a file on to the device.
+pub(crate) fn start_writeback(_file: &File) {
     #[cfg(target_os = "linux")]
     // SAFETY: the descriptor is open. The call changes no content, and failing leaves the writeback to the kernel.
     let _ = unsafe { libc::sync_file_range(_file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
@@ -137,10 +128,6 @@ impl Disk for Directory {
         let length = file.read_vectored(&mut [IoSliceMut::new(bytes), IoSliceMut::new(&mut checksum)])?;
         let is_whole = length == bytes.len() + CHECKSUM_BYTES;
         if is_whole { Ok(Some(u32::from_le_bytes(checksum))) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
-    }
-
-    fn read_part(&self, name: &str, part: Range<u64>, bytes: &mut Vec<u8>) -> io::Result<()> {
-        crate::file_range::append_range(File::open(self.0.join(name))?, part, bytes)
     }
 
     fn write(&self, name: &str, _: u64, bytes: &[u8], checksum: u32) -> io::Result<()> {

@@ -1,11 +1,11 @@
-//! The cache on local disk, for pages, pieces of layers and columns: entries below a limit of bytes, with an index in memory.
+//! The cache on local disk, for pages, columns and copies of manifests: entries below a limit of bytes, with an index in memory.
 //!
 //! Nothing is synced, and no lock is held during I/O. Every read verifies a checksum, so damage, a lost write and a slot that is
-//! being reused are all misses. An entry that cannot be read or written is dropped. The only exception is
-//! [`LocalCache::read_unverified`], for content that has checksums of its own.
+//! being reused are all misses. An entry that cannot be read or written is dropped.
 
 mod disk;
 mod encrypted;
+mod headroom;
 mod policy;
 
 use std::hash::Hash;
@@ -17,7 +17,9 @@ use parking_lot::Mutex;
 
 use disk::{CHECKSUM_BYTES, Directory};
 pub use disk::{Disk, LocalFile};
+pub(crate) use disk::{read_cached, start_writeback};
 use encrypted::EncryptedSlots;
+pub use headroom::Headroom;
 pub use policy::Replacement;
 
 use crate::encryption::local::FileKey;
@@ -158,12 +160,6 @@ impl<K: Key, T: Copy> LocalCache<K, T> {
             }
         }
         Ok(())
-    }
-
-    /// Appends a part of an entry to `bytes`. The caller must verify the part, and must use [`Self::read`] after any failure,
-    /// so that a damaged entry is dropped.
-    pub fn read_unverified(&self, key: &K, part: std::ops::Range<u64>, bytes: &mut Vec<u8>) -> Result<()> {
-        self.disk.read_part(key.name(), part, bytes)
     }
 
     /// Lets the device read entries in parallel, before [`Self::read`] takes them one at a time.

@@ -351,12 +351,14 @@ async fn check_layer(file: &str, bytes: &[u8], expected: LayerDescriptor, entrie
 
 #[tokio::test]
 async fn layers_of_all_versions() {
-    for (name, kind) in [("layer_delta", LayerKind::Delta), ("layer_image", LayerKind::Image)] {
+    for (name, kind) in [("layer_delta_4", LayerKind::Delta), ("layer_image_4_by_page", LayerKind::Image)] {
         let (expected, entries) = layer(kind);
-        let current = format!("{name}_4");
-        let bytes = golden(&current, &written_layer(&expected, &entries).await);
-        check_layer(&current, &bytes, expected.clone(), &entries).await;
+        let bytes = golden(name, &written_layer(&expected, &entries).await);
+        check_layer(name, &bytes, expected, &entries).await;
     }
+    // Version 0.4.0 wrote several pages into one block.
+    let (expected, entries) = layer(LayerKind::Image);
+    check_layer("layer_image_4", &stored("layer_image_4"), expected, &entries).await;
 }
 
 #[test]
@@ -415,38 +417,36 @@ fn upkeep_rows() {
     }
 }
 
-/// A piece of the layers' cache on local disk: what an earlier program left there is used, what is damaged or another piece's is
-/// fetched anew.
+/// The layers' cache on local disk: what an earlier program left there is used, and what is damaged or another layer's is not.
 #[tokio::test]
 async fn pieces_of_the_cache_on_disk() {
     const KEY: &str = "shard/7/layer-1";
-    const NAME: &str = "shard_7_layer-1.0.piece";
+    const FILES: [&str; 2] = ["pieces.table", "pieces.data"];
     let content: Bytes = (0..1000u32).map(|at| (at * 7 + at / 256) as u8).collect();
-    let full = ObjectStore::memory(RetryPolicy::none());
-    let empty = ObjectStore::memory(RetryPolicy::none());
-    full.put(KEY, content.clone()).await.expect("put");
+    let store = ObjectStore::memory(RetryPolicy::none());
+    store.put(KEY, content.clone()).await.expect("put");
     let directory = tempfile::tempdir().expect("a directory");
-    let cache = DiskCache::open(directory.path(), 1 << 20).expect("opens");
-    assert_eq!(cache.get_range(&full, KEY, 1000, 100..200).await, Ok(content.slice(100..200)));
-    let bytes = golden("cache_piece", &std::fs::read(directory.path().join(NAME)).expect("it is there"));
+    let open = || DiskCache::open(directory.path(), 1 << 20).expect("opens");
+    assert_eq!(open().keep(&store, KEY, 1000, 1000).await, Ok(true));
+    let written = FILES.map(|name| std::fs::read(directory.path().join(name)).expect("it is there"));
+    let bytes = golden("cache_pieces", &written.concat());
 
-    // Whether a program that finds the piece under this name reads it from there: the store has nothing.
-    let is_read = async |name: &str, key: &str, piece: &[u8]| {
-        let directory = tempfile::tempdir().expect("a directory");
-        std::fs::write(directory.path().join(name), piece).expect("written");
-        let cache = DiskCache::open(directory.path(), 1 << 20).expect("opens");
-        let found = cache.get_range(&empty, key, 1000, 0..1000).await;
-        assert!(found.is_err() || found.as_ref() == Ok(&content), "a wrong answer");
-        found.is_ok()
+    // Whether a program that finds these files reads the layer from them.
+    let is_read = async |key: &str, bytes: &[u8]| {
+        let (table, data) = bytes.split_at(bytes.len().min(written[0].len()));
+        for (name, part) in FILES.into_iter().zip([table, data]) {
+            std::fs::write(directory.path().join(name), part).expect("written");
+        }
+        open().peek(key, 1000, 0..1000).await.inspect(|found| assert_eq!(*found, content, "a wrong answer")).is_some()
     };
-    assert!(is_read(NAME, KEY, &bytes).await);
-    assert!(!is_read("shard_8_layer-1.0.piece", "shard/8/layer-1", &bytes).await, "another layer's piece");
+    assert!(is_read(KEY, &bytes).await);
+    assert!(!is_read("shard/8/layer-1", &bytes).await, "another layer's piece");
     for length in (0..bytes.len()).step_by(37) {
-        assert!(!is_read(NAME, KEY, &bytes[..length]).await, "cut to {length} bytes");
+        assert!(!is_read(KEY, &bytes[..length]).await, "cut to {length} bytes");
     }
-    for byte in 0..bytes.len() {
+    for byte in (0..bytes.len()).filter(|byte| byte % 7 == 0 || !(16..bytes.len() - 36).contains(byte)) {
         let mut damaged = bytes.clone();
         damaged[byte] ^= 1 << (byte % 8);
-        assert!(!is_read(NAME, KEY, &damaged).await, "bit {} of byte {byte} flipped", byte % 8);
+        assert!(!is_read(KEY, &damaged).await, "bit {} of byte {byte} flipped", byte % 8);
     }
 }

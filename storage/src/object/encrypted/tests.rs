@@ -250,8 +250,8 @@ async fn the_disk_cache_of_layers_is_encrypted_and_outlives_its_process() {
     let open = |store: &ObjectStore| DiskCache::open(directory.path(), 1 << 20).unwrap().for_store(store);
     let store = with(&raw, &[1]);
     store.put("layer", layer.clone()).await.unwrap();
-    assert_eq!(open(&store).get_range(&store, "layer", 5000, 1..9).await.unwrap(), layer[1..9]);
-    let file = std::fs::read(std::fs::read_dir(directory.path()).unwrap().next().unwrap().unwrap().path()).unwrap();
+    assert_eq!(open(&store).keep(&store, "layer", 5000, 5000).await, Ok(true));
+    let file = std::fs::read(directory.path().join("pieces.data")).unwrap();
     assert!(file.len() > 5000 && !file.windows(8).any(|bytes| *bytes == layer[1..9]));
 
     let restarted = with(&raw, &[1]);
