@@ -7,6 +7,7 @@ use std::time::Duration;
 use alluvium_logstore::client::{LogError, MetadataClient};
 use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::local_cache::Headroom;
 use alluvium_storage::{BranchId, Generation, ShardId};
 
 use crate::admission::AdmissionSettings;
@@ -35,6 +36,8 @@ pub struct PageServerConfig {
     pub cache_dir: Option<PathBuf>,
     /// Limit of the cache on disk.
     pub cache_disk_bytes: u64,
+    /// The free space that the cache leaves on its disk. With `None`, it grows to its limit in any case.
+    pub cache_headroom: Option<Headroom>,
     /// The disk space, in addition to the layer cache, to which all shards of a process may spill buffers while the
     /// object store rejects writes. Zero disables spilling, for example when the store is on the same disk.
     pub spill_disk_bytes: u64,
@@ -107,6 +110,7 @@ impl PageServerConfig {
             first_generation: Generation(0),
             cache_dir: None,
             cache_disk_bytes: 4 << 30,
+            cache_headroom: None,
             spill_disk_bytes: 0,
             buffer_bytes: buffer,
             frozen_bytes: buffer * 2,

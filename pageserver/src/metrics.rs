@@ -30,6 +30,8 @@ pub const SPILLED_BYTES: &str = "alluvium_pageserver_spilled_bytes";
 pub const LAYERS: &str = "alluvium_pageserver_layers";
 /// Layers in the manifest of which local disk has no copy.
 pub const LAYERS_NOT_LOCAL: &str = "alluvium_pageserver_layers_not_local";
+/// The bytes by which the layers of the newest state exceed the room in the cache on local disk.
+pub const CACHE_SHORTAGE_BYTES: &str = "alluvium_pageserver_cache_shortage_bytes";
 /// Bytes of a shard's layers, by what they are kept for.
 pub const STORED_BYTES: &str = "alluvium_pageserver_stored_bytes";
 /// Dormant shards that are assigned to this server.

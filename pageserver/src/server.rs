@@ -320,6 +320,13 @@ impl PageClient for LocalPageClient {
             layers: view.layers().all().len() as u64,
             store_fails: self.shard.store_fails(),
             merge_lag: merge_lag(view.layers().mergeable_runs(), &self.shard.config.compaction),
+            // A size of zero is the operator's decision to do without a cache.
+            cache_shortage_bytes: self
+                .shard
+                .disk
+                .as_ref()
+                .filter(|_| self.shard.config.cache_disk_bytes > 0)
+                .map_or(0, DiskCache::shortage_bytes),
         })
     }
 }

@@ -133,6 +133,13 @@ impl Assessment {
                 "writes to the object store fail: page servers keep the data on local disk".to_owned(),
             );
         }
+        if pages.cache_shortage_bytes > 0 {
+            let mib = pages.cache_shortage_bytes.div_ceil(1 << 20);
+            let message = format!(
+                "a page server's cache is {mib} MiB too small for the present data: reads wait for the object store"
+            );
+            self.warn(ProblemKind::CacheTooSmall, PAGES, message);
+        }
         if self.ingest_lag_bytes > LAG_WARNING_BYTES {
             self.warn(
                 ProblemKind::IngestLag,

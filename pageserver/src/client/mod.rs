@@ -137,6 +137,8 @@ pub struct PageServerStatus {
     pub store_fails: bool,
     /// The lag of the merges, of the shard that is closest to its limit.
     pub merge_lag: MergeLag,
+    /// The most bytes that one of the servers lacks in its cache on local disk for the layers of the newest state. Zero if they fit.
+    pub cache_shortage_bytes: u64,
 }
 
 /// The records that wait for a merge. They make reads of their shard visit more layers, so computes slow their writers.
@@ -167,6 +169,7 @@ impl PageServerStatus {
             layers: self.layers + other.layers,
             store_fails: self.store_fails || other.store_fails,
             merge_lag: self.merge_lag.worse(other.merge_lag),
+            cache_shortage_bytes: self.cache_shortage_bytes.max(other.cache_shortage_bytes),
         }
     }
 }

@@ -219,6 +219,7 @@ impl PageClient for GrpcPageClient {
             layers: status.layers,
             store_fails: status.store_fails,
             merge_lag: MergeLag { bytes: status.merge_lag_bytes, limit_bytes: status.merge_limit_bytes },
+            cache_shortage_bytes: status.cache_shortage_bytes,
         })
     }
 }

@@ -224,6 +224,7 @@ impl page_service_server::PageService for PageService {
             store_fails: status.store_fails,
             merge_lag_bytes: status.merge_lag.bytes,
             merge_limit_bytes: status.merge_lag.limit_bytes,
+            cache_shortage_bytes: status.cache_shortage_bytes,
         }))
     }
 }

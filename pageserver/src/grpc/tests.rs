@@ -49,6 +49,7 @@ impl PageClient for Oracle {
             layers: 4,
             store_fails: true,
             merge_lag: crate::client::MergeLag { bytes: 5, limit_bytes: 6 },
+            cache_shortage_bytes: 5,
         })
     }
 }

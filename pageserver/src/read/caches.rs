@@ -39,8 +39,8 @@ impl Caches {
     /// costs performance.
     pub fn new(config: &PageServerConfig, store: &ObjectStore) -> Caches {
         let disk = config.cache_dir.as_ref().and_then(|directory| {
-            let opened = DiskCache::open(directory, config.cache_disk_bytes).map(|disk| disk.for_store(store));
-            opened
+            DiskCache::open(directory, config.cache_disk_bytes)
+                .map(|disk| disk.for_store(store).leaving(config.cache_headroom.clone()))
                 .inspect_err(|error| {
                     tracing::warn!(
                         directory = %directory.display(), %error, "this page server runs without a disk cache"
@@ -48,8 +48,8 @@ impl Caches {
                 })
                 .ok()
         });
-        // Indexes are small beside the blocks they lead to; without them every read costs one more request.
-        let layers = LayerCache::new(config.block_cache_bytes, (config.block_cache_bytes / 4).max(4 << 20));
+        // A block of an image holds one page, which the cache of pages has too. An index saves every read of its layer one more read.
+        let layers = LayerCache::new(config.block_cache_bytes / 4 * 3, (config.block_cache_bytes / 2).max(4 << 20));
         Caches {
             pages: PageCache::new(config.page_cache_bytes),
             layers,

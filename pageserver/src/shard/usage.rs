@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use alluvium_storage::Lsn;
-use alluvium_storage::layer::{LayerDescriptor, UNSPLIT_LEVEL};
+use alluvium_storage::layer::{LayerDescriptor, LayerId, UNSPLIT_LEVEL};
 use alluvium_storage::manifest::Manifest;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 
@@ -33,9 +33,7 @@ impl ShardUsage {
     /// Computes the usage from a manifest and its layer map. A layer from before a split counts in each shard that
     /// reads it.
     pub fn of(manifest: &Manifest, map: &LayerMap) -> ShardUsage {
-        let images = map.tiling().tiles().iter().filter_map(|tile| tile.image.as_ref());
-        let deltas = map.live_runs().iter().flat_map(|run| run.layers.iter().map(|layer| &**layer));
-        let present: HashSet<_> = images.chain(deltas).map(LayerDescriptor::id).collect();
+        let present = present_layers(map);
         let bytes = |counts: &dyn Fn(&LayerDescriptor) -> bool| {
             manifest.layers.iter().filter(|layer| counts(layer)).map(|layer| layer.size_bytes).sum()
         };
@@ -49,6 +47,13 @@ impl ShardUsage {
             horizon_lsn: manifest.horizon,
         }
     }
+}
+
+/// Returns the layers that are needed to read the newest state.
+pub(crate) fn present_layers(map: &LayerMap) -> HashSet<LayerId> {
+    let images = map.tiling().tiles().iter().filter_map(|tile| tile.image.as_ref());
+    let deltas = map.live_runs().iter().flat_map(|run| run.layers.iter().map(|layer| &**layer));
+    images.chain(deltas).map(LayerDescriptor::id).collect()
 }
 
 /// The size of a shard's own pages, which decides about a split.

@@ -2,9 +2,11 @@
 //!
 //! Layers that this server writes are copied during upload, before the manifest names them: an outage may begin at any
 //! moment and freeze the manifest. Layers from others (the previous owner, compactors, a parent branch) are fetched.
+//! A full cache evicts history for them. History itself is copied only into free space.
 //!
 //! A secondary leaves out the layers of a bulk load, which images replace within seconds, unless they are still needed after [`SETTLE`].
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +17,10 @@ use tokio::time::Instant;
 
 use super::{after_failure, next_review};
 use crate::compaction::Throttle;
+use crate::layer_map::LayerMap;
+use crate::metrics as names;
 use crate::shard::Shard;
+use crate::shard::usage::present_layers;
 
 /// Layers whose indexes are loaded ahead of the first read, newest first.
 const PRELOADED_INDEXES: usize = 512;
@@ -48,20 +53,25 @@ pub(super) async fn copy_new(shard: &Shard, layers: &[LayerDescriptor], throttle
 
 /// Copies the manifest's layers to local disk, starting with those that the newest page versions need.
 pub(crate) async fn copy_all(shard: Arc<Shard>) {
-    if shard.disk.is_none() {
-        return;
-    }
+    let Some(disk) = &shard.disk else { return };
+    // It tells the cache which layers to evict first, and is replaced only by the next one.
+    let mut _claim = None;
     let mut changes = shard.watch_changes();
     let mut appended = HashMap::new();
     while !shard.stopping() && !shard.is_lost() {
         let seen = *changes.borrow_and_update();
-        let mut layers: Vec<_> = shard.manifest().await.layers.into_iter().collect();
+        let manifest = shard.manifest().await;
+        let present = present_layers(&LayerMap::new(&manifest));
+        let mut layers: Vec<_> = manifest.layers.into_iter().collect();
         let unsettled = if shard.is_secondary() { leave_out_loads(&shard, &mut layers, &mut appended) } else { 0 };
-        // A page is read from the newest layer back to an image: nothing below the images is among the first.
-        layers.sort_by_key(|layer| std::cmp::Reverse((layer.visible_lsn, layer.kind == LayerKind::Image)));
+        let is_present = |layer: &LayerDescriptor| present.contains(&layer.id());
+        _claim = Some(disk.claim(&layers, is_present));
+        // A page is read from the newest layer back to an image. An old image may thus be needed although newer layers are history.
+        layers.sort_by_key(|layer| Reverse((is_present(layer), layer.visible_lsn, layer.kind == LayerKind::Image)));
         preload_indexes(&shard, &layers).await;
         let copied = copy_until_full(&shard, &layers).await;
         shard.set_layers_not_local(unsettled + layers.len() - copied.as_ref().unwrap_or(&0));
+        metrics::gauge!(names::CACHE_SHORTAGE_BYTES).set(disk.shortage_bytes() as f64);
         // The index of a layer that is on local disk is there, too.
         copy_indexes(&shard, &layers[*copied.as_ref().unwrap_or(&layers.len())..]).await;
         match copied {
@@ -101,9 +111,9 @@ fn leave_out_loads(
 
 /// Loads the indexes of layers, so that a read waits for one request and not for two. A failure is left to that read to report.
 async fn preload_indexes(shard: &Shard, layers: &[LayerDescriptor]) {
-    let loads: Vec<_> = layers.iter().take(PRELOADED_INDEXES).map(|layer| shard.reader.index(layer)).collect();
+    let loads: Vec<_> = layers.iter().take(PRELOADED_INDEXES).map(|layer| shard.reader.preload_index(layer)).collect();
     let mut loads = futures::stream::iter(loads).buffer_unordered(INDEXES_AT_ONCE);
-    while !shard.stopping() && matches!(loads.next().await, Some(Ok(_))) {}
+    while !shard.stopping() && matches!(loads.next().await, Some(Ok(()))) {}
 }
 
 /// Copies the indexes of layers to local disk, as far as there is room. A failure is left to a read to report.

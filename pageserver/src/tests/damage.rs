@@ -134,21 +134,39 @@ async fn a_damaged_cache_is_mended_from_the_object_store() {
     config.cache_dir = Some(directory.path().to_owned());
     let server = fixture.start(config.clone()).await;
     fixture.check(server.client().as_ref(), 200).await;
+    eventually("all layers are on local disk", async || server.layers_not_local() == 0).await;
     server.shutdown().await;
-    let mut damaged = 0;
     let mut random = Random(6);
-    for file in std::fs::read_dir(directory.path()).expect("the cache") {
-        let path = file.expect("a file").path();
-        let mut bytes = std::fs::read(&path).expect("a piece");
-        let byte = random.below(bytes.len() as u64) as usize;
-        bytes[byte] ^= 1 << random.below(8);
-        std::fs::write(&path, bytes).expect("written back");
-        damaged += 1;
+    let path = directory.path().join("pieces.data");
+    let mut bytes = std::fs::read(&path).expect("the cache");
+    assert!(!bytes.is_empty(), "nothing was in the cache");
+    for frame in bytes.chunks_mut(4096) {
+        frame[random.below(4096) as usize] ^= 1 << random.below(8);
     }
-    assert!(damaged > 0, "nothing was in the cache");
+    std::fs::write(&path, bytes).expect("written back");
     let server = fixture.start(config).await;
     fixture.check(server.client().as_ref(), 200).await;
     eventually("repairs are counted", async || server.cache_repairs() > 0).await;
     assert!(server.problems().is_empty(), "{:?}", server.problems());
     server.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cache_that_is_too_small_for_the_present_layers_is_reported() {
+    let mut fixture = written(421).await;
+    for (cache_disk_bytes, is_short) in [(1 << 30, false), (40 << 10, true)] {
+        let directory = tempfile::tempdir().expect("tempdir");
+        let mut config = config();
+        config.cache_dir = Some(directory.path().to_owned());
+        config.cache_disk_bytes = cache_disk_bytes;
+        let branch = config.branch;
+        let server = fixture.start(config).await;
+        fixture.check(server.client().as_ref(), 200).await;
+        eventually("the status tells whether the layers fit", async || {
+            let shortage_bytes = server.client().status(branch).await.expect("status").cache_shortage_bytes;
+            (shortage_bytes > 0, server.layers_not_local() > 0) == (is_short, is_short)
+        })
+        .await;
+        server.shutdown().await;
+    }
 }

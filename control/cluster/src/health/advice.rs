@@ -81,6 +81,7 @@ impl ProblemKind {
             Self::StoreFailing | Self::FlushLag => {
                 "Check the object store, and the page servers' credentials and route to it."
             }
+            Self::CacheTooSmall => "Give the page servers larger disks or a larger --cache, or add a page server.",
             Self::ComputeFailed => "Restart that compute.",
             Self::PrimaryInDoubt => "Check the route from the primary to the log nodes.",
             Self::WritesThrottled => "Give the named component more CPU or bandwidth, or write less.",

@@ -62,6 +62,7 @@ kinds! {
     }
     process {
         ArchiveOverdue = "archive_overdue",
+        CacheTooSmall = "cache_too_small",
         ComputeFailed = "compute_failed",
         FlushLag = "flush_lag",
         IngestLag = "ingest_lag",

@@ -81,7 +81,12 @@ impl Plane {
             }
             PageServerConfig {
                 cache_dir: cache.map(|directory| directory.path().to_owned()),
-                cache_disk_bytes: 1 << 30,
+                // Some runs have room for only a few layers. Those that keep their directories rely on having all layers there.
+                cache_disk_bytes: if options.lost_directories && options.buffer_age_ms.is_multiple_of(3) {
+                    1 << 20
+                } else {
+                    1 << 30
+                },
                 spill_disk_bytes: SPILL_BYTES,
                 buffer_bytes: options.buffer_bytes,
                 recent_commits: 8,
