@@ -9,5 +9,6 @@ pub mod front;
 pub mod gateway_http;
 pub mod gateways;
 pub mod headings;
+pub mod layer_cache;
 pub mod tiers;
 pub mod zone;

@@ -29,6 +29,7 @@ use tokio::sync::watch;
 use tonic::transport::Server;
 use uuid::Uuid;
 
+use crate::options::layer_cache::LayerCacheArguments;
 use crate::options::zone::ZoneArguments;
 use crate::roles::compactor;
 
@@ -86,9 +87,8 @@ pub struct PageServerArguments {
     #[arg(long, env = "ALLUVIUM_PAGESERVER_DATA_DIR", default_value = "alluvium-pageserver")]
     data_dir: PathBuf,
 
-    /// Maximum size of the layer cache.
-    #[arg(long, env = "ALLUVIUM_PAGESERVER_CACHE", default_value = "4GiB", value_parser = size::parse)]
-    cache: u64,
+    #[command(flatten)]
+    cache: LayerCacheArguments,
 
     /// Amount of log for which a new database keeps history, regardless of its age. Default: none. The value is stored in the database,
     /// and from then on only `alluvium ctl retention` changes it.
@@ -171,16 +171,19 @@ async fn serve(arguments: PageServerArguments) -> Result<(), CommandError> {
     if let Some(url) = arguments.backup_to.as_deref().filter(|url| !url.is_empty()) {
         copies.push(Arc::new(arguments.backup_s3.or(&arguments.store.s3).open(url)?));
     }
+    let cache_dir = directory.sub("layers")?;
+    let (cache_disk_bytes, cache_headroom) = arguments.cache.size(&cache_dir)?;
     let config = PageServerConfig {
         copies,
         offers: Some(offers.clone()),
         descendants: Some(Arc::new(descendants)),
         retention_options: RetentionOptions { bytes: arguments.retention, time_us },
-        cache_dir: Some(directory.sub("layers")?),
-        cache_disk_bytes: arguments.cache,
+        cache_dir: Some(cache_dir),
+        cache_disk_bytes,
+        cache_headroom,
         dormant_after: arguments.dormant_after,
         split_bytes: arguments.split_at,
-        spill_disk_bytes: arguments.cache / 2,
+        spill_disk_bytes: cache_disk_bytes / 2,
         // The rest is for what is on its way: requests, answers, uploads and rewrites.
         ..defaults
     };

@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::options::front::FrontArguments;
+use crate::options::layer_cache::LayerCacheArguments;
 
 /// The least memory of a compute and a page server together.
 const LEAST_MEMORY_BYTES: u64 = 128 << 20;
@@ -66,9 +67,8 @@ pub struct StandbyArguments {
     #[arg(long, env = "ALLUVIUM_TEMP_DIR", default_value = "alluvium-tmp")]
     temp_dir: PathBuf,
 
-    /// Maximum size of the layer cache.
-    #[arg(long, env = "ALLUVIUM_PAGESERVER_CACHE", default_value = "4GiB", value_parser = size::parse)]
-    cache: u64,
+    #[command(flatten)]
+    cache: LayerCacheArguments,
 
     /// Memory for caches and statements, such as 512MiB or 4GiB.
     /// `auto` is two thirds of the container's limit, or 1GiB without one.
@@ -105,9 +105,12 @@ async fn serve(arguments: StandbyArguments) -> Result<(), CommandError> {
 
     let bytes = |bytes: u64| usize::try_from(bytes).map_err(|_| command_error!("a size of memory is too large"));
     let buffer_bytes = bytes(arguments.replay_buffer)? / BUFFERS;
+    let cache_dir = directory.emptied("layers")?;
+    let (cache_disk_bytes, cache_headroom) = arguments.cache.size(&cache_dir)?;
     let page_config = PageServerConfig {
-        cache_dir: Some(directory.emptied("layers")?).filter(|_| arguments.cache > 0),
-        cache_disk_bytes: arguments.cache,
+        cache_dir: Some(cache_dir).filter(|_| cache_disk_bytes > 0),
+        cache_disk_bytes,
+        cache_headroom,
         buffer_bytes,
         frozen_bytes: buffer_bytes * (BUFFERS - 1),
         clock: WallClock::default(),
