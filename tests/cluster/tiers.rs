@@ -88,6 +88,38 @@ async fn memory_follows_the_load_and_the_excess_is_borrowed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_disk_cache_survives_a_crash_and_shows_no_old_row() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
+    cluster.start_pages("pages");
+    cluster.compute_options = options("--disk-cache 256MiB --no-warm-up");
+    cluster.start_compute();
+    let mut ballast = Ballast::load(cluster.address()).await;
+    ballast.check().await;
+    ballast.check().await;
+    // The first save may have begun before the pages were written.
+    let saved_at =
+        || std::fs::metadata(directory.path().join("compute/page-cache.index")).and_then(|file| file.modified()).ok();
+    for _ in 0..2 {
+        let before = saved_at();
+        ballast.change(1).await;
+        wait_until("the index is saved", || saved_at() != before).await;
+    }
+    // The saved index lists the versions from before these changes.
+    ballast.change(40).await;
+    cluster.kill_compute();
+    cluster.start_compute();
+    let compute = cluster.compute.as_ref().expect("it runs");
+    let adopted_bytes = || {
+        metric(compute, "alluvium_disk_cache_used_bytes") - 8192.0 * metric(compute, "alluvium_disk_cache_writes_total")
+    };
+    wait_until("the cache has pages that this compute has not written", || adopted_bytes() > f64::from(2 << 20)).await;
+    ballast.reconnect(cluster.address()).await;
+    ballast.check().await;
+    wait_until("the disk cache has answered", || pages_from(compute, "disk") > 100.0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fault_of_a_cache_is_only_a_miss() {
     let limit = time_limit(Duration::from_secs(2), LOOSE_PAUSE);
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -17,12 +17,13 @@ use alluvium_process::cluster::Cluster;
 use alluvium_process::disk::free_bytes;
 use alluvium_process::{CommandError, command_error, shell, size};
 use alluvium_storage::encryption::MasterKeys;
+use alluvium_storage::local_cache::Headroom;
 use clap::Args;
 
 use crate::options::zone::ZoneArguments;
 
-/// Default of `--disk-cache`, as a multiple of `--memory`. Its index takes about 1 % of its size in memory.
-const DISK_CACHE_TIMES: u64 = 8;
+/// Limit of the default of `--disk-cache`, as a multiple of `--memory`. The index takes about 1 % of the cache's size in memory.
+const DISK_CACHE_TIMES: u64 = 16;
 /// Default of `--max-memory`, as a multiple of `--memory`.
 const MAX_MEMORY_TIMES: u64 = 4;
 
@@ -32,8 +33,8 @@ pub struct TierArguments {
     #[command(flatten)]
     pub zone: ZoneArguments,
 
-    /// Size of the page cache on local disk, a file in --temp-dir; 0 disables it. Default: 8 times --memory, but at most half
-    /// of the free space.
+    /// Size of the page cache on local disk, a file in --temp-dir; 0 disables it. Default: half of the free space, but at
+    /// most 16 times --memory.
     #[arg(long, env = "ALLUVIUM_DISK_CACHE", value_parser = size::parse)]
     disk_cache: Option<u64>,
 
@@ -82,12 +83,16 @@ impl TierArguments {
         nodes: MemoryDirectory,
         masters: Option<MasterKeys>,
     ) -> Result<TierConfig, CommandError> {
-        let disk = Arc::new(LocalDisk::new(directory));
-        let fitting =
-            || memory_bytes.saturating_mul(DISK_CACHE_TIMES).min(free_bytes(directory).unwrap_or(u64::MAX) / 2);
-        let capacity_bytes = self.disk_cache.unwrap_or_else(fitting);
+        let headroom = Headroom::measure(directory, free_bytes).filter(|_| self.disk_cache.is_none());
+        let by_disk = headroom.as_ref().map_or(u64::MAX, Headroom::cache_bytes);
+        let capacity_bytes = self.disk_cache.unwrap_or(by_disk.min(memory_bytes.saturating_mul(DISK_CACHE_TIMES)));
+        let disk = Arc::new(LocalDisk::new(directory, headroom));
+        if capacity_bytes == 0 {
+            disk.remove();
+        }
         let secret = cluster.secret.clone();
         let key = masters.map(|masters| masters.first());
+        let index_keys = key.as_ref().map(|(_, keys)| keys.clone());
         let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, Refusal> {
             let endpoint = shell::endpoint(address, "a cache node")
                 .map_err(|error| Refusal::new(RefusalKind::InvalidArgument, error.to_string()))?;
@@ -100,7 +105,7 @@ impl TierArguments {
         let pool = Arc::new(CachePool::new(self.zone.name(), self.cache_latency_target, connect));
         tokio::spawn(pool.clone().follow(nodes));
         Ok(TierConfig {
-            disk: (capacity_bytes > 0).then_some(DiskCacheConfig { disk, capacity_bytes }),
+            disk: (capacity_bytes > 0).then_some(DiskCacheConfig { disk, capacity_bytes, index_keys }),
             cache_nodes: Some(pool),
             warms_up: !self.no_warm_up,
             is_standby: false,

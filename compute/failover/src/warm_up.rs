@@ -1,4 +1,4 @@
-//! Background work for a compute's caches: cache nodes, warm-up, and the list of its pages in use.
+//! Background work for a compute's caches: the disk cache's index, cache nodes, warm-up, and the list of its pages in use.
 //!
 //! The primary and the read replicas of a branch each publish a list in the metadata map. A starting compute warms up from the list
 //! of its kind, and a standby follows that of the primary. A compute publishes only after its warm-up, so that a restart does not
@@ -59,8 +59,10 @@ pub(crate) async fn run(compute: Arc<Compute>, clients: Clients, config: Compute
         };
         match confirmed(database, &clients.metadata).await {
             Some(database) => {
+                // The warm-up follows, so that it fetches only the pages that the disk cache has not kept.
+                let disk_cache = compute.resume_disk_cache(&database).await;
                 let cache_nodes = compute.use_cache_nodes(&database).await;
-                tokio::join!(cache_nodes, lists);
+                tokio::join!(disk_cache, cache_nodes, lists);
             }
             None => lists.await,
         }

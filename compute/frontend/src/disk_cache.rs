@@ -1,32 +1,122 @@
-//! The file of a compute's disk cache.
+//! The files of a compute's disk cache: its pages, and its saved index.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, BufReader, BufWriter, Write};
+use std::ops::Range;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_pagecache::disk::CacheDisk;
-use alluvium_storage::local_cache::{Disk, LocalFile};
+use alluvium_pagecache::disk::{CacheDisk, Earlier};
+use alluvium_storage::local_cache::{Disk, Headroom, LocalFile};
 
-/// The path of a compute's disk cache file.
+/// The growth of the file after which the free space of its disk is checked again.
+const CHECK_EVERY_BYTES: u64 = 1 << 20;
+
+/// The place of a compute's disk cache.
 #[derive(Debug)]
-pub struct LocalDisk(PathBuf);
+pub struct LocalDisk {
+    pages: PathBuf,
+    index: PathBuf,
+    staged_index: PathBuf,
+    /// The free space that the file leaves. Each open file holds a clone, so the count also tells whether a file is in use.
+    headroom: Arc<Option<Headroom>>,
+}
 
 impl LocalDisk {
-    /// Chooses the path of the cache file in a directory, and removes the file of an earlier process.
-    pub fn new(directory: &Path) -> LocalDisk {
-        let disk = LocalDisk(directory.join("page-cache"));
-        // `create` reports what stands in the way.
-        let _ = std::fs::remove_file(&disk.0);
-        disk
+    /// Chooses the paths of the files in a directory. With `headroom`, a write that would take the file into it fails as on a full disk.
+    pub fn new(directory: &Path, headroom: Option<Headroom>) -> LocalDisk {
+        LocalDisk {
+            pages: directory.join("page-cache"),
+            index: directory.join("page-cache.index"),
+            staged_index: directory.join("page-cache.index.new"),
+            headroom: Arc::new(headroom),
+        }
+    }
+
+    /// Removes the files. A later [`CacheDisk::create`] reports what stands in the way.
+    pub fn remove(&self) {
+        for path in [&self.index, &self.staged_index, &self.pages] {
+            let _ = std::fs::remove_file(path);
+        }
+    }
+
+    fn disk(&self, file: File) -> io::Result<Box<dyn Disk>> {
+        let allowed_bytes = file.metadata()?.len().into();
+        let file = LocalFile::new(file, |read| alluvium_compute::blocking::blocking(read));
+        Ok(Box::new(GrowingFile { file, headroom: self.headroom.clone(), allowed_bytes }))
     }
 }
 
 impl CacheDisk for LocalDisk {
     fn create(&self) -> io::Result<Box<dyn Disk>> {
         // The previous compute of this process may still have the old file open.
-        let _ = std::fs::remove_file(&self.0);
-        let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&self.0)?;
-        Ok(Box::new(LocalFile::new(file, |read| alluvium_compute::blocking::blocking(read))))
+        self.remove();
+        self.disk(File::options().read(true).write(true).create_new(true).mode(0o600).open(&self.pages)?)
+    }
+
+    fn reopen(&self) -> Option<Earlier> {
+        // The previous compute of this process would overwrite the slots of the new one.
+        if Arc::strong_count(&self.headroom) > 1 {
+            return None;
+        }
+        let index = Box::new(BufReader::new(File::open(&self.index).ok()?));
+        let file = File::options().read(true).write(true).open(&self.pages).ok()?;
+        Some(Earlier { file: self.disk(file).ok()?, index })
+    }
+
+    fn save_index(&self, write: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&self.staged_index)?;
+        let mut out = BufWriter::new(file);
+        let saved = write(&mut out).and_then(|()| out.flush());
+        saved.and_then(|()| std::fs::rename(&self.staged_index, &self.index)).inspect_err(|_| {
+            // The disk may be full.
+            let _ = std::fs::remove_file(&self.staged_index);
+        })
+    }
+}
+
+/// A file that grows only while its disk has the headroom free.
+#[derive(Debug)]
+struct GrowingFile {
+    file: LocalFile,
+    headroom: Arc<Option<Headroom>>,
+    /// The length up to which the file may be written without another check.
+    allowed_bytes: AtomicU64,
+}
+
+impl Disk for GrowingFile {
+    fn read(&self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<Option<u32>> {
+        self.file.read(name, offset, bytes)
+    }
+
+    fn write(&self, name: &str, offset: u64, bytes: &[u8], checksum: u32) -> io::Result<()> {
+        if let Some(headroom) = &*self.headroom
+            && offset >= self.allowed_bytes.load(Ordering::Relaxed)
+        {
+            if !headroom.is_free() {
+                return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has little free space left"));
+            }
+            self.allowed_bytes.store(offset + CHECK_EVERY_BYTES, Ordering::Relaxed);
+        }
+        self.file.write(name, offset, bytes, checksum)
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.allowed_bytes.fetch_min(length, Ordering::Relaxed);
+        self.file.truncate(length)
+    }
+
+    fn is_cold(&self) -> bool {
+        self.file.is_cold()
+    }
+
+    fn read_ahead(&self, bytes: Range<u64>) {
+        self.file.read_ahead(bytes);
+    }
+
+    fn start_writeback(&self) {
+        self.file.start_writeback();
     }
 }

@@ -1,13 +1,16 @@
 //! A compute's pages in a [`LocalCache`]. Writes go through a bounded queue, which drops pages when the disk is too slow.
+//!
+//! The saved index begins with an LSN and a checksum of its name. Every entry that it lists is the version of its page at that LSN.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
-use std::io;
+use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_pageserver::client::GetPage;
-use alluvium_storage::local_cache::{Disk, LocalCache, Location};
+use alluvium_pageserver::client::{GetPage, Priority};
+use alluvium_storage::encryption::DataKeys;
+use alluvium_storage::local_cache::{Disk, IndexIdentity, LocalCache, Location};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
@@ -27,6 +30,40 @@ const WRITEBACK_PAGES: usize = 64;
 pub trait CacheDisk: Debug + Send + Sync {
     /// A new, empty file in place of the previous one.
     fn create(&self) -> io::Result<Box<dyn Disk>>;
+    /// The previous file with its saved index; `None` if one of them is missing, or if the file is still in use.
+    fn reopen(&self) -> Option<Earlier>;
+    /// Replaces the saved index by the bytes that `write` produces. The old one stays if that fails.
+    fn save_index(&self, write: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<()>;
+}
+
+/// The files that an earlier compute has left. They may be damaged, and may belong to any database.
+pub struct Earlier {
+    /// The file of pages.
+    pub file: Box<dyn Disk>,
+    /// The saved index.
+    pub index: Box<dyn Read + Send>,
+}
+
+/// A saved index of which only the head has been read.
+struct SavedIndex {
+    at: Lsn,
+    /// The CRC-32 of [`index_name`]. It saves reading the log for an index of another history.
+    name_crc: u32,
+    entries: Box<dyn Read + Send>,
+}
+
+impl SavedIndex {
+    fn read(mut entries: Box<dyn Read + Send>) -> Option<SavedIndex> {
+        let mut at = [0; 8];
+        let mut name_crc = [0; 4];
+        entries.read_exact(&mut at).and_then(|()| entries.read_exact(&mut name_crc)).ok()?;
+        Some(SavedIndex { at: Lsn(u64::from_le_bytes(at)), name_crc: u32::from_le_bytes(name_crc), entries })
+    }
+}
+
+/// Returns the name to which a saved index is bound. It includes the release, because the file holds pages as they are in memory.
+fn index_name(history: &str, at: Lsn) -> String {
+    format!("{} {history} {}", env!("CARGO_PKG_VERSION"), at.0)
 }
 
 /// Settings of a disk cache.
@@ -36,6 +73,8 @@ pub struct DiskCacheConfig {
     pub disk: Arc<dyn CacheDisk>,
     /// The maximum size of the cache file.
     pub capacity_bytes: u64,
+    /// The keys that encrypt the saved index. A process that encrypts its local files needs them to save it.
+    pub index_keys: Option<DataKeys>,
 }
 
 /// A page that the index has, to be passed to [`DiskCache::read`].
@@ -87,14 +126,75 @@ pub struct DiskCache {
     queue: Mutex<Queue>,
     configured_bytes: u64,
     queue_pages: usize,
+    config: DiskCacheConfig,
+    /// The index of the earlier compute, until it is adopted. The lock is also held during each write of a page, which must not
+    /// overlap the adoption.
+    earlier: Mutex<Option<SavedIndex>>,
+    /// The lock that is held while the index is saved.
+    saving: Mutex<()>,
 }
 
 impl DiskCache {
-    /// An empty cache in a new file. At most `queue_pages` wait in memory to be written.
+    /// An empty cache. It uses the file of an earlier compute if that has a saved index, for [`DiskCache::adopt`]. At most `queue_pages` wait in memory to be written.
     pub fn create(config: &DiskCacheConfig, queue_pages: usize) -> io::Result<DiskCache> {
         let configured_bytes = config.capacity_bytes / PAGE_BYTES * PAGE_BYTES;
-        let pages = LocalCache::new(config.disk.create()?, PAGE_SIZE_BYTES, configured_bytes);
-        Ok(DiskCache { pages, queue: Mutex::default(), configured_bytes, queue_pages })
+        let (file, earlier) =
+            match config.disk.reopen().and_then(|found| Some((found.file, SavedIndex::read(found.index)?))) {
+                Some((file, index)) => (file, Some(index)),
+                None => (config.disk.create()?, None),
+            };
+        Ok(DiskCache {
+            pages: LocalCache::new(file, PAGE_SIZE_BYTES, configured_bytes),
+            queue: Mutex::default(),
+            configured_bytes,
+            queue_pages,
+            config: config.clone(),
+            earlier: Mutex::new(earlier),
+            saving: Mutex::default(),
+        })
+    }
+
+    /// Saves the index of the entries that are current at the durable LSN `at`. `history` names the database and the branch.
+    /// `last_change` returns an LSN after which a page has no record up to `at`. It blocks, and a failure is counted as an error.
+    pub fn save(&self, history: &str, at: Lsn, last_change: impl Fn(PageNo) -> Lsn) {
+        let _saving = self.saving.lock();
+        let name = index_name(history, at);
+        let identity = IndexIdentity { name: &name, keys: self.config.index_keys.as_ref() };
+        let saved_tag = |page: u64, validity: Validity| {
+            let page = PageNo(page);
+            let request = GetPage { page, at, not_modified_since: last_change(page), priority: Priority::Background };
+            validity.answers(&request).then_some(validity.page_lsn.0)
+        };
+        let saved = self.config.disk.save_index(&mut |out| {
+            out.write_all(&at.0.to_le_bytes())?;
+            out.write_all(&crc32fast::hash(name.as_bytes()).to_le_bytes())?;
+            self.pages.save(identity, out, saved_tag)
+        });
+        self.check("save the index of", saved);
+    }
+
+    /// Returns the LSN of the earlier compute's index, if that seems to belong to `history` and has not been adopted yet.
+    pub fn saved_at(&self, history: &str) -> Option<Lsn> {
+        let earlier = self.earlier.lock();
+        let index = earlier.as_ref()?;
+        (crc32fast::hash(index_name(history, index.at).as_bytes()) == index.name_crc).then_some(index.at)
+    }
+
+    /// Adopts the entries of the earlier compute whose pages have not changed since it saved them, and returns their number. They
+    /// become valid through the durable LSN `through`. `last_change` returns an LSN after which a page has no record up to `through`.
+    /// The space of all other entries is freed. It blocks, and only the first call has an effect.
+    pub fn adopt(&self, history: &str, through: Lsn, last_change: impl Fn(PageNo) -> Lsn) -> usize {
+        let mut earlier = self.earlier.lock();
+        let Some(SavedIndex { at, mut entries, .. }) = earlier.take() else { return 0 };
+        let name = index_name(history, at);
+        let identity = IndexIdentity { name: &name, keys: self.config.index_keys.as_ref() };
+        let validity = |page: u64, page_lsn: u64| {
+            (last_change(PageNo(page)) <= at).then_some(Validity { page_lsn: Lsn(page_lsn), valid_through: through })
+        };
+        // An index from beyond `through` may list versions that the caller must not see yet.
+        let adopted = if at <= through { self.pages.adopt(identity, &mut entries, validity) } else { 0 };
+        self.check("resize", self.pages.resize(self.pages.usage().1));
+        adopted
     }
 
     /// Returns the cache entry that satisfies `request` and marks it as used. Returns `None` on a miss.
@@ -160,6 +260,7 @@ impl DiskCache {
 
     /// Writes the oldest page of the queue; false if there is none. Only one thread may call this.
     pub fn write_next(&self, now: Instant) -> bool {
+        let _no_adoption = self.earlier.lock();
         if self.queue.lock().failed_at.take_if(|failed_at| now >= *failed_at + GROW_AGAIN_AFTER).is_some() {
             self.check("resize", self.pages.resize(self.configured_bytes));
         }

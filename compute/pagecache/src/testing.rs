@@ -1,18 +1,20 @@
 //! A disk in memory that can be damaged and filled, for tests and the simulator.
 
-use std::io;
+use std::io::{self, Write};
 use std::sync::Arc;
 
 use alluvium_storage::local_cache::Disk;
 use parking_lot::Mutex;
 
-use crate::disk::CacheDisk;
+use crate::disk::{CacheDisk, Earlier};
 
 /// The faults of a disk, and its newest file.
 #[derive(Debug, Default)]
 pub struct DiskState {
     /// Content of the newest file.
     pub bytes: Vec<u8>,
+    /// The saved index.
+    pub index: Option<Vec<u8>>,
     /// Writes beyond this offset fail.
     pub full_at: Option<u64>,
     /// Writes are acknowledged and lost.
@@ -32,6 +34,21 @@ pub struct MemoryDisk(pub Arc<Mutex<DiskState>>);
 impl CacheDisk for MemoryDisk {
     fn create(&self) -> io::Result<Box<dyn Disk>> {
         Ok(Box::new(self.clone()))
+    }
+
+    fn reopen(&self) -> Option<Earlier> {
+        let index = Box::new(io::Cursor::new(self.0.lock().index.clone()?));
+        Some(Earlier { file: Box::new(self.clone()), index })
+    }
+
+    fn save_index(&self, write: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
+        let mut index = Vec::new();
+        write(&mut index)?;
+        let mut state = self.0.lock();
+        if !state.loses_writes {
+            state.index = Some(index);
+        }
+        Ok(())
     }
 }
 

@@ -38,8 +38,12 @@ fn request(page: u64, not_modified_since: u64, at: u64) -> GetPage {
 
 fn disk_cache(pages: u64) -> (DiskCache, MemoryDisk) {
     let disk = MemoryDisk::default();
-    let config = DiskCacheConfig { disk: Arc::new(disk.clone()), capacity_bytes: pages * PAGE_BYTES };
-    (DiskCache::create(&config, 8).unwrap(), disk)
+    (disk_cache_on(&disk, pages), disk)
+}
+
+fn disk_cache_on(disk: &MemoryDisk, pages: u64) -> DiskCache {
+    let config = DiskCacheConfig { disk: Arc::new(disk.clone()), capacity_bytes: pages * PAGE_BYTES, index_keys: None };
+    DiskCache::create(&config, 8).unwrap()
 }
 
 fn write(cache: &DiskCache, CachedPage { page, validity, bytes }: CachedPage) {
@@ -53,6 +57,43 @@ fn read(cache: &DiskCache, request: GetPage) -> Option<u64> {
     let found = cache.find(&request).filter(|found| cache.read(found, &mut bytes))?;
     assert_eq!(bytes[..], version(request.page.0, found.page_lsn.0, 0).bytes[..]);
     Some(found.page_lsn.0)
+}
+
+/// Returns a disk whose index was saved at LSN 50. Page 1 had changed before that, and page 4 has a version from after it.
+fn saved_disk() -> MemoryDisk {
+    let (cache, disk) = disk_cache(16);
+    for cached in [version(1, 10, 20), version(2, 10, 20), version(3, 10, 20), version(4, 55, 60)] {
+        write(&cache, cached);
+    }
+    cache.save("database/1", Lsn(50), |page| Lsn([0, 30, 10, 10, 55][page.0 as usize]));
+    disk
+}
+
+#[test]
+fn the_next_compute_adopts_the_pages_that_have_not_changed() {
+    let cache = disk_cache_on(&saved_disk(), 16);
+    assert_eq!(cache.saved_at("database/1"), Some(Lsn(50)));
+    assert_eq!(read(&cache, request(3, 10, 15)), None, "nothing answers before the adoption");
+    assert_eq!(cache.adopt("database/1", Lsn(70), |page| Lsn(if page.0 == 2 { 51 } else { 50 })), 1);
+    assert_eq!([1, 2, 3, 4].map(|page| read(&cache, request(page, 70, 90))), [None, None, Some(10), None]);
+    assert_eq!(read(&cache, request(3, 71, 90)), None, "the page has changed after the start");
+    assert_eq!(cache.adopt("database/1", Lsn(70), |_| Lsn(0)), 0);
+}
+
+#[test]
+fn nothing_is_adopted_from_another_history_or_without_the_log_since_the_save() {
+    for (history, through, last_change) in
+        [("database/2", 70, 0), ("restored/1", 70, 0), ("database/1", 49, 0), ("database/1", 70, 70)]
+    {
+        let disk = saved_disk();
+        let cache = disk_cache_on(&disk, 16);
+        assert_eq!(cache.saved_at(history).is_some(), history == "database/1");
+        assert_eq!(cache.adopt(history, Lsn(through), |_| Lsn(last_change)), 0);
+        assert!(disk.0.lock().bytes.is_empty(), "the space is freed");
+    }
+    let disk = saved_disk();
+    disk.0.lock().index.as_mut().unwrap()[0] += 20;
+    assert_eq!(disk_cache_on(&disk, 16).adopt("database/1", Lsn(70), |_| Lsn(60)), 0, "the LSN is damaged");
 }
 
 #[test]

@@ -23,12 +23,14 @@ pub enum Purpose {
     Object = 3,
     /// The payload of a record in a log segment.
     LogRecord = 4,
-    /// A file of the disk cache of layers.
+    /// The frames and the records in a page server's cache.
     LayerCache = 5,
     /// A block of a temporary file, which does not outlive its process.
     LocalFile = 6,
     /// A page on a cache node.
     CacheNode = 7,
+    /// The saved index of a compute's disk cache.
+    CacheIndex = 8,
 }
 
 /// 256 secret bits. `Debug` does not show them.

@@ -1,9 +1,11 @@
-//! Keys of the files that end with their process: spills, and caches that start empty.
+//! Keys of the files that belong to one process: spills, and the caches of a compute.
 //!
-//! The switch is global, so that no place that makes such a file can miss it. Each file gets a random key, which only memory holds.
+//! The switch is global, so that no place that makes such a file can miss it. Each file gets a random key, which only memory holds. The
+//! exception is a cache that saves its index: the index contains the file's keys, and is encrypted itself.
 
 use std::sync::OnceLock;
 
+use super::key::KEY_BYTES;
 use super::{Cipher, DataKeys, Key, Purpose, Random, SALT_BYTES};
 
 static RANDOM: OnceLock<Random> = OnceLock::new();
@@ -19,7 +21,7 @@ pub fn new_keys() -> Option<DataKeys> {
 }
 
 /// The key of one file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct FileKey(Box<Key>);
 
 impl FileKey {
@@ -30,6 +32,16 @@ impl FileKey {
 
     pub fn generate(random: Random) -> FileKey {
         FileKey(Box::new(Key::generate(random)))
+    }
+
+    /// Reads the concatenated [`FileKey::bytes`] of some keys. They may only decrypt, because the numbers of their writes are lost.
+    pub fn all_of(bytes: &[u8]) -> Vec<FileKey> {
+        bytes.as_chunks::<KEY_BYTES>().0.iter().map(|bytes| FileKey(Box::new(Key::new(*bytes)))).collect()
+    }
+
+    /// The secret itself, which must be encrypted before it is written.
+    pub fn bytes(&self) -> &[u8] {
+        self.0.bytes()
     }
 
     /// Returns the cipher for one write. The number `write` must be unique within the file.

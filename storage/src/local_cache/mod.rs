@@ -7,6 +7,7 @@ mod disk;
 mod encrypted;
 mod headroom;
 mod policy;
+mod saved;
 
 use std::hash::Hash;
 use std::io::{Error, ErrorKind, Result};
@@ -18,9 +19,10 @@ use parking_lot::Mutex;
 use disk::{CHECKSUM_BYTES, Directory};
 pub use disk::{Disk, LocalFile};
 pub(crate) use disk::{read_cached, start_writeback};
-use encrypted::EncryptedSlots;
+use encrypted::{EncryptedSlots, Seals};
 pub use headroom::Headroom;
 pub use policy::Replacement;
+pub use saved::IndexIdentity;
 
 use crate::encryption::local::FileKey;
 
@@ -50,6 +52,8 @@ pub struct Location {
     checksum: u32,
     /// The entry's length in bytes.
     pub length: u32,
+    /// Whether an earlier process wrote the entry. It may have overwritten the slot after it saved its index.
+    is_adopted: bool,
 }
 
 /// A size-limited cache on local disk, with an index in memory. Each entry has a tag `T`, which stays in memory.
@@ -60,6 +64,8 @@ pub struct LocalCache<K, T = ()> {
     /// The size of a slot. Zero if every entry has its own file.
     slot_bytes: u64,
     index: Mutex<Index<K, T>>,
+    /// The keys and seals with which `disk` encrypts, if it does.
+    seals: Option<Arc<Seals>>,
 }
 
 #[derive(Debug)]
@@ -92,7 +98,11 @@ impl LocalCache<Arc<str>> {
             let name: Arc<str> = file.file_name().to_string_lossy().into();
             let length = file.metadata()?.len().saturating_sub(CHECKSUM_BYTES as u64) as u32;
             if let Some(slot) = name.ends_with(suffix).then(|| cache.reserve(&name, length, false)).flatten() {
-                cache.index.lock().entries.insert(name, Some((Location { slot, checksum: 0, length }, ())));
+                cache
+                    .index
+                    .lock()
+                    .entries
+                    .insert(name, Some((Location { slot, checksum: 0, length, is_adopted: false }, ())));
             } else if name.ends_with(suffix) || name.ends_with(".staged") {
                 cache.disk.remove(&name);
             }
@@ -104,13 +114,18 @@ impl LocalCache<Arc<str>> {
 impl<K: Key, T: Copy> LocalCache<K, T> {
     /// An empty cache in the slots of one file. An entry has at most `slot_bytes`. The file is encrypted if the process encrypts its
     /// [local files](crate::encryption::local).
-    pub fn new(mut disk: Box<dyn Disk>, slot_bytes: usize, capacity_bytes: u64) -> Self {
-        if let Some(key) = FileKey::new().filter(|_| slot_bytes > 0) {
-            disk = Box::new(EncryptedSlots::new(disk, slot_bytes, key));
+    pub fn new(disk: Box<dyn Disk>, slot_bytes: usize, capacity_bytes: u64) -> Self {
+        Self::with_key(disk, slot_bytes, capacity_bytes, FileKey::new().filter(|_| slot_bytes > 0))
+    }
+
+    fn with_key(mut disk: Box<dyn Disk>, slot_bytes: usize, capacity_bytes: u64, key: Option<FileKey>) -> Self {
+        let seals = key.map(|key| Arc::new(Seals::new(key)));
+        if let Some(seals) = &seals {
+            disk = Box::new(EncryptedSlots::new(disk, slot_bytes, seals.clone()));
         }
         let index =
             Index { entries: Replacement::default(), slots: 0, free: Vec::new(), used_bytes: 0, capacity_bytes };
-        LocalCache { disk, slot_bytes: slot_bytes as u64, index: Mutex::new(index) }
+        LocalCache { disk, slot_bytes: slot_bytes as u64, index: Mutex::new(index), seals }
     }
 
     /// The bytes in use, and their limit.
@@ -137,13 +152,13 @@ impl<K: Key, T: Copy> LocalCache<K, T> {
     }
 
     /// Fills `bytes` with the content of entries, by one read for those that are adjacent. `NotFound` if one has been evicted or
-    /// deleted, or cannot be opened for now; any other error is a fault of the disk.
+    /// deleted, was overwritten by an earlier process, or cannot be opened for now; any other error is a fault of the disk.
     pub fn read(&self, entries: &[(K, Location)], mut bytes: &mut [u8]) -> Result<()> {
         for run in entries
             .chunk_by(|(_, one), (_, next)| self.offset(one.slot) + u64::from(one.length) == self.offset(next.slot))
         {
             let fail = |(key, at): &(K, Location), error| {
-                if self.discard(key, Some(*at)) { error } else { ErrorKind::NotFound.into() }
+                if self.discard(key, Some(*at)) && !at.is_adopted { error } else { ErrorKind::NotFound.into() }
             };
             let length: usize = run.iter().map(|(_, at)| at.length as usize).sum();
             let stored = self.disk.read(run[0].0.name(), self.offset(run[0].1.slot), &mut bytes[..length]);
@@ -176,7 +191,7 @@ impl<K: Key, T: Copy> LocalCache<K, T> {
         let length = u32::try_from(bytes.len()).map_err(Error::other)?;
         assert!(u64::from(length) <= self.space(length), "{length} bytes do not fit a slot");
         let Some(slot) = self.reserve(&key, length, evicts) else { return Ok(None) };
-        let at = Location { slot, checksum: checksum(&key, bytes), length };
+        let at = Location { slot, checksum: checksum(&key, bytes), length, is_adopted: false };
         let written = self.disk.write(key.name(), self.offset(slot), bytes, at.checksum);
         let mut index = self.index.lock();
         written.inspect_err(|_| self.release(&mut index, at))?;

@@ -3,6 +3,7 @@
 pub(crate) mod log_check;
 pub(crate) mod page_owners;
 mod resignation;
+mod saved_cache;
 mod store;
 mod tiers;
 mod torn_tail;

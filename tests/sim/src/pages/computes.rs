@@ -287,6 +287,8 @@ fn live(life: &Arc<Life>, is_replica: bool) {
     };
     let cached = compute.clone();
     process.spawn(async move { cached.use_cache_nodes("simulated").await.await });
+    let cached = compute.clone();
+    process.spawn(async move { cached.resume_disk_cache("simulated").await.await });
     life.serve(&compute);
     let failure = block_on(compute.failed());
     sim.note("compute failed", &[process.id]);

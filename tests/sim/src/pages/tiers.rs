@@ -105,6 +105,7 @@ impl Plane {
         let disk = (options.disk_pages > 0).then(|| DiskCacheConfig {
             disk: Arc::new(self.tiers.disks.lock().entry(process.id).or_default().clone()),
             capacity_bytes: options.disk_pages * PAGE_SIZE_BYTES as u64,
+            index_keys: Some(alluvium_storage::testing::master_keys(&[1]).first().1),
         });
         let cache_nodes = (options.cache_nodes > 0).then(|| {
             let plane = Arc::downgrade(self);
