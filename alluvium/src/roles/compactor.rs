@@ -38,6 +38,8 @@ pub async fn serve(
     let log = cluster.log()?;
     let encryption = store.s3.encryption.clone();
     let store = store.open().await?;
+    // An eighth of the memory is in flight in each direction, which is within what the jobs are allowed.
+    store.limit_transfers(memory / 8);
     let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
     let jobs = (memory / JOB_MEMORY_BYTES).clamp(1, processors);
     #[expect(clippy::disallowed_methods, reason = "names this process among its like")]

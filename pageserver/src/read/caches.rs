@@ -50,6 +50,8 @@ impl Caches {
         });
         // A block of an image holds one page, which the cache of pages has too. An index saves every read of its layer one more read.
         let layers = LayerCache::new(config.block_cache_bytes / 4 * 3, (config.block_cache_bytes / 2).max(4 << 20));
+        // Merges and flushes have a sixteenth of the memory in flight in each direction.
+        store.limit_transfers(config.block_cache_bytes / 4);
         Caches {
             pages: PageCache::new(config.page_cache_bytes),
             layers,

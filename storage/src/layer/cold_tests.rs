@@ -15,11 +15,11 @@ use super::*;
 use crate::object::faults::{Fate, FaultyStore};
 use crate::object::{ObjectStore, RetryPolicy};
 
-const LATENCY: Duration = Duration::from_millis(20);
+pub(super) const LATENCY: Duration = Duration::from_millis(20);
 const PAGES: u64 = 1500;
 
 /// Bytes that do not compress.
-fn content(page: u64, lsn: u64) -> Bytes {
+pub(super) fn content(page: u64, lsn: u64) -> Bytes {
     let mut state = page << 32 | lsn;
     let mut next = || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -28,16 +28,16 @@ fn content(page: u64, lsn: u64) -> Bytes {
     (0..1024).flat_map(|_| next()).collect()
 }
 
-struct Cold {
-    store: ObjectStore,
-    requests: Arc<AtomicU64>,
-    layer: LayerDescriptor,
+pub(super) struct Cold {
+    pub(super) store: ObjectStore,
+    pub(super) requests: Arc<AtomicU64>,
+    pub(super) layer: LayerDescriptor,
     versions: u64,
 }
 
 impl Cold {
     /// One delta layer with `versions` entries of 8 KiB for each of `pages`.
-    async fn new(pages: u64, versions: u64) -> Cold {
+    pub(super) async fn new(pages: u64, versions: u64) -> Cold {
         Cold::at_level(1, pages, versions).await
     }
 
@@ -62,12 +62,12 @@ impl Cold {
         Cold { store, requests, layer, versions }
     }
 
-    fn reader(&self) -> LayerReader {
+    pub(super) fn reader(&self) -> LayerReader {
         LayerReader::new(self.store.clone(), LayerCache::new(64 << 20, 1 << 20))
     }
 
     /// Reads and checks batches of pages at the same time. Returns the round trips waited for, and the requests made.
-    async fn read(&self, reader: &LayerReader, batches: &[Vec<u64>]) -> (u128, u64) {
+    pub(super) async fn read(&self, reader: &LayerReader, batches: &[Vec<u64>]) -> (u128, u64) {
         let started = Instant::now();
         let before = self.requests.load(Ordering::Relaxed);
         let read = async |pages: &Vec<u64>| {

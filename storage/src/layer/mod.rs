@@ -13,6 +13,7 @@
 pub mod format;
 
 mod block;
+mod block_stream;
 mod cache;
 mod disk_cache;
 mod disk_records;
@@ -21,6 +22,7 @@ mod hole;
 mod index_parts;
 mod page_entries;
 mod page_filters;
+mod past_caches;
 mod reader;
 mod recovery;
 mod scan;
@@ -32,6 +34,8 @@ mod xor;
 
 #[cfg(test)]
 mod block_tests;
+#[cfg(test)]
+mod bulk_tests;
 #[cfg(test)]
 mod cold_tests;
 #[cfg(test)]

@@ -37,6 +37,8 @@ pub struct LayerReader {
     pub(super) recovery: Option<Arc<dyn Recovery>>,
     /// Whether a missing object is treated as lost history (a hole) instead of as an error.
     pub(super) missing_is_lost: bool,
+    /// Whether long runs of blocks are read past the caches: see [`LayerReader::for_long_scan`].
+    pub(super) is_long_scan: bool,
 }
 
 fn identity_of(layer: &LayerDescriptor) -> LayerIdentity {
@@ -49,7 +51,7 @@ pub type Wanted = (PageNo, Lsn);
 impl LayerReader {
     /// Creates a reader. The store and the cache may be shared with other shards.
     pub fn new(store: ObjectStore, cache: LayerCache) -> LayerReader {
-        LayerReader { store, cache, disk: None, recovery: None, missing_is_lost: false }
+        LayerReader { store, cache, disk: None, recovery: None, missing_is_lost: false, is_long_scan: false }
     }
 
     /// Makes the reader cache pieces of layers on local disk. This pays off if the object store is remote.
@@ -296,6 +298,9 @@ impl LayerReader {
             };
             numbers.iter().map(block).collect::<Result<Vec<_>, LayerError>>()
         };
+        if let Some(decoded) = self.read_past_caches(layer, begin..end, &decode).await? {
+            return Ok(decoded);
+        }
         let decoded = self.fetch_decoded(layer, begin..end, decode).await?;
         for (number, block) in numbers.iter().zip(&decoded) {
             self.cache.keep_block(layer.id(), index.blocks[*number].number, block.clone());

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 
+use super::block_stream::{BlockStream, Stretch};
 use super::format::{self, LayerIndex};
-use super::reader::{block_range, request_of};
+use super::reader::block_range;
 use super::{Hole, LayerDescriptor, LayerError, LayerKind, LayerReader};
 use crate::PageNo;
 use crate::object::{ObjectError, Upload};
@@ -84,13 +85,14 @@ impl LayerReader {
         copies.iter().filter(|bytes| bytes.len() as u64 == length).find_map(|bytes| decode(bytes).ok())
     }
 
-    /// A range of blocks from the object store or, if the object is gone, from another copy. Unchecked.
-    pub(super) async fn stored_or_spare(
+    /// The result of a read of blocks or, if that has found the object gone, the same range from another copy. Unchecked.
+    pub(super) async fn or_spare(
         &self,
         layer: &LayerDescriptor,
         range: Range<u64>,
+        read: Result<Bytes, LayerError>,
     ) -> Result<Bytes, LayerError> {
-        match self.stored(layer, range.clone()).await {
+        match read {
             Err(error) if error.is_damage() => self.spare(layer, range, |bytes| Ok(bytes.clone())).await.ok_or(error),
             outcome => outcome,
         }
@@ -111,11 +113,9 @@ impl LayerReader {
             index => index?,
         };
         found.holes = index.holes.iter().filter_map(|hole| hole.seen_through(layer)).collect();
-        let mut next = 0;
-        while next < index.blocks.len() {
-            let (numbers, range) = request_of(&index, next..index.blocks.len());
-            next = numbers.end;
-            let stored = match self.stored(layer, range.clone()).await {
+        let mut blocks = BlockStream::of_object(self, layer, index.clone());
+        while let Some(Stretch { numbers, range, stored, .. }) = blocks.next().await {
+            let stored = match stored {
                 Err(error) if !error.is_damage() => return Err(error),
                 stored => stored,
             };
@@ -170,11 +170,9 @@ impl LayerReader {
     async fn copy_sound_parts(&self, layer: &LayerDescriptor, upload: &mut Upload) -> Result<(), LayerError> {
         let index: Arc<LayerIndex> = self.stored_index(layer).await?;
         upload.write(&format::head(layer.kind)).await?;
-        let mut next = 0;
-        while next < index.blocks.len() {
-            let (numbers, range) = request_of(&index, next..index.blocks.len());
-            next = numbers.end;
-            let stored = self.stored_or_spare(layer, range.clone()).await?;
+        let mut blocks = BlockStream::of_object(self, layer, index.clone());
+        while let Some(Stretch { numbers, range, stored, .. }) = blocks.next().await {
+            let stored = self.or_spare(layer, range.clone(), stored).await?;
             for number in numbers {
                 let sound = |bytes: &Bytes| {
                     self.decode_block(layer, &index, number, bytes, BytesMut::new()).map(|_| bytes.clone())

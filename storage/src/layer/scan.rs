@@ -1,4 +1,4 @@
-//! Reading a layer from front to back, as rewrites do: past the memory cache, about 1 MiB at a time.
+//! Reading a layer from front to back, as rewrites do: past the memory cache, with several requests in flight.
 //!
 //! Ranges that the local disk has are read from there. Others are not put there.
 
@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
+use super::block_stream::{BlockStream, Stretch};
 use super::format::{Entries, EntrySpan, LayerIndex};
-use super::reader::{LayerReader, block_range, request_of};
+use super::reader::{LayerReader, block_range};
 use super::{Hole, LayerDescriptor, LayerEntry, LayerError, PageEntries};
 use crate::{Lsn, PageNo};
 
-/// A sequential scan of a layer. It holds about 1 MiB of compressed data and one decoded block at a time. The current
+/// A sequential scan of a layer. It holds some MiB of compressed data and one decoded block at a time. The current
 /// entry is borrowed from its block, so that a rewrite copies each of its millions of entries only once.
 #[derive(Debug)]
 pub struct LayerScan {
@@ -21,9 +22,8 @@ pub struct LayerScan {
     layer: LayerDescriptor,
     index: Arc<LayerIndex>,
     pages: RangeInclusive<PageNo>,
-    /// The next block to fetch. `end_block` is one past the last block that may hold the scanned pages.
-    next_block: usize,
-    end_block: usize,
+    /// The blocks that may hold the scanned pages, and have not been fetched yet.
+    blocks: BlockStream,
     /// The number and stored bytes of each block that has been fetched but not yet decoded.
     fetched: VecDeque<(usize, Bytes)>,
     /// The fetched blocks are from the local disk.
@@ -54,25 +54,13 @@ impl LayerScan {
     ) -> LayerScan {
         let next_block = index.blocks.partition_point(|block| block.last_page < *pages.start());
         let end_block = index.blocks.partition_point(|block| block.first_page <= *pages.end()).max(next_block);
+        let blocks = BlockStream::new(&reader, &layer, index.clone(), next_block..end_block);
         let fetched = VecDeque::new();
         let holes = index.holes.iter().filter_map(|hole| hole.within(&pages)?.seen_through(&layer)).collect();
         let entries = None;
         let head = None;
         let damaged = None;
-        LayerScan {
-            reader,
-            layer,
-            index,
-            pages,
-            next_block,
-            end_block,
-            fetched,
-            is_local: false,
-            entries,
-            head,
-            damaged,
-            holes,
-        }
+        LayerScan { reader, layer, index, pages, blocks, fetched, is_local: false, entries, head, damaged, holes }
     }
 
     /// Returns the holes found since the last call. They include all holes that begin below the current entry's page,
@@ -99,8 +87,10 @@ impl LayerScan {
         while !self.step()? {
             match self.damaged.take() {
                 Some((number, error)) => Box::pin(self.recover(number, error)).await?,
-                None if self.next_block == self.end_block => return Ok(()),
-                None => self.fetch(true).await?,
+                None => match self.blocks.next().await {
+                    Some(stretch) => self.take(stretch).await?,
+                    None => return Ok(()),
+                },
             }
         }
         Ok(())
@@ -141,8 +131,8 @@ impl LayerScan {
             disk.forget(&self.layer.key(), block.range());
             disk.count_repair();
             self.fetched.clear();
-            self.next_block = number;
-            return self.fetch(false).await;
+            self.blocks.repeat_from_store(number);
+            return Ok(());
         }
         let decode =
             |stored: &Bytes| self.reader.decode_block(&self.layer, &self.index, number, stored, BytesMut::new());
@@ -168,19 +158,12 @@ impl LayerScan {
         Ok(self.head().map(entry))
     }
 
-    async fn fetch(&mut self, tries_disk: bool) -> Result<(), LayerError> {
+    /// Queues the blocks of a request for decoding. If the object is gone, they come from another copy or are skipped.
+    async fn take(&mut self, stretch: Stretch) -> Result<(), LayerError> {
+        let Stretch { numbers, range, stored, is_local } = stretch;
         let index = self.index.clone();
-        let (numbers, range) = request_of(&index, self.next_block..self.end_block);
-        self.next_block = numbers.end;
-        let local = match self.reader.disk.as_ref().filter(|_| tries_disk) {
-            Some(disk) => disk.peek(&self.layer.key(), self.layer.size_bytes, range.clone()).await,
-            None => None,
-        };
-        self.is_local = local.is_some();
-        let read = match local {
-            Some(bytes) => Ok(bytes),
-            None => self.reader.stored_or_spare(&self.layer, range.clone()).await,
-        };
+        self.is_local = is_local;
+        let read = self.reader.or_spare(&self.layer, range.clone(), stored).await;
         match read {
             Ok(stored) => {
                 self.fetched

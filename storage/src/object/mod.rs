@@ -9,6 +9,7 @@
 //!    [`ObjectStore::unsynced`].
 //! 4. Correctness never depends on [`ObjectStore::list`].
 //! 5. Offsets, lengths and comparisons are those of the content, also where the store is encrypted.
+//! 6. Bulk data moves through [`Transfers`], which bound the bytes in flight.
 
 pub mod duplicated;
 pub mod faults;
@@ -26,10 +27,13 @@ mod probe;
 mod retry;
 mod s3;
 mod scratch;
+mod transfers;
 mod upload;
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod transfers_tests;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -39,6 +43,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use object_store::path::{Path, PathPart};
 use object_store::{GetOptions, GetRange, ObjectStoreExt, PutMode, PutOptions, PutPayload};
+use parking_lot::Mutex;
 
 pub use bucket::{Bucket, BucketError, is_bucket_url};
 pub use compare_and_swap::{SwapError, Versioned};
@@ -52,6 +57,7 @@ pub use probe::ProbeError;
 pub use retry::RetryPolicy;
 pub use s3::{CreateBucketError, S3Credentials, S3CredentialsError, S3Options, create_bucket};
 pub use scratch::Scratch;
+pub use transfers::Transfers;
 pub use upload::Upload;
 
 /// An object store below a prefix, with bounded retries. Cheap to share behind an `Arc`.
@@ -71,6 +77,10 @@ pub struct ObjectStore {
     protection: encrypted::Protection,
     /// The store behind `inner`, if that is a local directory.
     local: Option<Arc<DurableLocal>>,
+    /// The budget of the [`Transfers`] that read. Shared by all clones.
+    download_budget: Arc<Mutex<transfers::Budget>>,
+    /// The budget of the [`Transfers`] that write. Shared by all clones.
+    upload_budget: Arc<Mutex<transfers::Budget>>,
 }
 
 impl ObjectStore {
@@ -87,6 +97,8 @@ impl ObjectStore {
             sink: None,
             protection: encrypted::Protection::None,
             local: None,
+            download_budget: Arc::default(),
+            upload_budget: Arc::default(),
         }
     }
 

@@ -1,17 +1,14 @@
 //! Streamed writing of one object with bounded memory: small ones are put whole, larger ones go in parts.
 
 use bytes::{Bytes, BytesMut};
-use object_store::ObjectStoreExt;
-use object_store::WriteMultipart;
+use object_store::{MultipartUpload, ObjectStoreExt, PutPayloadMut};
 
 use super::encrypted::frames::{FRAME_BYTES, Sealer};
-use super::{ObjectError, ObjectStore};
+use super::{ObjectError, ObjectStore, Transfers};
 
 /// The size of one part of an upload. S3 requires at least 5 MiB. jemalloc would return a freed buffer of 8 MiB to the
 /// kernel immediately.
 pub(super) const PART_BYTES: usize = 6 << 20;
-/// Parts that may be under way at a time.
-const PARTS_IN_FLIGHT: usize = 2;
 
 /// An object being written. It exists only once [`Upload::finish`] has returned; dropping it gives up.
 #[derive(Debug)]
@@ -19,7 +16,7 @@ pub struct Upload {
     store: ObjectStore,
     key: String,
     pending: BytesMut,
-    parts: Option<WriteMultipart>,
+    parts: Option<Parts>,
     /// The encryption state, if the store is encrypted. It is set together with `parts`.
     sealer: Option<Box<Sealer>>,
     written_bytes: u64,
@@ -80,11 +77,16 @@ impl Upload {
             self.sealer = self.store.keys_to_write().await?.map(|keys| Box::new(Sealer::new(keys, &self.key)));
             let upload =
                 self.store.inner.put_multipart(&path).await.map_err(|e| ObjectError::from_put(&self.key, e))?;
-            self.parts = Some(WriteMultipart::new_with_chunk_size(upload, self.store.part_bytes));
+            self.parts = Some(Parts {
+                key: self.key.clone(),
+                upload,
+                part_bytes: self.store.part_bytes,
+                unsent: PutPayloadMut::new(),
+                sending: self.store.uploads(),
+            });
         }
         let parts = self.parts.as_mut().expect("set just above");
-        parts.wait_for_capacity(PARTS_IN_FLIGHT).await.map_err(|e| ObjectError::from_put(&self.key, e))?;
-        parts.put(match &mut self.sealer {
+        let stored = match &mut self.sealer {
             None => self.pending.split().freeze(),
             Some(sealer) => {
                 // At least a byte stays for the last frame, which has the object's length.
@@ -94,8 +96,8 @@ impl Upload {
                 self.pending.truncate(self.pending.len() - sent_bytes);
                 part
             }
-        });
-        Ok(())
+        };
+        parts.put(stored).await
     }
 
     /// Completes the upload durably. A failure is not retried: the caller starts again under another key.
@@ -105,11 +107,15 @@ impl Upload {
         match parts {
             None => store.put(&key, rest).await,
             Some(mut parts) => {
-                parts.put(match sealer {
+                let stored = match sealer {
                     Some(sealer) => sealer.last_part(&rest),
                     None => rest,
-                });
-                parts.finish().await.map(|_| ()).map_err(|e| ObjectError::from_put(&key, e))
+                };
+                let finished = parts.finish(stored).await;
+                if finished.is_err() {
+                    parts.abort().await;
+                }
+                finished
             }
         }
     }
@@ -117,8 +123,60 @@ impl Upload {
     /// Gives up and removes what was already sent, as far as possible.
     pub async fn abort(self) {
         if let Some(parts) = self.parts {
-            // What stays behind is not an object and costs space only.
-            let _ = parts.abort().await;
+            parts.abort().await;
         }
+    }
+}
+
+/// A multipart upload. All its parts but the last have the same size, which some stores require.
+#[derive(Debug)]
+struct Parts {
+    key: String,
+    upload: Box<dyn MultipartUpload>,
+    part_bytes: usize,
+    /// The stored bytes that do not fill a part yet.
+    unsent: PutPayloadMut,
+    sending: Transfers<()>,
+}
+
+impl Parts {
+    /// Appends stored bytes, and sends each part that they complete.
+    async fn put(&mut self, mut stored: Bytes) -> Result<(), ObjectError> {
+        while !stored.is_empty() {
+            let missing_bytes = self.part_bytes - self.unsent.content_length();
+            self.unsent.push(stored.split_to(missing_bytes.min(stored.len())));
+            if self.unsent.content_length() == self.part_bytes {
+                self.send().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the unsent bytes as one part, as soon as the store's budget has room for it.
+    async fn send(&mut self) -> Result<(), ObjectError> {
+        let bytes = self.unsent.content_length() as u64;
+        while self.sending.has_result() || !self.sending.has_room(bytes) {
+            self.sending.next().await.transpose()?;
+        }
+        let sent = self.upload.put_part(std::mem::take(&mut self.unsent).freeze());
+        let key = self.key.clone();
+        self.sending.start(bytes, async move { sent.await.map_err(|e| ObjectError::from_put(&key, e)) });
+        Ok(())
+    }
+
+    /// Sends the last bytes, waits for all parts, and creates the object.
+    async fn finish(&mut self, stored: Bytes) -> Result<(), ObjectError> {
+        self.put(stored).await?;
+        if !self.unsent.is_empty() {
+            self.send().await?;
+        }
+        while self.sending.next().await.transpose()?.is_some() {}
+        self.upload.complete().await.map(drop).map_err(|e| ObjectError::from_put(&self.key, e))
+    }
+
+    async fn abort(mut self) {
+        self.sending.clear();
+        // What stays behind is not an object and costs space only.
+        let _ = self.upload.abort().await;
     }
 }
