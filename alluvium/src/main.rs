@@ -1,5 +1,6 @@
 //! The one binary. Each subcommand wires the crates together; there is no logic here.
 
+mod allocator_decay;
 #[cfg(test)]
 mod documentation_tests;
 mod options;
@@ -23,7 +24,7 @@ static ALLOCATOR: Metered<tikv_jemallocator::Jemalloc> = Metered(tikv_jemallocat
 /// The jemalloc settings: one arena per processor instead of four, and memory that is not reused within 200 ms is
 /// returned to the system. With these settings, loading and indexing 1 GB at `--memory 128MiB` peaked at 267 MiB. With
 /// jemalloc's defaults (10 s), half as much data took 510 MiB. The environment variable `_RJEM_MALLOC_CONF` overrides
-/// them.
+/// them. Log nodes keep freed memory longer (see [`allocator_decay`]).
 // SAFETY: jemalloc looks for a string under this name, ended by a zero.
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static ALLOCATOR_SETTINGS: Settings = Settings(if cfg!(target_os = "linux") {

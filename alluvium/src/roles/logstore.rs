@@ -82,6 +82,7 @@ const LEADER_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Runs until Ctrl-C or SIGTERM.
 pub fn run(arguments: LogstoreArguments) -> Result<(), CommandError> {
+    crate::allocator_decay::keep_freed_memory();
     // They only carry messages: the node has threads of its own.
     let workers = std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).clamp(1, 4));
     shell::run_with(workers, 64, serve(arguments))

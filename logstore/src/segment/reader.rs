@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_storage::encryption::DataKeys;
 use alluvium_storage::{BranchId, Epoch, Lsn};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use raft::eraftpb::{Entry, EntryType};
 
 use super::format::{self, Damage, RECORD_HEADER_BYTES, RecordKind, decode_header, record_bytes, split_entry};
@@ -15,6 +15,8 @@ use crate::state_machine::check_append;
 use crate::state_machine::command::Command;
 
 const BLOCK_BYTES: usize = 256 << 10;
+/// The largest block whose memory is reused for the next one.
+const MAX_REUSED_BYTES: usize = 4 << 20;
 const PROBE_BYTES: usize = 16 << 10;
 static ZEROS: [u8; PROBE_BYTES] = [0; PROBE_BYTES];
 
@@ -52,7 +54,12 @@ impl RecordReader {
         let end = start + length as u64;
         if start < self.block_offset || end > self.block_offset + self.block.len() as u64 {
             let wanted = (length.max(BLOCK_BYTES) as u64).min(self.length_bytes - start) as usize;
-            let mut block = BytesMut::zeroed(wanted);
+            // The last block is reused unless its records are still in use. A new one is not allocated as zeroed memory, for which
+            // jemalloc would give its pages back to the kernel and fault them in again.
+            let last = std::mem::take(&mut self.block).try_into_mut().ok();
+            let mut block =
+                last.filter(|last| (wanted..=MAX_REUSED_BYTES).contains(&last.capacity())).unwrap_or_default();
+            block.resize(wanted, 0);
             self.file.read_at(start, &mut block)?;
             self.block = block.freeze();
             self.block_offset = start;

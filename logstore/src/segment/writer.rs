@@ -481,8 +481,8 @@ impl SegmentLog {
             .map_err(StoreError::io(&*self.disk, "writing a segment"))?;
         self.written_bytes = end_bytes;
         self.buffer.clear();
-        // One huge group must not pin its memory for ever.
-        self.buffer.shrink_to(1 << 20);
+        // One huge group must not pin its memory for ever. The writes of a load fit into what is kept.
+        self.buffer.shrink_to(8 << 20);
         Ok(())
     }
 }

@@ -14,6 +14,8 @@ const READ_BYTES: usize = 64 << 10;
 /// The size up to which payloads are copied out of the read buffer. The log keeps recent groups in memory, and a small
 /// group would otherwise pin the whole buffer.
 const COPIED_BYTES: usize = READ_BYTES / 2;
+/// The most memory that is reserved for bytes which a frame has announced and which have not arrived.
+const ANNOUNCED_BYTES: usize = 4 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -104,7 +106,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Err(invalid(format!("invalid length of a log service message: {length} bytes")));
         }
         if self.buffer.len() < HEADER_BYTES + length {
-            // Room grows with what comes, not with what is announced.
             return Ok(None);
         }
         let mut body = if length <= COPIED_BYTES {
@@ -121,9 +122,21 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(Some((kind, body)))
     }
 
+    /// Returns the room that the next read should have. A long frame gets room for exactly its missing bytes, so that it is not
+    /// copied into a larger buffer again and again while it arrives.
+    fn wanted_room(&self) -> usize {
+        let length = self.buffer.first_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize);
+        let missing_bytes = (HEADER_BYTES + length).saturating_sub(self.buffer.len());
+        if length > READ_BYTES && length <= self.limit_bytes + 1 && missing_bytes > 0 {
+            missing_bytes.min(ANNOUNCED_BYTES)
+        } else {
+            READ_BYTES.min(self.limit_bytes + HEADER_BYTES + 1)
+        }
+    }
+
     /// Waits for more bytes. Returns false at the end of the stream. This method is cancel safe.
     pub(super) async fn fill(&mut self) -> std::io::Result<bool> {
-        self.buffer.reserve(READ_BYTES.min(self.limit_bytes + HEADER_BYTES + 1));
+        self.buffer.reserve(self.wanted_room());
         let count = self.from.read_buf(&mut self.buffer).await?;
         if count == 0 && !self.buffer.is_empty() {
             return Err(std::io::ErrorKind::UnexpectedEof.into());
@@ -198,6 +211,16 @@ mod tests {
         let mut reader = FrameReader::new(&bytes[..], MAX_PAYLOAD_BYTES);
         let kept = reader.next().await.expect("a whole frame").expect("a frame");
         assert!(reader.buffer.try_reclaim(READ_BYTES), "read into new memory while {} bytes are kept", kept.1.len());
+    }
+
+    #[tokio::test]
+    async fn a_long_frame_gets_its_room_at_once_up_to_a_limit() {
+        for (payload_bytes, is_whole) in [(1 << 20, true), (3 * ANNOUNCED_BYTES, false)] {
+            let bytes = frame(Kind::Append, &vec![7; payload_bytes]);
+            let mut reader = FrameReader::new(AsyncReadExt::chain(&bytes[..100], &bytes[100..200]), MAX_PAYLOAD_BYTES);
+            assert!(reader.fill().await.expect("bytes") && reader.fill().await.expect("bytes"));
+            assert_eq!(reader.buffer.capacity() >= bytes.len(), is_whole);
+        }
     }
 
     #[tokio::test]

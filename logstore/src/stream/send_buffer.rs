@@ -6,8 +6,8 @@ use std::sync::Arc;
 use alluvium_transport::tls::WriteHalf;
 use tokio::sync::Notify;
 
-/// The capacity that an empty buffer retains.
-const KEPT_BYTES: usize = 1 << 20;
+/// The capacity that an empty buffer retains. The bursts of a load fit into it, so the buffer need not grow again for each.
+const KEPT_BYTES: usize = 4 << 20;
 
 /// A buffer of outgoing frames. The caller writes as much as the socket accepts, and the connection's task writes the
 /// rest. Frames also wait here while there is no connection.
