@@ -427,6 +427,8 @@ impl LogStore {
             stopped: committed_tail.stopped(),
             append_seconds: histogram!("alluvium_log_append_seconds", "node" => config.node_id.to_string()),
             archive: Arc::default(),
+            archive_within: Arc::default(),
+            peer_cuts: Arc::default(),
             participants: Arc::default(),
             leases: Arc::default(),
         });

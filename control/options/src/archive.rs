@@ -83,7 +83,7 @@ pub struct ArchiveArguments {
     #[command(flatten)]
     pub stores: StoreOptions,
 
-    /// Maximum lag of the archive, which bounds the commits that disaster recovery can lose. Under load, two objects are
+    /// Maximum lag of the archive, which bounds the commits that disaster recovery can lose. Under load, at least two objects are
     /// written in each third of this time.
     #[arg(long, env = "ALLUVIUM_LOG_ARCHIVE_WITHIN", default_value = "10s", value_parser = size::parse_duration)]
     archive_within: Duration,

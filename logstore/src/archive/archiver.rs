@@ -1,16 +1,15 @@
 //! Writing the archive: a task beside the node, which works while the node leads.
 //!
-//! Bounded: one piece of each of a few branches is in memory at a time. While the object store does not answer, the archiver waits longer and longer
+//! Bounded: a few branches are archived at a time, and their pieces share the store's budget for uploads. While the object store does not answer, the archiver waits longer and longer
 //! (up to [`ArchiveConfig::longest_pause`]); commits go on until the log has reached its budget, and when the store is
 //! back everything catches up by itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use alluvium_storage::object::finding::{ALTERED, MISSING};
-use alluvium_storage::object::{Finding, ObjectError, ProbeError, SwapError};
+use alluvium_storage::object::{Finding, ObjectError, ProbeError};
 use alluvium_storage::{BranchId, Lsn};
-use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use metrics::{Counter, Gauge, counter, gauge};
@@ -19,26 +18,28 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::dropped::delete_dropped;
-use super::hedge::hedged;
-use super::reader::{ReadError, read_piece};
+use super::piece_writer::PieceWriter;
 use super::recorder::{Recorder, Sample, check_fence, measure_lag};
 use super::relief::relieve_leader;
 use super::repair::serve_request;
 use super::rest::Rest;
 use super::retention::delete_old_pieces;
-use super::round::{ArchiveRoundError, next_piece};
+use super::round::ArchiveRoundError;
 use super::{
-    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchiveId, ArchivedRange, Piece, RANGE_PREFIX, RecoveryObject,
-    archived_ranges, identity_key, piece_key, range_key,
+    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchiveId, ArchivedRange, RANGE_PREFIX, RecoveryObject,
+    archived_ranges, identity_key, range_key,
 };
 use crate::LogStore;
 use crate::client::local::LocalClient;
 use crate::client::{LogClient, LogError, MetadataClient, SwapOutcome};
 use crate::findings::report;
-use crate::node::Read;
+use crate::node::{ClusterView, Read};
 
 /// Branches that are archived concurrently. A recovery point waits for all of them.
 const BRANCHES_AT_ONCE: usize = 4;
+/// The backlog, in distances between fixed cuts, from which a round always ends with a recovery point. The point costs little beside
+/// so many pieces, and would otherwise wait for the whole next round.
+const LONG_ROUND_CUTS: u64 = 4;
 
 /// The handle of the archiver task. Dropping the handle stops the task, and the next leader repeats any unfinished
 /// work.
@@ -56,6 +57,7 @@ impl Archiver {
     /// Starts the archiver for the node that the client `log` belongs to.
     pub(crate) fn start_with(log: LocalClient, config: ArchiveConfig) -> Archiver {
         log.set_archive(config.store.clone());
+        log.archive_within.get_or_init(|| config.max_lag);
         let work = Work::new(log.clone(), config.clone());
         let deleting = delete_old_pieces(log.clone(), config.clone(), work.metrics.failures.clone());
         let relieving = relieve_leader(log.clone(), config.clone());
@@ -126,6 +128,13 @@ struct Work {
     probes: u64,
     /// The positions that this process has reported as a consumer, each with the handle that keeps its series.
     reported: Mutex<BTreeMap<BranchId, (Lsn, Gauge)>>,
+    /// The Raft term of the last round as the leader.
+    term: u64,
+    /// The branches of which a piece has been recorded in that term. Before that, the next piece may already exist, and an
+    /// archiver of version 0.4.0 may have written it across a fixed cut.
+    continued: Mutex<BTreeSet<BranchId>>,
+    /// A member that may not know fixed cuts. Uploads do not overlap while there is one.
+    doubtful_member: Option<u64>,
     recorder: Recorder,
     rest: Rest,
     metrics: Metrics,
@@ -148,6 +157,9 @@ impl Work {
             is_fence_checked: false,
             probes: 0,
             reported: Mutex::default(),
+            term: 0,
+            continued: Mutex::default(),
+            doubtful_member: None,
             recorder: Recorder::new(),
             rest: Rest::default(),
             metrics: Metrics::new(),
@@ -208,6 +220,7 @@ impl Work {
         if self.rest.continues(&self.log, &self.config, view.term) {
             return Ok(());
         }
+        self.note_leadership(&view);
         let archive = self.begin().await?;
         let listed = self.log.list(RANGE_PREFIX).await?;
         let mut ranges = BTreeMap::new();
@@ -216,15 +229,23 @@ impl Work {
             ranges.insert(branch, Known { range, version });
         }
         let sample = Sample::take(&self.log, &self.config).await?;
-        let is_due = self.recorder.is_due(&sample, &self.config);
+        let held = |branch: &BranchId| ranges.get(branch).map_or(Lsn::ZERO, |known| known.range.end);
+        let backlog =
+            sample.state.streams.iter().map(|(branch, stream)| stream.end_lsn.0.saturating_sub(held(branch).0));
+        let is_long = backlog.sum::<u64>() >= LONG_ROUND_CUTS * self.config.cut_bytes;
+        let is_due = is_long || self.recorder.is_due(&sample, &self.config);
         let is_recorded = self.recorder.has_recorded(&sample);
         let sealed: BTreeMap<_, _> = self.log.sealed()?.into_iter().collect();
+        let cut_bytes = self.config.cut_bytes;
         let target = |branch: &BranchId| match is_due {
             true => sample.state.end(*branch),
-            false => sealed.get(branch).copied().unwrap_or(Lsn::ZERO),
+            // Complete pieces would not grow by waiting, and the next recovery point need not wait for them.
+            false => {
+                let last_cut = Lsn(sample.state.end(*branch).0 / cut_bytes * cut_bytes);
+                sealed.get(branch).copied().unwrap_or(Lsn::ZERO).max(last_cut)
+            }
         };
         let targets: Vec<_> = sample.state.streams.keys().map(|branch| (*branch, target(branch))).collect();
-        let held = |branch: &BranchId| ranges.get(branch).map_or(Lsn::ZERO, |known| known.range.end);
         let mut lag_bytes: u64 = targets.iter().map(|(branch, end)| end.0.saturating_sub(held(branch).0)).sum();
         self.metrics.lag_bytes.set(lag_bytes as f64);
         let mut last = Ok(());
@@ -254,6 +275,7 @@ impl Work {
         // The ranges were listed first, so one without a stream is that of a dropped branch.
         ranges.retain(|branch, _| !sample.state.streams.contains_key(branch));
         self.reported.lock().retain(|branch, _| sample.state.streams.contains_key(branch));
+        self.continued.lock().retain(|branch| sample.state.streams.contains_key(branch));
         let due = (is_due && last.is_ok()).then_some((sample, archived));
         let recorded = self.recorder.record(&self.log, &self.config, archive, due).await;
         if matches!(repaired, Ok(true)) {
@@ -268,6 +290,21 @@ impl Work {
             delete_dropped(&self.log, &self.config, known.range.archive, *branch, known.version)
         });
         futures::future::try_join_all(deletions).await.map(drop)
+    }
+
+    /// Records what decides whether the uploads of a branch may overlap.
+    fn note_leadership(&mut self, view: &ClusterView) {
+        if std::mem::replace(&mut self.term, view.term) != view.term {
+            self.continued.lock().clear();
+        }
+        let doubtful_member = self.log.peer_cuts.doubtful_member(&view.members, view.raft_id);
+        if let Some(node) = doubtful_member.filter(|_| self.doubtful_member.is_none()) {
+            tracing::info!(
+                node,
+                "archiving WAL one file at a time until this log node connects with a current version"
+            );
+        }
+        self.doubtful_member = doubtful_member;
     }
 
     /// Checks once that the store honours conditional PUT. Otherwise two nodes that both act as leader could create the
@@ -338,7 +375,7 @@ impl Work {
         found.is_some_and(|(found, _)| found.point.ranges.values().any(|range| range.archive == archive))
     }
 
-    /// Archives a branch up to `target`, the end of a group. Returns what is archived.
+    /// Archives a branch up to the end of the group that reaches `target`. Returns what is archived.
     async fn archive_branch(
         &self,
         archive: ArchiveId,
@@ -364,50 +401,23 @@ impl Work {
             }
         };
         self.report(branch, known.range.end).await?;
-        while known.range.end < target {
-            let mut groups = self.log.subscribe_to_log(branch, known.range.end)?;
-            while known.range.end < target {
-                let ours = next_piece(&mut groups, branch, known.range.end..target, &self.config).await?;
-                let end = self.create(archive, &ours).await?;
-                known = self.extend(branch, known, end).await?;
-                self.report(branch, end).await?;
-                if end != ours.end_lsn() {
-                    break;
-                }
-            }
+        if known.range.end >= target {
+            return Ok(known.range);
+        }
+        let written_bytes = self.metrics.written_bytes.clone();
+        let wanted = known.range.end..target;
+        let mut writer = PieceWriter::new(&self.log, &self.config, archive, branch, wanted, written_bytes);
+        while let Some(end) = writer.advance(self.may_overlap(branch)).await? {
+            known = self.extend(branch, known, end).await?;
+            self.continued.lock().insert(branch);
+            self.report(branch, end).await?;
         }
         Ok(known.range)
     }
 
-    /// Writes an archive piece, unless a piece with the same start LSN exists. Returns the end LSN of the stored piece.
-    async fn create(&self, archive: ArchiveId, piece: &Piece) -> Result<Lsn, ArchiveRoundError> {
-        let branch = piece.branch;
-        let start = piece.start_lsn();
-        let key = piece_key(archive, branch, start);
-        let bytes: Bytes = piece.encode(archive);
-        let length = bytes.len() as u64;
-        match hedged(&self.config, || self.config.store.swap(&key, None, bytes.clone())).await {
-            Ok(_) => {
-                self.metrics.written_bytes.increment(length);
-                Ok(piece.end_lsn())
-            }
-            Err(SwapError::Conflict { .. }) => {
-                let there = match read_piece(&self.config.store, archive, branch, start).await {
-                    Ok(there) => there,
-                    Err(ReadError::Object(error)) => return Err(error.into()),
-                    Err(error) => return Err(ArchiveRoundError::Store(error.into_log_error(branch).to_string())),
-                };
-                let common = there.chunks.len().min(piece.chunks.len());
-                if there.chunks[..common] != piece.chunks[..common] {
-                    return Err(ArchiveRoundError::Store(format!(
-                        "WAL archive file {key:?} differs from the log node's WAL"
-                    )));
-                }
-                Ok(there.end_lsn())
-            }
-            Err(SwapError::Doubtful { reason, .. }) => Err(ArchiveRoundError::Store(reason)),
-            Err(SwapError::Object(error)) => Err(error.into()),
-        }
+    /// Returns whether a piece of a branch may be uploaded before the pieces in front of it are stored.
+    fn may_overlap(&self, branch: BranchId) -> bool {
+        self.doubtful_member.is_none() && self.continued.lock().contains(&branch)
     }
 
     async fn note(

@@ -12,6 +12,9 @@
 //! conditional PUT and never changed, except that a damaged one is written again (`repair`). They consist of committed groups only. So when two nodes both
 //! believe to lead, each adds correct pieces, and the second to create a piece adopts the first one's.
 //!
+//! Several pieces of a branch are uploaded at a time, and the range advances only over those that follow it without a gap.
+//! `piece_writer` explains why a piece beyond a gap is always a link of the chain.
+//!
 //! Order, for each piece: object durable → range in the metadata map (compare and swap) → report as consumer. The log is
 //! trimmed by that report alone, so a crash anywhere between leaves more in the log than is needed, never less.
 //!
@@ -24,7 +27,10 @@ mod archiver;
 mod dropped;
 mod hedge;
 mod notes;
+mod peer_cuts;
 mod piece;
+mod piece_reader;
+mod piece_writer;
 mod range;
 mod reader;
 mod recorder;
@@ -42,7 +48,9 @@ use alluvium_storage::object::ObjectStore;
 use alluvium_storage::{BranchId, Lsn};
 pub use archiver::Archiver;
 pub use notes::{ArchiveLagRecord, LINEAGE_KEY, Lineage, RecoveryPointRecord, recoverable_end, recoverable_ends};
+pub(crate) use peer_cuts::PeerCuts;
 pub use piece::{MAX_PIECE_BYTES, Piece, PieceError};
+pub use piece_reader::PieceReader;
 pub(crate) use range::archived_range;
 pub use range::{ArchiveId, ArchivedRange, archived_ranges};
 pub(crate) use reader::ArchiveReader;
@@ -68,6 +76,8 @@ pub const RANGE_PREFIX: &str = "log/archive/";
 
 /// The amount of log at which a piece (one object of the archive) is closed.
 pub const PIECE_BYTES: usize = 8 << 20;
+/// The distance between the fixed cuts, at which every piece ends. It is part of the archive's format.
+pub const CUT_BYTES: u64 = 4 << 20;
 /// The base-2 logarithm of the amount of log whose pieces share a folder. This bounds the result of one LIST request.
 const STRETCH_BITS: u32 = 30;
 
@@ -100,6 +110,8 @@ pub struct ArchiveConfig {
     pub longest_pause: Duration,
     /// The size at which an archive object is closed.
     pub piece_bytes: usize,
+    /// The distance between the fixed cuts. All archivers of a log must have the same, so only tests may change [`CUT_BYTES`].
+    pub cut_bytes: u64,
 }
 
 impl ArchiveConfig {
@@ -117,6 +129,7 @@ impl ArchiveConfig {
             pause: Duration::from_secs(1),
             longest_pause: Duration::from_secs(30),
             piece_bytes: PIECE_BYTES,
+            cut_bytes: CUT_BYTES,
         }
     }
 }

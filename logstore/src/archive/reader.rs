@@ -4,7 +4,7 @@ use alluvium_storage::object::{ObjectError, ObjectStore};
 use alluvium_storage::{BranchId, Lsn};
 
 use super::{
-    ArchiveId, ArchivedRange, Piece, STRETCH_BITS, archived_range, parse_piece_key, piece_key, range_key,
+    ArchiveId, ArchivedRange, Piece, PieceReader, STRETCH_BITS, archived_range, parse_piece_key, piece_key, range_key,
     stretch_folder,
 };
 use crate::client::local::LocalClient;
@@ -12,7 +12,7 @@ use crate::client::{LogChunk, LogError, MetadataClient};
 
 /// A reader of one branch's archived log.
 pub(crate) struct ArchiveReader {
-    store: ObjectStore,
+    pieces: PieceReader,
     log: LocalClient,
     branch: BranchId,
     /// The start LSN of the next piece, which is the end of the piece read last.
@@ -21,7 +21,7 @@ pub(crate) struct ArchiveReader {
 
 impl ArchiveReader {
     pub(crate) fn new(store: ObjectStore, log: LocalClient, branch: BranchId) -> ArchiveReader {
-        ArchiveReader { store, log, branch, next: None }
+        ArchiveReader { pieces: PieceReader::new(&store, branch), log, branch, next: None }
     }
 
     /// Whether the archive reaches back to `position`.
@@ -30,12 +30,12 @@ impl ArchiveReader {
     }
 
     /// Reads the archive piece that contains `position`. Returns its groups, starting with the group that contains
-    /// `position`.
-    pub(crate) async fn read(&mut self, position: Lsn) -> Result<Vec<LogChunk>, LogError> {
+    /// `position`. Further pieces that start before `until` are read ahead.
+    pub(crate) async fn read(&mut self, position: Lsn, until: Lsn) -> Result<Vec<LogChunk>, LogError> {
         let mut range = self.range(position).await?;
         let mut hint = self.next;
         let piece = loop {
-            match find_piece(&self.store, self.branch, &range, position, hint).await {
+            match self.pieces.find(&range, position, hint, until).await {
                 Err(ReadError::Missing(key)) => {
                     // What drops out of the archive is taken off the range before it is deleted.
                     let newest = self.newest_range(position).await?;
@@ -102,7 +102,7 @@ pub enum ReadError {
     Missing(String),
     /// The object store does not respond, or denies access.
     #[error(transparent)]
-    Object(ObjectError),
+    Object(#[from] ObjectError),
     /// The archive object does not contain the expected part of the log.
     #[error("{0}")]
     Damaged(String),

@@ -1,7 +1,7 @@
 //! Writing recovery points, and measuring how far the newest one is behind.
 //!
 //! A point is written when the state has changed and a third of the allowed lag has passed since the last one. So an idle log
-//! makes no requests, and the first commit after a pause is archived by the next round.
+//! makes no requests, and the first commit after a pause is archived by the next round. A round that uploads much writes a point too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

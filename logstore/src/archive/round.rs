@@ -45,8 +45,14 @@ impl From<crate::wire::Malformed> for ArchiveRoundError {
     }
 }
 
-/// Reads the groups of one archive piece from a subscription that is positioned at the start of `wanted`. `wanted` must
-/// end at a group boundary.
+/// Returns whether a group reaches or crosses a multiple of [`ArchiveConfig::cut_bytes`], so that its piece must end with it.
+pub(super) fn ends_at_fixed_cut(chunk: &LogChunk, config: &ArchiveConfig) -> bool {
+    let end = chunk.start_lsn.advance(chunk.bytes.len() as u64);
+    chunk.start_lsn.0 / config.cut_bytes < end.0 / config.cut_bytes
+}
+
+/// Reads the groups of one archive piece from a subscription that is positioned at the start of `wanted`. The piece ends at the
+/// next fixed cut, or earlier if it is full or reaches the end of `wanted`.
 pub(super) async fn next_piece(
     groups: &mut BoxStream<'static, Result<LogChunk, LogError>>,
     branch: BranchId,
@@ -60,7 +66,11 @@ pub(super) async fn next_piece(
         let Some(chunk) = groups.next().await.transpose()? else { break };
         position = chunk.start_lsn.advance(chunk.bytes.len() as u64);
         bytes += chunk.bytes.len() + GROUP_OVERHEAD_BYTES;
+        let is_last = ends_at_fixed_cut(&chunk, config);
         chunks.push(chunk);
+        if is_last {
+            break;
+        }
     }
     if chunks.is_empty() {
         return Err(LogError::Unavailable { reason: "the log has stopped".to_owned() });

@@ -12,7 +12,7 @@ use futures::stream::{BoxStream, StreamExt, unfold};
 use metrics::Histogram;
 use tokio::sync::{oneshot, watch};
 
-use crate::archive::{ArchiveReader, ArchivedRange, archived_range, range_key};
+use crate::archive::{ArchiveReader, ArchivedRange, PeerCuts, archived_range, range_key};
 use crate::client::subscription::{subscribe, to_log_error};
 use crate::client::{
     BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataChanges, MetadataClient, MetadataSnapshot,
@@ -40,6 +40,9 @@ pub(crate) struct LocalClient {
     pub(crate) stopped: watch::Receiver<Option<LogError>>,
     pub(crate) append_seconds: Histogram,
     pub(crate) archive: Arc<OnceLock<ObjectStore>>,
+    /// The longest lag that this node's archiver allows the recovery point, once it has started.
+    pub(crate) archive_within: Arc<OnceLock<std::time::Duration>>,
+    pub(crate) peer_cuts: Arc<PeerCuts>,
     pub(crate) participants: Arc<Participants>,
     pub(crate) leases: Arc<Leases>,
 }
@@ -251,6 +254,7 @@ impl LogClient for LocalClient {
         {
             status.first_lsn = status.first_lsn.min(range.begin);
         }
+        status.archive_within = self.archive_within.get().copied();
         self.participants.asked(branch, asker, arrived, &mut status);
         Ok(status)
     }

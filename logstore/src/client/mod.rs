@@ -52,6 +52,9 @@ pub struct BranchStatus {
     pub full_nodes: Vec<String>,
     /// The version of [`NAMES_KEY`], or 0 if that key is absent. `None` if this log does not report it.
     pub names_version: Option<u64>,
+    /// The longest lag that the leader's archiver allows the recovery point. `None` without an archiver, or if this log does not
+    /// report it.
+    pub archive_within: Option<Duration>,
 }
 
 /// The metadata key by which a name passes from one branch to another. Every status has its version, so that a replica needs no

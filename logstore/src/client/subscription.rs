@@ -1,6 +1,6 @@
 //! A reader's stream of committed chunks: from memory when they are recent, from the segment files when they are not,
 //! from the archive when they are no longer in the log, and then as they are committed. Driven by the reader: at most
-//! one read of about 1 MiB, or one piece of the archive, is ahead of it.
+//! one read of about 1 MiB, or some pieces of the archive, are ahead of it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ impl Subscription {
                 // Trimmed before it was read, however often that happens: what is trimmed is archived.
                 let trimmed = LogError::Trimmed { branch: self.branch, asked: self.position, first_lsn };
                 let archive = self.archive.as_mut().ok_or(trimmed)?;
-                self.buffered = archive.read(self.position).await?.into();
+                self.buffered = archive.read(self.position, first_lsn).await?.into();
                 self.cursor = None;
                 continue;
             }
@@ -154,7 +154,7 @@ impl Subscription {
     async fn read_damaged(&mut self, error: LogError) -> Result<(), LogError> {
         let archive = self.archive.as_mut().filter(|_| matches!(error, LogError::Corrupt { .. }));
         let Some(archive) = archive else { return Err(error) };
-        let Ok(chunks) = archive.read(self.position).await else { return Err(error) };
+        let Ok(chunks) = archive.read(self.position, self.position).await else { return Err(error) };
         metrics::counter!("alluvium_log_damage_bridged_total").increment(1);
         tracing::error!(
             %error, branch = %self.branch, position = %self.position,

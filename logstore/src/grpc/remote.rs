@@ -387,6 +387,7 @@ impl LogClient for RemoteLog {
                 silent_nodes: answer.silent_nodes,
                 full_nodes: answer.full_nodes,
                 names_version: answer.names_version,
+                archive_within: answer.archive_within_ms.map(Duration::from_millis),
             };
             Ok((status, answer.failure, answer.position))
         })

@@ -154,6 +154,7 @@ impl LogService for LogServer {
                 position,
                 writer_silence_ms: status.writer_silence.unwrap_or_default().as_millis() as u64,
                 predecessor_silence_ms: status.predecessor_silence.as_millis() as u64,
+                archive_within_ms: status.archive_within.map(|within| within.as_millis() as u64),
                 replicas: status.replicas.into_iter().map(to_replica).collect(),
                 epoch: status.epoch.0,
                 first_lsn: status.first_lsn.0,

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use alluvium_storage::{BranchId, Lsn};
 use metrics::Histogram;
 
-use crate::archive::{ArchiveConfig, Archiver};
+use crate::archive::{ArchiveConfig, Archiver, PeerCuts};
 use crate::client::local::LocalClient;
 use crate::client::{LogClient, LogError, MetadataClient};
 use crate::node::Node;
@@ -32,6 +32,8 @@ impl StepDriver {
             committed_tail,
             append_seconds: Histogram::noop(),
             archive: Arc::default(),
+            archive_within: Arc::default(),
+            peer_cuts: Arc::new(PeerCuts::InProcess),
             participants: Arc::default(),
             leases: Arc::default(),
         });

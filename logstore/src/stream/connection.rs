@@ -87,7 +87,10 @@ impl Connection {
         }
         frames.set_limit(MAX_PAYLOAD_BYTES);
         match hello.introduction {
-            Some(introduction) => serve_peer(client, frames, introduction.node_id).await,
+            Some(introduction) => {
+                client.peer_cuts.introduce(introduction.node_id, introduction.has_fixed_cuts);
+                serve_peer(client, frames, introduction.node_id).await
+            }
             None => serve_writer(client, frames, write, writers, &hello.near).await,
         }
     }

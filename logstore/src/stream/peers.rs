@@ -74,6 +74,7 @@ impl Credentials {
             version: PEER_VERSIONS.newest,
             lowest_version: PEER_VERSIONS.lowest,
             is_encrypted: self.keys.is_some(),
+            has_fixed_cuts: true,
         }
     }
 

@@ -125,6 +125,7 @@ async fn nodes_without_a_version_in_common_do_not_talk() {
             version,
             lowest_version,
             is_encrypted: false,
+            has_fixed_cuts: true,
         });
         let mut client = crate::cluster::peer_client(&address, &Secret::default()).expect("an address");
         client.view(wire::ViewRequest { introduction }).await.map(tonic::Response::into_inner)

@@ -1,6 +1,7 @@
 //! Tests of the log service as a whole.
 
 mod archive_lag_tests;
+mod archive_overlap_tests;
 mod archive_tests;
 mod branch_offset_tests;
 mod drop_tests;

@@ -110,7 +110,8 @@ impl Archive {
         self.sim.with(|world| {
             let left = |(branch, end): &(BranchId, Lsn)| end.0.saturating_sub(world.trimming.range_end(*branch).0);
             let piece_bytes = world.options.archive.as_ref().map_or(1, |archive| archive.piece_bytes as u64);
-            sealed.iter().map(left).sum::<u64>() / piece_bytes
+            let cut_bytes = world.options.archive.as_ref().map_or(1, |archive| archive.cut_bytes);
+            sealed.iter().map(left).sum::<u64>() / piece_bytes.min(cut_bytes)
         })
     }
 
@@ -164,6 +165,7 @@ fn host(sim: &Arc<Sim>, store: &Arc<SimStore>, options: &ArchiveOptions, machine
         pause: Duration::from_millis(options.pause_ms),
         longest_pause: Duration::from_millis(options.pause_ms.max(4_000)),
         piece_bytes: options.piece_bytes,
+        cut_bytes: options.cut_bytes,
         ..ArchiveConfig::new(store.client(&process), new_id)
     };
     let mut archiver = driven.start_archiver(config);

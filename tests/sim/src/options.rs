@@ -151,6 +151,8 @@ pub struct ArchiveOptions {
     /// Between two looks of an archiver.
     pub pause_ms: u64,
     pub piece_bytes: usize,
+    /// The distance between the fixed cuts of the archive. The uploads of pieces that start at them overlap.
+    pub cut_bytes: u64,
     pub retention_bytes: Option<u64>,
     /// Archivers try the store out before they use it.
     pub probes: bool,
@@ -164,9 +166,13 @@ pub struct ArchiveOptions {
 
 impl ArchiveOptions {
     fn draw(random: &mut Random) -> ArchiveOptions {
+        let pause_ms = random.between(20, 1_000);
+        let piece_kib = random.between(1, 48);
         ArchiveOptions {
-            pause_ms: random.between(20, 1_000),
-            piece_bytes: random.between(1, 48) as usize * 1024,
+            pause_ms,
+            piece_bytes: piece_kib as usize * 1024,
+            // A run has one, two or three pieces between two cuts.
+            cut_bytes: piece_kib * (1 + piece_kib % 3) * 896,
             retention_bytes: random.percent(35).then(|| random.between(8, 200) * 1024),
             probes: random.percent(30),
             crash_points: random.percent(60),

@@ -84,6 +84,14 @@ impl Trimming {
             before.is_none() || self.dropped_streams.contains(&branch),
             "the piece of {branch} at {start} is written twice"
         );
+        // Readers and the retention take every piece from the range's beginning on for a link of one chain.
+        let begin = self.begin(branch);
+        if start >= begin {
+            let earlier = self.pieces.range((branch, begin)..(branch, start)).next_back();
+            let within = self.pieces.range((branch, start.advance(1))..(branch, piece.end_lsn())).next();
+            let overlapped = earlier.filter(|(_, end)| **end > start).or(within);
+            assert!(overlapped.is_none(), "the piece of {branch} at {start} overlaps {overlapped:?}");
+        }
         piece
     }
 

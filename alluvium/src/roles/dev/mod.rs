@@ -169,6 +169,7 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
     let archive = arguments.archive.archive(arguments.backups.target.url().map(|_| url.as_str()))?;
     let log_directory = directory.sub("log")?;
     if let Some(archive) = &archive {
+        archive.store().limit_transfers(arguments.memory / 16);
         archive.check_key_of_new_log(&log_directory).await?;
     }
     let ring = stores.s3.encryption.ring_of_log(&log_directory).await?;

@@ -70,7 +70,12 @@ fn options() -> Options {
             ..PageOptions::default()
         }),
         store: Some(StoreOptions { ms: (2, 20), part_bytes: 8 << 20, ..StoreOptions::default() }),
-        archive: Some(ArchiveOptions { pause_ms: 20_000, piece_bytes: 64 << 10, ..ArchiveOptions::default() }),
+        archive: Some(ArchiveOptions {
+            pause_ms: 20_000,
+            piece_bytes: 64 << 10,
+            cut_bytes: 64 << 10,
+            ..ArchiveOptions::default()
+        }),
         tick_ms: 500,
         watch_every_ms: 1_000,
         thread_pause_ms: 200,

@@ -161,6 +161,8 @@ impl Cluster {
             retention_delay: Duration::from_millis(dice.between(2_000, 8_000)),
             excluded: VOLATILE_PREFIXES,
             clock: || Process::Log.clock_us(),
+            // The uploads of a round overlap, so a disaster leaves pieces beyond gaps.
+            cut_bytes: 16 << 10,
             ..ArchiveConfig::new(archive, dice.next())
         });
         let log = driver.client();
