@@ -2,14 +2,14 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_storage::object::{ObjectError, ObjectStore};
+use alluvium_storage::object::{ObjectError, ObjectStore, Transfers};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::error::BackupError;
 
 /// The maximum number of concurrent small requests.
 pub(crate) const SMALL_REQUESTS: usize = 32;
-/// The number of objects that are copied concurrently. Each copy holds up to about 24 MiB.
+/// The number of objects that are copied concurrently. They share the stores' budgets of bytes in flight.
 pub(crate) const COPIES: usize = 3;
 /// Bytes of one read.
 const READ_BYTES: u64 = 4 << 20;
@@ -56,10 +56,14 @@ pub(crate) struct Expected<'a> {
 
 impl Expected<'_> {
     async fn read(&self, store: &ObjectStore, from: u64, until: u64) -> Result<bytes::Bytes, BackupError> {
-        store.get_range(self.key, from..until).await.map_err(|error| match error {
+        store.get_range(self.key, from..until).await.map_err(|error| self.failure(error))
+    }
+
+    fn failure(&self, error: ObjectError) -> BackupError {
+        match error {
             ObjectError::Permanent { reason, .. } => BackupError::damaged(self.key, reason),
             error => error.into(),
-        })
+        }
     }
 
     /// Checks that the object is there and not cut short.
@@ -84,8 +88,18 @@ impl Expected<'_> {
         let mut upload = to.map(|to| to.upload(self.key));
         let mut hasher = crc32fast::Hasher::new();
         let read: Result<u32, BackupError> = async {
-            for at in (0..self.size_bytes).step_by(READ_BYTES as usize) {
-                let bytes = self.read(from, at, self.size_bytes.min(at + READ_BYTES)).await?;
+            let mut reads: Transfers<bytes::Bytes> = from.downloads();
+            let mut requested_bytes = 0;
+            loop {
+                while requested_bytes < self.size_bytes && reads.has_room(READ_BYTES) {
+                    let range = requested_bytes..self.size_bytes.min(requested_bytes + READ_BYTES);
+                    requested_bytes = range.end;
+                    let from = from.clone();
+                    let key = self.key.to_owned();
+                    reads.start(range.end - range.start, async move { from.get_range(&key, range).await });
+                }
+                let Some(read) = reads.next().await else { break };
+                let bytes = read.map_err(|error| self.failure(error))?;
                 hasher.update(&bytes);
                 if let Some(upload) = &mut upload {
                     upload.write(&bytes).await?;

@@ -14,7 +14,7 @@ use alluvium_logstore::state_machine::BranchState;
 use alluvium_logstore::time::WallTime;
 use alluvium_pageserver::cluster::record::HorizonRecord;
 use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, SUPERSEDED, first_unused_number, identity_key};
-use alluvium_storage::object::{ObjectStore, SwapError, Versioned};
+use alluvium_storage::object::{ObjectStore, SwapError, Transfers, Versioned};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use uuid::Uuid;
@@ -105,14 +105,22 @@ async fn copy_tail(
     let mut reader = log.read(branch, from, end);
     let mut range = ArchivedRange { archive, begin: end, end };
     let mut piece = Piece { branch, chunks: Vec::new() };
+    let mut uploads: Transfers<()> = store.uploads();
     while let Some(chunks) = reader.next().await? {
         piece.chunks.extend(chunks);
         if piece.end_lsn() == end || piece.end_lsn().since(piece.start_lsn()) >= PIECE_BYTES as u64 {
-            store.put(&piece_key(archive, branch, piece.start_lsn()), piece.encode(archive)).await?;
+            let key = piece_key(archive, branch, piece.start_lsn());
+            let bytes = piece.encode(archive);
+            while !uploads.has_room(bytes.len() as u64) {
+                uploads.next().await.transpose()?;
+            }
+            let store = store.clone();
+            uploads.start(bytes.len() as u64, async move { store.put(&key, bytes).await });
             range.begin = range.begin.min(piece.start_lsn());
             piece.chunks.clear();
         }
     }
+    while uploads.next().await.transpose()?.is_some() {}
     Ok(range)
 }
 

@@ -7,21 +7,22 @@
 //! in the background. So a compaction does not delay the backup of commits.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::health::events::Event;
 use alluvium_cluster::health::{ProblemKind, events};
 use alluvium_logstore::archive::{
-    ArchivedRange, Lineage, Piece, RECOVERY_OBJECT, ReadError, RecoveryObject, RecoveryPoint, Stage, find_piece,
+    ArchivedRange, Lineage, Piece, PieceReader, RECOVERY_OBJECT, ReadError, RecoveryObject, RecoveryPoint, Stage,
     piece_key, request_repair,
 };
 use alluvium_logstore::client::MetadataClient;
 use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_storage::layer::LayerDescriptor;
 use alluvium_storage::manifest::Manifest;
-use alluvium_storage::object::Finding;
 use alluvium_storage::object::finding::{ALTERED, MISSING};
+use alluvium_storage::object::{Finding, Transfers};
 use alluvium_storage::{BranchId, Lsn};
 use futures::future::BoxFuture;
 use metrics::counter;
@@ -481,17 +482,18 @@ impl Copier<'_> {
         counter!("alluvium_backup_copied_bytes_total").increment(bytes);
     }
 
-    /// Reads the log piece that holds `position` from the source's archive. The log is asked to rewrite a damaged or
-    /// missing piece.
+    /// Reads the log piece that holds `wanted.start` from the source's archive. The log is asked to rewrite a damaged or
+    /// missing piece. The pieces up to `wanted.end` may be read ahead.
     async fn piece(
         &self,
+        pieces: &mut PieceReader,
         stream: BranchId,
         range: &ArchivedRange,
-        position: Lsn,
+        wanted: Range<Lsn>,
         hint: Option<Lsn>,
     ) -> Result<Piece, BackupError> {
-        let find = || find_piece(&self.source.archive, stream, range, position, hint);
-        let (log, fault) = match (self.log, find().await) {
+        let position = wanted.start;
+        let (log, fault) = match (self.log, pieces.find(range, position, hint, wanted.end).await) {
             (Some(log), Err(ReadError::Damaged(_))) => (log, ALTERED),
             (Some(log), Err(ReadError::Missing(_))) => (log, MISSING),
             (_, found) => return Ok(found?),
@@ -499,7 +501,7 @@ impl Copier<'_> {
         if let Err(error) = request_repair(log, stream, position).await {
             tracing::warn!(%error, "cannot request a repair of the WAL archive");
         }
-        let piece = find().await?;
+        let piece = pieces.find(range, position, hint, wanted.end).await?;
         let key = piece_key(range.archive, stream, piece.start_lsn());
         publish(log, self.now, &Finding::repaired(&key, fault, "it was rewritten from the log")).await;
         Ok(piece)
@@ -541,22 +543,19 @@ impl Copier<'_> {
         };
         let mut next = self.inventory.known.values().find(holds_first).and_then(|object| object.piece).map(|at| at.1);
         let mut copied = ArchivedRange { begin: end, end: from, ..range };
+        let mut pieces = PieceReader::new(&self.source.archive, stream);
+        let mut uploads = self.backups.objects().uploads();
         while copied.end < end {
             let object = match next.and_then(|start| self.inventory.known.get(&key_at(start))).cloned() {
                 Some(object) => object,
-                None => {
-                    let piece = self.piece(stream, &range, copied.end, next.map(Lsn)).await?;
-                    let key = key_at(piece.start_lsn().0);
-                    let bytes = piece.encode(range.archive);
-                    let size_bytes = bytes.len() as u64;
-                    let crc = crc32fast::hash(&bytes);
-                    self.backups.objects().put(&key, bytes).await?;
-                    self.count(size_bytes);
-                    let piece = Some((stream.0, piece.start_lsn().0, piece.end_lsn().0));
-                    let object = StoredObject { key: key.clone(), size_bytes, crc, piece, is_damaged: false };
-                    self.inventory.known.insert(key, object.clone());
-                    object
-                }
+                None => match self.piece(&mut pieces, stream, &range, copied.end..end, next.map(Lsn)).await {
+                    Ok(piece) => self.start_upload(&mut uploads, &range, piece).await?,
+                    Err(error) => {
+                        // The next attempt need not copy the pieces before this one again.
+                        while self.finish_upload(&mut uploads).await? {}
+                        return Err(error);
+                    }
+                },
             };
             let (_, start, until) = object.piece.expect("only pieces have such keys");
             copied.begin = copied.begin.min(Lsn(start));
@@ -564,7 +563,41 @@ impl Copier<'_> {
             next = Some(until);
             objects.push(object);
         }
+        while self.finish_upload(&mut uploads).await? {}
         Ok(copied)
+    }
+
+    /// Starts to write a piece to the backup store, as soon as the store's budget has room for it. Returns its description.
+    async fn start_upload(
+        &mut self,
+        uploads: &mut Transfers<StoredObject>,
+        range: &ArchivedRange,
+        piece: Piece,
+    ) -> Result<StoredObject, BackupError> {
+        let bytes = piece.encode(range.archive);
+        let object = StoredObject {
+            key: piece_key(range.archive, piece.branch, piece.start_lsn()),
+            size_bytes: bytes.len() as u64,
+            crc: crc32fast::hash(&bytes),
+            piece: Some((piece.branch.0, piece.start_lsn().0, piece.end_lsn().0)),
+            is_damaged: false,
+        };
+        drop(piece);
+        while uploads.has_result() || !uploads.has_room(object.size_bytes) {
+            self.finish_upload(uploads).await?;
+        }
+        let store = self.backups.objects().clone();
+        let written = object.clone();
+        uploads.start(object.size_bytes, async move { store.put(&written.key, bytes).await.map(|()| written) });
+        Ok(object)
+    }
+
+    /// Waits for the oldest upload of a piece, which only then enters the inventory. Returns false if there is no upload.
+    async fn finish_upload(&mut self, uploads: &mut Transfers<StoredObject>) -> Result<bool, BackupError> {
+        let Some(object) = uploads.next().await.transpose()? else { return Ok(false) };
+        self.count(object.size_bytes);
+        self.inventory.known.insert(object.key.clone(), object);
+        Ok(true)
     }
 
     /// Returns the layer files of `image` that the backup store is not known to have. Each comes with a flag for

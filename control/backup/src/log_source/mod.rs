@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use alluvium_logstore::archive::{
-    ArchivedRange, LINEAGE_KEY, Lineage, LogState, PIECE_BYTES, RecoveryPoint, archived_ranges, find_piece,
+    ArchivedRange, LINEAGE_KEY, Lineage, LogState, PIECE_BYTES, PieceReader, RecoveryPoint, archived_ranges,
 };
 use alluvium_logstore::client::LogChunk;
 use alluvium_logstore::survivor::Survivor;
@@ -95,7 +95,8 @@ impl LogSource {
 
     /// Reads a stream from the group that holds `from` up to `end`.
     pub(crate) fn read(&self, stream: BranchId, from: Lsn, end: Lsn) -> Reader<'_> {
-        Reader { source: self, stream, position: from, end, next_piece: None }
+        let pieces = PieceReader::new(&self.archive, stream);
+        Reader { source: self, stream, position: from, end, next_piece: None, pieces }
     }
 }
 
@@ -165,6 +166,7 @@ pub(crate) struct Reader<'a> {
     position: Lsn,
     end: Lsn,
     next_piece: Option<Lsn>,
+    pieces: PieceReader,
 }
 
 impl Reader<'_> {
@@ -180,7 +182,8 @@ impl Reader<'_> {
             Some(survivor) => survivor.read(stream, position, self.end, PIECE_BYTES)?,
             None => {
                 let range = range_with(&source.point, stream, position)?;
-                let piece = find_piece(&source.archive, stream, &range, position, self.next_piece).await?;
+                let until = source.survivor.as_ref().map_or(self.end, |node| node.first_lsn(stream).min(self.end));
+                let piece = self.pieces.find(&range, position, self.next_piece, until).await?;
                 self.next_piece = Some(piece.end_lsn());
                 piece.chunks
             }
