@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::backpressure::BackpressureConfig;
+use crate::backpressure::archive_window::ArchiveWindow;
 use crate::backpressure::control::Component;
 use crate::engine::Engine;
 
@@ -73,6 +74,9 @@ struct Observer {
     pages_answered: Instant,
     /// The LSN up to which the log is archived, or `None` if there is no archiver.
     archived: Option<Lsn>,
+    /// The longest lag that the archiver allows the recovery point, or `None` if the log does not tell.
+    archive_within: Option<Duration>,
+    archive_window: ArchiveWindow,
 }
 
 impl Watch {
@@ -149,6 +153,8 @@ impl Observer {
             reached: PageServerStatus { ingested_lsn: opened_at, durable_lsn: opened_at, ..Default::default() },
             pages_answered: now,
             archived: None,
+            archive_within: None,
+            archive_window: ArchiveWindow::default(),
         }
     }
 
@@ -165,6 +171,7 @@ impl Observer {
             self.is_fenced = status.epoch > self.epoch;
             let archive = status.consumers.iter().find(|(name, _)| name == ARCHIVE_CONSUMER);
             self.archived = archive.map(|(_, position)| *position);
+            self.archive_within = status.archive_within;
         }
     }
 
@@ -215,7 +222,21 @@ impl Observer {
                 delay_us_per_kib: delay_ps as f64 * 1024.0 / 1e6,
             });
         }
-        engine.backpressure.decide(most_ps, limits);
-        is_behind
+        let within = self.archive_within.filter(|_| self.archive.component.limit_bytes() > 0);
+        let window =
+            within.map(|within| self.archive_window.observe(at, self.archived.unwrap_or(head).0, head.0, within));
+        if let Some(window) = window.filter(|window| window.delay_ps_per_byte > most_ps) {
+            limits.push(LogLimit {
+                component: self.archive.name.to_owned(),
+                reason: "log not yet archived within --archive-within; only loads wait".to_owned(),
+                lag_bytes: self.archive.component.lag_bytes(),
+                limit_bytes: window.limit_bytes,
+                drain_bytes_per_second: Some(window.bytes_per_second),
+                append_bytes_per_second,
+                delay_us_per_kib: window.delay_ps_per_byte as f64 * 1024.0 / 1e6,
+            });
+        }
+        engine.backpressure.decide(most_ps, window.map_or(0, |window| window.delay_ps_per_byte), limits);
+        is_behind || window.is_some_and(|window| window.is_busy)
     }
 }

@@ -22,7 +22,7 @@ use std::time::Duration;
 /// The write delay per byte at the lag where throttling begins, in picoseconds.
 const FIRST_DELAY_PS: f64 = 1_000.0;
 /// The write delay per byte when the lag reaches its limit, in picoseconds.
-const LIMIT_DELAY_PS: f64 = 15_000_000.0;
+pub(super) const LIMIT_DELAY_PS: f64 = 15_000_000.0;
 /// The write delay far beyond the lag limit, as a multiple of the delay at the limit.
 const LAST_DELAY_FACTOR: f64 = 4.0;
 /// The period over which a log consumer's throughput is measured.

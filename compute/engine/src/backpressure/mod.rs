@@ -13,11 +13,16 @@
 //! causes the lag feels it, small commits beside it hardly do. Past the limit the delay keeps growing to a bound and no
 //! further: writing never stops altogether as long as the log takes it.
 //!
+//! Loads have a second delay, which keeps the archive within its time (see [`archive_window`]). Small commits never pay it.
+//!
 //! **What is appended is a debt of the thread that appended it** ([`charge`], under the sequencer's lock: one addition). It
 //! is paid outside all locks: by a commit after it has released its row locks and before its client is answered, by a
 //! load after each batch of pages. A load's wait ends with an error when its statement is interrupted; a commit's ends
 //! early, as what is committed is committed. Reading pays nothing, ever.
 
+pub(crate) mod archive_window;
+#[cfg(test)]
+mod archive_window_tests;
 pub(crate) mod control;
 mod slowed_trees;
 #[cfg(test)]
@@ -44,6 +49,8 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 /// The factor by which a byte of background work is delayed more than others. The lag then settles where other writers
 /// feel only this fraction of the delay.
 const BACKGROUND_WEIGHT: u64 = 16;
+/// The size from which a commit is delayed as a load.
+const LOAD_COMMIT_BYTES: u64 = 256 << 10;
 
 /// The lag limits of the log's consumers, in bytes. Throttling of writers begins at a quarter of a limit. Zero disables
 /// a limit.
@@ -54,7 +61,7 @@ pub struct BackpressureConfig {
     /// The limit on log bytes that have not been written to layer files in the object store yet.
     pub flush_lag_bytes: u64,
     /// The limit on log bytes that have not been archived to the object store yet. It applies only if there is an
-    /// archiver.
+    /// archiver. Zero also ends the slowing of loads for the recovery point.
     pub archive_lag_bytes: u64,
 }
 
@@ -85,6 +92,8 @@ pub(crate) fn charge_as_background() {
 pub(crate) struct Backpressure {
     /// The current delay for each appended byte, in picoseconds. Zero while writers are not throttled.
     delay_ps_per_byte: AtomicU64,
+    /// The delay that loads pay instead, which is never shorter.
+    load_delay_ps_per_byte: AtomicU64,
     /// The running total of the delays that were too short for a pause of their own, in nanoseconds.
     gathered_ns: AtomicU64,
     limits: Mutex<Vec<LogLimit>>,
@@ -99,11 +108,14 @@ impl Backpressure {
         self.limits.lock().clone()
     }
 
-    /// Sets the delay per byte, and the limits that cause it.
-    pub(crate) fn decide(&self, delay_ps_per_byte: u64, limits: Vec<LogLimit>) {
+    /// Sets the delay per byte of all writers, the least delay of loads, and the limits that cause them.
+    pub(crate) fn decide(&self, delay_ps_per_byte: u64, load_delay_ps_per_byte: u64, limits: Vec<LogLimit>) {
         let before = self.delay_ps_per_byte.swap(delay_ps_per_byte, Ordering::Relaxed);
+        self.load_delay_ps_per_byte.store(load_delay_ps_per_byte.max(delay_ps_per_byte), Ordering::Relaxed);
         let mut known = self.limits.lock();
+        // The delay of loads comes and goes with each round of the archiver, so it is not logged.
         if before == 0
+            && delay_ps_per_byte != 0
             && let Some(first) = limits.first()
         {
             tracing::info!(component = first.component, reason = first.reason, "writes are throttled");
@@ -113,33 +125,34 @@ impl Backpressure {
         *known = limits;
     }
 
-    /// Waits out the backpressure delay for the bytes that this thread has appended, unless interrupted. The caller
+    /// Waits out the backpressure delay for the bytes that this thread has loaded, unless interrupted. The caller
     /// must hold no lock.
     pub(crate) fn pay(&self) -> Result<()> {
         let bytes = LOG_DEBT_BYTES.take();
-        if self.delay_ps_per_byte.load(Ordering::Relaxed) == 0 {
+        if self.load_delay_ps_per_byte.load(Ordering::Relaxed) == 0 {
             return Ok(());
         }
-        self.wait(bytes, Duration::MAX)
+        self.wait(bytes, &self.load_delay_ps_per_byte, Duration::MAX)
     }
 
     /// Waits out the backpressure delay of a commit, without affecting its outcome. The wait is bounded, and an
     /// interrupt ends it.
     pub(crate) fn pay_commit(&self) {
         let bytes = LOG_DEBT_BYTES.take();
-        if self.delay_ps_per_byte.load(Ordering::Relaxed) != 0 {
+        let delay = if bytes < LOAD_COMMIT_BYTES { &self.delay_ps_per_byte } else { &self.load_delay_ps_per_byte };
+        if delay.load(Ordering::Relaxed) != 0 {
             // An interrupt has nothing left to stop.
-            let _ = self.wait(bytes, LONGEST_COMMIT_DELAY);
+            let _ = self.wait(bytes, delay, LONGEST_COMMIT_DELAY);
         }
     }
 
     /// Waits out the delay for `bytes`, following changes of the delay per byte during the wait.
     #[cold]
-    fn wait(&self, bytes: u64, longest: Duration) -> Result<()> {
+    fn wait(&self, bytes: u64, delay_ps_per_byte: &AtomicU64, longest: Duration) -> Result<()> {
         let mut left_bytes = bytes;
         let mut waited = Duration::ZERO;
         while left_bytes > 0 && waited < longest {
-            let delay_ps = self.delay_ps_per_byte.load(Ordering::Relaxed);
+            let delay_ps = delay_ps_per_byte.load(Ordering::Relaxed);
             if delay_ps == 0 {
                 break;
             }
@@ -175,6 +188,8 @@ impl Backpressure {
     pub(crate) fn publish(&self) {
         gauge!("alluvium_backpressure_delay_ns_per_byte")
             .set(self.delay_ps_per_byte.load(Ordering::Relaxed) as f64 / 1000.0);
+        gauge!("alluvium_backpressure_load_delay_ns_per_byte")
+            .set(self.load_delay_ps_per_byte.load(Ordering::Relaxed) as f64 / 1000.0);
         counter!("alluvium_backpressure_delayed_us_total").absolute(self.delayed_us.load(Ordering::Relaxed));
         counter!("alluvium_backpressure_delays_total").absolute(self.delays.load(Ordering::Relaxed));
     }

@@ -91,7 +91,7 @@ fn the_rate_settles_at_what_the_slowest_takes() {
 
 fn backpressure(delay_ps_per_byte: u64) -> Backpressure {
     let backpressure = Backpressure::default();
-    backpressure.decide(delay_ps_per_byte, Vec::new());
+    backpressure.decide(delay_ps_per_byte, 0, Vec::new());
     backpressure
 }
 
@@ -116,7 +116,7 @@ fn debts_are_paid_once_and_small_ones_together() {
     assert_eq!(paid_ms(0, 10), 0);
     assert_eq!(paid_ms(100, 1000), 100, "small ones together");
     assert!(begun.elapsed() >= Duration::from_millis(195), "{:?}", begun.elapsed());
-    backpressure.decide(0, Vec::new());
+    backpressure.decide(0, 0, Vec::new());
     assert_eq!(paid_ms(1 << 40, 1), 0, "nothing limits");
 }
 
@@ -171,4 +171,19 @@ fn the_writers_of_a_slowed_tree_pay_for_their_rows_until_that_ends() {
         backpressure.slow_writers(tree(7), 0);
     });
     assert!(delayed_us(&backpressure) < 60_000_000);
+}
+
+#[test]
+fn only_loads_and_large_commits_pay_the_delay_of_loads() {
+    let backpressure = Backpressure::default();
+    backpressure.decide(0, 100_000, Vec::new());
+    charge(super::LOAD_COMMIT_BYTES - 1);
+    backpressure.pay_commit();
+    assert_eq!(delayed_us(&backpressure), 0);
+    charge(300_000);
+    backpressure.pay_commit();
+    assert_eq!(delayed_us(&backpressure), 30_000);
+    charge(20_000);
+    backpressure.pay().unwrap();
+    assert_eq!(delayed_us(&backpressure), 32_000);
 }
