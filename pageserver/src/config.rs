@@ -123,7 +123,7 @@ impl PageServerConfig {
             block_cache_bytes: share(4),
             wait_timeout: Duration::from_secs(30),
             read_concurrency: 16,
-            admission: AdmissionSettings::default(),
+            admission: AdmissionSettings::within(memory_bytes),
             compaction: CompactionSettings::default(),
             retention_options: RetentionOptions::default(),
             split_bytes: 256 << 30,

@@ -8,12 +8,14 @@
 //! 1. A request begins only while no more urgent one waits and a place is free, its own priority's and one of all.
 //! 2. Except that each priority may always have one in work: nothing starves.
 //! 3. A request that its caller gives up leaves its place at once.
+//! 4. The requests of long scans are larger than others, so they also share a number of pages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use alluvium_storage::page::PAGE_SIZE_BYTES;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
 use crate::client::Priority;
 use crate::metrics as names;
@@ -23,6 +25,10 @@ mod tests;
 
 /// Number of priorities.
 const PRIORITIES: usize = Priority::ALL.len();
+/// The most pages that are made for long scans at a time (32 MiB).
+const MAX_SCAN_PAGES: u32 = 4096;
+/// The fraction (1/n) of a server's memory that those pages may take.
+const SCAN_SHARE: u64 = 4;
 
 /// Limits of requests, for each priority in the order of [`Priority::ALL`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,13 +39,28 @@ pub struct AdmissionSettings {
     pub working: [usize; PRIORITIES],
     /// The maximum number of requests of each priority that wait for the log or for an execution slot.
     pub waiting: [usize; PRIORITIES],
+    /// The maximum number of pages that are made for long scans at a time. A larger request runs alone.
+    pub scan_pages: u32,
+}
+
+impl AdmissionSettings {
+    /// Returns the default limits for a server with this much memory.
+    pub fn within(memory_bytes: u64) -> AdmissionSettings {
+        let scan_pages = (memory_bytes / SCAN_SHARE / PAGE_SIZE_BYTES as u64).clamp(1, MAX_SCAN_PAGES.into()) as u32;
+        AdmissionSettings { scan_pages, ..AdmissionSettings::default() }
+    }
 }
 
 impl Default for AdmissionSettings {
     fn default() -> AdmissionSettings {
         // Work is mostly waiting for an object store, else computation: more places than cores, few enough that a page
         // that begins is made soon.
-        AdmissionSettings { most_working: 64, working: [64, 32, 8], waiting: [4096, 1024, 256] }
+        AdmissionSettings {
+            most_working: 64,
+            working: [64, 32, 8],
+            waiting: [4096, 1024, 256],
+            scan_pages: MAX_SCAN_PAGES,
+        }
     }
 }
 
@@ -77,6 +98,7 @@ struct Meters {
 struct Shared {
     settings: AdmissionSettings,
     state: Mutex<State>,
+    scan_pages: Semaphore,
     meters: [Meters; PRIORITIES],
 }
 
@@ -123,7 +145,14 @@ impl Admission {
             working: metrics::gauge!(names::REQUESTS_WORKING, "priority" => priority.name()),
             refused: metrics::counter!(names::REQUESTS_REFUSED, "priority" => priority.name()),
         });
-        Admission { shared: Arc::new(Shared { settings, state: Mutex::default(), meters }) }
+        let scan_pages = Semaphore::new(settings.scan_pages as usize);
+        Admission { shared: Arc::new(Shared { settings, state: Mutex::default(), scan_pages, meters }) }
+    }
+
+    /// Waits until so many pages may be made for a long scan. The caller keeps the permit while it makes them.
+    pub async fn reserve_scan_pages(&self, pages: usize) -> SemaphorePermit<'_> {
+        let pages = u32::try_from(pages).unwrap_or(u32::MAX).min(self.shared.settings.scan_pages);
+        self.shared.scan_pages.acquire_many(pages).await.expect("the semaphore is never closed")
     }
 
     /// Admits or rejects a request.

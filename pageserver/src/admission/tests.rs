@@ -4,7 +4,8 @@ use futures::FutureExt;
 
 use super::*;
 
-const SETTINGS: AdmissionSettings = AdmissionSettings { most_working: 3, working: [3, 2, 2], waiting: [4, 2, 2] };
+const SETTINGS: AdmissionSettings =
+    AdmissionSettings { most_working: 3, working: [3, 2, 2], waiting: [4, 2, 2], scan_pages: 100 };
 
 /// One request, as far as it has got.
 enum Request {
@@ -116,7 +117,7 @@ fn who_gives_up_leaves_the_queue() {
 /// Told to begin, but given up before it could: the place must go to the next.
 #[test]
 fn a_place_given_to_who_gave_up_goes_on() {
-    let admission = Admission::new(AdmissionSettings { most_working: 1, working: [1; 3], waiting: [9; 3] });
+    let admission = Admission::new(AdmissionSettings { most_working: 1, working: [1; 3], waiting: [9; 3], ..SETTINGS });
     let enter = || admission.enter(Priority::Foreground).expect("room to wait").begin();
     let first = enter().now_or_never().expect("nobody else is there");
     let mut second = Box::pin(enter());
@@ -125,4 +126,14 @@ fn a_place_given_to_who_gave_up_goes_on() {
     drop(first);
     drop(second);
     assert!(third.as_mut().now_or_never().is_some(), "the place was lost");
+}
+
+#[test]
+fn long_scans_share_a_number_of_pages() {
+    let admission = Admission::new(SETTINGS);
+    let reserve = |pages| futures::FutureExt::now_or_never(admission.reserve_scan_pages(pages));
+    let first = reserve(60);
+    assert!(first.is_some() && reserve(40).is_some() && reserve(41).is_none() && reserve(1000).is_none());
+    drop(first);
+    assert!(reserve(1000).is_some(), "a request beyond the limit runs alone");
 }

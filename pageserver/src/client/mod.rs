@@ -62,6 +62,15 @@ pub struct GetPage {
     pub priority: Priority,
 }
 
+/// The number of prefetched pages of one shard from which a request belongs to a long scan. A short scan asks for fewer at a time.
+const LONG_SCAN_PAGES: usize = 48;
+
+/// Returns whether so many pages of one shard, requested together with this priority, are the read-ahead of a long scan. Such a
+/// request needs throughput rather than a short latency, and its pages are read only once.
+pub fn is_long_scan(priority: Priority, pages: usize) -> bool {
+    priority == Priority::Prefetch && pages >= LONG_SCAN_PAGES
+}
+
 /// A page's bytes and the interval for which they hold.
 #[derive(Clone, Debug)]
 pub struct PageImage {

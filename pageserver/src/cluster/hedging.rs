@@ -8,7 +8,7 @@ use alluvium_storage::BranchId;
 use tokio::time::{Instant, timeout};
 
 use crate::client::breaker::CircuitBreaker;
-use crate::client::{GetPage, PageClient, PageError, PageImage};
+use crate::client::{GetPage, PageClient, PageError, PageImage, is_long_scan};
 use crate::metrics as names;
 
 /// A read is hedged after this multiple of the server's usual latency, within the limits below.
@@ -17,6 +17,9 @@ const SOONEST: Duration = Duration::from_millis(5);
 const LATEST: Duration = Duration::from_millis(60);
 /// The time added to the hedging delay for each page of the read.
 const TIME_PER_PAGE: Duration = Duration::from_micros(100);
+/// The hedging delay of a long scan's read. Such a read waits behind the scan's other reads and often for the object store, so a
+/// shorter delay would have both servers make all pages.
+const LONG_SCAN_DELAY: Duration = Duration::from_secs(1);
 
 type Answers = Vec<Result<PageImage, PageError>>;
 
@@ -33,14 +36,21 @@ fn is_final(answer: &Result<PageImage, PageError>) -> bool {
     matches!(answer, Ok(_) | Err(PageError::NotFound { .. } | PageError::BelowHorizon { .. }))
 }
 
+fn is_of_long_scan(requests: &[GetPage]) -> bool {
+    requests.first().is_some_and(|first| is_long_scan(first.priority, requests.len()))
+}
+
 impl Connection {
     pub fn new(client: Arc<dyn PageClient>) -> Connection {
         Connection { client, breaker: CircuitBreaker::default(), usual_us: AtomicU64::new(0) }
     }
 
-    fn hedge_after(&self, pages: usize) -> Duration {
+    fn hedge_after(&self, requests: &[GetPage]) -> Duration {
+        if is_of_long_scan(requests) {
+            return LONG_SCAN_DELAY;
+        }
         let usual = Duration::from_micros(self.usual_us.load(Ordering::Relaxed));
-        (usual * USUAL_TIMES).clamp(SOONEST, LATEST) + TIME_PER_PAGE * pages as u32
+        (usual * USUAL_TIMES).clamp(SOONEST, LATEST) + TIME_PER_PAGE * requests.len() as u32
     }
 
     async fn read(&self, branch: BranchId, requests: &[GetPage]) -> Answers {
@@ -51,6 +61,9 @@ impl Connection {
         };
         if answers.iter().any(is_away) {
             self.breaker.failed();
+        } else if is_of_long_scan(requests) {
+            // Its latency must not delay the hedging of other reads.
+            self.breaker.answered();
         } else {
             self.breaker.answered();
             let took_us = began.elapsed().min(LATEST).as_micros() as u64;
@@ -77,7 +90,7 @@ pub(super) async fn read(
     let (first, second) = if secondary_first { (secondary, owner) } else { (owner, secondary) };
     let mut asked = std::pin::pin!(first.read(branch, requests));
     let mut hedge = std::pin::pin!(second.read(branch, requests));
-    let (of_first, of_second) = match timeout(first.hedge_after(requests.len()), &mut asked).await {
+    let (of_first, of_second) = match timeout(first.hedge_after(requests), &mut asked).await {
         Ok(answers) if answers.iter().all(is_final) => return answers,
         Ok(answers) => (answers, hedge.await),
         Err(_) => {

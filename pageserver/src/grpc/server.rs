@@ -24,8 +24,8 @@ use crate::shard::usage::ShardUsage;
 
 /// The maximum number of admitted but unanswered pages of one stream, by the highest priority in each message. This
 /// bounds the memory of responses to a client that does not read. Further messages are rejected as overloaded, so that
-/// low-priority messages never block urgent ones behind them.
-const PAGES_IN_FLIGHT: [usize; Priority::ALL.len()] = [4096, 1024, 512];
+/// low-priority messages never block urgent ones behind them. The long scans of a compute together prefetch 4,096 pages.
+const PAGES_IN_FLIGHT: [usize; Priority::ALL.len()] = [4096, 5120, 512];
 /// The number of messages of one stream that are processed concurrently. It is never below the total of
 /// `PAGES_IN_FLIGHT`.
 const MESSAGES_IN_FLIGHT: usize = PAGES_IN_FLIGHT[0] + PAGES_IN_FLIGHT[1] + PAGES_IN_FLIGHT[2];

@@ -169,7 +169,7 @@ async fn floods_do_not_hold_up_the_urgent() {
         let client = Arc::new(connect(address));
         let (told, mut answers) = tokio::sync::mpsc::channel(64);
         let mut tasks = tokio::task::JoinSet::new();
-        for _ in 0..20 {
+        for _ in 0..40 {
             let client = client.clone();
             let told = told.clone();
             tasks.spawn(async move {
@@ -179,9 +179,9 @@ async fn floods_do_not_hold_up_the_urgent() {
                 told.send(refused).await.expect("the test waits");
             });
         }
-        // Those beyond the limit: 1024 or 512 pages of 20 times 256.
-        let most = if flood == Priority::Prefetch { 4 } else { 2 };
-        for _ in 0..20 - most {
+        // Those beyond the limit: 5120 or 512 pages of 40 times 256.
+        let most = if flood == Priority::Prefetch { 20 } else { 2 };
+        for _ in 0..40 - most {
             let refused = answers.recv().await.expect("an answer");
             assert!(
                 refused.iter().all(|answer| matches!(answer, Err(PageError::Overloaded { .. }))),

@@ -2,6 +2,8 @@
 //!
 //! Many pages are made together: each waits for the log once, and each block of a layer is looked at once however many of
 //! the pages lie in it. That is what makes scans cheap; a single page is a batch of one.
+//!
+//! The pages of a long scan are made in larger batches, and neither they nor their blocks are cached.
 
 pub mod caches;
 pub(crate) mod meters;
@@ -12,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use alluvium_storage::layer::{Hole, LayerDescriptor, LayerEntry, LayerError, LayerId, LayerKind, Wanted};
+use alluvium_storage::layer::{Hole, LayerDescriptor, LayerEntry, LayerError, LayerId, LayerKind, LayerReader, Wanted};
 use alluvium_storage::object::ObjectError;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
@@ -21,7 +23,7 @@ use futures::future::try_join_all;
 
 use self::page_cache::CachedPage;
 use self::replay::{Replay, initializes_page};
-use crate::client::{GetPage, PageError, PageImage, Priority};
+use crate::client::{GetPage, PageError, PageImage, Priority, is_long_scan};
 use crate::ingest::buffer::RecordBuffer;
 use crate::ingest::spill::is_gone;
 use crate::shard::Shard;
@@ -35,6 +37,11 @@ const READ_TRIALS: usize = 4;
 const PAGES_TOGETHER: usize = 64;
 /// The maximum number of layers that are read at a time for one group of pages. More are needed only while merges lag.
 const LAYERS_TOGETHER: usize = 40;
+/// The number of a long scan's pages that are reconstructed together. A shard's stripes are adjacent in its layers, so they share
+/// requests to the object store.
+const SCAN_PAGES_TOGETHER: usize = 256;
+/// The number of records from which a page of a long scan is cached all the same, because its redo costs more than caching it.
+const COSTLY_RECORDS: usize = 16;
 
 type Answer = Result<PageImage, PageError>;
 
@@ -73,7 +80,8 @@ impl Shard {
         let mut order: Vec<usize> = (0..requests.len()).collect();
         order.sort_by_key(|&number| (requests[number].priority, requests[number].page, requests[number].at));
         let same = |a: &usize, b: &usize| requests[*a].priority == requests[*b].priority;
-        let parts = order.chunk_by(same).flat_map(|same| same.chunks(PAGES_TOGETHER));
+        let together = |part: &[usize]| if is_scanning(requests, part) { SCAN_PAGES_TOGETHER } else { PAGES_TOGETHER };
+        let parts = order.chunk_by(same).flat_map(|same| same.chunks(together(same)));
         let parts: Vec<_> = parts.map(|part| self.admitted_part(requests, part)).collect();
         let mut answers: Vec<Option<Answer>> = vec![None; requests.len()];
         let mut done = futures::stream::iter(parts).buffer_unordered(self.config.read_concurrency.max(1));
@@ -90,6 +98,10 @@ impl Shard {
         let answers = match self.admission.enter(priority) {
             Ok(waiting) => {
                 self.wait_for_log(requests, part).await;
+                let _pages = match is_scanning(requests, part) {
+                    true => Some(self.admission.reserve_scan_pages(part.len()).await),
+                    false => None,
+                };
                 let _working = waiting.begin().await;
                 self.make_pages(requests, part).await
             }
@@ -150,8 +162,11 @@ impl Shard {
                     self.manifest_due.notify_one();
                     trial += 1;
                 }
-                // Whose layer it is shows when each is made by itself.
-                Err(_) if part.len() > 1 => {
+                // Whose layer it is shows when each is made by itself. A long scan would wait for a failing store once for each
+                // page, and hold up other scans meanwhile. Its compute asks again for the pages that it really needs.
+                Err(error)
+                    if part.len() > 1 && !(is_scanning(requests, part) && matches!(error, LayerError::Object(_))) =>
+                {
                     let mut answers = Vec::with_capacity(part.len());
                     for number in part {
                         let alone = Box::pin(self.make_pages(requests, std::slice::from_ref(number)));
@@ -243,10 +258,12 @@ impl Shard {
             }
         }
         self.read_spilled(view, &mut making).await?;
-        self.read_layers(view, &mut making).await?;
+        let is_scan = is_scanning(requests, part);
+        let scan_reader = is_scan.then(|| self.reader.for_long_scan());
+        self.read_layers(scan_reader.as_ref().unwrap_or(&self.reader), view, &mut making).await?;
         for page in making {
             self.meters.layers.record(page.layers as f64);
-            answers.push((page.number, self.finish_page(page)));
+            answers.push((page.number, self.finish_page(page, is_scan)));
         }
         Ok(answers)
     }
@@ -284,7 +301,12 @@ impl Shard {
     }
 
     /// Asks each layer once for all pages that need it.
-    async fn read_layers(&self, view: &ShardVersion, making: &mut [Making]) -> Result<(), LayerError> {
+    async fn read_layers(
+        &self,
+        reader: &LayerReader,
+        view: &ShardVersion,
+        making: &mut [Making],
+    ) -> Result<(), LayerError> {
         let mut asked: BTreeMap<LayerId, (Arc<LayerDescriptor>, Vec<usize>)> = BTreeMap::new();
         for (index, page) in making.iter_mut().enumerate().filter(|(_, page)| page.from != Some(Lsn::MAX)) {
             let plan = view.layers().plan(page.page, page.at, page.from);
@@ -302,7 +324,7 @@ impl Shard {
             let reads = asked.iter().map(|(layer, pages)| {
                 let up_to = |page: &Making| if layer.kind == LayerKind::Image { Lsn::MAX } else { page.at };
                 let wanted: Vec<Wanted> = pages.iter().map(|&page| (making[page].page, up_to(&making[page]))).collect();
-                async move { self.read_layer(layer, &wanted).await }
+                async move { self.read_layer(reader, layer, &wanted).await }
             });
             let found = try_join_all(reads).await?;
             for ((layer, pages), (found, holes)) in asked.iter().zip(found) {
@@ -316,11 +338,12 @@ impl Shard {
 
     async fn read_layer(
         &self,
+        reader: &LayerReader,
         layer: &LayerDescriptor,
         wanted: &[Wanted],
     ) -> Result<(Vec<Vec<LayerEntry>>, Vec<Hole>), LayerError> {
         let enough = |entry: &LayerEntry| initializes_page(&entry.bytes);
-        let found = self.reader.pages_and_holes(layer, wanted, enough).await;
+        let found = reader.pages_and_holes(layer, wanted, enough).await;
         if !matches!(found, Err(LayerError::Object(ObjectError::NotFound { .. }))) {
             return found;
         }
@@ -334,7 +357,7 @@ impl Shard {
         .await
     }
 
-    fn finish_page(&self, making: Making) -> Answer {
+    fn finish_page(&self, making: Making, is_scan: bool) -> Answer {
         let Making { page, at, known_until, mut base, mut records, mut older, holes, .. } = making;
         // Layers come in no order, and merged ones may have records on both sides of another's.
         older.sort_by_key(|(lsn, _)| *lsn);
@@ -361,7 +384,10 @@ impl Shard {
             }
         };
         let image = made.map_err(|error| PageError::Damaged { page, reason: error.reason })?;
-        self.pages.keep(own, page, CachedPage { image: image.clone(), known_until: known_until.max(image.page_lsn) });
+        if !is_scan || records.len() >= COSTLY_RECORDS {
+            let known_until = known_until.max(image.page_lsn);
+            self.pages.keep(own, page, CachedPage { image: image.clone(), known_until });
+        }
         Ok(image)
     }
 }
@@ -403,6 +429,11 @@ impl Making {
             }
         }
     }
+}
+
+/// Returns whether some requests of one priority belong to a long scan.
+fn is_scanning(requests: &[GetPage], part: &[usize]) -> bool {
+    part.first().is_some_and(|&number| is_long_scan(requests[number].priority, part.len()))
 }
 
 /// How far the log must have been read for a request.

@@ -5,6 +5,7 @@ mod damage;
 mod expiry;
 pub(crate) mod fake_log;
 mod filtered;
+mod long_scan;
 mod manifests;
 mod memory;
 mod merges;
@@ -420,7 +421,7 @@ async fn requests_that_cannot_be_answered() {
 async fn an_overloaded_server_says_so() {
     let mut fixture = Fixture::new(61, 5);
     let mut config = config();
-    config.admission = AdmissionSettings { most_working: 1, working: [1; 3], waiting: [3, 2, 1] };
+    config.admission = AdmissionSettings { most_working: 1, working: [1; 3], waiting: [3, 2, 1], ..config.admission };
     let server = fixture.start(config).await;
     fixture.workload.run(&fixture.log, 30);
     let client = server.client();

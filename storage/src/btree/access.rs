@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 
+use super::{LongScans, MAX_LEAVES_AHEAD};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{Page, meta};
 use crate::record::RedoOp;
@@ -45,6 +46,17 @@ pub trait PageReader {
     fn page_owned(&self, page: PageNo) -> Result<Self::Owned, Self::Error>;
     /// Hints that these pages will be read soon.
     fn prefetch(&self, _pages: &mut dyn Iterator<Item = PageNo>) {}
+    /// Returns the count of the long scans that share this reader's memory. With `None`, a cursor prefetches at most
+    /// [`MAX_LEAVES_AHEAD`] leaves, and only below their common parent.
+    fn long_scans(&self) -> Option<&LongScans> {
+        None
+    }
+    /// Hints that a long scan will read these leaves, in this order. Returns the number of leaves that the scan may keep
+    /// prefetched from now on.
+    fn prefetch_leaves(&self, leaves: &[PageNo]) -> usize {
+        self.prefetch(&mut leaves.iter().copied());
+        MAX_LEAVES_AHEAD
+    }
     /// Hints that these pages will be read next. Those that are in memory are [prefetched](Page::prefetch) into the processor's
     /// cache, together with the structures that lead to them.
     fn prefetch_headers(&self, _pages: &[PageNo]) {}
@@ -73,6 +85,14 @@ impl<R: PageReader> PageReader for &R {
 
     fn prefetch(&self, pages: &mut dyn Iterator<Item = PageNo>) {
         (**self).prefetch(pages);
+    }
+
+    fn long_scans(&self) -> Option<&LongScans> {
+        (**self).long_scans()
+    }
+
+    fn prefetch_leaves(&self, leaves: &[PageNo]) -> usize {
+        (**self).prefetch_leaves(leaves)
     }
 
     fn prefetch_headers(&self, pages: &[PageNo]) {

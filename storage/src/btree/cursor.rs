@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use super::read::{check_child, check_root, read_overflow};
 use super::read_ahead::ReadAhead;
+use super::scout::Scout;
 use super::{LeafRows, PageReader};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryValue, Page};
@@ -34,6 +35,8 @@ pub struct Cursor<R: PageReader> {
     /// The value, when it is out of line.
     assembled: Option<Vec<u8>>,
     read_ahead: ReadAhead,
+    /// The read-ahead of a long scan, which takes over from `read_ahead`.
+    scout: Option<Box<Scout>>,
 }
 
 impl<R: PageReader> Cursor<R> {
@@ -49,6 +52,7 @@ impl<R: PageReader> Cursor<R> {
             has_key: false,
             assembled: None,
             read_ahead: ReadAhead::default(),
+            scout: None,
         }
     }
 
@@ -199,6 +203,7 @@ impl<R: PageReader> Cursor<R> {
         self.leaf = None;
         self.path.clear();
         self.read_ahead = ReadAhead::default();
+        self.scout = None;
         self.slot = 0;
         self.assembled = None;
         let page = self.reader.page(self.tree.0)?;
@@ -281,13 +286,21 @@ impl<R: PageReader> Cursor<R> {
             }
             let child = page.child(slot);
             let level = page.level();
-            if level == 1 {
+            if self.scout.as_mut().is_some_and(|scout| !scout.pass(&self.reader, forward, end)) {
+                // The scan has turned around, or goes on where the scout has stopped.
+                self.scout = None;
+                self.read_ahead = ReadAhead::default();
+            }
+            if self.scout.is_none() && level == 1 {
                 self.read_ahead.pass(&self.reader, number, &page, slot, forward, last);
-            } else if self.read_ahead.is_long() {
+            } else if self.scout.is_none() && self.read_ahead.is_long() {
                 self.reader.prefetch(&mut step(slot).filter(is_wanted).map(|slot| page.child(slot)).into_iter());
             }
             drop(page);
             self.path.push((number, slot));
+            if self.scout.is_none() && level == 1 && self.read_ahead.is_long() {
+                self.scout = Scout::start(&self.reader, self.tree, &self.path, &self.read_ahead, forward, end);
+            }
             self.descend_from(child, level, |page| if forward { 0 } else { page.slot_count() - 1 })?;
             if let Some(leaf) = self.leaf.as_ref().filter(|_| self.read_ahead.is_long()) {
                 leaf.prefetch_entries();
@@ -319,7 +332,7 @@ impl<R: PageReader> Cursor<R> {
 }
 
 /// The last child of an inner page that a scan up to `end` needs; `None` without an end.
-fn last_slot(page: &Page, forward: bool, end: &Bound<Bytes>) -> Option<usize> {
+pub(super) fn last_slot(page: &Page, forward: bool, end: &Bound<Bytes>) -> Option<usize> {
     match end {
         Bound::Unbounded => None,
         Bound::Excluded(key) if forward => Some(page.search(key).unwrap_or_else(|slot| slot).saturating_sub(1)),

@@ -42,6 +42,9 @@ mod read;
 mod read_ahead;
 mod reclaim;
 mod replace;
+mod scout;
+#[cfg(test)]
+mod scout_tests;
 mod seek;
 #[cfg(test)]
 mod size_tests;
@@ -70,6 +73,7 @@ pub use read::{Value, estimate_pages, estimate_rows, get, read_overflow};
 pub use read_ahead::MAX_LEAVES_AHEAD;
 pub use reclaim::{Reclaimed, reclaim_step};
 pub use replace::{Replacement, ReplacementNeeds, count_leaves, finish_replacing, measure_replacement, replace_leaf};
+pub use scout::LongScans;
 pub use seek::{SeekVisitor, encloses, seek_many};
 pub use space::{PageSet, SpaceCheck, check_space};
 pub(crate) use split::separator_len;

@@ -30,6 +30,16 @@ impl ReadAhead {
         self.passed >= FIRST_LEAVES
     }
 
+    /// Returns the number of leaves that the scan has passed in close succession.
+    pub(super) fn passed(&self) -> usize {
+        self.passed
+    }
+
+    /// Returns the number of leaves that have been prefetched beyond the last leaf, under the same parent.
+    pub(super) fn asked(&self) -> usize {
+        self.asked
+    }
+
     /// Records that the leaf in `slot` of `parent` is read next, and prefetches the leaves beyond it. `last` is the
     /// slot in which the scan ends, if known.
     pub(super) fn pass<R: PageReader>(

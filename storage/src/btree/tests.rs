@@ -17,7 +17,7 @@ fn borrowed(writes: &Writes) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + C
     writes.iter().map(|(key, value)| (key.as_slice(), value.as_deref()))
 }
 
-fn write(pages: &mut MemoryPages, tree: TreeId, writes: &Writes) {
+pub(super) fn write(pages: &mut MemoryPages, tree: TreeId, writes: &Writes) {
     let before = pages.iter().count();
     let bound = prepare(pages, tree, borrowed(writes)).expect("writes are sound").new_pages_bound();
     pages.commit(|pages| write_sorted(pages, tree, borrowed(writes))).expect("writes apply");

@@ -1,11 +1,12 @@
 //! Batched reads: many missing pages for one round trip.
 //!
 //! A *load* fetches pages that a statement needs now. It waits for them, at the priority of any other miss. A *prefetch* fetches
-//! pages that a scan will probably need. It does not wait, has a lower priority, and is dropped if no frame can be freed at once.
+//! pages that a scan will probably need. It does not wait, has a lower priority, and is dropped if no frame can be freed soon.
 //! Neither keeps pages in memory, nor reports a damaged one: the read that needs the page does both.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use alluvium_base::page_reads::Tier;
 use alluvium_pageserver::client::{PageError, PageImage, Priority};
@@ -15,6 +16,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
+use super::fetch::{Answer, FetchGuard};
 use super::lower::Route;
 use super::{CacheError, Frame, PageCache, SnapshotReader, statistics};
 use crate::cache::reclamation;
@@ -32,6 +34,24 @@ const LOADS_SHARE: usize = 4;
 /// The size below which a batched read does not count as concurrent with others. Concurrency never shrinks a batch
 /// below this size.
 const LEAST_BATCH_PAGES: usize = 16;
+/// The most leaves that all long scans together keep prefetched (32 MiB). A page server admits that many from one compute.
+const MAX_SCAN_PAGES: usize = 4096;
+/// The number of pages per request of a long scan. The request is divided among the shards, and each shard joins its pages into
+/// few reads.
+const SCAN_REQUEST_PAGES: usize = 512;
+/// The pauses before a prefetch asks again for the pages that a page server has refused as overloaded. A scan would otherwise
+/// fetch each of these pages with a round trip of its own.
+const OVERLOAD_PAUSES_MS: [u64; 7] = [5, 10, 20, 50, 100, 200, 400];
+/// The pause of a prefetch that finds no frame. Evicted frames become free once concurrent readers have moved on.
+const FRAME_PAUSE: Duration = Duration::from_millis(1);
+/// The most such pauses of one request.
+const MAX_FRAME_PAUSES: u32 = 20;
+
+/// Returns the number of leaves that each of `scans` long scans may keep prefetched, in a cache of `capacity_pages`.
+pub(super) fn scan_window(capacity_pages: usize, scans: usize) -> usize {
+    let share = capacity_pages / LOADS_SHARE / scans.max(1);
+    share.clamp(LEAST_BATCH_PAGES, (MAX_SCAN_PAGES / scans.max(1)).max(MAX_LEAVES_AHEAD))
+}
 
 /// An estimate of the number of statements that read in batches at the same time.
 #[derive(Default)]
@@ -152,29 +172,77 @@ impl PageCache {
 
     /// Asks for pages that a scan will soon need, without waiting for the network.
     pub(crate) fn prefetch(self: &Arc<Self>, pages: &mut dyn Iterator<Item = PageNo>, at: Lsn) {
-        let mut pages = self.missing(&mut pages.take(MAX_LEAVES_AHEAD), at);
+        self.prefetch_missing(self.missing(&mut pages.take(MAX_LEAVES_AHEAD), at), at, REQUEST_PAGES);
+    }
+
+    /// Asks for the next leaves of a long scan, without waiting for the network. Returns the number of leaves that the scan may
+    /// keep prefetched.
+    pub(crate) fn prefetch_leaves(self: &Arc<Self>, leaves: &[PageNo], at: Lsn) -> usize {
+        let window = scan_window(self.capacity_pages() as usize, self.long_scans.count());
+        let missing = self.missing(&mut leaves.iter().copied(), at);
+        // A cache node must answer within milliseconds, or it counts as failed. It could not do that behind a large window.
+        let is_streamed = self.lower.nodes().is_none();
+        let request_pages = if is_streamed { SCAN_REQUEST_PAGES } else { REQUEST_PAGES };
+        let is_remote = self.prefetch_missing(missing, at, request_pages);
+        // A large window only hides the latency of the network. Pages from the local disk are best used while the processor's
+        // cache has them.
+        if is_remote && is_streamed { window } else { window.min(MAX_LEAVES_AHEAD) }
+    }
+
+    /// Prefetches pages that are not in memory, with requests of `request_pages`. Returns whether any must come over the network.
+    fn prefetch_missing(self: &Arc<Self>, mut pages: Vec<PageNo>, at: Lsn, request_pages: usize) -> bool {
         pages.retain(|page| !self.awaits_log(*page, at));
         if pages.is_empty() {
-            return;
+            return false;
         }
-        if (self.pool.available() as usize) < 2 * MAX_LEAVES_AHEAD {
+        if (self.pool.available() as usize) < 2 * pages.len().max(MAX_LEAVES_AHEAD) {
             self.wake_upkeep();
         }
         self.read_from_disk(&mut pages, at, Priority::Prefetch);
-        for claim in pages.chunks(REQUEST_PAGES).filter_map(|pages| self.claim(pages)) {
-            let cache = self.clone();
+        for claim in pages.chunks(request_pages).filter_map(|pages| self.claim(pages)) {
             // UNSUPERVISED: the task fetches a bounded number of pages into frames of the shared cache.
-            self.runtime.spawn(async move {
-                let answers = cache.ask(&claim.pages, at, Priority::Prefetch, Route::AnyTier).await;
-                for (page, (answer, tier)) in claim.pages.iter().zip(answers) {
-                    if let Ok(image) = answer
-                        && let Some(frame) = cache.frame_at_hand()
-                    {
-                        cache.publish(*page, at, frame, &image, tier, Priority::Prefetch);
-                    }
-                }
-            });
+            self.runtime.spawn(self.clone().fetch_ahead(claim, at));
         }
+        !pages.is_empty()
+    }
+
+    /// Fetches and installs the claimed pages of a prefetch.
+    async fn fetch_ahead(self: Arc<Self>, claim: FetchGuard, at: Lsn) {
+        let mut pages = claim.pages.to_vec();
+        let mut pauses_ms = OVERLOAD_PAUSES_MS.into_iter();
+        loop {
+            let answers = self.ask(&pages, at, Priority::Prefetch, Route::AnyTier).await;
+            pages = self.install_prefetched(&pages, answers, at).await;
+            let Some(pause_ms) = pauses_ms.next().filter(|_| !pages.is_empty()) else { return };
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        }
+    }
+
+    /// Installs the answers of a prefetch. Returns the pages that were refused because of overload.
+    async fn install_prefetched(&self, pages: &[PageNo], answers: Vec<Answer>, at: Lsn) -> Vec<PageNo> {
+        let mut refused = Vec::new();
+        let mut pauses = 0;
+        for (number, (page, (answer, tier))) in pages.iter().zip(answers).enumerate() {
+            if number > 0 && number.is_multiple_of(REQUEST_PAGES) {
+                // The runtime's thread also serves sessions.
+                tokio::task::yield_now().await;
+            }
+            match answer {
+                Ok(image) => loop {
+                    if let Some(frame) = self.frame_at_hand() {
+                        break self.publish(*page, at, frame, &image, tier, Priority::Prefetch);
+                    }
+                    if pauses == MAX_FRAME_PAUSES {
+                        break;
+                    }
+                    pauses += 1;
+                    tokio::time::sleep(FRAME_PAUSE).await;
+                },
+                Err(PageError::Overloaded { .. }) => refused.push(*page),
+                Err(_) => {}
+            }
+        }
+        refused
     }
 
     /// Returns the pages that have no version in memory that is valid at `at`.

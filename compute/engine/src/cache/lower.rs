@@ -44,7 +44,7 @@ impl LowerTiers {
     }
 
     /// The cache nodes, if there are any.
-    fn nodes(&self) -> Option<&SharedCache> {
+    pub(super) fn nodes(&self) -> Option<&SharedCache> {
         self.shared.get().filter(|shared| !shared.is_unused())
     }
 

@@ -104,6 +104,7 @@ pub(crate) struct PageCache {
     /// Frames that are unlinked, and will be free when the epoch has passed.
     retiring: Arc<AtomicU32>,
     loads: batch::Loads,
+    long_scans: alluvium_storage::btree::LongScans,
     /// Wakes the eviction thread.
     eviction: Mutex<Option<std::thread::Thread>>,
     /// Wakes the disk cache's writer.
@@ -183,6 +184,7 @@ impl PageCache {
             turnover: AtomicU64::new(0),
             retiring: Arc::default(),
             loads: batch::Loads::default(),
+            long_scans: Default::default(),
             eviction: Mutex::new(None),
             disk_writer: Mutex::new(None),
             configured_bytes: config.memory_bytes,

@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use alluvium_storage::btree::PageReader;
+use alluvium_storage::btree::{LongScans, PageReader};
 use alluvium_storage::page::Page;
 use alluvium_storage::{Lsn, PageNo};
 
@@ -181,6 +181,14 @@ impl PageReader for SnapshotReader {
 
     fn prefetch(&self, pages: &mut dyn Iterator<Item = PageNo>) {
         self.cache.prefetch(pages, self.at);
+    }
+
+    fn long_scans(&self) -> Option<&LongScans> {
+        Some(&self.cache.long_scans)
+    }
+
+    fn prefetch_leaves(&self, leaves: &[PageNo]) -> usize {
+        self.cache.prefetch_leaves(leaves, self.at)
     }
 
     fn load(&self, pages: &[PageNo]) -> Result<(), CacheError> {

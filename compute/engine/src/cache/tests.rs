@@ -303,3 +303,12 @@ fn a_thread_of_low_priority_leaves_its_requests_to_the_runtime() {
         assert!(matches!(&answers[..], [(Err(PageError::Unavailable { reason }), _)] if reason == "normal"));
     }
 }
+
+#[test]
+fn long_scans_share_a_window_that_fits_into_the_cache() {
+    let cases =
+        [(1 << 20, 1, 4096), (1 << 20, 8, 512), (1 << 20, 100, 128), (4096, 1, 1024), (4096, 16, 64), (4096, 1000, 16)];
+    for (capacity_pages, scans, window) in cases {
+        assert_eq!(super::batch::scan_window(capacity_pages, scans), window, "{scans} scans in {capacity_pages} pages");
+    }
+}
