@@ -130,6 +130,9 @@ pub trait PageWriter {
         meta::allocate(self)
     }
 
+    /// Learns that the leaf of `key` is nearly empty, and was not merged because a sibling is not in memory.
+    fn note_sparse_leaf(&mut self, _tree: TreeId, _key: Vec<u8>) {}
+
     /// Frees page numbers for reuse.
     fn free(&mut self, pages: &[PageNo]) -> Result<(), Self::Error> {
         meta::free(self, pages)

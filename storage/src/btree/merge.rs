@@ -1,6 +1,7 @@
 //! Page merges: empty pages are freed, and nearly empty ones merged with a sibling.
 //!
-//! A sibling that is not in memory is left alone: saving space is not worth a page fetch.
+//! A sibling that is not in memory is left alone: a commit does not wait for a fetch in order to save space.
+//! The writer is told of such a leaf, so that it can be [packed](super::pack) later.
 
 use super::prepare::{Located, Path};
 use super::read::check_child;
@@ -24,7 +25,10 @@ pub(super) fn settle_leaf<W: PageWriter>(writer: &mut W, tree: TreeId, located: 
         if page.slot_count() == 0 {
             writer.apply(parent, &RedoOp::Delete { slot: slot as u16, count: 1 })?;
             writer.free(&[number])?;
-        } else if page.used_bytes() >= LOW_BYTES || !merge_with_sibling(writer, tree, &path)? {
+        } else if page.used_bytes() >= LOW_BYTES {
+            break;
+        } else if !merge_with_sibling(writer, tree, &path)? {
+            report_unmerged(writer, tree, parent, slot)?;
             break;
         }
         intact = false;
@@ -35,6 +39,18 @@ pub(super) fn settle_leaf<W: PageWriter>(writer: &mut W, tree: TreeId, located: 
         lower_root(writer, tree)?;
     }
     Ok(intact)
+}
+
+/// Tells the writer of a nearly empty leaf, in a slot of `parent`, if one of its siblings could not be examined.
+fn report_unmerged<W: PageWriter>(writer: &mut W, tree: TreeId, parent: PageNo, slot: usize) -> Result<(), W::Error> {
+    let parent = writer.latest(parent)?;
+    let mut nearby = slot.saturating_sub(1)..parent.slot_count().min(slot + 2);
+    if parent.level() == 1 && nearby.any(|slot| writer.resident(parent.child(slot)).is_none()) {
+        let mut key = Vec::new();
+        writer.latest(parent.child(slot))?.read_key(0, &mut key);
+        writer.note_sparse_leaf(tree, key);
+    }
+    Ok(())
 }
 
 /// Reduces the tree's height. A root without children becomes an empty leaf, and a root with one child takes over that

@@ -16,6 +16,7 @@
 //! | change a tree | [`apply_sorted`] |
 //! | change a private copy of one leaf | [`write_within_leaf`], [`LeafEdit`] |
 //! | put leaves built elsewhere in place of present ones | [`LeafFinder`], [`measure_replacement`], [`replace_leaf`] |
+//! | rewrite sparse leaves as fewer | [`plan_packing`], [`measure_packing`], [`pack()`] |
 //! | build one from sorted rows | [`crate::bulk`] |
 //! | copy one | [`copy_tree`] |
 //! | give a dropped one's pages back | [`reclaim_step`] |
@@ -37,6 +38,9 @@ mod load_paths;
 mod locate;
 mod merge;
 mod overflow;
+mod pack;
+#[cfg(test)]
+mod pack_tests;
 mod prepare;
 mod read;
 mod read_ahead;
@@ -67,6 +71,7 @@ pub use load_paths::{Depth, load_paths};
 pub use locate::{LeafRun, Location, locate};
 pub(crate) use overflow::collect_overflow;
 pub use overflow::{free_overflow, write_overflow, write_overflow_to};
+pub use pack::{Effort, Packing, PackingStep, measure_packing, pack, plan_packing};
 pub(crate) use prepare::is_inline;
 pub use prepare::{Located, Prepared, check_limits, prepare, prepare_located};
 pub use read::{Value, estimate_pages, estimate_rows, get, read_overflow};

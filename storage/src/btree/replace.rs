@@ -77,6 +77,8 @@ pub struct Replacement {
     pub outdated: Vec<PageNo>,
     /// New rows have values out of line.
     pub has_overflow: bool,
+    /// Whether the writes have shrunk the leaf so much that it may be worth [packing](super::plan_packing).
+    pub is_sparse: bool,
 }
 
 /// Upper bounds on the resources needed to replace leaves, accumulated over many replacements.
@@ -116,7 +118,11 @@ impl ReplacementNeeds {
 }
 
 /// Returns the path to the leaf of `key`, without reading the leaf. All pages on the path must be in memory.
-fn locate_above_leaf<W: PageWriter>(writer: &W, tree: TreeId, key: &[u8]) -> Result<(Path, PageNo), W::Error> {
+pub(super) fn locate_above_leaf<W: PageWriter>(
+    writer: &W,
+    tree: TreeId,
+    key: &[u8],
+) -> Result<(Path, PageNo), W::Error> {
     let mut path = Path::new();
     let mut number = tree.0;
     let mut page = writer.latest(number)?;
@@ -217,7 +223,7 @@ pub fn replace_leaf<W: PageWriter>(writer: &mut W, tree: TreeId, replacement: &R
 }
 
 /// Inserts consecutive leaves, all of which belong between the same two adjacent leaves.
-fn insert_leaves<W: PageWriter>(writer: &mut W, tree: TreeId, leaves: &[NewLeaf]) -> Result<(), W::Error> {
+pub(super) fn insert_leaves<W: PageWriter>(writer: &mut W, tree: TreeId, leaves: &[NewLeaf]) -> Result<(), W::Error> {
     // Where the leaf before stands, as long as that is known.
     let mut at: Option<Path> = None;
     for leaf in leaves {

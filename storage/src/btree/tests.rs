@@ -10,8 +10,8 @@ use crate::page::meta::{CATALOG_TREE, PENDING_FREES_TREE};
 use crate::page::{MAX_INLINE_VALUE_BYTES, MAX_KEY_BYTES, Page};
 use crate::testing::{MemoryPages, replay};
 
-type Model = BTreeMap<Vec<u8>, Vec<u8>>;
-type Writes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+pub(super) type Model = BTreeMap<Vec<u8>, Vec<u8>>;
+pub(super) type Writes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 fn borrowed(writes: &Writes) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
     writes.iter().map(|(key, value)| (key.as_slice(), value.as_deref()))
@@ -25,7 +25,7 @@ pub(super) fn write(pages: &mut MemoryPages, tree: TreeId, writes: &Writes) {
     assert!(made <= bound, "{made} pages were made, {bound} were announced");
 }
 
-fn apply_to_model(model: &mut Model, writes: &Writes) {
+pub(super) fn apply_to_model(model: &mut Model, writes: &Writes) {
     for (key, value) in writes {
         match value {
             Some(value) => model.insert(key.clone(), value.clone()),
@@ -35,7 +35,7 @@ fn apply_to_model(model: &mut Model, writes: &Writes) {
 }
 
 /// Rows in both directions, structure, page space, and the bytes of every page after replay.
-fn check(pages: &MemoryPages, tree: TreeId, model: &Model) {
+pub(super) fn check(pages: &MemoryPages, tree: TreeId, model: &Model) {
     let mut cursor = Cursor::new(pages, tree);
     let mut forward = Vec::new();
     let mut more = cursor.seek_first().expect("readable");
@@ -554,6 +554,7 @@ fn a_leaf_that_lost_keys_to_a_neighbour_is_not_replaced() {
         leaves: Vec::new(),
         outdated: Vec::new(),
         has_overflow: false,
+        is_sparse: false,
     };
     let can = |pages: &MemoryPages, first, last| {
         measure_replacement(pages, tree, &replacement(first, last), &mut ReplacementNeeds::default())

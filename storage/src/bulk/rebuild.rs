@@ -7,7 +7,7 @@ use std::ops::Deref;
 
 use super::{BulkSink, LeafBuilder, NewLeaf, SpareLeaf};
 use crate::btree::write_overflow_to;
-use crate::btree::{LeafAt, LeafEdit, PageReader, Replacement, TreeError, collect_overflow, is_inline};
+use crate::btree::{Effort, LeafAt, LeafEdit, PageReader, Replacement, TreeError, collect_overflow, is_inline};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{BODY_BYTES, EntryValue, Page, PageBuilder};
 
@@ -26,6 +26,8 @@ pub struct LeafRebuilder {
     leaf: PageNo,
     /// A copy of the old leaf, with the writes that `edit` has made.
     page: Box<Page>,
+    /// The used size of the old leaf.
+    old_bytes: usize,
     /// The records of all writes so far, until the rebuilder decides on new pages.
     edit: Option<LeafEdit>,
     record_share: f64,
@@ -49,6 +51,7 @@ impl LeafRebuilder {
             tree,
             leaf: leaf.number,
             page: Box::new(Page::clone(&leaf.page)),
+            old_bytes: leaf.page.used_bytes(),
             edit: (leaf.number != tree.0).then(|| LeafEdit::new(tree, leaf.number)),
             record_share,
             upper: leaf.upper,
@@ -203,12 +206,15 @@ impl LeafRebuilder {
         if let Some(edit) = self.edit.take() {
             let records = edit.finish(&mut self.page)?;
             if self.page.slot_count() > 0 && self.prefers_records(records.cost_bytes(), self.page.used_bytes()) {
-                return Ok(Replacement { records: Some(records), ..self.into_replacement(Vec::new()) });
+                let is_sparse = self.has_become_sparse(self.page.used_bytes());
+                return Ok(Replacement { records: Some(records), is_sparse, ..self.into_replacement(Vec::new()) });
             }
         }
         while self.next_slot < self.page.slot_count() {
             self.keep_row(sink)?;
         }
+        let is_sparse =
+            self.builder.is_none() && self.rows.entry_count() > 0 && self.has_become_sparse(self.rows.used_bytes());
         if self.builder.is_none() {
             self.fill(sink, self.even_limit())?;
         }
@@ -223,7 +229,11 @@ impl LeafRebuilder {
             let is_reusable = is_inside && !self.has_overflow && !self.has_row_between(from, end);
             leaves[next - 1].is_reusable = is_reusable;
         }
-        Ok(self.into_replacement(leaves))
+        Ok(Replacement { is_sparse, ..self.into_replacement(leaves) })
+    }
+
+    fn has_become_sparse(&self, new_bytes: usize) -> bool {
+        new_bytes < self.old_bytes && Effort::Background.is_sparse(new_bytes)
     }
 
     fn into_replacement(self, leaves: Vec<NewLeaf>) -> Replacement {
@@ -235,6 +245,7 @@ impl LeafRebuilder {
             leaves,
             outdated: self.outdated,
             has_overflow: self.has_overflow,
+            is_sparse: false,
         }
     }
 

@@ -4,6 +4,7 @@ pub(crate) mod follower;
 pub(crate) mod lag_watch;
 pub(crate) mod log_end;
 pub(crate) mod metrics;
+mod packer;
 pub(crate) mod publisher;
 pub(crate) mod reclaimer;
 pub(crate) mod reporting;

@@ -1,7 +1,7 @@
 //! Background page reclamation: dropped trees, and pages orphaned by aborts and crashes.
 //!
 //! Every piece of work is a row of the tree of pending frees, and every step is a batch that does some of it and says
-//! so there. So the thread may stop at any time.
+//! so there. So the thread may stop at any time. When nothing is to be freed, the thread [packs sparse leaves](super::packer).
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -13,7 +13,7 @@ use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::page::safe_snapshot;
 
 use crate::cache::SnapshotReader;
-use crate::engine::{Engine, ReclaimQueue};
+use crate::engine::{Engine, ReclaimQueue, ReclaimWork};
 use crate::feed::format::is_directory_key;
 use crate::sequencer::PageRun;
 use crate::threads::Thread;
@@ -36,8 +36,12 @@ impl Reclaimer {
             let left_over = |engine: &Arc<Engine>| left_over(engine, opened_at);
             if let ControlFlow::Continue(rows) = until_done(&for_thread, &weak, left_over) {
                 for_thread.push(rows);
-                while let Some(rows) = for_thread.next() {
-                    if reclaim_group(&for_thread, &weak, &rows).is_break() {
+                while let Some(work) = for_thread.next() {
+                    let outcome = match work {
+                        ReclaimWork::Free(rows) => reclaim_group(&for_thread, &weak, &rows),
+                        ReclaimWork::Pack => super::packer::pack_next_place(&weak),
+                    };
+                    if outcome.is_break() {
                         return;
                     }
                 }

@@ -34,25 +34,38 @@ impl CommitPauses {
     /// Waits until none of the trees of a commit is paused.
     #[inline]
     pub(crate) fn pass(&self, commit: &Commit) -> Result<()> {
-        if self.has_paused.load(Ordering::Relaxed) { self.wait(commit, |_| ()) } else { Ok(()) }
+        if self.has_paused.load(Ordering::Relaxed) { self.wait(|tree| writes_to(commit, tree), |_| ()) } else { Ok(()) }
+    }
+
+    /// Waits until a tree is not paused.
+    pub(crate) fn pass_tree(&self, tree: TreeId) -> Result<()> {
+        if self.is_paused(tree) { self.wait(|paused| paused == tree, |_| ()) } else { Ok(()) }
+    }
+
+    /// Returns whether the commits to a tree are paused.
+    pub(crate) fn is_paused(&self, tree: TreeId) -> bool {
+        self.has_paused.load(Ordering::Relaxed) && self.paused.lock().contains(&tree)
     }
 
     /// Waits until none of the commit's trees is paused, as [`CommitPauses::pass`] does. Then pauses other commits to
     /// `trees`, a subset of those trees.
     pub(crate) fn begin(&self, commit: &Commit, trees: Vec<TreeId>) -> Result<CommitPause<'_>> {
-        self.wait(commit, |paused| {
-            paused.extend(&trees);
-            self.has_paused.store(true, Ordering::Relaxed);
-        })?;
+        self.wait(
+            |tree| writes_to(commit, tree),
+            |paused| {
+                paused.extend(&trees);
+                self.has_paused.store(true, Ordering::Relaxed);
+            },
+        )?;
         Ok(CommitPause { pauses: self, trees })
     }
 
     #[cold]
-    fn wait(&self, commit: &Commit, then: impl FnOnce(&mut Vec<TreeId>)) -> Result<()> {
+    fn wait(&self, is_needed: impl Fn(TreeId) -> bool, then: impl FnOnce(&mut Vec<TreeId>)) -> Result<()> {
         let _wait = waiting(Wait::Log);
         blocking(|| {
             let mut paused = self.paused.lock();
-            while commit.trees.iter().any(|written| paused.contains(&written.tree)) {
+            while paused.iter().any(|tree| is_needed(*tree)) {
                 check_interrupt()?;
                 threads::wait_for(&self.resumed, &mut paused, INTERRUPT_POLL);
             }
@@ -60,6 +73,10 @@ impl CommitPauses {
             Ok(())
         })
     }
+}
+
+fn writes_to(commit: &Commit, tree: TreeId) -> bool {
+    commit.trees.binary_search_by_key(&tree, |written| written.tree).is_ok()
 }
 
 impl Drop for CommitPause<'_> {

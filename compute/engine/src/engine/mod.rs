@@ -2,6 +2,7 @@
 
 mod commit_pauses;
 mod omitted_indexes;
+pub(crate) mod packing;
 mod reclaim_queue;
 pub(crate) mod size_limit;
 mod write_counts;
@@ -19,7 +20,7 @@ use tokio::runtime::Handle;
 
 use self::commit_pauses::CommitPauses;
 use self::omitted_indexes::OmittedIndexes;
-pub(crate) use self::reclaim_queue::ReclaimQueue;
+pub(crate) use self::reclaim_queue::{ReclaimQueue, ReclaimWork};
 use self::size_limit::SizeLimit;
 use self::write_counts::WriteCounts;
 use self::write_gate::WriteGate;

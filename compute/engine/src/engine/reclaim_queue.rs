@@ -1,4 +1,5 @@
-//! [`ReclaimQueue`]: the dropped trees and orphaned pages that the reclaimer's thread has yet to free.
+//! [`ReclaimQueue`]: the dropped trees and orphaned pages that the reclaimer's thread has yet to free, and its
+//! requests to pack sparse leaves.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,6 +22,14 @@ pub(crate) struct ReclaimQueue {
     wake: Condvar,
 }
 
+/// The next piece of work of the thread that frees pages.
+pub(crate) enum ReclaimWork {
+    /// Some pending frees.
+    Free(Vec<PendingFree>),
+    /// One step of packing sparse leaves.
+    Pack,
+}
+
 struct State {
     rows: VecDeque<PendingFree>,
     /// The pending frees that are blocked by a damaged page. They are retried after [`IDLE`] without other work.
@@ -31,12 +40,21 @@ struct State {
     /// Whether the reclaimer thread is working. Initially true, because the work left by earlier primaries is not known
     /// yet.
     busy: bool,
+    /// Whether there may be sparse leaves to pack.
+    is_packing_due: bool,
     stop: bool,
 }
 
 impl Default for ReclaimQueue {
     fn default() -> Self {
-        let state = State { rows: VecDeque::new(), blocked: Vec::new(), in_use: Vec::new(), busy: true, stop: false };
+        let state = State {
+            rows: VecDeque::new(),
+            blocked: Vec::new(),
+            in_use: Vec::new(),
+            busy: true,
+            is_packing_due: false,
+            stop: false,
+        };
         Self { state: Mutex::new(state), wake: Condvar::new() }
     }
 }
@@ -57,14 +75,23 @@ impl ReclaimQueue {
         self.wake.notify_one();
     }
 
+    /// Asks for a step of packing, which comes after all pending frees.
+    pub(crate) fn request_packing(&self) {
+        self.state.lock().is_packing_due = true;
+        self.wake.notify_one();
+    }
+
     /// True when nothing is left to do.
     pub(crate) fn is_idle(&self) -> bool {
         let state = self.state.lock();
-        state.rows.is_empty() && !state.busy && !state.in_use.iter().any(|(_, is_unused)| is_unused())
+        state.rows.is_empty()
+            && !state.busy
+            && !state.is_packing_due
+            && !state.in_use.iter().any(|(_, is_unused)| is_unused())
     }
 
-    /// Waits for the next pending frees. Returns `None` if the reclaimer thread must stop.
-    pub(crate) fn next(&self) -> Option<Vec<PendingFree>> {
+    /// Waits for the next piece of work. Returns `None` if the reclaimer thread must stop.
+    pub(crate) fn next(&self) -> Option<ReclaimWork> {
         let mut state = self.state.lock();
         loop {
             state.busy = false;
@@ -76,7 +103,11 @@ impl ReclaimQueue {
             if !state.rows.is_empty() {
                 state.busy = true;
                 let count = state.rows.len().min(GROUP_ROWS);
-                return Some(state.rows.drain(..count).collect());
+                return Some(ReclaimWork::Free(state.rows.drain(..count).collect()));
+            }
+            if std::mem::take(&mut state.is_packing_due) {
+                state.busy = true;
+                return Some(ReclaimWork::Pack);
             }
             let pause = if state.in_use.is_empty() { IDLE } else { RETRY };
             threads::wait_for(&self.wake, &mut state, pause);
@@ -88,9 +119,14 @@ impl ReclaimQueue {
 
     /// Waits before a retry. Returns true if the thread must stop.
     pub(crate) fn pause(&self) -> bool {
+        self.pause_for(RETRY)
+    }
+
+    /// Waits for at most `time`, and never for longer than before a retry. Returns true if the thread must stop.
+    pub(crate) fn pause_for(&self, time: Duration) -> bool {
         let mut state = self.state.lock();
         if !state.stop {
-            threads::wait_for(&self.wake, &mut state, RETRY);
+            threads::wait_for(&self.wake, &mut state, time.min(RETRY));
         }
         state.stop
     }

@@ -410,6 +410,7 @@ impl Sequencer {
                 None => change(&mut writer),
                 Some(captured) => self.with_changes(&mut writer, captured, commit_time_us, change),
             };
+            writer.sparse_leaves.into_iter().for_each(|(tree, key)| self.sparse_leaves.note(tree, key));
             (outcome, writer.records)
         };
         if let Err(error) = outcome {

@@ -23,6 +23,7 @@ mod feed;
 mod newest;
 mod rebuilt;
 mod recent_writes;
+pub(crate) mod sparse_leaves;
 mod staged;
 mod standby;
 mod trees;
@@ -50,6 +51,7 @@ pub(crate) use trees::PageRun;
 use self::catalog_history::CatalogHistory;
 use self::changed_keys::{ChangedKeys, Watcher};
 use self::recent_writes::RecentWrites;
+use self::sparse_leaves::SparseLeaves;
 use crate::cache::{CacheError, Change, PageCache, ReplacedVersion};
 use crate::log::shipper::{CANNOT_WRITE, Group, GroupSource, Shipper, StopOnPanic};
 use crate::positions::Positions;
@@ -101,6 +103,7 @@ pub(crate) struct Sequencer {
     last_attached: AtomicU64,
     /// Keys written to trees that have columnar copies.
     pub(crate) changed_keys: ChangedKeys,
+    pub(crate) sparse_leaves: SparseLeaves,
     pub(crate) serializable: Arc<Tracker>,
 }
 
@@ -239,6 +242,7 @@ impl Sequencer {
             attached: Mutex::new(HashMap::new()),
             last_attached: AtomicU64::new(end.0),
             changed_keys: ChangedKeys::default(),
+            sparse_leaves: SparseLeaves::default(),
             serializable,
         }
     }

@@ -44,6 +44,7 @@ impl RebuiltLeaves {
         put_varint(out, numbers.0);
         put_varint(out, numbers.1 - numbers.0);
         put_varint(out, u64::from(replacement.has_overflow));
+        put_varint(out, u64::from(replacement.is_sparse));
         put_bytes(out, &replacement.first_key);
         put_bytes(out, &replacement.last_key);
         put_varint(out, replacement.leaves.len() as u64);
@@ -76,6 +77,7 @@ fn decode(input: &mut Input<'_>) -> Result<RebuiltLeaf, DecodeError> {
     let from = input.varint()?;
     let numbers = (from, from + input.varint()?);
     let has_overflow = input.varint()? != 0;
+    let is_sparse = input.varint()? != 0;
     let first_key = input.bytes()?.into();
     let last_key = input.bytes()?.into();
     let count = input.varint()?;
@@ -90,6 +92,6 @@ fn decode(input: &mut Input<'_>) -> Result<RebuiltLeaf, DecodeError> {
         0 => None,
         _ => Some(LeafRecords { count: input.varint()? as u32, encoded: input.bytes()?.to_vec() }),
     };
-    let replacement = Replacement { leaf, first_key, last_key, records, leaves, outdated, has_overflow };
+    let replacement = Replacement { leaf, first_key, last_key, records, leaves, outdated, has_overflow, is_sparse };
     Ok(RebuiltLeaf { replacement, at, numbers })
 }

@@ -1,4 +1,4 @@
-//! Internal batches: creating trees, writing bulk-loaded pages, freeing pages.
+//! Internal batches: creating trees, writing bulk-loaded pages, packing leaves, freeing pages.
 //!
 //! Pages that no tree leads to are named in the tree of pending frees by the very batch that takes their numbers. So a
 //! crash, like an abort, leaves rows that say what to free, and never a lost page.
@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use alluvium_base::error::Result;
-use alluvium_storage::btree::{self, PageWriter, Prepared, Reclaimed};
+use alluvium_storage::btree::{self, Packing, PageWriter, Prepared, Reclaimed};
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::page::{Page, meta, safe_snapshot};
 use alluvium_storage::record::{Record, RedoOp};
@@ -192,6 +192,21 @@ impl Sequencer {
             Ok(())
         })?;
         Ok(lsn)
+    }
+
+    /// Packs leaves that were read at `read_at`, and returns the end of the batch. Returns `None` and does nothing if they have changed.
+    pub(crate) fn pack(&self, packing: &Packing, read_at: Lsn) -> Result<Option<Lsn>> {
+        let (is_packed, lsn) = self.upkeep_batch(|writer| {
+            if packing.leaves().iter().any(|leaf| self.cache.last_change(*leaf) > read_at) {
+                // The plan lacks the writes of a later commit.
+                return Ok(false);
+            }
+            // A split at the edge of a leaf, or of the parent, separates leaves without changing them.
+            let Some(pages) = btree::measure_packing(writer, packing).map_err(refused)? else { return Ok(false) };
+            self.check_room_with(&[], true, pages)?;
+            btree::pack(writer, packing).map(|()| true)
+        })?;
+        Ok(is_packed.then_some(lsn))
     }
 
     /// Frees a run of page numbers that was not attached to a tree.

@@ -39,6 +39,8 @@ pub(super) struct BatchWriter<'a> {
     pub(super) segment: Option<TreeId>,
     /// The number of redo records in the batch so far.
     pub(super) records: u64,
+    /// A key of each leaf that the batch has left nearly empty, with its tree.
+    pub(super) sparse_leaves: Vec<(TreeId, Vec<u8>)>,
 }
 
 impl<'a> BatchWriter<'a> {
@@ -64,6 +66,7 @@ impl<'a> BatchWriter<'a> {
             feed_pages: 0,
             segment: None,
             records: 0,
+            sparse_leaves: Vec::new(),
         }
     }
 
@@ -131,6 +134,10 @@ impl PageWriter for BatchWriter<'_> {
             self.cache.note_feed_page(tree, page);
         }
         Ok(page)
+    }
+
+    fn note_sparse_leaf(&mut self, tree: TreeId, key: Vec<u8>) {
+        self.sparse_leaves.push((tree, key));
     }
 
     fn apply(&mut self, page: PageNo, op: &RedoOp<'_>) -> Result<(), SequencerError> {

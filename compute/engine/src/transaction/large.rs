@@ -47,7 +47,7 @@ const OUT_OF_LINE_LIMIT_BYTES: usize = 1 << 20;
 /// The maximum size of the writes that are applied one by one inside the sequencer, regardless of the available memory.
 const INSIDE_LIMIT_BYTES: usize = 32 << 20;
 /// The part of that size which new and changed entries may take. Deletions may take all of it, because a large commit does not merge
-/// the leaves that it leaves nearly empty.
+/// the leaves that it leaves nearly empty, and packing them afterwards costs further log.
 const INSIDE_PUT_LIMIT_BYTES: usize = 4 << 20;
 /// The bounds of the budget for the records of a large commit. Within them, the budget is a quarter of the page cache.
 const RECORD_BUDGET_BYTES: (usize, usize) = (256 << 10, 32 << 20);
@@ -213,6 +213,11 @@ impl<'a> Work<'a> {
             // Other writers of the leaves that are no longer in memory wait until the commit is durable.
             self.engine.hurry(lsn);
             self.engine.write_counts.add(&spilled);
+            for tree in &self.rebuilt {
+                for (_, leaf) in tree.iter().filter(|(_, leaf)| leaf.replacement.is_sparse) {
+                    self.engine.sequencer.sparse_leaves.note(tree.tree, leaf.replacement.first_key.into());
+                }
+            }
         }
         Ok(lsn)
     }

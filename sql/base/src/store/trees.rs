@@ -37,6 +37,10 @@ pub trait TreeLifecycle {
     fn is_own_tree(&self, tree: TreeId) -> bool;
     /// Whether this transaction has written to a tree.
     fn has_written_to(&self, tree: TreeId) -> bool;
+    /// Rewrites the sparse leaves of a committed tree as fewer leaves, beside its readers and writers. No row changes, and a rollback
+    /// does not undo the work. The caller must hold a lock that keeps the tree from being dropped. `progress` is given the number of
+    /// leaves that each step has passed. Fails with 25006 on a replica and in a read-only transaction.
+    fn pack_tree(&self, tree: TreeId, progress: &mut dyn FnMut(u64)) -> Result<()>;
     /// Loads into a tree created by this transaction and still empty. No other statement may write to it before the load is finished.
     fn bulk_load(&self, tree: TreeId) -> Result<Box<dyn BulkLoader>>;
 }

@@ -6,6 +6,7 @@ mod claims;
 mod copies;
 mod cursor_rows;
 mod omitted_indexes;
+mod packing;
 mod row_locks;
 mod serializable;
 mod statement;
@@ -349,13 +350,17 @@ impl EngineTransaction {
             self.begin_serializable_commit(participant, commit)?;
         }
         self.engine.commit_pauses.pass(commit)?;
-        if !large::is_large(&self.engine, commit)?
-            && let Some(lsn) = self.engine.sequencer.commit(commit)?
-        {
-            return Ok(lsn);
+        let inside =
+            if large::is_large(&self.engine, commit)? { None } else { self.engine.sequencer.commit(commit)? };
+        let lsn = match inside {
+            Some(lsn) => lsn,
+            // The commit would hold the sequencer for too long, or the cache has no room for all of its pages.
+            None => large::commit(&self.engine, &self.shared.interrupt, commit)?,
+        };
+        if self.engine.sequencer.sparse_leaves.take_news() {
+            self.engine.reclaim.request_packing();
         }
-        // The commit would hold the sequencer for too long, or the cache has no room for all of its pages.
-        large::commit(&self.engine, &self.shared.interrupt, commit)
+        Ok(lsn)
     }
 }
 
@@ -672,6 +677,10 @@ impl ObjectLocks for EngineTransaction {
 }
 
 impl TreeLifecycle for EngineTransaction {
+    fn pack_tree(&self, tree: TreeId, progress: &mut dyn FnMut(u64)) -> Result<()> {
+        self.pack_whole(tree, progress)
+    }
+
     fn create_tree(&self) -> Result<TreeId> {
         self.check_writable()?;
         self.pass_write_gate(&mut self.shared.state.lock())?;

@@ -14,6 +14,7 @@ mod lent_rows;
 mod lone_commits;
 mod model;
 mod online_ddl;
+mod packing;
 mod range_batches;
 mod receipts;
 mod record;

@@ -3,6 +3,9 @@
 //!
 //! The rows form groups, of which a leaf holds a few. A large commit writes one *stamp* to every group. A small commit moves a unit
 //! between the *balances* of two groups. In every snapshot, all stamps must be equal and the balances must add up to zero.
+//!
+//! A large commit also shrinks or restores the fillers of the first groups. So their leaves are packed in the background and split
+//! again, beside the small commits and the failovers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -23,6 +26,8 @@ pub(super) const CACHE_PAGES: usize = 64;
 /// The number of groups. It exceeds the number of writes that even a large commit applies in memory.
 const GROUPS: u16 = 300;
 const FILLER_BYTES: usize = 900;
+/// The number of groups whose fillers change their size. The other groups still take more leaves than the cache holds.
+const RESIZED_GROUPS: u16 = 20;
 
 /// The last bytes of the keys of a group's rows.
 const STAMP: u8 = 0;
@@ -123,6 +128,10 @@ fn stamp_all(node: &Node) -> Result<()> {
     let transaction = begin(node)?;
     for group in 0..GROUPS {
         transaction.put(run.tree(), &key(group, STAMP), stamp.to_le_bytes().to_vec().into())?;
+    }
+    let filler = vec![0; if run.below(2) == 0 { FILLER_BYTES } else { 1 }];
+    for group in 0..RESIZED_GROUPS {
+        FILLERS.iter().try_for_each(|kind| transaction.put(run.tree(), &key(group, *kind), filler.clone().into()))?;
     }
     let lsn = commit(node, &transaction)?;
     let has_unapplied = u64::from(node.compute.last_unapplied_lsn() == lsn);
