@@ -174,15 +174,19 @@ impl Observed {
             start_time: time_text((session.started_us + shell::POSTGRES_EPOCH_US).unsigned_abs()),
             statement_seconds: seconds_since(now.query_started_us),
             transaction_seconds: now.transaction_started_us.map(seconds_since),
-            schema_change: self.server.catalogs.schema_changes().of(session.process).map(|change| {
-                SchemaChangeProgress {
+            schema_change: self
+                .server
+                .catalogs
+                .schema_changes()
+                .of(session.process)
+                .filter(|change| change.changes_schema())
+                .map(|change| SchemaChangeProgress {
                     method: change.method.to_owned(),
                     phase: change.phase.name().to_owned(),
                     rows_done: change.rows_done(),
                     rows_total: change.rows_total(),
                     phase_seconds_left: change.time_left_us(now_us).map(|left_us| left_us as f64 / 1e6),
-                }
-            }),
+                }),
         }
     }
 

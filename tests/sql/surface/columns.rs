@@ -40,6 +40,8 @@ const GAPS: &[(&str, &str, Gap)] = &[
     ("pg_replication_slots", "invalidation_reason", Gap::Unreached("replication/slots.rs")),
     // The test stops a rewrite while it scans the old table, which is before it loads the new one.
     ("pg_stat_progress_cluster", "heap_tuples_written", Gap::Unreached("schema_changes.rs")),
+    // Only VACUUM FULL counts indexes, and it calls no function in which the test could stop it.
+    ("pg_stat_progress_cluster", "index_rebuild_count", Gap::Unreached("schema_changes.rs")),
     // The session must come through a gateway.
     ("alluvium_sessions", "pinned_by", Gap::Unreached("cluster.rs")),
     // An external object store must have been registered.
@@ -65,7 +67,8 @@ const QUERIES: &str = "
     SET alluvium.columnar = force; SELECT sum(a) FROM busy; RESET alluvium.columnar";
 
 /// Statements that stop in the function `pause`, so that the views of progress have rows.
-const PAUSED: [&str; 3] = [
+const PAUSED: [&str; 4] = [
+    "ANALYZE sampled",
     "COPY (SELECT pause(5000)) TO STDOUT",
     "CREATE INDEX ON indexed (pause(id))",
     "ALTER TABLE rewritten ALTER a TYPE bigint USING pause(a)",

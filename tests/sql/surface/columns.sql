@@ -107,6 +107,11 @@ CREATE FUNCTION pause(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
 CREATE TABLE indexed AS TABLE busy;
 CREATE TABLE rewritten AS TABLE busy;
 ANALYZE indexed, rewritten;
+CREATE TABLE sampled (id int, a int) PARTITION BY LIST (id);
+CREATE TABLE sampled_part PARTITION OF sampled DEFAULT;
+INSERT INTO sampled VALUES (5000, 1);
+CREATE STATISTICS sampled_first ON id, a FROM sampled;
+CREATE STATISTICS sampled_second ON (pause(id)) FROM sampled;
 
 -- Replication. One subscription runs, one fails at its first change, and one stays in its initial copy.
 CREATE PUBLICATION filtered FOR TABLE t (id, number) WHERE (number > 0) WITH (publish_via_partition_root);

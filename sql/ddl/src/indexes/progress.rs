@@ -1,11 +1,11 @@
-//! Progress reports of schema changes, for `alluvium_schema_changes` and PostgreSQL's progress views.
+//! Progress reports of schema changes and maintenance, for `alluvium_schema_changes` and PostgreSQL's progress views.
 
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_catalog::relations::progress::Registration;
 use alluvium_catalog::{Oid, Table};
-use alluvium_types::functions::system::progress::{Phase, SchemaChangeEntry};
+use alluvium_types::functions::system::progress::{MaintenanceSteps, Phase, SchemaChangeEntry};
 
 use crate::transaction::DdlTransaction;
 
@@ -43,6 +43,7 @@ impl DdlTransaction<'_> {
             estimated_pages: pages?.map(|pages| pages as u64),
             estimated_rows: rows?.map(|rows| rows as u64),
             counted_rows: 0,
+            steps: MaintenanceSteps::default(),
         }))
     }
 
@@ -78,6 +79,11 @@ impl DdlTransaction<'_> {
         }
     }
 
+    /// Changes the counters of ANALYZE or VACUUM FULL, if the statement reports its progress.
+    pub fn report_steps(&self, change: impl FnOnce(&mut MaintenanceSteps)) {
+        self.update_progress(|entry| change(&mut entry.steps));
+    }
+
     fn update_progress(&self, change: impl FnOnce(&mut SchemaChangeEntry)) {
         self.context.manager.schema_changes().update(self.context.transaction.interrupt().process(), change);
     }
@@ -110,6 +116,7 @@ mod tests {
                 estimated_pages: None,
                 estimated_rows: Some(100),
                 counted_rows,
+                steps: MaintenanceSteps::default(),
             };
             assert_eq!(entry.time_left_us(now_us), expected, "{entry:?}");
         }

@@ -11,6 +11,7 @@ use alluvium_catalog::{Column, ColumnStatistics, Oid, Table, TableStatistics};
 use alluvium_executor::{Evaluator, SimpleExpr};
 use alluvium_storage::Lsn;
 use alluvium_storage::page::prefetch::prefetch;
+use alluvium_types::functions::system::progress::{Phase, SchemaChangeEntry};
 use alluvium_types::{BaseType, DataType, Datum};
 
 use super::analyze_elements::element_statistics;
@@ -51,7 +52,9 @@ pub(crate) fn analyze(work: &mut DdlTransaction<'_>, table: &Table, wait: WaitPo
     let manager = work.context.manager;
     let written = WrittenRows::of(&table, &work.catalog, &**manager.store());
     work.next_step_at_newest()?;
+    let progress = work.report_change("ANALYZE", SchemaChangeEntry::SAMPLING, std::slice::from_ref(&table), 0)?;
     let statistics = gather(work, &table, SampleLimits::MANUAL)?;
+    drop(progress);
     work.put(Object::Statistics(table.oid, statistics))?;
     let mut changes = work.context.changes.lock();
     let analyses = if work.is_temporary(table.schema) { &changes.temporary().analyses } else { manager.analyses() };
@@ -102,13 +105,11 @@ pub(crate) fn forget_values(work: &mut DdlTransaction<'_>, table: Oid, column: u
 pub(super) fn gather(work: &DdlTransaction<'_>, table: &Table, limits: SampleLimits) -> Result<TableStatistics> {
     let (sample, mut statistics) = sample_table(work, table, limits)?;
     let rows = statistics.rows;
+    work.report_phase(Phase::ComputingStatistics);
     for (at, column) in table.columns.iter().enumerate() {
         work.statement().interrupt().check()?;
         let unique = alluvium_planner::is_unique_column(&work.catalog, table, at);
         statistics.columns.push(column_statistics(column, unique, at, &sample, rows));
-    }
-    for object in &table.statistics_objects {
-        statistics.extended.extend(super::analyze_extended::gather(work, table, object, &sample, rows)?);
     }
     for index in work.catalog.analyzed_indexes(table) {
         let mut expressions = Vec::new();
@@ -120,6 +121,12 @@ pub(super) fn gather(work: &DdlTransaction<'_>, table: &Table, limits: SampleLim
             Ok(())
         })?;
         statistics.indexes.push((index.oid, expressions));
+    }
+    for object in &table.statistics_objects {
+        work.report_phase(Phase::ComputingExtendedStatistics);
+        work.report_steps(|steps| steps.statistics_total = table.statistics_objects.len() as u64);
+        statistics.extended.extend(super::analyze_extended::gather(work, table, object, &sample, rows)?);
+        work.report_steps(|steps| steps.statistics_done += 1);
     }
     Ok(statistics)
 }

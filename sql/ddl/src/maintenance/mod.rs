@@ -7,6 +7,7 @@ pub(crate) mod automatic;
 pub(crate) mod fingerprint;
 mod kept_rows;
 mod layout;
+mod pack;
 pub(crate) mod restore;
 mod sample;
 mod sorted_values;
@@ -21,6 +22,7 @@ use alluvium_syntax::ast::{
     Ddl, DetachMode, Ident, Reindex, ReindexScope, RelationRef, TableAction, UtilityOption, Vacuum,
 };
 
+use self::pack::{PackOptions, pack_relation};
 use super::Notice;
 use super::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
 
@@ -87,6 +89,10 @@ impl Options {
 
     fn has(&self, name: &str) -> bool {
         self.0.contains(&name)
+    }
+
+    fn wait_policy(&self) -> WaitPolicy {
+        if self.has("skip_locked") { WaitPolicy::Skip } else { WaitPolicy::Block }
     }
 
     /// Fails with 0A000 if options of VACUUM contradict each other.
@@ -159,7 +165,7 @@ pub(super) fn is_plain_vacuum(statement: &Ddl) -> bool {
         if !vacuum.analyze_only && Options::of_vacuum(vacuum).is_ok_and(|options| !options.has("analyze")))
 }
 
-/// Executes VACUUM or ANALYZE. VACUUM only moves the pending rows of vector indexes into their clusters.
+/// Executes VACUUM or ANALYZE. VACUUM moves the pending rows of vector indexes into their clusters, and with FULL packs leaves.
 pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Result<()> {
     let options = Options::of_vacuum(statement)?;
     options.require_consistent(!statement.relations.is_empty())?;
@@ -168,15 +174,23 @@ pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Resul
         return work.require_primary();
     }
     let analyzes = statement.analyze_only || options.has("analyze");
-    let relations = listed_relations(work, statement, analyzes)?;
+    let mut relations = listed_relations(work, statement, analyzes)?;
     if statement.relations.is_empty() || relations.iter().any(|relation| !work.is_temporary(relation.schema())) {
         work.require_primary()?;
     }
-    if !statement.analyze_only && !drain_indexes(work, &relations, &options)? {
+    if !statement.analyze_only && !drain_indexes(work, &relations, &options)? && !options.has("full") {
         let message = "VACUUM has nothing to do: old row versions are never stored in tables";
         let error = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
             .with_detail("Old page versions are removed automatically after the retention period.");
         work.context.notices.lock().push(Notice { warning: false, error });
+    }
+    if options.has("full") {
+        let options = PackOptions { wait: options.wait_policy(), processes_main: options.has("process_main") };
+        for relation in std::mem::take(&mut relations) {
+            if pack_relation(work, &relation, options)? {
+                relations.push(relation);
+            }
+        }
     }
     if !options.has("skip_locked") {
         wait_for_tables(work, &relations)?;
@@ -187,7 +201,7 @@ pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Resul
 /// Moves the pending rows of vector indexes into their clusters, for the tables that the role may maintain. Returns
 /// whether those tables have any vector index.
 fn drain_indexes(work: &mut DdlTransaction<'_>, relations: &[Relation], options: &Options) -> Result<bool> {
-    let wait = if options.has("skip_locked") { WaitPolicy::Skip } else { WaitPolicy::Block };
+    let wait = options.wait_policy();
     let mut has_any = false;
     for relation in relations {
         if let Relation::Table(table) = relation
@@ -267,7 +281,7 @@ fn listed_relations(work: &DdlTransaction<'_>, statement: &Vacuum, takes_columns
 }
 
 fn analyze_relations(work: &mut DdlTransaction<'_>, relations: &[Relation], options: &Options) -> Result<()> {
-    let wait = if options.has("skip_locked") { WaitPolicy::Skip } else { WaitPolicy::Block };
+    let wait = options.wait_policy();
     for relation in relations {
         match relation {
             Relation::Table(table) => super::maintenance::analyze::analyze(work, table, wait)?,

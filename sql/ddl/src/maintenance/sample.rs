@@ -12,6 +12,7 @@ use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement};
 use alluvium_catalog::{Table, TableStatistics};
 use alluvium_executor::table::{RowCodec, decode_columns};
 use alluvium_storage::TreeId;
+use alluvium_types::functions::system::progress::Phase;
 use alluvium_types::{Datum, Row};
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
@@ -103,6 +104,9 @@ pub(super) fn sample_table(
     let mut fingerprint = FingerprintBuilder::default();
     // For each column, the number of its long values and their bytes in the rows.
     let mut long_values = vec![(0u64, 0u64); table.columns.len()];
+    let is_inherited = sources.iter().any(|source| source.oid != table.oid);
+    work.report_steps(|steps| steps.children_total = if is_inherited { sources.len() as u64 } else { 0 });
+    work.report_phase(Phase::Scanning);
     for source in sources {
         let codec = RowCodec::new(source);
         let positions = table.positions_in(source);
@@ -127,6 +131,15 @@ pub(super) fn sample_table(
             Ok(positions.iter().map(|at| at.map_or(Datum::Null, |at| std::mem::take(&mut row[at]))).collect())
         };
         let chosen = choose_leaves(&statement, source.tree, share)?;
+        // A tree that is read whole is one range, whose leaves are not counted.
+        let estimated_pages =
+            || work.context.transaction.estimated_pages(source.tree).map(|pages| pages.unwrap_or(0.0));
+        let range_pages = if chosen.share >= 1.0 { estimated_pages()? as u64 } else { 1 };
+        work.report_steps(|steps| {
+            steps.pages_total = chosen.ranges.len() as u64 * range_pages;
+            steps.pages_done = 0;
+            steps.current_child = if is_inherited { source.oid } else { 0 };
+        });
         let seen_before = seen;
         for ranges in chosen.ranges.chunks(work.context.manager.store().batch_pages()) {
             let mut leaves = KeyBatch::default();
@@ -156,8 +169,10 @@ pub(super) fn sample_table(
                     kept.push(hash, leaf, cursor.value(), &mut decode)?;
                 }
             }
+            work.report_steps(|steps| steps.pages_done += ranges.len() as u64 * range_pages);
         }
         kept.decode_all(&mut decode)?;
+        work.report_steps(|steps| steps.children_done += u64::from(is_inherited));
         rows += ((seen - seen_before) as f64 * chosen.scale).round();
     }
     let long_value_bytes = long_values.iter().map(|(count, bytes)| *bytes as f64 / (*count).max(1) as f64).collect();

@@ -71,6 +71,7 @@ impl SessionContext {
             announcements,
             descriptors,
             exports,
+            last_load,
             extensions,
             started_us: _,
             is_first_message: _,
@@ -99,7 +100,9 @@ impl SessionContext {
         if is_asynchronous {
             handle.allow_asynchronous_commit();
         }
+        let listed_load = last_load.map(|entry| self.server.copies.enter_again(*entry));
         let committed = self.commit_with_receipt(&*handle, kind, announcing.as_ref());
+        drop(listed_load);
         drop(exports);
         let changes = self.end_transaction(number, committed.as_ref().ok().map(|lsn| lsn.unwrap_or(Lsn::ZERO)));
         let store = &self.server.store;
@@ -242,6 +245,7 @@ impl SessionContext {
             as_of: _,
             adapted_plans: _,
             exports: _,
+            last_load: _,
             extensions: _,
         } = &mut *state;
         Savepoint {

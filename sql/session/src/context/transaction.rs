@@ -6,11 +6,13 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Transaction;
 use alluvium_catalog::persistence::transaction_number::{NumberSource, TransactionNumbers};
+use alluvium_executor::copy::CopyProgress;
 use alluvium_executor::events::Deferred;
 use alluvium_executor::large_objects::Descriptors;
 use alluvium_notifications::Announcements;
 use alluvium_storage::row::RowVersion;
 use alluvium_types::Datum;
+use alluvium_types::functions::system::information::CopyEntry;
 use parking_lot::{MappedMutexGuard, MutexGuard};
 
 use super::SessionContext;
@@ -48,6 +50,8 @@ pub(super) struct TransactionState {
     /// The open large objects.
     pub descriptors: Option<Box<Descriptors>>,
     pub exports: Option<SnapshotExports>,
+    /// The last COPY FROM. It is listed in `pg_stat_progress_copy` again during the commit, which writes its pages.
+    pub last_load: Option<Box<CopyEntry>>,
     /// The state of the services that the transaction has used.
     pub extensions: Vec<Box<dyn TransactionExtension>>,
 }
@@ -68,6 +72,7 @@ impl TransactionState {
             announcements: None,
             descriptors: None,
             exports: None,
+            last_load: None,
             extensions: Vec::new(),
         }
     }
@@ -78,6 +83,12 @@ impl SessionContext {
     #[inline]
     pub(super) fn running(&self) -> MappedMutexGuard<'_, TransactionState> {
         MutexGuard::map(self.transaction.lock(), |state| state.as_mut().expect("a transaction is running"))
+    }
+
+    /// Remembers a COPY FROM that has read all its rows, for the commit of the running transaction.
+    pub(crate) fn note_finished_load(&self, progress: &Arc<CopyProgress>) {
+        let entry = self.server.copies.entry_of(progress);
+        self.running().last_load = entry.map(Box::new);
     }
 
     /// The running transaction.

@@ -174,7 +174,10 @@ impl Session {
 
     /// Finishes a COPY FROM, and returns the number of rows.
     pub(super) fn finish_copy_in(&mut self, Load { copy, statement, _tables }: Load) -> Result<u64> {
-        copy.finish(statement).map_err(|error| self.with_schema_name(error))
+        let progress = Arc::clone(copy.progress());
+        let rows = copy.finish(statement).map_err(|error| self.with_schema_name(error))?;
+        self.context.note_finished_load(&progress);
+        Ok(rows)
     }
 
     /// Starts a COPY TO. The result includes the number of columns.

@@ -1,4 +1,4 @@
-//! The progress of one schema change, and the estimate of its remaining time.
+//! The progress of one schema change or maintenance command, and the estimate of its remaining time.
 
 /// The phases of a schema change. A statement repeats them for each table or index, and for each attempt to finish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,6 +9,9 @@ pub enum Phase {
     Loading,
     CatchingUp,
     WaitingForWriters,
+    PackingIndexes,
+    ComputingStatistics,
+    ComputingExtendedStatistics,
 }
 
 impl Phase {
@@ -20,11 +23,35 @@ impl Phase {
             Self::Loading => "loading tree",
             Self::CatchingUp => "catching up",
             Self::WaitingForWriters => "waiting for lock",
+            Self::PackingIndexes => "rebuilding index",
+            Self::ComputingStatistics => "computing statistics",
+            Self::ComputingExtendedStatistics => "computing extended statistics",
         }
     }
 }
 
-/// A running statement that rewrites a table, builds an index or checks a constraint.
+/// The counters of ANALYZE and VACUUM FULL, which last through all phases.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MaintenanceSteps {
+    /// The leaves that ANALYZE has chosen in the table that it reads.
+    pub pages_total: u64,
+    /// The leaves of the table that have been sampled or packed.
+    pub pages_done: u64,
+    /// The indexes that have been packed.
+    pub indexes_done: u64,
+    /// The descendants that are sampled for the statistics of a parent.
+    pub children_total: u64,
+    /// The descendants whose sampling has ended.
+    pub children_done: u64,
+    /// The OID of the descendant that is being sampled, or 0.
+    pub current_child: u32,
+    /// The table's extended statistics objects.
+    pub statistics_total: u64,
+    /// The extended statistics objects that have been computed.
+    pub statistics_done: u64,
+}
+
+/// A running statement that rewrites, packs or samples a table, builds an index or checks a constraint.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub struct SchemaChangeEntry {
@@ -35,7 +62,7 @@ pub struct SchemaChangeEntry {
     /// The OID of the index, or 0 unless the statement concerns exactly one.
     pub index: u32,
     pub command: &'static str,
-    /// [`Self::REWRITE`], [`Self::INDEX_BUILD`] or `check`.
+    /// [`Self::REWRITE`], [`Self::INDEX_BUILD`], [`Self::PACKING`], [`Self::SAMPLING`] or `check`.
     pub method: &'static str,
     pub phase: Phase,
     /// The beginning of the phase, in microseconds since 2000-01-01 UTC.
@@ -44,6 +71,7 @@ pub struct SchemaChangeEntry {
     pub estimated_rows: Option<u64>,
     /// Rows or entries that the phase has processed.
     pub counted_rows: u64,
+    pub steps: MaintenanceSteps,
 }
 
 impl SchemaChangeEntry {
@@ -51,6 +79,15 @@ impl SchemaChangeEntry {
     pub const REWRITE: &str = "rewrite";
     /// The method that writes only indexes.
     pub const INDEX_BUILD: &str = "index build";
+    /// The method of VACUUM FULL.
+    pub const PACKING: &str = "packing";
+    /// The method of ANALYZE.
+    pub const SAMPLING: &str = "sampling";
+
+    /// Returns whether the statement is a schema change, and not maintenance that leaves the definition as it is.
+    pub fn changes_schema(&self) -> bool {
+        ![Self::PACKING, Self::SAMPLING].contains(&self.method)
+    }
 
     /// The rows or entries that the phase has processed, if it counts them.
     pub fn rows_done(&self) -> Option<u64> {
