@@ -127,6 +127,10 @@ pub(crate) struct Context {
     pub(super) takes_locks: bool,
     /// Whether a WITH query writes in addition to the statement itself.
     pub(super) has_several_writers: bool,
+    /// The pages that the unique keys of new rows have missed since the last flush of an insert batch.
+    pub(super) missed_key_pages: Cell<u64>,
+    /// Whether the unique keys of new rows are looked up later in sorted runs, so that reading ahead for them would be wasted.
+    pub(super) collects_keys: Cell<bool>,
     /// The table and the locator of the row that was written last. `None` unless RETURNING reads them.
     pub(super) written: Option<Box<Cell<Option<WrittenRow>>>>,
 }
@@ -168,6 +172,8 @@ impl Context {
             may_read_settings: shape.may_read_settings,
             takes_locks: shape.takes_locks,
             has_several_writers: shape.writers > 1,
+            missed_key_pages: Cell::new(0),
+            collects_keys: Cell::new(false),
             written: shape.returns_locators.then(Box::default),
         }
     }
@@ -206,6 +212,8 @@ impl Context {
             may_read_settings: shape.may_read_settings,
             takes_locks: shape.takes_locks,
             has_several_writers: shape.writers > 1,
+            missed_key_pages: Cell::new(0),
+            collects_keys: Cell::new(false),
             written: shape.returns_locators.then(Box::default),
         }
     }

@@ -103,3 +103,19 @@ fn an_array_of_a_domain_over_an_array_is_checked() {
         assert!(refused[0].starts_with("23514"), "{refused:?}");
     });
 }
+
+#[test]
+fn a_duplicate_that_is_found_late_has_its_line_and_precedes_later_errors() {
+    with_tables("create table t (id int primary key, pad text); insert into t values (1, '')", |session| {
+        for last_key in ["5901", "x"] {
+            let line = |number: u32| match number {
+                4000 => "1".to_owned(),
+                5900 => last_key.to_owned(),
+                _ => (number + 1).to_string(),
+            };
+            let data: String = (1..=6000).map(|number| line(number) + "\t" + &"x".repeat(1500) + "\n").collect();
+            let expected = r#"23505: duplicate key value violates unique constraint "t_pkey" [COPY t, line 4000]"#;
+            assert_eq!(copy(session, "t", "format text", &data), [expected]);
+        }
+    });
+}

@@ -15,6 +15,7 @@ mod ctid;
 mod frames;
 mod index_scans;
 mod jobs;
+mod large_inserts;
 mod limits;
 mod plan_settings;
 mod spatial_scans;

@@ -53,6 +53,14 @@ pub trait UniqueKeys {
     /// [free](KeyClaim::Free). `keys` ascend strictly. After `false` any of them may be locked, so the caller uses
     /// [`RowLocks::keep_locks_if`](super::RowLocks::keep_locks_if).
     fn claim_absent(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool>;
+    /// Locks many unique keys like [`UniqueKeys::claim_absent`], but reads no page. Returns false if one of them has another writer, or
+    /// has been written by this transaction, or if the transaction has created the tree.
+    ///
+    /// The caller may write the keys at once, but must give them to [`UniqueKeys::first_committed`] before its statement ends.
+    fn claim_unread(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool>;
+    /// Returns the position and the newest committed value of the first of these claimed keys that has one. The transaction's own
+    /// writes are ignored. `keys` ascend strictly. The keys before that position are checked as by [`UniqueKeys::check_key_reuse`].
+    fn first_committed(&self, tree: TreeId, keys: &[&[u8]]) -> Result<Option<(usize, Bytes)>>;
 }
 
 /// The outcome of [`UniqueKeys::claim_key`].

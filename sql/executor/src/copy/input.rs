@@ -229,6 +229,10 @@ impl CopyIn {
 
     /// Processes the next chunk of input, which may end anywhere. After an error, the statement must be discarded.
     pub fn push(&mut self, bytes: &[u8]) -> Result<()> {
+        self.take_bytes(bytes).map_err(|error| self.sink.first_error(error))
+    }
+
+    fn take_bytes(&mut self, bytes: &[u8]) -> Result<()> {
         if self.sink.ended {
             return Ok(());
         }
@@ -257,7 +261,7 @@ impl CopyIn {
 
     /// Takes the next lines of a file.
     pub fn push_lines(&mut self, block: LineBlock) -> Result<()> {
-        self.sink.take_block(block)
+        self.sink.take_block(block).map_err(|error| self.sink.first_error(error))
     }
 
     /// Takes the next row of a file. `decode` appends a value for each column.
@@ -265,9 +269,11 @@ impl CopyIn {
         let sink = &mut self.sink;
         sink.context.poll()?;
         sink.fields.clear();
-        decode(&mut sink.fields).map_err(|bad| sink.at_next_line(bad))?;
-        sink.line_number += 1;
-        sink.insert().map_err(|rejection| sink.rejected_row(rejection))
+        let inserted = decode(&mut sink.fields).map_err(|bad| sink.at_next_line(bad)).and_then(|()| {
+            sink.line_number += 1;
+            sink.insert().map_err(|rejection| sink.rejected_row(rejection))
+        });
+        inserted.map_err(|error| sink.first_error(error))
     }
 
     /// An error in reading the next row of a file, with that place as its context.
@@ -277,11 +283,12 @@ impl CopyIn {
 
     /// Ends a file, or the client's data.
     pub fn end_input(&mut self) -> Result<()> {
-        match std::mem::replace(&mut self.source, Source::Rows) {
+        let ended = match std::mem::replace(&mut self.source, Source::Rows) {
             Source::Lines(mut lines) => self.sink.take_lines(&mut lines, true),
             Source::Binary(reader) => reader.finish().map_err(|error| self.sink.at_next_line(error.into())),
             Source::Rows => Ok(()),
-        }
+        };
+        ended.map_err(|error| self.sink.first_error(error))
     }
 
     /// All input has come: finishes the statement, checks its deferrable constraints and returns the number of rows.
@@ -515,6 +522,12 @@ impl Sink {
         // A header is a line, and no row.
         let line = row - file.map_or(0, |(_, before)| *before) + u64::from(self.parser.options.header != Header::None);
         with_context(failure.error, self.place_in(file, line))
+    }
+
+    /// Returns the error to report when the current line has failed with `error`. A duplicate key in an earlier batch comes first.
+    #[cold]
+    fn first_error(&mut self, error: SqlError) -> SqlError {
+        self.buffer.earlier_duplicate(&error, &self.context).map_or(error, |failure| self.at_end(failure))
     }
 
     /// Builds the error for a failure after all lines have been read.

@@ -16,6 +16,7 @@ use alluvium_types::value::hash::row_bytes;
 use alluvium_types::{Datum, Row};
 use hashbrown::HashMap;
 
+use super::batches::BatchWrites;
 use super::{Assignments, InsertBuffer, Intent, RowChange, RowState, RowWriter, TargetRow, TargetState};
 use crate::Context;
 use crate::capture::Capture;
@@ -48,7 +49,6 @@ pub(crate) struct RoutedRow {
 }
 
 /// The [`InsertBuffer`] of each partition.
-#[derive(Default)]
 pub(crate) struct PartitionBuffers {
     /// The buffer of each partition, with the numbers that its rows have in the statement.
     buffers: Vec<(InsertBuffer, Vec<u64>)>,
@@ -59,6 +59,7 @@ pub(crate) struct PartitionBuffers {
     /// The memory used by the rows added to the partitions' insert batches.
     bytes: usize,
     rows: u64,
+    writes: BatchWrites,
 }
 
 /// Replaces the number that a failed row has in its buffer by the one that it has in the statement.
@@ -67,7 +68,20 @@ fn renumbered(failure: LoadFailure, numbers: &[u64]) -> LoadFailure {
     LoadFailure { row, ..failure }
 }
 
+/// Returns the buffers that are batches, with their places.
+fn batches(buffers: &mut [(InsertBuffer, Vec<u64>)]) -> impl Iterator<Item = (usize, &mut RowBatch)> {
+    buffers.iter_mut().enumerate().filter_map(|(at, (buffer, _))| match buffer {
+        InsertBuffer::PartitionBatch(batch) => Some((at, &mut **batch)),
+        _ => None,
+    })
+}
+
 impl PartitionBuffers {
+    pub(super) fn new(cx: &Context) -> Self {
+        let writes = BatchWrites::new(cx);
+        Self { buffers: Vec::new(), places: HashMap::new(), pending: Vec::new(), bytes: 0, rows: 0, writes }
+    }
+
     fn push(&mut self, RoutedRow { member, values }: &RoutedRow, cx: &Context) -> Result<(), LoadFailure> {
         self.rows += 1;
         let at = *self.places.entry(member.table().oid).or_insert(self.buffers.len());
@@ -77,12 +91,13 @@ impl PartitionBuffers {
         // A row that is written at once must not claim its keys before the earlier rows.
         if matches!(self.buffers[at].0, InsertBuffer::None) {
             self.flush_batches(cx)?;
+            self.check_keys(cx)?;
         }
         let (buffer, numbers) = &mut self.buffers[at];
         numbers.extend(Some(self.rows).filter(|rows| *rows <= MAX_NUMBERED_ROWS));
         let written = member.writer.insert_proposed(super::ProposedRow(values), buffer, cx);
         written.map_err(|failure| renumbered(failure, numbers))?;
-        let InsertBuffer::Batch(batch) = buffer else { return Ok(()) };
+        let InsertBuffer::PartitionBatch(batch) = buffer else { return Ok(()) };
         self.pending.push(at);
         self.bytes += row_bytes(values);
         if batch.is_full() || self.bytes > MAX_BUFFERED_BYTES {
@@ -90,17 +105,9 @@ impl PartitionBuffers {
         }
         if self.bytes > MAX_BUFFERED_BYTES {
             self.bytes = 0;
-            self.batches().for_each(|(_, batch)| batch.shrink());
+            batches(&mut self.buffers).for_each(|(_, batch)| batch.shrink());
         }
         Ok(())
-    }
-
-    /// The buffers that are batches, with their places.
-    fn batches(&mut self) -> impl Iterator<Item = (usize, &mut RowBatch)> {
-        self.buffers.iter_mut().enumerate().filter_map(|(at, (buffer, _))| match buffer {
-            InsertBuffer::Batch(batch) => Some((at, &mut **batch)),
-            _ => None,
-        })
     }
 
     /// Writes the rows of all batches. They go together, so that their keys are waited for in the statement's order.
@@ -109,14 +116,26 @@ impl PartitionBuffers {
             return Ok(());
         }
         let pending = std::mem::take(&mut self.pending);
-        let (places, mut batches): (Vec<usize>, Vec<&mut RowBatch>) = self.batches().unzip();
+        let (places, mut batches): (Vec<usize>, Vec<&mut RowBatch>) = batches(&mut self.buffers).unzip();
         let rows = pending.iter().map(|at| places.binary_search(at).expect("a pending row is in a batch"));
-        let flushed = RowBatch::flush_together(&mut batches, rows, cx.write_context());
-        flushed.map_err(|(batch, failure)| renumbered(failure, &self.buffers[places[batch]].1))
+        let flushed = self.writes.flush(&mut batches, rows, cx);
+        flushed.map_err(|(batch, failure)| self.in_batch(batch, failure))
+    }
+
+    /// Looks up the keys of flushed rows that are still unchecked.
+    pub(super) fn check_keys(&mut self, cx: &Context) -> Result<(), LoadFailure> {
+        self.writes.check(cx).map_err(|(batch, failure)| self.in_batch(batch, failure))
+    }
+
+    /// Renumbers the failure of the batch at a position among all batches.
+    fn in_batch(&mut self, batch: usize, failure: LoadFailure) -> LoadFailure {
+        let (place, _) = batches(&mut self.buffers).nth(batch).expect("a failure comes from a batch");
+        renumbered(failure, &self.buffers[place].1)
     }
 
     pub(super) fn finish(mut self, cx: &Context) -> Result<(), LoadFailure> {
         self.flush_batches(cx)?;
+        self.check_keys(cx)?;
         self.buffers
             .into_iter()
             .try_for_each(|(buffer, numbers)| buffer.finish(cx).map_err(|failure| renumbered(failure, &numbers)))

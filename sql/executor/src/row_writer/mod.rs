@@ -12,6 +12,7 @@
 //! An [`InsertBuffer`] may hold new rows back, to write them in key order. A statement does not see its own rows, and the keys
 //! are waited for in the order of the rows, so that shows only in the time at which a duplicate key is found.
 
+mod batches;
 mod cascade_order;
 pub(crate) mod held;
 mod members;
@@ -34,6 +35,7 @@ use alluvium_planner::plan::{PolicyCheck, ResultRelation, RowCheck};
 use alluvium_storage::row::RowVersion;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
+use batches::BatchWrites;
 use hashbrown::HashMap;
 pub(super) use members::MemberRow;
 use members::PartitionBuffers;
@@ -131,7 +133,9 @@ pub(crate) enum InsertBuffer {
     #[default]
     None,
     /// Rows are inserted in batches, because the table has rows or other users.
-    Batch(Box<RowBatch>),
+    Batch(Box<RowBatch>, Box<BatchWrites>),
+    /// Rows of one partition are inserted in batches, which [`PartitionBuffers`] flushes together with those of the other partitions.
+    PartitionBatch(Box<RowBatch>),
     /// Rows are bulk loaded into an empty table that no other transaction sees.
     Load(Box<TableLoader>),
     /// Rows are buffered separately for each partition of a partitioned table.
@@ -142,8 +146,11 @@ impl InsertBuffer {
     /// Writes the remaining rows. 23505 for a duplicate key.
     pub(crate) fn finish(self, cx: &Context) -> Result<(), LoadFailure> {
         match self {
-            Self::None => Ok(()),
-            Self::Batch(mut batch) => batch.flush(cx.write_context()),
+            Self::None | Self::PartitionBatch(_) => Ok(()),
+            Self::Batch(mut batch, mut writes) => {
+                writes.flush_alone(&mut batch, cx)?;
+                writes.check(cx).map_err(|(_, failure)| failure)
+            }
             Self::Load(loader) => loader.finish(cx.write_context()),
             Self::Partitions(buffers) => buffers.finish(cx),
         }
@@ -152,13 +159,28 @@ impl InsertBuffer {
     /// The error to report when a row has failed with `error`: a duplicate key in the rows before it comes first. A bulk
     /// load is not searched for one, since that would take as long as completing it.
     #[cold]
-    pub(super) fn first_error(self, error: SqlError, cx: &Context) -> SqlError {
+    pub(super) fn first_error(mut self, error: SqlError, cx: &Context) -> SqlError {
+        if let Some(earlier) = self.earlier_duplicate(&error, cx) {
+            return earlier.error;
+        }
         let of_values = ["22", "23", "44"].iter().any(|class| error.code().starts_with(class));
+        if matches!(self, Self::Batch(..)) && of_values && error.state() != SqlState::UNIQUE_VIOLATION {
+            return self.finish(cx).err().map_or(error, |failure| failure.error);
+        }
+        error
+    }
+
+    /// Looks up the keys of the flushed rows that are still unchecked, after a later row has failed with `error`. Returns the failure
+    /// that would have come first. An error that is not caused by a row, such as a cancellation or a deadlock, is not delayed.
+    #[cold]
+    pub(crate) fn earlier_duplicate(&mut self, error: &SqlError, cx: &Context) -> Option<LoadFailure> {
+        if ["08", "40", "53", "55", "57", "58", "XX"].iter().any(|class| error.code().starts_with(class)) {
+            return None;
+        }
         match self {
-            Self::Batch(mut batch) if of_values && error.state() != SqlState::UNIQUE_VIOLATION => {
-                batch.flush(cx.write_context()).err().map_or(error, |failure| failure.error)
-            }
-            _ => error,
+            Self::Batch(_, writes) => writes.check(cx).err().map(|(_, failure)| failure),
+            Self::Partitions(buffers) => buffers.check_keys(cx).err(),
+            Self::None | Self::PartitionBatch(_) | Self::Load(_) => None,
         }
     }
 }
@@ -242,7 +264,7 @@ impl RowWriter {
             return InsertBuffer::None;
         }
         match self.members() {
-            Some(_) => InsertBuffer::Partitions(Box::default()),
+            Some(_) => InsertBuffer::Partitions(Box::new(PartitionBuffers::new(cx))),
             None => self.buffer_or_load(true, false, cx),
         }
     }
@@ -256,7 +278,8 @@ impl RowWriter {
         match may_load.then(load).flatten() {
             Some(loader) => InsertBuffer::Load(Box::new(loader)),
             None if self.reserves_values_beside_keys() => InsertBuffer::None,
-            None => InsertBuffer::Batch(Box::new(RowBatch::new(&self.access, has_siblings))),
+            None if has_siblings => InsertBuffer::PartitionBatch(Box::new(RowBatch::new(&self.access))),
+            None => InsertBuffer::Batch(Box::new(RowBatch::new(&self.access)), Box::new(BatchWrites::new(cx))),
         }
     }
 
@@ -316,7 +339,14 @@ impl RowWriter {
                 cx.note_written(&self.access, &written);
                 Some((&written.key[..], written.version))
             }
-            InsertBuffer::Batch(batch) => {
+            InsertBuffer::Batch(batch, writes) => {
+                batch.push(cx.write_context(), row)?;
+                if batch.is_full() {
+                    writes.flush_alone(batch, cx)?;
+                }
+                Some(batch.last_row())
+            }
+            InsertBuffer::PartitionBatch(batch) => {
                 batch.push(cx.write_context(), row)?;
                 Some(batch.last_row())
             }

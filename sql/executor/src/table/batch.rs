@@ -4,6 +4,8 @@
 //! leaf. So rows are collected here first. This cannot be observed. A statement does not see its own rows, and the keys are claimed
 //! together only if none of them is taken or has another writer. Otherwise all claims are given back and taken again row by row, so
 //! that the statement waits and fails where it would without a batch.
+//!
+//! A statement that misses many pages puts off the lookups of its claimed keys: see [`UncheckedKeys`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use super::access::{TableAccess, UniqueKey};
 use super::index::Entry as IndexEntry;
 use super::loader::LoadFailure;
 use super::out_of_line::OutOfLineValues;
+use super::unchecked_keys::{RowPlace, UncheckedKeys};
 use super::write_context::WriteContext;
 
 /// The size at which a batch is full. The last row may take the batch beyond this size.
@@ -42,8 +45,6 @@ pub struct RowBatch {
     back_references: Vec<(TreeId, Entry)>,
     /// Whether an earlier batch filled up, so that the next batch is expected to fill up too.
     full_before: bool,
-    /// Whether the batch is flushed together with other batches, rather than by itself when it is full.
-    has_siblings: bool,
     /// The counter of row ids, once one was needed.
     row_ids: Option<Arc<AtomicU64>>,
     encoder: RowEncoder,
@@ -72,11 +73,9 @@ struct Entry {
 }
 
 impl RowBatch {
-    /// Creates a batch for a table that may have rows and other users. With `has_siblings`, only
-    /// [`RowBatch::flush_together`] flushes the batch.
-    pub fn new(access: &Arc<TableAccess>, has_siblings: bool) -> Self {
+    /// Creates a batch for a table that may have rows and other users.
+    pub fn new(access: &Arc<TableAccess>) -> Self {
         Self {
-            has_siblings,
             access: Arc::clone(access),
             flushed: 0,
             bytes: Vec::new(),
@@ -92,8 +91,8 @@ impl RowBatch {
         }
     }
 
-    /// Adds a row that has passed its NOT NULL and CHECK constraints. This may flush the batch.
-    pub fn push(&mut self, context: WriteContext<'_>, row: &[Datum]) -> Result<(), LoadFailure> {
+    /// Adds a row that has passed its NOT NULL and CHECK constraints. The caller must flush the batch if it is full then.
+    pub fn push(&mut self, context: WriteContext<'_>, row: &[Datum]) -> Result<()> {
         if self.bytes.capacity() == 0 && self.full_before {
             self.bytes.reserve(BATCH_BYTES + BATCH_BYTES / 16);
         }
@@ -118,7 +117,12 @@ impl RowBatch {
         }
         added?;
         self.full_before |= self.is_full();
-        if self.is_full() && !self.has_siblings { self.flush(context) } else { Ok(()) }
+        Ok(())
+    }
+
+    /// Returns the number of rows that have not been flushed.
+    pub fn row_count(&self) -> usize {
+        self.rows.entries.len()
     }
 
     /// The key and the version of the row that was added last.
@@ -134,7 +138,7 @@ impl RowBatch {
     /// Gives back the memory of a batch that has been flushed.
     pub fn shrink(&mut self) {
         assert!(self.rows.entries.is_empty(), "{} rows have not been flushed", self.rows.entries.len());
-        *self = Self { flushed: self.flushed, ..Self::new(&self.access, self.has_siblings) };
+        *self = Self { flushed: self.flushed, ..Self::new(&self.access) };
     }
 
     fn add(&mut self, mut context: WriteContext<'_>, row: &[Datum], exclusive: bool) -> Result<()> {
@@ -184,26 +188,30 @@ impl RowBatch {
         std::iter::once(&mut self.rows).chain(&mut self.indexes)
     }
 
-    /// Inserts all buffered rows. Fails with 23505 if a key is not unique.
-    pub fn flush(&mut self, context: WriteContext<'_>) -> Result<(), LoadFailure> {
-        let rows = std::iter::repeat_n(0, self.rows.entries.len());
-        Self::flush_together(&mut [self], rows, context).map_err(|(_, failure)| failure)
-    }
-
-    /// Flushes the batches of one statement. `rows` has the position of each row's batch, in the statement's order. A failure comes with
+    /// Flushes the batches of one statement. `rows` has the position of each row's batch, in the statement's order. A batch must have
+    /// the same position in all calls. Fails with 23505 if a key is not unique, also for a row of an earlier call. A failure comes with
     /// the position of its batch.
     pub fn flush_together(
         batches: &mut [&mut Self],
         rows: impl ExactSizeIterator<Item = usize>,
+        unchecked: &mut UncheckedKeys,
         context: WriteContext<'_>,
     ) -> Result<(), (usize, LoadFailure)> {
         if rows.len() == 0 {
             return Ok(());
         }
         batches.iter_mut().for_each(|batch| batch.sort());
-        let mut claim_all =
-            || batches.iter().try_fold(true, |are_free, batch| Ok(are_free && batch.claim_all(context)?));
+        let mut unread = Vec::new();
+        let mut claim_all = || {
+            for (at, batch) in batches.iter().enumerate() {
+                let Some(keys) = batch.claim_all(unchecked.is_collecting(), context)? else { return Ok(false) };
+                unread.extend(keys.into_iter().map(|unique| (at, unique)));
+            }
+            Ok(true)
+        };
         if !context.statement.keep_locks_if(ProbedLocks::Rows, &mut claim_all).map_err(|error| (0, error.into()))? {
+            // An earlier row with a duplicate key ends the statement before any of these rows waits or fails.
+            unchecked.check(context)?;
             let mut next_rows = vec![0; batches.len()];
             for at in rows {
                 let row = next_rows[at];
@@ -211,11 +219,30 @@ impl RowBatch {
                 batches[at].claim_row(context, row).map_err(|error| (at, LoadFailure { error, row: Some(number) }))?;
                 next_rows[at] += 1;
             }
+        } else if !unread.is_empty() {
+            let mut sequences = vec![Vec::new(); batches.len()];
+            rows.for_each(|at| sequences[at].push(unchecked.next_sequence()));
+            for (at, unique) in unread {
+                let keys = batches[at].placed_keys(unique, &sequences[at]);
+                unchecked.add(&batches[at].access, unique, at, keys).map_err(|error| (at, error.into()))?;
+            }
         }
         for (at, batch) in batches.iter_mut().enumerate() {
             batch.write(context).map_err(|error| (at, error.into()))?;
         }
-        Ok(())
+        if unchecked.is_full() { unchecked.check(context) } else { Ok(()) }
+    }
+
+    /// Returns the values of a unique key with the places of their rows. `sequences` has the sequence number of each row.
+    fn placed_keys(&self, unique: UniqueKey, sequences: &[u64]) -> impl Iterator<Item = (&[u8], RowPlace)> {
+        let entries = match unique {
+            UniqueKey::Primary => &self.rows,
+            UniqueKey::Index(position) => &self.indexes[position],
+        };
+        assert_eq!(entries.entries.len(), sequences.len(), "a tree with exclusive entries has one entry for each row");
+        let places = sequences.iter().zip(self.flushed + 1..).map(|(&sequence, number)| RowPlace { sequence, number });
+        let exclusive = entries.entries.iter().zip(places).filter(|(entry, _)| entry.exclusive);
+        exclusive.map(|(entry, place)| (&self.bytes[entry.key.clone()], place))
     }
 
     /// Iterates over the batch's entries by B+tree, with the unique key that each tree's unique entries belong to.
@@ -231,18 +258,27 @@ impl RowBatch {
         }
     }
 
-    /// Claims all unique keys without waiting, and returns whether that was possible.
-    fn claim_all(&self, context: WriteContext<'_>) -> Result<bool> {
-        for (_, tree, entries) in self.by_tree() {
+    /// Claims all unique keys without waiting. Returns `None` if that was not possible, and otherwise the unique keys whose lookups
+    /// have been put off. There are none unless `may_put_off` is true.
+    fn claim_all(&self, may_put_off: bool, context: WriteContext<'_>) -> Result<Option<Vec<UniqueKey>>> {
+        let mut unread = Vec::new();
+        for (unique, tree, entries) in self.by_tree() {
             let exclusive = entries.sorted().filter(|entry| entry.exclusive);
             let keys: Vec<&[u8]> = exclusive.map(|entry| &self.bytes[entry.key.clone()]).collect();
-            let are_distinct = keys.is_sorted_by(|before, key| before < key);
-            if !are_distinct || !context.statement.claim_absent(tree, &keys)? {
-                return Ok(false);
+            if !keys.is_sorted_by(|before, key| before < key) {
+                return Ok(None);
             }
-            context.statement.check_key_reuse(tree, &keys)?;
+            // An index that is still being built is not among the unique keys. A key that it has is no error.
+            let is_enforced = || self.access.unique_keys().any(|enforced| enforced == unique);
+            if may_put_off && !keys.is_empty() && is_enforced() && context.statement.claim_unread(tree, &keys)? {
+                unread.push(unique);
+            } else if context.statement.claim_absent(tree, &keys)? {
+                context.statement.check_key_reuse(tree, &keys)?;
+            } else {
+                return Ok(None);
+            }
         }
-        Ok(true)
+        Ok(Some(unread))
     }
 
     /// Claims the unique keys of one row, and writes their entries, so that a later row finds them taken. 23505 on a duplicate.

@@ -39,6 +39,7 @@ mod out_of_line;
 mod row_id;
 mod stored_column;
 mod tid;
+mod unchecked_keys;
 mod vector;
 mod write_context;
 
@@ -73,6 +74,7 @@ pub use row_id::RowIds;
 pub(crate) use stored_column::{ScanColumns, StoredColumn};
 pub(crate) use tid::keys_between_tids;
 pub use tid::{key_of_tid, tid_of_stored_row};
+pub use unchecked_keys::UncheckedKeys;
 pub(crate) use vector::elements_of;
 pub use vector::{OweVectorStep, VectorBuilder};
 pub use write_context::WriteContext;

@@ -2,15 +2,18 @@
 //!
 //! A claim is a mode of the key's lock. It is granted before the key is read, so the read decides: no other transaction can put
 //! something at a key that was found free. The claim of a key that is taken is given back before the caller hears of it.
+//!
+//! A large statement reads its keys long after it has claimed them. A key that is taken then was taken when it was claimed.
 
-use alluvium_base::error::Result;
-use alluvium_base::store::{KeyClaim, RowLockMode, TreeLifecycle, UniqueKeys, WaitPolicy};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{KeyClaim, RowLockMode, SnapshotControl, TreeLifecycle, UniqueKeys, WaitPolicy};
 use alluvium_storage::TreeId;
 use bytes::Bytes;
 
 use super::EngineTransaction;
-use super::row_locks::RowWait;
+use super::row_locks::{RowWait, concurrent};
 use crate::lock::{Acquired, LockModes, LockName};
+use crate::transaction::read;
 
 /// The number of unique keys that are claimed before the claims are recorded in the transaction.
 const CLAIMS_AT_A_TIME: usize = 1024;
@@ -85,6 +88,59 @@ impl EngineTransaction {
             }
         }
         Ok(self.dependencies.accept(self.engine.sequencer.none_stands(tree, keys)?))
+    }
+
+    /// Implements [`UniqueKeys::claim_unread`].
+    pub(super) fn claim_without_reading(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
+        if self.is_own_tree(tree) {
+            return Ok(false);
+        }
+        {
+            let state = self.shared.state.lock();
+            if keys.first().is_some_and(|first| !state.overlay.ends_before(tree, first)) {
+                for key in keys {
+                    // The key is a duplicate or has been deleted here, so its committed state does not decide.
+                    if state.overlay.latest(tree, key)?.is_some() {
+                        return Ok(false);
+                    }
+                }
+            }
+        }
+        self.request_claims(tree, keys)
+    }
+
+    /// Implements [`UniqueKeys::first_committed`].
+    pub(super) fn find_committed(&self, tree: TreeId, keys: &[&[u8]]) -> Result<Option<(usize, Bytes)>> {
+        let sequencer = &self.engine.sequencer;
+        let mut found = None;
+        if !self.dependencies.accept(sequencer.none_stands(tree, keys)?) {
+            // A commit may delete the key that was seen, so this search can still find nothing.
+            for (position, key) in keys.iter().enumerate() {
+                if let Some(value) = self.dependencies.accept(sequencer.get_newest(tree, key)?) {
+                    self.serializable
+                        .as_ref()
+                        .map_or(Ok(()), |participant| self.note_existing(participant, tree, key))?;
+                    found = Some((position, value));
+                    break;
+                }
+            }
+        }
+        if let Some(snapshot) = self.transaction_snapshot()?.filter(|at| !sequencer.attached_after(tree, *at)) {
+            for key in &keys[..found.as_ref().map_or(keys.len(), |(position, _)| *position)] {
+                if read::get_at(&self.engine.cache, tree, key, snapshot)?.is_some() {
+                    return Err(self.reused_key());
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns the error for a key that is free now, but is taken in the transaction's snapshot.
+    #[cold]
+    pub(super) fn reused_key(&self) -> SqlError {
+        let error = concurrent("delete");
+        self.note_lock_failure(&error);
+        error.with_detail("The transaction's snapshot has another row with the same unique key.")
     }
 
     /// Takes the claims of keys without reading them. It stops and returns false at a key that has another writer.

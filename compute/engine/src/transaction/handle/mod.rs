@@ -528,9 +528,7 @@ impl UniqueKeys for EngineTransaction {
         let Some(snapshot) = self.transaction_snapshot()? else { return Ok(()) };
         for key in keys {
             if self.had_key(tree, key, snapshot)? == Some(true) {
-                let error = row_locks::concurrent("delete");
-                self.note_lock_failure(&error);
-                return Err(error.with_detail("The transaction's snapshot has another row with the same unique key."));
+                return Err(self.reused_key());
             }
         }
         Ok(())
@@ -587,6 +585,14 @@ impl UniqueKeys for EngineTransaction {
 
     fn claim_absent(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
         self.claim_all(tree, keys)
+    }
+
+    fn claim_unread(&self, tree: TreeId, keys: &[&[u8]]) -> Result<bool> {
+        self.claim_without_reading(tree, keys)
+    }
+
+    fn first_committed(&self, tree: TreeId, keys: &[&[u8]]) -> Result<Option<(usize, Bytes)>> {
+        self.find_committed(tree, keys)
     }
 }
 

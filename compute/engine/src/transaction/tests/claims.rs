@@ -226,3 +226,27 @@ fn a_large_batch_of_claims_meets_any_holder_and_leaves_no_lock() {
     batch.rollback();
     assert_eq!(locks.len(), 0);
 }
+
+#[test]
+fn keys_that_were_claimed_unread_are_found_below_their_own_writes() {
+    let world = World::new(300);
+    let tree = world.tree();
+    world.put(tree, &[("b", "old"), ("d", "old"), ("f", "old")]);
+    let keys: [&[u8]; 4] = [b"a", b"b", b"c", b"d"];
+    let loading = world.begin_at(alluvium_base::store::IsolationLevel::RepeatableRead);
+    loading.begin_statement().expect("statement");
+    assert!(loading.claim_unread(tree, &keys).expect("claim"));
+    keys.iter().for_each(|key| loading.put(tree, key, "new".into()).expect("put"));
+    assert!(!loading.claim_unread(tree, &keys[2..3]).expect("claim"), "the transaction has written the key");
+    let other = world.begin();
+    assert!(!other.claim_unread(tree, &keys[..1]).expect("claim"), "the key has another writer");
+    assert_eq!(loading.first_committed(tree, &keys).expect("read"), Some((1, "old".into())));
+    assert_eq!(loading.first_committed(tree, &keys[2..3]).expect("read"), None);
+
+    other.begin_statement().expect("statement");
+    other.delete(tree, b"f").expect("delete");
+    world.commit(&other).expect("commit");
+    assert!(loading.claim_unread(tree, &[b"f"]).expect("claim"));
+    loading.put(tree, b"f", "new".into()).expect("put");
+    assert_eq!(loading.first_committed(tree, &[b"f"]).expect_err("the snapshot has the key").code(), "40001");
+}

@@ -81,7 +81,12 @@ struct InputAhead<'a> {
 
 impl Operator for InputAhead<'_> {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        let load = |rows: &[Row]| self.writer.load_keys(self.forecast, rows, cx).map(|()| rows.len());
+        let load = |rows: &[Row]| {
+            if !cx.collects_keys.get() {
+                cx.count_missed_keys(|| self.writer.load_keys(self.forecast, rows, cx))?;
+            }
+            Ok(rows.len())
+        };
         self.ahead.next(cx, out, |row| self.input.next(cx, row), load)
     }
 }
