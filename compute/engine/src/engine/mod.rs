@@ -74,6 +74,9 @@ pub(crate) struct Engine {
     pub(crate) next_owner: AtomicU64,
     /// The number of requests for the page reads. They are counted only if a test provokes read-ahead.
     pub(crate) page_read_queries: AtomicU64,
+    /// The number of rounds in which large commits have rebuilt leaves a second time.
+    #[cfg(test)]
+    pub(crate) rebuilding_rounds: AtomicU64,
 }
 
 impl Engine {

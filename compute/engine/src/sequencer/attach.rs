@@ -2,15 +2,18 @@
 //!
 //! The remaining work is a pointer or some records for each leaf, so the frames are bounded by the tree's inner pages and the time
 //! by the number of leaves and the budget for records. A leaf that another commit changed meanwhile is reported:
-//! its writes must be built into its current version.
+//! its writes must be built into its current version, or be given as direct writes.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_storage::btree::{self, PageWriter, ReplacementNeeds};
+use alluvium_storage::btree::{self, LeafRecords, PageWriter, Prepared, ReplacementNeeds};
 use alluvium_storage::bulk::BulkTree;
+use alluvium_storage::page::Page;
+use alluvium_storage::record::RedoOp;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use super::commit::{BATCH_LIMIT_BYTES, refused};
-use super::rebuilt::RebuiltLeaves;
+use super::rebuilt::{RebuiltLeaf, RebuiltLeaves};
+use super::writer::BatchWriter;
 use super::{Commit, CommitTree, Sequencer, SequencerError};
 
 /// A large commit whose new leaf pages have been built in advance.
@@ -18,12 +21,57 @@ pub(crate) struct LargeBatch<'a> {
     /// The commit, which lists the trees to make visible and to drop. Its writes are in the other fields.
     pub(crate) commit: &'a Commit,
     pub(crate) rebuilt: &'a [RebuiltLeaves],
+    /// The replacements (tree, position) to leave out, in ascending order. Their writes are among `direct`.
+    pub(crate) superseded: &'a [(usize, usize)],
     /// The new contents of trees that were empty.
     pub(crate) built: &'a [(TreeId, BulkTree)],
-    /// The few in-memory writes that are applied as in a small commit. None of them is to a rebuilt tree.
+    /// The few in-memory writes that are applied as in a small commit.
     pub(crate) direct: &'a [CommitTree],
     /// Page numbers taken and not used.
     pub(crate) unused: &'a [PageNo],
+}
+
+impl LargeBatch<'_> {
+    /// Returns the replacements of one of the rebuilt trees that are not superseded, with their positions.
+    fn replacements(&self, number: usize) -> impl Iterator<Item = (usize, RebuiltLeaf)> {
+        let is_kept = move |position: usize| self.superseded.binary_search(&(number, position)).is_err();
+        self.rebuilt[number].iter().filter(move |(position, _)| is_kept(*position))
+    }
+
+    /// Returns the replacements that change their leaves by records.
+    fn edited(&self) -> impl Iterator<Item = (PageNo, LeafRecords)> {
+        let trees = (0..self.rebuilt.len()).filter(|number| self.rebuilt[*number].edited_leaves() > 0);
+        let leaves = trees.flat_map(|number| self.replacements(number));
+        leaves.filter_map(|(_, leaf)| Some((leaf.replacement.leaf, leaf.replacement.records?)))
+    }
+}
+
+/// A writer to which some leaves seem not to be in memory, because they still lack their records. A merge must neither read nor change
+/// such a leaf.
+struct WithoutLeaves<'a, 'w> {
+    writer: &'a mut BatchWriter<'w>,
+    /// The leaves, in ascending order.
+    hidden: &'a [PageNo],
+}
+
+impl PageWriter for WithoutLeaves<'_, '_> {
+    type Error = SequencerError;
+
+    fn resident(&self, page: PageNo) -> Option<&Page> {
+        self.writer.resident(page).filter(|_| self.hidden.binary_search(&page).is_err())
+    }
+
+    fn apply(&mut self, page: PageNo, op: &RedoOp<'_>) -> Result<(), SequencerError> {
+        self.writer.apply(page, op)
+    }
+
+    fn allocate(&mut self) -> Result<PageNo, SequencerError> {
+        self.writer.allocate()
+    }
+
+    fn note_sparse_leaf(&mut self, tree: TreeId, key: Vec<u8>) {
+        self.writer.note_sparse_leaf(tree, key);
+    }
 }
 
 pub(crate) enum Attached {
@@ -44,6 +92,10 @@ impl Sequencer {
     pub(crate) fn attach_rebuilt(&self, batch: &LargeBatch<'_>) -> Result<Attached> {
         let mut stale = Vec::new();
         let mut has_rows = false;
+        // Only the writes of superseded replacements share a tree with edited leaves.
+        let mut hidden: Vec<PageNo> =
+            if batch.superseded.is_empty() { Vec::new() } else { batch.edited().map(|(leaf, _)| leaf).collect() };
+        hidden.sort_unstable();
         let outcome = {
             let mut inner = self.enter()?;
             let outcome = self.validate(&inner, batch.commit).and_then(|()| {
@@ -54,10 +106,19 @@ impl Sequencer {
                         let root = writer.latest(tree.0)?;
                         has_rows |= root.slot_count() > 0;
                     }
+                    let prepared = batch
+                        .direct
+                        .iter()
+                        .map(|tree| btree::prepare(writer, tree.tree, tree.pairs()).map_err(refused))
+                        .collect::<Result<Vec<_>, _>>()?;
+                    let mut written: Vec<PageNo> = prepared.iter().flat_map(Prepared::leaf_pages).collect();
+                    written.sort_unstable();
                     let mut needs = vec![ReplacementNeeds::default(); batch.rebuilt.len()];
                     for (number, tree) in batch.rebuilt.iter().enumerate() {
-                        for (position, leaf) in tree.iter() {
+                        for (position, leaf) in batch.replacements(number) {
+                            // An unchanged leaf gets direct writes if it has taken over the keys of a removed neighbour.
                             let is_current = (self.cache.last_change(leaf.replacement.leaf) <= leaf.at)
+                                && written.binary_search(&leaf.replacement.leaf).is_err()
                                 && btree::measure_replacement(writer, tree.tree, &leaf.replacement, &mut needs[number])
                                     .map_err(refused)?;
                             if !is_current {
@@ -74,36 +135,30 @@ impl Sequencer {
                         // The pointers to the new leaves must fit into one batch, because only a batch is atomic.
                         return Err(SequencerError::Refused(too_large(log_bytes)));
                     }
-                    let prepared = batch
-                        .direct
-                        .iter()
-                        .map(|tree| btree::prepare(writer, tree.tree, tree.pairs()).map_err(refused))
-                        .collect::<Result<Vec<_>, _>>()?;
                     let freed = batch.unused.len() / alluvium_storage::page::meta::META_CAPACITY + 1;
                     let rebuilt: usize = needs.iter().map(ReplacementNeeds::pages_bound).sum();
                     self.check_room_with(&prepared, true, rebuilt + batch.built.len() + freed + writer.feed_pages)?;
                     for (tree, built) in batch.built {
                         writer.apply(tree.0, &built.attach_op())?;
                     }
-                    for tree in batch.rebuilt {
-                        tree.iter()
+                    for (number, tree) in batch.rebuilt.iter().enumerate() {
+                        batch
+                            .replacements(number)
                             .try_for_each(|(_, leaf)| btree::replace_leaf(writer, tree.tree, &leaf.replacement))?;
                         if tree.edited_leaves() == 0 {
                             btree::finish_replacing(writer, tree.tree)?;
                         }
                     }
                     for (tree, prepared) in batch.direct.iter().zip(&prepared) {
-                        btree::apply_sorted_afresh(writer, prepared, tree.pairs())?;
+                        btree::apply_sorted_afresh(
+                            &mut WithoutLeaves { writer, hidden: &hidden },
+                            prepared,
+                            tree.pairs(),
+                        )?;
                     }
                     alluvium_storage::page::meta::free(writer, batch.unused)?;
                     // The records come last, because their leaves may take only the frames that are left over.
-                    let edited = batch.rebuilt.iter().filter(|tree| tree.edited_leaves() > 0);
-                    for (_, leaf) in edited.flat_map(RebuiltLeaves::iter) {
-                        if let Some(records) = &leaf.replacement.records {
-                            writer.log_records(leaf.replacement.leaf, records)?;
-                        }
-                    }
-                    Ok(())
+                    batch.edited().try_for_each(|(leaf, records)| writer.log_records(leaf, &records))
                 })
             });
             self.leave(inner);

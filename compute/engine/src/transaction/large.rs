@@ -5,7 +5,8 @@
 //!             redo records, which stay in memory, or
 //!             new leaves, on pages of their own, logged in bounded batches and evictable like those of a bulk load
 //!   inside    each old leaf unchanged since? its records are logged, or its place in its parent goes to the new leaves
-//!   else      the leaves that changed meanwhile are rebuilt in another round
+//!   else      the writes to the leaves that changed meanwhile are applied inside, as in a small commit, if they are few,
+//!             or these leaves are rebuilt in another round
 //! ```
 //!
 //! Each leaf takes the way that costs less log. So only the leaves that split, become empty or are mostly rewritten get new pages.
@@ -14,7 +15,7 @@
 //!
 //! Row locks keep the written rows themselves as they are meanwhile; what may change is the rest of a leaf.
 //! Busy writers change some leaf during every round. So their commits to these trees are paused for the last rounds, once the
-//! changed leaves are few or no longer get fewer. A load puts very many rows into one leaf's range: the new leaves among which
+//! changed leaves are few or no longer get fewer. The pages that the commit needs are fetched before that pause. A load puts very many rows into one leaf's range: the new leaves among which
 //! no other row has appeared are used again.
 //!
 //! A load beyond the size of the cache into an empty tree is built whole, with its inner pages, and only the root is written inside.
@@ -23,7 +24,7 @@
 //! Values out of line are written outside too. Until the commit the tree of pending frees names all new pages: whatever
 //! ends the transaction before that, they are given back.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
@@ -57,6 +58,12 @@ const DIRECT_WRITES: usize = 256;
 const DIRECT_BYTES: usize = 256 << 10;
 /// The number of changed leaves that can be rebuilt quickly enough for other commits to wait meanwhile.
 const FEW_LEAVES: usize = 64;
+/// The part (1/n) of the cache that the changed leaves may be whose writes are applied inside the sequencer. The split of each needs
+/// several frames.
+const LATE_LEAVES_SHARE: usize = 32;
+/// The maximum size of the writes to changed leaves that are applied inside the sequencer, with an overhead for each write.
+const LATE_BYTES: usize = 1 << 20;
+const LATE_WRITE_BYTES: usize = 64;
 /// The maximum number of attempts of one large commit. Once other commits are paused, only those already in progress
 /// can force a retry.
 const MAX_ATTEMPTS: u32 = 200;
@@ -147,6 +154,7 @@ fn try_commit(
         sources: Vec::new(),
         built: Vec::new(),
         direct: Vec::new(),
+        late: Some(LateWrites::default()),
         unused: BTreeSet::new(),
         record_bytes: 0,
         attempts: 0,
@@ -168,6 +176,8 @@ struct Work<'a> {
     sources: Vec<&'a Writes>,
     built: Vec<(TreeId, BulkTree)>,
     direct: Vec<(TreeId, TreeWrites)>,
+    /// The writes that take the place of stale replacements. `None` once the cache has had no room to apply them.
+    late: Option<LateWrites>,
     /// The pages of rebuilt leaves that were discarded.
     unused: BTreeSet<PageNo>,
     /// The cost of the records in `rebuilt`.
@@ -176,6 +186,18 @@ struct Work<'a> {
     attempts: u32,
     /// The thread's waits for pages before the last load. Leaves are loaded ahead when there have been more since.
     waits: u64,
+}
+
+/// The writes to leaves that other commits have changed since they were rebuilt. They are applied to the present leaves, so further
+/// changes of those leaves do not matter.
+#[derive(Default)]
+struct LateWrites {
+    /// The replacements (tree, position) that are left out, in ascending order.
+    superseded: Vec<(usize, usize)>,
+    writes: BTreeMap<TreeId, TreeWrites>,
+    /// The pages that were written for those replacements.
+    unused: BTreeSet<PageNo>,
+    bytes: usize,
 }
 
 /// The writes whose leaves have been loaded.
@@ -355,26 +377,89 @@ impl<'a> Work<'a> {
     fn attach(&mut self, commit: &Commit) -> Result<Option<alluvium_storage::Lsn>> {
         let engine = self.engine;
         let mut pause = None;
+        let mut pins = None;
         let mut stale_before = usize::MAX;
+        let mut found = Vec::new();
+        let pause_trees =
+            |work: &Self| engine.commit_pauses.begin(commit, work.rebuilt.iter().map(|tree| tree.tree).collect());
         loop {
             self.interrupt.check()?;
             if pause.is_none() {
                 engine.commit_pauses.pass(commit)?;
             }
-            let mut stale = self.stale_leaves();
-            if stale.is_empty() {
-                match self.try_attach(commit)? {
-                    ControlFlow::Break(lsn) => return Ok(lsn),
-                    ControlFlow::Continue(found) => stale = found,
+            let stale = if found.is_empty() { self.stale_leaves() } else { std::mem::take(&mut found) };
+            if !stale.is_empty() && !self.supersede(&stale)? {
+                // The stale leaves or their writes are too many for the sequencer.
+                if pause.is_none() && (stale.len() <= FEW_LEAVES || stale.len() > stale_before / 4 * 3) {
+                    pins = Some(pins.map_or_else(|| self.pin_inner_pages(), Ok)?);
+                    pause = Some(pause_trees(self)?);
                 }
+                stale_before = stale.len();
+                self.redo(&stale)?;
+                continue;
             }
-            if pause.is_none() && (stale.len() <= FEW_LEAVES || stale.len() > stale_before / 4 * 3) {
-                pause = Some(engine.commit_pauses.begin(commit, self.rebuilt.iter().map(|tree| tree.tree).collect())?);
+            let Some(pins) = &mut pins else {
+                // Other commits go on while the pages are fetched, so the leaves are examined again afterwards.
+                let mut loaded = self.pin_inner_pages()?;
+                loaded.extend(engine.sequencer.pin_for(&self.direct_with_upkeep())?);
+                self.spare_frames_for_records();
+                pins = Some(loaded);
+                continue;
+            };
+            if pause.is_none() && !stale.is_empty() {
+                // The trees have busy writers. The leaves that these change until the pause begins are in memory.
+                pins.extend(engine.sequencer.pin_for(&self.direct_with_upkeep())?);
+                pause = Some(pause_trees(self)?);
+                continue;
             }
-            stale_before = stale.len();
-            self.redo(&stale)?;
-            self.sink.flush()?;
+            match self.try_attach(commit, pins)? {
+                ControlFlow::Break(lsn) => return Ok(lsn),
+                ControlFlow::Continue(stale) => found = stale,
+            }
         }
+    }
+
+    /// Puts the writes of the `stale` replacements, which ascend, in their place. Returns false and changes nothing if those writes are
+    /// too many. It reads no page.
+    fn supersede(&mut self, stale: &[(usize, usize)]) -> Result<bool> {
+        let cache_pages = self.engine.cache.capacity_pages() as usize;
+        let fits = |late: &&mut LateWrites| late.superseded.len() + stale.len() <= cache_pages / LATE_LEAVES_SHARE;
+        let Some(late) = self.late.as_mut().filter(fits) else { return Ok(false) };
+        let limit_bytes = LATE_BYTES.min(cache_pages * PAGE_SIZE_BYTES / LATE_LEAVES_SHARE);
+        let mut bytes = late.bytes;
+        let mut writes = Vec::new();
+        let mut unused = Vec::new();
+        for stale in stale.chunk_by(|a, b| a.0 == b.0) {
+            let number = stale[0].0;
+            let tree = &self.rebuilt[number];
+            for (_, leaf) in tree.iter().filter(|(position, _)| stale.binary_search(&(number, *position)).is_ok()) {
+                let RebuiltLeaf { replacement, numbers, .. } = leaf;
+                let first = Bound::Included(&*replacement.first_key);
+                let mut cursor = self.sources[number].cursor(first, Bound::Included(&*replacement.last_key), true)?;
+                while let Some((key, write)) = cursor.pop()? {
+                    bytes += key.len() + write.bytes() + LATE_WRITE_BYTES;
+                    if bytes > limit_bytes {
+                        return Ok(false);
+                    }
+                    writes.push((tree.tree, key, write));
+                }
+                unused.extend(self.sink.numbers(numbers.0, numbers.1));
+                unused.extend(replacement.leaves.iter().map(|leaf| leaf.page));
+            }
+        }
+        for (tree, key, write) in writes {
+            late.writes.entry(tree).or_default().insert(&key, write);
+        }
+        late.bytes = bytes;
+        late.unused.extend(unused);
+        late.superseded.extend_from_slice(stale);
+        late.superseded.sort_unstable();
+        Ok(true)
+    }
+
+    /// Returns the replacements (tree, position) whose writes are applied inside the sequencer, in ascending order.
+    fn superseded(&self) -> &[(usize, usize)] {
+        self.late.as_ref().map_or(&[], |late| &late.superseded)
     }
 
     /// Returns the replacements (tree, position) that are known to be stale without entering the sequencer, in
@@ -393,36 +478,48 @@ impl<'a> Work<'a> {
             }
         }
         stale.dedup();
+        stale.retain(|replacement| self.superseded().binary_search(replacement).is_err());
         stale
     }
 
     /// Tries to commit by attaching the rebuilt leaves. Otherwise returns the rebuilt leaves whose originals have
     /// changed meanwhile.
-    fn try_attach(&self, commit: &Commit) -> Result<ControlFlow<Option<alluvium_storage::Lsn>, Vec<(usize, usize)>>> {
+    fn try_attach(
+        &mut self,
+        commit: &Commit,
+        pins: &mut Vec<PinnedPage>,
+    ) -> Result<ControlFlow<Option<alluvium_storage::Lsn>, Vec<(usize, usize)>>> {
         let sequencer = &self.engine.sequencer;
-        let mut pins = self.pin_inner_pages()?;
+        let cache_pages = self.engine.cache.capacity_pages() as usize;
         let mut rooms = 0;
         loop {
             sequencer.wait_for_log()?;
             let mut unused: Vec<PageNo> = self.unused.iter().copied().collect();
+            unused.extend(self.late.iter().flat_map(|late| late.unused.difference(&self.unused)));
             if let Some((run, used)) = self.sink.last_run() {
                 unused.extend((run.first.0 + used..run.first.0 + run.pages).map(PageNo));
             }
             let direct = self.direct_with_upkeep();
             let gathered = sequencer.pin_for(&direct)?;
-            // A leaf that gets its records in memory need not be fetched again. This is worth evictions only while the leaves are
-            // so few that most of them are still in memory.
-            let edited: usize = self.rebuilt.iter().map(RebuiltLeaves::edited_leaves).sum();
-            let cache_pages = self.engine.cache.capacity_pages() as usize;
-            if edited <= cache_pages / 2 {
-                self.engine.cache.try_to_spare(edited.min(cache_pages / 4));
-            }
-            let batch =
-                LargeBatch { commit, rebuilt: &self.rebuilt, built: &self.built, direct: &direct, unused: &unused };
+            self.spare_frames_for_records();
+            let batch = LargeBatch {
+                commit,
+                rebuilt: &self.rebuilt,
+                superseded: self.superseded(),
+                built: &self.built,
+                direct: &direct,
+                unused: &unused,
+            };
             match sequencer.attach_rebuilt(&batch)? {
                 Attached::Done(lsn) => return Ok(ControlFlow::Break(Some(lsn))),
                 Attached::NotEmpty => return Ok(ControlFlow::Break(None)),
                 Attached::NotResident(page) => pins.push(self.engine.cache.load_current(page)?),
+                // Rebuilt leaves need no frames, unlike the late writes.
+                Attached::NoRoom(pages) if !self.superseded().is_empty() && (rooms > 0 || pages > cache_pages / 4) => {
+                    let superseded = self.superseded().to_vec();
+                    self.late = None;
+                    return Ok(ControlFlow::Continue(superseded));
+                }
                 Attached::NoRoom(pages) if rooms < 4 => {
                     rooms += 1;
                     drop(gathered);
@@ -440,9 +537,23 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Rebuilds the `stale` replacement leaves, which are given in ascending order. Neighbours are rebuilt together,
-    /// because their original leaves may have merged.
+    /// Frees frames for the leaves that are changed by records. A leaf that gets its records in memory need not be fetched again. This
+    /// is worth evictions only while the leaves are so few that most of them are still in memory.
+    fn spare_frames_for_records(&self) {
+        let edited: usize = self.rebuilt.iter().map(RebuiltLeaves::edited_leaves).sum();
+        let cache_pages = self.engine.cache.capacity_pages() as usize;
+        if edited <= cache_pages / 2 {
+            self.engine.cache.try_to_spare(edited.min(cache_pages / 4));
+        }
+    }
+
+    /// Rebuilds the `stale` replacement leaves, and those that were superseded. Neighbours are rebuilt together, because their original
+    /// leaves may have merged.
     fn redo(&mut self, stale: &[(usize, usize)]) -> Result<()> {
+        let mut stale = [stale, &self.late.as_mut().map(std::mem::take).unwrap_or_default().superseded].concat();
+        stale.sort_unstable();
+        #[cfg(test)]
+        self.engine.rebuilding_rounds.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         self.attempts += 1;
         if self.attempts > MAX_ATTEMPTS {
             let text = "could not serialize access due to concurrent update";
@@ -479,7 +590,7 @@ impl<'a> Work<'a> {
                 }
             }
         }
-        Ok(())
+        self.sink.flush()
     }
 
     /// Returns the writes to apply inside the sequencer, including those that remove the new pages from the tree of
@@ -489,6 +600,7 @@ impl<'a> Work<'a> {
         let runs = self.sink.runs().iter().map(|run: &PageRun| run.pending_free());
         let rows = runs.map(|row: PendingFree| (row.key(), Write::Delete));
         let mut direct = self.direct.clone();
+        direct.extend(self.late.iter().flat_map(|late| late.writes.clone()));
         match direct.iter_mut().find(|(tree, _)| *tree == pending_frees) {
             Some((_, writes)) => writes.extend(rows),
             None => direct.push((pending_frees, rows.collect())),

@@ -472,3 +472,35 @@ fn a_deletion_of_megabytes_of_keys_merges_its_leaves() {
     let remaining = leaves_after(&deleting);
     assert!(remaining < full / 2, "{remaining} of {full} leaves remain");
 }
+
+/// Commits many writes beside a small commit that changes some of their leaves, and checks that no leaf is rebuilt twice.
+fn commit_beside(large_rows: impl Iterator<Item = u32>, large_value: &[u8], small_rows: &[u32], small_value: &[u8]) {
+    let world = World::spilling(1000, 200_000);
+    let tree = world.tree();
+    let mut model = Rows::new();
+    world.commit(&write_numbers(&world, tree, &mut model, (0..4000).step_by(10), &[1; 400])).expect("commit");
+    let large = write_numbers(&world, tree, &mut model, large_rows, large_value);
+    // These rows make the large commit wait for the log.
+    statement(&large, StatementOutcome::Keep, || {
+        for key in (100_000..110_000_u32).map(u32::to_be_bytes) {
+            large.put(tree, &key, Bytes::from(vec![2; 400])).expect("put");
+            model.insert(key.to_vec(), vec![2; 400]);
+        }
+    });
+    let small = write_numbers(&world, tree, &mut model, small_rows.iter().copied(), small_value);
+    commit_during(&world, &large, &small);
+    check(&world, &[tree], &[&model]);
+    assert_eq!(world.compute.engine().rebuilding_rounds.load(Ordering::Relaxed), 0);
+}
+
+#[test]
+fn the_writes_to_a_few_changed_leaves_are_applied_without_another_round() {
+    // The changed leaves split.
+    commit_beside((1..3000).step_by(5), &[2; 400], &[3, 1003, 2003], &[3; 400]);
+    // A changed leaf becomes nearly empty, between leaves that are changed by records and could take its rows.
+    let thinned =
+        (0..3000).step_by(10).filter(|row| if (1000..1200).contains(row) { row % 100 != 0 } else { row % 20 == 0 });
+    commit_beside(thinned, &[], &[1051, 1151], &[3; 10]);
+    // The small commit removes whole leaves, so that their keys belong to an unchanged neighbour.
+    commit_beside((1..3000).step_by(50), &[2; 10], &Vec::from_iter((1000..1600).step_by(10)), &[]);
+}
