@@ -17,7 +17,7 @@ use super::split::{NewEntry, insert_entry};
 use super::{LeafRecords, PageReader, PageWriter, TreeError};
 use crate::bulk::NewLeaf;
 use crate::ids::{PageNo, TreeId};
-use crate::page::{BODY_BYTES, EntryBytes, FLAG_OVERFLOW};
+use crate::page::{BODY_BYTES, EntryBytes, FLAG_OVERFLOW, Page};
 use crate::record::RedoOp;
 
 /// How many leaves the sorted `keys` belong to, counted no further than `most`. Reads inner pages only.
@@ -82,12 +82,19 @@ pub struct Replacement {
 }
 
 /// Upper bounds on the resources needed to replace leaves, accumulated over many replacements.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ReplacementNeeds {
-    /// The number of inner pages visited. Each is counted once, provided that the leaves come in key order.
-    pub inner_pages: usize,
-    /// The most recently visited parent of a leaf.
-    last_parent: Option<PageNo>,
+    /// The number of inner pages on the paths to the leaves. Each is counted once, provided that the leaves come in key order.
+    inner_pages: usize,
+    /// The path to the most recent leaf.
+    last_path: Path,
+    /// The free bytes of the most recent parent after its new separators, or `None` if these may split it.
+    parent_room_bytes: Option<usize>,
+    /// The size of the new separators of the most recent parent that are not counted in `splitting_bytes`.
+    parent_separator_bytes: usize,
+    /// The number of parents that may split, and the size of their new separators.
+    splitting_parents: usize,
+    splitting_bytes: usize,
     separator_bytes: usize,
     record_bytes: usize,
     freed_pages: usize,
@@ -98,11 +105,12 @@ pub struct ReplacementNeeds {
 impl ReplacementNeeds {
     /// Pages that may be made or changed at most.
     pub fn pages_bound(&self) -> usize {
-        let made = if self.leaves == 0 {
+        let made = if self.splitting_parents == 0 {
             0
         } else {
-            // A split leaves a third of a page on either side; what goes up is as long as what came.
-            2 * (2 * self.inner_pages + 3 * self.separator_bytes / BODY_BYTES) + self.height + 2
+            // A split leaves a third of a page on either side; what goes up is as long as what came. The pages above are counted with
+            // each of their children, of which they have at least two on average.
+            2 * (4 * self.splitting_parents + 3 * self.splitting_bytes / BODY_BYTES) + self.height + 2
         };
         made + self.inner_pages + self.freed_pages / crate::page::meta::META_CAPACITY + 8
     }
@@ -113,7 +121,34 @@ impl ReplacementNeeds {
             + self.record_bytes
             + 64 * self.leaves
             + 24 * self.freed_pages
-            + 2 * BODY_BYTES * self.inner_pages.min(1 << 20) / 8
+            + BODY_BYTES * self.splitting_parents / 2
+    }
+
+    /// Counts the inner pages that the replacement of the leaf at the end of `path` changes. `parent` is `None` if that leaf is the root.
+    fn count_inner_pages(&mut self, path: Path, parent: Option<&Page>, new: &[NewLeaf]) {
+        let known = path.iter().zip(&self.last_path).take_while(|(own, last)| own.0 == last.0).count();
+        let is_new_parent = known < path.len() || parent.is_none();
+        if is_new_parent {
+            self.inner_pages += (path.len() - known).max(1);
+            self.parent_room_bytes = Some(parent.map_or(0, Page::free_bytes));
+            self.parent_separator_bytes = 0;
+        }
+        self.height = self.height.max(path.len());
+        self.last_path = path;
+        for NewLeaf { separator, .. } in new.iter().skip(1) {
+            self.separator_bytes += separator.len() + 24;
+            self.parent_separator_bytes += separator.len() + 24;
+            if let Some(room_bytes) = self.parent_room_bytes {
+                // A separator without the page's prefix makes all entries longer.
+                let parent = parent.filter(|parent| separator.starts_with(parent.prefix()));
+                let bytes = parent.map(|parent| parent.new_entry_bytes(separator.len(), size_of::<u64>()));
+                self.parent_room_bytes = bytes.and_then(|bytes| room_bytes.checked_sub(bytes));
+                self.splitting_parents += usize::from(self.parent_room_bytes.is_none());
+            }
+        }
+        if self.parent_room_bytes.is_none() {
+            self.splitting_bytes += std::mem::take(&mut self.parent_separator_bytes);
+        }
     }
 }
 
@@ -158,16 +193,9 @@ pub fn measure_replacement<W: PageWriter>(
         needs.freed_pages += replacement.outdated.len();
         return Ok(true);
     }
-    let parent = path.last().map(|(number, _)| *number);
-    if parent != needs.last_parent || parent.is_none() {
-        // Those above are counted with each of their children, of which they have at least two on average.
-        needs.inner_pages += 2;
-        needs.last_parent = parent;
-    }
-    needs.height = needs.height.max(path.len());
+    let parent = path.last().map(|(number, _)| writer.latest(*number)).transpose()?;
+    needs.count_inner_pages(path, parent, &replacement.leaves);
     needs.leaves += 1;
-    let separators = replacement.leaves.iter().skip(1).map(|leaf| leaf.separator.len() + 24);
-    needs.separator_bytes += separators.sum::<usize>();
     needs.freed_pages += 1 + replacement.outdated.len();
     Ok(true)
 }

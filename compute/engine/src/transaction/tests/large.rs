@@ -504,3 +504,23 @@ fn the_writes_to_a_few_changed_leaves_are_applied_without_another_round() {
     // The small commit removes whole leaves, so that their keys belong to an unchanged neighbour.
     commit_beside((1..3000).step_by(50), &[2; 10], &Vec::from_iter((1000..1600).step_by(10)), &[]);
 }
+
+#[test]
+fn a_commit_may_replace_the_leaves_below_a_fifth_of_the_cache_in_inner_pages() {
+    let world = World::spilling(500, 1 << 20);
+    let tree = world.tree();
+    let mut model = Rows::new();
+    // The keys of a group differ only at their end. So separators are long, and 700 leaves have about 90 parents.
+    let long_key = |row: u32| [&(row / 7).to_be_bytes()[..], &[0; 900], &row.to_be_bytes()].concat();
+    for round in 1..=2 {
+        let transaction = world.begin();
+        statement(&transaction, StatementOutcome::Keep, || {
+            for row in 0..3500 {
+                transaction.put(tree, &long_key(row), Bytes::from(vec![round; 1000])).expect("put");
+                model.insert(long_key(row), vec![round; 1000]);
+            }
+        });
+        world.commit(&transaction).expect("commit");
+    }
+    check(&world, &[tree], &[&model]);
+}
