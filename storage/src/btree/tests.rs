@@ -60,6 +60,20 @@ fn check_leaves(pages: &MemoryPages, tree: TreeId) {
     let mut found: Vec<(PageNo, Vec<u8>)> = Vec::new();
     leaves(pages, tree, &mut |page, lower| found.push((page, lower.to_vec()))).expect("readable");
     assert_eq!(found[0].1, b"");
+    let ends: Vec<_> =
+        (0..found.len()).map(|at| (&found[at].1[..], found.get(at + 1).map(|next| &next.1[..]))).collect();
+    for most_parents in [1, 3, u64::MAX] {
+        let mut positions = Vec::new();
+        let mut is_whole = false;
+        let mut visit = |spread: Spread, lower: &[u8], upper: Option<&[u8]>| {
+            assert_eq!(spread.read_parents, spread.parents.min(most_parents));
+            is_whole = spread.read_parents == spread.parents;
+            positions.push(ends.binary_search(&(lower, upper)).expect("the keys are those of a leaf"));
+        };
+        spread_leaves(pages, tree, most_parents, &mut visit).expect("readable");
+        assert!(!positions.is_empty() && positions.is_sorted_by(|a, b| a < b));
+        assert_eq!(positions.len() == ends.len(), is_whole);
+    }
     for (at, (number, lower)) in found.iter().enumerate() {
         let leaf = LeafFinder::default().find(pages, tree, lower).expect("readable");
         assert_eq!((leaf.number, leaf.upper.as_ref()), (*number, found.get(at + 1).map(|(_, lower)| lower)));

@@ -4,7 +4,7 @@ use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{KeyRange, Leaf, LeafSample};
+use alluvium_base::store::{KeyRange, Leaf, LeafChoice, LeafSample};
 use alluvium_storage::btree;
 use alluvium_storage::page::EntryValue;
 use alluvium_storage::{Lsn, TreeId};
@@ -79,21 +79,20 @@ pub(super) fn sample_leaves(
     cache: &Arc<PageCache>,
     tree: TreeId,
     at: Lsn,
-    chooses: &dyn Fn(u64) -> bool,
+    choice: LeafChoice<'_>,
 ) -> Result<Option<LeafSample>> {
-    let mut sample = LeafSample::default();
-    let mut is_chosen = false;
-    let outcome = btree::leaves(&SnapshotReader::new(cache.clone(), at), tree, &mut |_, lower| {
-        if let Some(before) = sample.ranges.last_mut().filter(|_| is_chosen) {
-            before.upper = Bound::Excluded(Bytes::copy_from_slice(lower));
+    let mut ranges = Vec::new();
+    let mut candidates = 0;
+    let mut share = 1.0;
+    let reader = SnapshotReader::new(cache.clone(), at);
+    let outcome = btree::spread_leaves(&reader, tree, choice.most_parents, &mut |spread, lower, upper| {
+        share = spread.read_parents as f64 / spread.parents as f64;
+        if (choice.chooses)(candidates, share) {
+            let upper = upper.map_or(Bound::Unbounded, |upper| Bound::Excluded(Bytes::copy_from_slice(upper)));
+            ranges.push(KeyRange { lower: Bound::Included(Bytes::copy_from_slice(lower)), upper });
         }
-        is_chosen = chooses(sample.leaves);
-        if is_chosen {
-            sample
-                .ranges
-                .push(KeyRange { lower: Bound::Included(Bytes::copy_from_slice(lower)), upper: Bound::Unbounded });
-        }
-        sample.leaves += 1;
+        candidates += 1;
     });
-    Ok(existing(cache, tree, at, outcome)?.map(|()| sample))
+    let leaves = (candidates as f64 / share).round() as u64;
+    Ok(existing(cache, tree, at, outcome)?.map(|()| LeafSample { ranges, leaves }))
 }

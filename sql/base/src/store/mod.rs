@@ -79,9 +79,9 @@ pub use self::row_locks::{ProbedLocks, RowLockMode, RowLocker, RowLocks};
 pub use self::savepoints::{SavepointId, Savepoints};
 pub use self::snapshots::SnapshotControl;
 pub use self::statement::{
-    CursorMark, JoinedSnapshot, Leaf, LeafHint, LeafSample, LockedRow, OpenStatement, PageProblem, Statement,
-    StatementId, StatementLocks, StatementMode, StatementOutcome, StatementPages, StatementReads, StatementWrites,
-    Statements, YoungerRows, YoungerTrees,
+    CursorMark, JoinedSnapshot, Leaf, LeafChoice, LeafHint, LeafSample, LockedRow, OpenStatement, PageProblem,
+    Statement, StatementId, StatementLocks, StatementMode, StatementOutcome, StatementPages, StatementReads,
+    StatementWrites, Statements, YoungerRows, YoungerTrees,
 };
 pub use self::transaction::{IsolationLevel, Transaction, TransactionOptions};
 pub use self::trees::{BulkLoader, BulkPush, TreeLifecycle, TreeSizes, TreeStatus};

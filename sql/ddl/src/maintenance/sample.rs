@@ -8,7 +8,7 @@ use std::ops::Bound;
 
 use alluvium_base::error::Result;
 use alluvium_base::memory::limit_bytes;
-use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement};
+use alluvium_base::store::{Direction, KeyBatch, KeyRange, LeafChoice, LeafSample, Statement};
 use alluvium_catalog::{Table, TableStatistics};
 use alluvium_executor::table::{RowCodec, decode_columns};
 use alluvium_storage::TreeId;
@@ -27,6 +27,12 @@ const HALF_HASHES: f64 = (1u64 << 32) as f64;
 /// The most bytes of sampled rows that wait to be decoded, and the largest part (1/n) of the memory limit that they may take.
 const MAX_STORED_BYTES: usize = 7 << 20;
 const STORED_SHARE: usize = 128;
+
+/// The number of chosen leaves for each inner page above them that is read. A huge table has far more such pages than a sample has
+/// leaves, so only some of them are read.
+const LEAVES_PER_PARENT: f64 = 3.0;
+/// The number of those inner pages that are read in any case. They also yield the estimate of the number of leaves.
+const MIN_PARENTS: u64 = 64;
 
 /// The bounds of a sample.
 #[derive(Clone, Copy)]
@@ -211,9 +217,7 @@ struct ChosenLeaves {
 fn choose_leaves(statement: &Statement, tree: TreeId, mut share: f64) -> Result<ChosenLeaves> {
     while share < 0.5
         && !statement.transaction().has_written_to(tree)
-        && let threshold = (share * u64::MAX as f64) as u64
-        && let Some(chosen) =
-            statement.sample_leaves(tree, &|leaf| FixedState::with_seed(2).hash_one(leaf) <= threshold)?
+        && let Some(chosen) = draw_leaves(statement, tree, share)?
     {
         if !chosen.ranges.is_empty() {
             let scale = chosen.leaves as f64 / chosen.ranges.len() as f64;
@@ -222,4 +226,14 @@ fn choose_leaves(statement: &Statement, tree: TreeId, mut share: f64) -> Result<
         share = f64::max(share, 1.0 / chosen.leaves as f64) * 4.0;
     }
     Ok(ChosenLeaves { ranges: vec![KeyRange::ALL], share: 1.0, scale: 1.0 })
+}
+
+/// Chooses about `share` of a tree's leaves. The fewer parents are read, the more of their leaves are taken.
+fn draw_leaves(statement: &Statement, tree: TreeId, share: f64) -> Result<Option<LeafSample>> {
+    let pages = statement.estimated_pages(tree)?.unwrap_or(0.0);
+    let most_parents = MIN_PARENTS.max((share * pages / LEAVES_PER_PARENT) as u64);
+    let chooses = |leaf: u64, share_of_parents: f64| {
+        FixedState::with_seed(2).hash_one(leaf) <= (share / share_of_parents * u64::MAX as f64) as u64
+    };
+    statement.sample_leaves(tree, LeafChoice { most_parents, chooses: &chooses })
 }

@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
-    Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafHint, LeafSample, LockedRow, Lookups, PageProblem,
-    PeekVisitor, RangeBatch, RowLockMode, SavepointId, SnapshotControl, StatementId, StatementLocks, StatementMode,
-    StatementOutcome, StatementPages, StatementReads, StatementWrites, Statements, WaitPolicy,
+    Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafChoice, LeafHint, LeafSample, LockedRow, Lookups,
+    PageProblem, PeekVisitor, RangeBatch, RowLockMode, SavepointId, SnapshotControl, StatementId, StatementLocks,
+    StatementMode, StatementOutcome, StatementPages, StatementReads, StatementWrites, Statements, WaitPolicy,
 };
 use alluvium_storage::btree::Depth;
 use alluvium_storage::{Lsn, TreeId};
@@ -499,19 +499,14 @@ impl StatementPages for EngineTransaction {
         at.map_or(Ok(()), |at| cursor::peek(&self.engine.cache, tree, at, range, direction, visit))
     }
 
-    fn sample_leaves(
-        &self,
-        id: StatementId,
-        tree: TreeId,
-        chooses: &dyn Fn(u64) -> bool,
-    ) -> Result<Option<LeafSample>> {
+    fn sample_leaves(&self, id: StatementId, tree: TreeId, choice: LeafChoice<'_>) -> Result<Option<LeafSample>> {
         self.prepare_read(id, tree)?;
         let state = self.shared.state.lock();
         let Some(at) = self.base_of(&state, id, tree)?.filter(|_| !tree.is_temporary()) else { return Ok(None) };
         let written = state.overlay.tree(id, tree).map_or(0, |writes| writes.max_entries());
         drop(state);
         // All writes may lie in the range of one leaf. That matters little while they are a small part of the rows.
-        Ok(read::sample_leaves(&self.engine.cache, tree, at, chooses)?.filter(|sample| written <= sample.leaves))
+        Ok(read::sample_leaves(&self.engine.cache, tree, at, choice)?.filter(|sample| written <= sample.leaves))
     }
 
     fn copy_trees(&self, id: StatementId, trees: &[TreeId]) -> Result<Vec<TreeId>> {

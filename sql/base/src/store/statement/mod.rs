@@ -25,7 +25,7 @@ use std::sync::Arc;
 use alluvium_storage::{Lsn, TreeId};
 
 pub use self::locks::{CursorMark, LockedRow, StatementLocks};
-pub use self::pages::{Leaf, LeafSample, PageProblem, StatementPages};
+pub use self::pages::{Leaf, LeafChoice, LeafSample, PageProblem, StatementPages};
 pub use self::reads::{LeafHint, StatementReads};
 pub use self::writes::StatementWrites;
 pub use self::younger_trees::{JoinedSnapshot, YoungerRows, YoungerTrees};

@@ -18,8 +18,7 @@ pub trait StatementPages {
         direction: Direction,
         visit: &mut PeekVisitor<'_>,
     ) -> Result<()>;
-    fn sample_leaves(&self, id: StatementId, tree: TreeId, chooses: &dyn Fn(u64) -> bool)
-    -> Result<Option<LeafSample>>;
+    fn sample_leaves(&self, id: StatementId, tree: TreeId, choice: LeafChoice<'_>) -> Result<Option<LeafSample>>;
     fn copy_trees(&self, id: StatementId, trees: &[TreeId]) -> Result<Vec<TreeId>>;
     fn check_pages(
         &self,
@@ -59,10 +58,10 @@ impl Statement {
         self.transaction.peek(self.id, tree, range, direction, visit)
     }
 
-    /// Returns the leaves of a tree whose positions, counted from 0, `chooses` accepts. Only inner pages are read. Returns `None`
+    /// Returns the leaves of a tree that `choice` accepts. Only inner pages are read. Returns `None`
     /// if the leaves say little about the rows: the tree has no pages, or the statement sees many uncommitted writes to it.
-    pub fn sample_leaves(&self, tree: TreeId, chooses: &dyn Fn(u64) -> bool) -> Result<Option<LeafSample>> {
-        self.transaction.sample_leaves(self.id, tree, chooses)
+    pub fn sample_leaves(&self, tree: TreeId, choice: LeafChoice<'_>) -> Result<Option<LeafSample>> {
+        self.transaction.sample_leaves(self.id, tree, choice)
     }
 
     /// Creates a copy of each tree as this statement sees it, and returns the copies in the same order. They behave like trees
@@ -96,12 +95,21 @@ pub struct Leaf {
     pub last_change: Lsn,
 }
 
+/// The way in which [`Statement::sample_leaves`] chooses.
+#[derive(Clone, Copy)]
+pub struct LeafChoice<'a> {
+    /// The maximum number of inner pages whose leaves are candidates. They are evenly spread, and their siblings are not read.
+    pub most_parents: u64,
+    /// The test of a candidate. It is given the candidate's position, counted from 0, and the share (0 to 1) of the parents that are read.
+    pub chooses: &'a dyn Fn(u64, f64) -> bool,
+}
+
 /// Some leaves of a tree, for ANALYZE and TABLESAMPLE.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeafSample {
     /// The keys of each chosen leaf, ascending.
     pub ranges: Vec<KeyRange>,
-    /// The number of all leaves.
+    /// The number of all leaves. It is an estimate unless all parents were read.
     pub leaves: u64,
 }
 

@@ -9,7 +9,7 @@
 use std::ops::Bound;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Direction, KeyRange};
+use alluvium_base::store::{Direction, KeyRange, LeafChoice};
 use alluvium_catalog::Table;
 use alluvium_planner::plan::{Sample, is_in_sample, null_sample_seed, sample_share};
 use bytes::Bytes;
@@ -29,7 +29,8 @@ pub(super) fn sampled_ranges(sample: &Sample<CompiledExpr>, table: &Table, cx: &
     }
     let seed = table.sample_secret().derive("blocks").hash(&[&seed.to_be_bytes()]);
     let chooses = |block: u64| is_in_sample(split_mix(seed, block), share);
-    match cx.statement().sample_leaves(table.tree, &chooses)? {
+    let choice = LeafChoice { most_parents: u64::MAX, chooses: &|block, _| chooses(block) };
+    match cx.statement().sample_leaves(table.tree, choice)? {
         Some(leaves) => Ok(leaves.ranges),
         None => sample_runs(table, &chooses, cx),
     }
