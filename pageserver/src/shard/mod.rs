@@ -113,6 +113,8 @@ pub(crate) struct Shard {
     cutoff: AtomicU64,
     /// The cutoff LSN of this owner's last complete expiry pass.
     expired_until: AtomicU64,
+    /// The cutoff LSN of the expiry pass that is postponed, or zero.
+    postponed_cutoff: AtomicU64,
     /// The last measured size of the shard, as [`size_for_split`] computes it for the decision to split.
     split_size_bytes: AtomicU64,
     /// The layer names that were reserved for abandoned compaction jobs.
@@ -197,6 +199,7 @@ impl Shard {
             horizon_told: AtomicBool::new(false),
             cutoff: AtomicU64::new(0),
             expired_until: AtomicU64::new(0),
+            postponed_cutoff: AtomicU64::new(0),
             split_size_bytes: AtomicU64::new(0),
             strays: Mutex::new(Strays { sweeps_due: SWEEPS, names: VecDeque::new() }),
             findings,

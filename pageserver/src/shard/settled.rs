@@ -34,7 +34,8 @@ impl Shard {
             return None;
         }
         let manifest = self.manifest().await;
-        let is_expiring = self.cutoff() > self.expired_until() && has_expired_history(&manifest, self.cutoff());
+        let handled_until = self.expired_until().max(self.postponed_cutoff());
+        let is_expiring = self.cutoff() > handled_until && has_expired_history(&manifest, self.cutoff());
         if manifest.durable_lsn < self.ingested() || is_expiring || self.has_garbage_to_delete(&manifest) {
             return None;
         }
@@ -76,12 +77,16 @@ impl Shard {
         if self.expired_until() == manifest.durable_lsn || !has_expired_history(manifest, manifest.durable_lsn) {
             return Some(Duration::MAX);
         }
+        let step = Duration::from_micros(kept.retention.step_us());
+        if self.postponed_cutoff() > Lsn::ZERO {
+            // The pass may be overdue after any step.
+            return Some(step);
+        }
         // A branch that was never written has one pass, when its last commit leaves the window.
         let first_removed = match manifest.durable_lsn <= begin {
             true => self.commit_at(Moment::Lsn(manifest.durable_lsn)).await.ok()?.at,
             false => self.commit_at(Moment::Lsn(self.cutoff())).await.ok()?.next,
         };
-        let step = Duration::from_micros(kept.retention.step_us());
         let committed = WallTime::from_unix_us(first_removed.map_or(0, |commit| commit.time_us));
         let due = committed.after(Duration::from_micros(kept.retention.time_us)).after(step);
         let left_us = due.to_unix_us().checked_sub(self.config.clock.now().to_unix_us());
@@ -97,5 +102,15 @@ impl Shard {
     /// Records that an expiry pass up to `cutoff` has completed.
     pub fn set_expired_until(&self, cutoff: Lsn) {
         self.expired_until.store(cutoff.0, Ordering::Relaxed);
+    }
+
+    /// Returns the cutoff LSN of the expiry pass that is postponed, or zero if there is none.
+    pub fn postponed_cutoff(&self) -> Lsn {
+        Lsn(self.postponed_cutoff.load(Ordering::Relaxed))
+    }
+
+    /// Records that the expiry pass up to `cutoff` is postponed. Zero means that no pass is.
+    pub fn set_postponed_cutoff(&self, cutoff: Lsn) {
+        self.postponed_cutoff.store(cutoff.0, Ordering::Relaxed);
     }
 }

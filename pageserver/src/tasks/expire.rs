@@ -67,7 +67,6 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
     let mut changes = shard.watch_changes();
     let mut budget = Budget { bytes: BURST_BYTES, refilled: Instant::now() };
     let mut known = None;
-    let mut postponed = None;
     while !shard.stopping() && !shard.is_lost() {
         shard.pause(CHECK_DISTANCE).await;
         changes.borrow_and_update();
@@ -90,15 +89,16 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
         };
         shard.set_cutoff(cutoff);
         if cutoff > done && cutoff <= manifest.horizon {
-            if postponed == Some(cutoff) && !is_overdue(&shard, &manifest).await {
+            if shard.postponed_cutoff() == cutoff && !is_overdue(&shard, &manifest).await {
                 // The layers would be read again with the same result.
                 shard.pause(step.min(AGING)).await;
                 continue;
             }
+            shard.set_postponed_cutoff(Lsn::ZERO);
             match pass(&shard, cutoff, &mut budget, step).await {
                 Ok(Pass::Done) => shard.set_expired_until(cutoff),
                 Ok(Pass::Blocked) => shard.pause(step.min(AGING)).await,
-                Ok(Pass::Postponed) => postponed = Some(cutoff),
+                Ok(Pass::Postponed) => shard.set_postponed_cutoff(cutoff),
                 Err(JobError::Stopped) => {}
                 Err(error) => after_failure(&shard, "expiry", &error).await,
             }

@@ -6,6 +6,8 @@ use alluvium_storage::record::RedoOp;
 
 use super::*;
 use crate::client::{GetPage, PageError, Priority};
+use crate::cluster::descendants::Kept;
+use crate::damage::ScrubPosition;
 
 const WINDOW_US: u64 = 80_000_000;
 
@@ -144,6 +146,25 @@ async fn a_large_table_with_few_changes_is_rewritten_once_in_a_window() {
     aging.fixture.workload.commit(&aging.fixture.log, 1..100, &[RedoOp::Free]);
     aging.rest(WINDOW_US + step_us).await;
     assert!(!aging.holds("ROW").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shard_with_a_postponed_pass_may_become_dormant() {
+    let mut aging = Aging::new(8, 100);
+    aging.config.compaction.prompt_expiry_bytes = 50 << 10;
+    let server = aging.fixture.start(aging.config.clone()).await;
+    aging.write(1..100, "ROW");
+    aging.rest(3 * WINDOW_US).await;
+    aging.fixture.workload.set_clock(aging.now_us.load(Ordering::SeqCst));
+    let change = RedoOp::Insert { slot: 1, entry: EntryBytes { suffix: b"m", value: b"v", out_of_line: false } };
+    aging.fixture.workload.commit(&aging.fixture.log, 1..100, &[change]);
+    aging.rest(WINDOW_US + WINDOW_US / 4).await;
+    let shard = server.shard();
+    assert_eq!(shard.postponed_cutoff(), aging.fixture.workload.end);
+    shard.findings.set_scrub_position(ScrubPosition::Wait(u64::MAX));
+    let kept = Kept { retention: aging.config.compaction.retention, leases: Vec::new(), log_time: None };
+    let dormant = shard.settled(&*aging.fixture.log, &kept).await.expect("the shard has no work now");
+    assert_eq!(dormant.due.to_unix_us(), aging.now_us.load(Ordering::SeqCst) + WINDOW_US / 8);
 }
 
 #[tokio::test(start_paused = true)]
