@@ -154,9 +154,10 @@ async fn rewrite(shard: &Arc<Shard>, job: &Job) -> Result<Vec<LayerDescriptor>, 
     if let Some(layers) = hand_over(shard, job).await? {
         return Ok(layers);
     }
+    let throttle = shard.throttle();
     let _slot = tokio::select! {
         biased;
-        slot = shard.job_slots.acquire() => slot.expect("the semaphore is never closed"),
+        slot = throttle.wait_for_permit(&shard.job_slots) => slot,
         () = shard.stopped() => return Err(JobError::Stopped),
     };
     let owned = shard.clone();
