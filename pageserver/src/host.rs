@@ -23,7 +23,7 @@ use crate::config::PageServerConfig;
 use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, ShardCheck, branch_objects, branch_prefixes};
 use crate::demand::Demand;
-use crate::ingest::buffer_budget::MAX_SHARD_BUFFER_BYTES;
+use crate::ingest::buffer_budget::GUARANTEED_BRANCH_BYTES;
 use crate::read::caches::Caches;
 use crate::server::{PageServer, ShardProblem, StartError};
 use crate::shard::Shard;
@@ -169,9 +169,9 @@ impl PageHost {
             layout,
             shard,
             first_generation: self.first_generation(),
-            // The limits for a server that has all shards. They grow while it has fewer.
-            buffer_bytes: share(self.config.buffer_bytes).min(MAX_SHARD_BUFFER_BYTES),
-            frozen_bytes: share(self.config.frozen_bytes).min(2 * MAX_SHARD_BUFFER_BYTES),
+            // The limits for a server that has all shards and many branches. They grow while it has fewer.
+            buffer_bytes: share(self.config.buffer_bytes.min(GUARANTEED_BRANCH_BYTES)),
+            frozen_bytes: share(self.config.frozen_bytes.min(2 * GUARANTEED_BRANCH_BYTES)),
             ..self.config.clone()
         }
     }

@@ -15,7 +15,6 @@ fn buffers_follow_the_shards_that_a_server_has() {
     let budget = BufferBudget::new(128 << 20);
     let first = budget.share(&config, false);
     assert_eq!(first.limits(), mib(64));
-    let _of_another_branch = budget.share(&PageServerConfig { branch: BranchId(99), ..config.clone() }, false);
     let mut others: Vec<_> = (0..3).map(|_| budget.share(&config, false)).collect();
     assert_eq!(first.limits(), mib(32));
     others.extend((0..4).map(|_| budget.share(&config, true)));
@@ -24,6 +23,10 @@ fn buffers_follow_the_shards_that_a_server_has() {
     assert_eq!(first.limits(), mib(4));
     others.truncate(3);
     assert_eq!(first.limits(), mib(32));
+    // Other branches take only the memory beyond what each branch is guaranteed.
+    let of_branch = |branch| budget.share(&PageServerConfig { branch: BranchId(branch), ..config.clone() }, false);
+    let _of_other_branches: Vec<_> = (90..99).map(of_branch).collect();
+    assert_eq!(first.limits(), mib(16));
 }
 
 #[tokio::test(start_paused = true)]
