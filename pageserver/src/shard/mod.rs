@@ -629,10 +629,12 @@ impl Shard {
         next_name: &'a (dyn Fn() -> LayerName + Send + Sync),
         stopped: &'a (dyn Fn() -> bool + Send + Sync),
     ) -> JobContext<'a> {
+        // Each attempt of an upload would evict layers that cannot be fetched again during the outage.
+        let would_harm = |disk: &DiskCache| self.store_fails() && disk.is_tight();
         JobContext {
             store,
             // Buffers that are set aside are on local disk anyway.
-            disk: self.disk.as_ref().filter(|_| std::ptr::eq(store, &self.store)),
+            disk: self.disk.as_ref().filter(|disk| std::ptr::eq(store, &self.store) && !would_harm(disk)),
             reader,
             branch: self.config.branch,
             shard: self.config.shard,

@@ -260,3 +260,22 @@ async fn a_full_local_disk_holds_the_log_back_and_ends_nothing() {
         outage.all_is_stored().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failing_uploads_are_not_copied_into_a_full_cache() {
+    for is_full in [false, true] {
+        let mut outage = Outage::new(760, false);
+        outage.config.cache_disk_bytes = if is_full { 1 } else { 1 << 30 };
+        let server = outage.fixture.start(outage.config.clone()).await;
+        let shard = server.shard();
+        outage.fixture.workload.run(&outage.fixture.log, 600);
+        eventually("a layer is stored", async || !shard.manifest().await.layers.is_empty()).await;
+        outage.set_away(true);
+        outage.fixture.workload.run(&outage.fixture.log, 600);
+        eventually("the outage is noticed", async || shard.store_fails()).await;
+        let is_copied = shard.job_context(&shard.reader, &shard.store, &|| shard.next_name(), &|| false).disk.is_some();
+        assert_eq!(is_copied, !is_full);
+        outage.set_away(false);
+        server.shutdown().await;
+    }
+}

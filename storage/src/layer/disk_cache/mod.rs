@@ -145,6 +145,11 @@ impl DiskCache {
         has_space
     }
 
+    /// Whether the cache has been short of room since its start. A write is then likely to evict something.
+    pub fn is_tight(&self) -> bool {
+        self.files.pieces.slots.lock().is_tight()
+    }
+
     /// Returns how often corrupt data was found in the cache and repaired from the object store.
     pub fn repairs(&self) -> u64 {
         self.files.repairs.load(Ordering::Relaxed)
