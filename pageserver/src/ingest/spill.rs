@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_storage::Lsn;
 use alluvium_storage::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
+use alluvium_storage::local_cache::Headroom;
 use alluvium_storage::object::{ObjectError, ObjectStore, Scratch};
 
 use crate::commit_times::StoredTimes;
@@ -23,6 +24,8 @@ use crate::ingest::buffer::RecordBuffer;
 pub(crate) struct SpillSpace {
     directory: PathBuf,
     limit_bytes: u64,
+    /// The headroom of the cache, if the limit follows the disk. Other processes on that disk have counted on the same space.
+    headroom: Option<Headroom>,
     used_bytes: Arc<AtomicU64>,
 }
 
@@ -32,11 +35,15 @@ impl SpillSpace {
     pub fn new(config: &PageServerConfig) -> Option<SpillSpace> {
         let directory = config.cache_dir.as_ref()?.join("spill");
         let limit_bytes = config.spill_disk_bytes;
-        (limit_bytes > 0).then(|| SpillSpace { directory, limit_bytes, used_bytes: Arc::default() })
+        let headroom = config.cache_headroom.clone();
+        (limit_bytes > 0).then(|| SpillSpace { directory, limit_bytes, headroom, used_bytes: Arc::default() })
     }
 
     /// Reserves space for a buffer. Returns `None` if there is not enough now.
     pub fn reserve(&self, bytes: u64) -> Option<Room> {
+        if self.headroom.as_ref().is_some_and(Headroom::is_nearly_gone) {
+            return None;
+        }
         let more = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= self.limit_bytes);
         let used = self.used_bytes.clone();
         used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).ok()?;

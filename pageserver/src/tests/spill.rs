@@ -2,12 +2,14 @@
 //! before its upload.
 
 use std::path::Path as FsPath;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use alluvium_storage::commit::Moment;
+use alluvium_storage::local_cache::Headroom;
 use alluvium_storage::testing::Random;
 
 use super::*;
+use crate::ingest::spill::SpillSpace;
 
 /// A store that can be away.
 struct Outage {
@@ -277,5 +279,20 @@ async fn failing_uploads_are_not_copied_into_a_full_cache() {
         assert_eq!(is_copied, !is_full);
         outage.set_away(false);
         server.shutdown().await;
+    }
+}
+
+#[test]
+fn spills_leave_the_last_space_of_a_shared_disk() {
+    static FREE_BYTES: AtomicU64 = AtomicU64::new(8 << 30);
+    let cache = tempfile::tempdir().expect("a temporary directory");
+    let mut config = config();
+    config.cache_dir = Some(cache.path().to_owned());
+    config.cache_headroom = Headroom::measure(cache.path(), |_| Some(FREE_BYTES.load(Ordering::Relaxed)));
+    config.spill_disk_bytes = 2 << 30;
+    let space = SpillSpace::new(&config).expect("spilling is enabled");
+    for (free_bytes, has_room) in [(1 << 30, true), ((1 << 30) - 1, false)] {
+        FREE_BYTES.store(free_bytes, Ordering::Relaxed);
+        assert_eq!(space.reserve(1).is_some(), has_room);
     }
 }

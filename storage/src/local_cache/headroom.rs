@@ -36,4 +36,9 @@ impl Headroom {
     pub fn is_free(&self) -> bool {
         (self.free_bytes)(&self.directory).is_some_and(|free| free >= self.available_bytes / 4)
     }
+
+    /// Whether half of the headroom is gone, so that other users of the disk may soon fail. It costs a system call.
+    pub fn is_nearly_gone(&self) -> bool {
+        (self.free_bytes)(&self.directory).is_some_and(|free| free < self.available_bytes / 8)
+    }
 }
