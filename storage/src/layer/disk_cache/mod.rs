@@ -127,7 +127,8 @@ impl DiskCache {
         DiskCache { keys: store.data_keys().cloned(), ..self }
     }
 
-    /// Makes the cache stop growing while its disk has less free space than `headroom`. It then evicts as a full cache does.
+    /// Makes the cache stop growing while its disk has less free space than `headroom`. It then evicts as a full cache does, and
+    /// gives space back once the headroom is nearly gone.
     #[must_use]
     pub fn leaving(self, headroom: Option<Headroom>) -> DiskCache {
         DiskCache { headroom: headroom.map(Arc::new), ..self }
@@ -277,7 +278,10 @@ impl DiskCache {
         let write = move || {
             let pieces = &cache.files.pieces;
             let mut stored = Vec::new();
-            cache.check_disk();
+            if !cache.check_disk() && cache.headroom.as_deref().is_some_and(Headroom::is_nearly_gone) {
+                // The store may be on the same disk, and grows by the same layers.
+                pieces.shrink(2 * pieces.numbers(&(0..content.len() as u64)).len());
+            }
             let is_written = (first..).zip(content.chunks(pieces.piece_bytes() as usize)).all(|(number, part)| {
                 let piece = Piece { object: object.id(), number };
                 let is_here = pieces.slots.lock().find(piece, false).is_some();

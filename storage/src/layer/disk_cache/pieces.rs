@@ -163,6 +163,14 @@ impl Pieces {
         self.release(taken);
     }
 
+    /// Evicts at most `count` pieces from a cache whose disk is full, and gives their space back to the file system.
+    pub fn shrink(&self, count: usize) {
+        let mut slots = self.slots.lock();
+        let victims = (0..count).map_while(|_| slots.reserve(Eviction::OfAny)).map(|victim| victim.slot).collect();
+        drop(slots);
+        self.release(victims);
+    }
+
     /// Empties reserved slots on disk, and frees them only then, so that no new piece is destroyed.
     fn release(&self, mut reserved: Vec<u32>) {
         reserved.sort_unstable();

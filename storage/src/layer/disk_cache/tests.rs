@@ -323,6 +323,23 @@ async fn a_cache_stops_growing_when_its_disk_fills_up() {
 }
 
 #[tokio::test]
+async fn a_cache_shrinks_when_its_disk_is_nearly_full() {
+    static FREE_BYTES: AtomicU64 = AtomicU64::new(1 << 30);
+    let mut fixture = Fixture::new(false);
+    let headroom = Headroom::measure(fixture.directory.path(), |_| Some(FREE_BYTES.load(Ordering::Relaxed))).unwrap();
+    let cache = fixture.open(headroom.cache_bytes()).leaving(Some(headroom));
+    let layers = [fixture.layer(8).await, fixture.layer(1).await, fixture.layer(1).await];
+    assert!(fixture.keep(&cache, &layers[0]).await);
+    let _claim = cache.claim(&layers, |layer| *layer != layers[0]);
+    for (layer, free_bytes, pieces) in [(&layers[1], 1 << 27, 8), (&layers[2], (1 << 27) - 1, 6)] {
+        FREE_BYTES.store(free_bytes, Ordering::Relaxed);
+        fixture.write_through(&cache, layer).await;
+        assert!(fixture.is_whole(&cache, layer).await);
+        assert_eq!(cache.files.pieces.slots.lock().demand(), (2, pieces));
+    }
+}
+
+#[tokio::test]
 async fn a_limit_near_the_change_of_slots_keeps_the_slots_that_the_file_has() {
     let mut fixture = Fixture::new(false);
     let layer = fixture.layer(3).await;
