@@ -116,10 +116,8 @@ cache:
 compute:
   replicas: 3
   memory: 2GiB
-  # Local disk; a pod that exceeds `size` is evicted. The rest is for the disk cache, sorts and joins.
+  # Local disk; a pod that exceeds `size` is evicted. The rest is for the disk cache (8 times `memory`), sorts and joins.
   scratch: {size: 48Gi, spills: 12GiB, columns: 8GiB}
-  # The default follows the free space of the machine's disk, and does not know the limit of the pod.
-  settings: {ALLUVIUM_DISK_CACHE: 16GiB}
   resources: {requests: {cpu: 500m, memory: 2Gi, ephemeral-storage: 48Gi}, limits: {memory: 3Gi}}
 
 # Computes that are always read replicas, so that Kubernetes can scale them. They share the reads with the instance `reads`.
@@ -130,7 +128,6 @@ readPool:
   autoscaling: {enabled: false, minReplicas: 1, maxReplicas: 4, cpuPercent: 70, scaleDownAfterSeconds: 300}
   memory: 2GiB
   scratch: {size: 48Gi, spills: 12GiB, columns: 8GiB}
-  settings: {ALLUVIUM_DISK_CACHE: 16GiB}
   resources: {requests: {cpu: "1", memory: 2Gi, ephemeral-storage: 48Gi}, limits: {memory: 3Gi}}
 
 # The admin API and the console.

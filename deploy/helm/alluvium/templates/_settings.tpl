@@ -50,6 +50,8 @@ ALLUVIUM_TLS_KEY: /secrets/clients/key.pem
 {{- end }}
 {{- if has .tier (list "compute" "replica") }}
 ALLUVIUM_LOG_SLOW_STATEMENTS: 1s
+{{- /* The program's default follows the free space of the machine's disk, and does not know the limit of the pod. */}}
+ALLUVIUM_DISK_CACHE: {{ regexFind "^[0-9]+" .own.memory | atoi | mul 8 }}{{ regexFind "[A-Za-z]+$" .own.memory }}
 {{- end }}
 {{- if has .tier (list "compute" "replica" "gateway") }}
 ALLUVIUM_GATEWAY_TOKEN_FILE: /secrets/gateway/gateway-token
