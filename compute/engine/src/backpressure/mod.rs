@@ -135,6 +135,12 @@ impl Backpressure {
         self.wait(bytes, &self.load_delay_ps_per_byte, Duration::MAX)
     }
 
+    /// Waits like [`Backpressure::pay`], but only for the delay of all writers. This is for a load that small commits wait for,
+    /// because they would otherwise pay the delay of loads with it.
+    pub(crate) fn pay_as_any_writer(&self) -> Result<()> {
+        self.wait(LOG_DEBT_BYTES.take(), &self.delay_ps_per_byte, Duration::MAX)
+    }
+
     /// Waits out the backpressure delay of a commit, without affecting its outcome. The wait is bounded, and an
     /// interrupt ends it.
     pub(crate) fn pay_commit(&self) {

@@ -187,3 +187,16 @@ fn only_loads_and_large_commits_pay_the_delay_of_loads() {
     backpressure.pay().unwrap();
     assert_eq!(delayed_us(&backpressure), 32_000);
 }
+
+#[test]
+fn a_load_that_small_commits_wait_for_pays_only_their_delay() {
+    let backpressure = Backpressure::default();
+    backpressure.decide(0, 10_000_000, Vec::new());
+    charge(300_000);
+    backpressure.pay_as_any_writer().unwrap();
+    assert_eq!(delayed_us(&backpressure), 0);
+    backpressure.decide(100_000, 10_000_000, Vec::new());
+    charge(300_000);
+    backpressure.pay_as_any_writer().unwrap();
+    assert_eq!(delayed_us(&backpressure), 30_000);
+}

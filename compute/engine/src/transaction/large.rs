@@ -394,6 +394,9 @@ impl<'a> Work<'a> {
                     pins = Some(pins.map_or_else(|| self.pin_inner_pages(), Ok)?);
                     pause = Some(pause_trees(self)?);
                 }
+                if pause.is_some() {
+                    self.sink.note_commit_pause();
+                }
                 stale_before = stale.len();
                 self.redo(&stale)?;
                 continue;

@@ -17,6 +17,7 @@ use alluvium_storage::record::{Record, RedoOp};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use super::state::Shared;
+use crate::backpressure::Backpressure;
 use crate::cache::CacheError;
 use crate::engine::Engine;
 use crate::sequencer::{PageRun, SequencerError};
@@ -44,6 +45,8 @@ pub(super) struct PageSink {
     records: Vec<Vec<u8>>,
     /// The number of pages in one batch.
     batch_pages: usize,
+    /// Whether other commits are paused until the pages are written.
+    holds_up_commits: bool,
 }
 
 #[derive(Debug)]
@@ -92,7 +95,13 @@ impl PageSink {
             allocated: 0,
             next_run_pages: FIRST_RUN_PAGES,
             records: Vec::new(),
+            holds_up_commits: false,
         }
+    }
+
+    /// Records that other commits are paused from now on, so that the delay of loads must not apply to further pages.
+    pub(super) fn note_commit_pause(&mut self) {
+        self.holds_up_commits = true;
     }
 
     /// Returns the runs of page numbers allocated so far.
@@ -135,6 +144,9 @@ impl PageSink {
         if self.owner.as_ref().is_some_and(|(transaction, _)| transaction.is_background.load(Ordering::Relaxed)) {
             return keep_background_pace(&self.engine, lsn);
         }
+        if self.holds_up_commits {
+            return keep_pace_by(&self.engine, lsn, Backpressure::pay_as_any_writer);
+        }
         keep_pace(&self.engine, lsn)
     }
 
@@ -159,13 +171,18 @@ pub(super) fn batch_pages(engine: &Engine) -> usize {
 
 /// Waits after a batch of new pages that ends at `lsn`, if the log or the page servers are too far behind.
 pub(super) fn keep_pace(engine: &Engine, lsn: Lsn) -> Result<()> {
+    keep_pace_by(engine, lsn, Backpressure::pay)
+}
+
+/// Waits like [`keep_pace`], with `pay` for the backpressure delay.
+fn keep_pace_by(engine: &Engine, lsn: Lsn, pay: fn(&Backpressure) -> Result<()>) -> Result<()> {
     // What is not durable cannot be evicted: the load must not fill the memory with it.
     let cache_bytes = u64::from(engine.cache.capacity_pages()) * alluvium_storage::page::PAGE_SIZE_BYTES as u64;
     let limit = engine.contact.load_window.bytes().min(cache_bytes / 8);
     if lsn.since(engine.positions.durable().min(lsn)) > limit {
         engine.block_durable(Lsn(lsn.0 - limit / 2))?;
     }
-    engine.backpressure.pay()?;
+    pay(&engine.backpressure)?;
     wait_interrupt().map_or(Ok(()), |interrupt| interrupt.await_budget(Need::Log))
 }
 
