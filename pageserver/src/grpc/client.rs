@@ -1,4 +1,6 @@
-//! A [`PageClient`] over one gRPC stream, which is opened anew when it breaks.
+//! A [`PageClient`] over two gRPC streams, each of which is opened anew when it breaks.
+//!
+//! The answers of one stream arrive one after another. Long scans have tens of MiB in flight, so they use a stream of their own.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -25,7 +27,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
 use super::MAX_PAGES_PER_REQUEST;
-use crate::client::{CommitAt, GetPage, MergeLag, PageClient, PageError, PageImage, PageServerStatus};
+use crate::client::{CommitAt, GetPage, MergeLag, PageClient, PageError, PageImage, PageServerStatus, is_long_scan};
 use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, ShardCheck};
 use crate::shard::usage::ShardUsage;
@@ -35,6 +37,9 @@ const UNSENT_REQUESTS: usize = 64;
 
 /// Pending requests by number; `None` once the stream has ended.
 type Waiting = Arc<Mutex<Option<HashMap<u64, oneshot::Sender<Vec<PageAnswer>>>>>>;
+
+/// The current stream for one kind of requests; `None` before its first use.
+type LinkSlot = tokio::sync::Mutex<Option<Arc<Link>>>;
 
 /// A stream and its pending requests.
 struct Link {
@@ -59,7 +64,9 @@ impl Drop for Registration<'_> {
 /// Page servers reached over a gRPC channel.
 pub struct GrpcPageClient {
     client: PageServiceClient<InterceptedService<Channel, SecretSender>>,
-    link: tokio::sync::Mutex<Option<Arc<Link>>>,
+    link: LinkSlot,
+    /// The stream for the read-ahead of long scans, behind which no other read must wait.
+    scan_link: LinkSlot,
     next_request_id: AtomicU64,
     timeout: Duration,
 }
@@ -74,14 +81,15 @@ impl GrpcPageClient {
     pub fn new(channel: Channel, secret: &Secret, timeout: Duration) -> GrpcPageClient {
         GrpcPageClient {
             client: PageServiceClient::new(secret.shown_by(channel)),
-            link: tokio::sync::Mutex::default(),
+            link: LinkSlot::default(),
+            scan_link: LinkSlot::default(),
             next_request_id: AtomicU64::new(0),
             timeout,
         }
     }
 
-    async fn link(&self) -> Result<Arc<Link>, PageError> {
-        let mut link = self.link.lock().await;
+    async fn link(&self, slot: &LinkSlot) -> Result<Arc<Link>, PageError> {
+        let mut link = slot.lock().await;
         if let Some(link) = link.as_ref().filter(|link| link.waiting.lock().is_some()) {
             return Ok(link.clone());
         }
@@ -95,8 +103,8 @@ impl GrpcPageClient {
         Ok(opened)
     }
 
-    async fn ask(&self, branch: BranchId, requests: &[GetPage]) -> Result<Vec<PageAnswer>, PageError> {
-        let link = self.link().await?;
+    async fn ask(&self, slot: &LinkSlot, branch: BranchId, requests: &[GetPage]) -> Result<Vec<PageAnswer>, PageError> {
+        let link = self.link(slot).await?;
         let request_id = self.next_request_id.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = oneshot::channel();
         match link.waiting.lock().as_mut() {
@@ -139,8 +147,10 @@ async fn distribute(mut incoming: Streaming<GetPagesResponse>, waiting: Waiting)
 #[async_trait]
 impl PageClient for GrpcPageClient {
     async fn get_pages(&self, branch: BranchId, requests: &[GetPage]) -> Vec<Result<PageImage, PageError>> {
+        let is_scan = requests.first().is_some_and(|first| is_long_scan(first.priority, requests.len()));
+        let slot = if is_scan { &self.scan_link } else { &self.link };
         let batches = requests.chunks(MAX_PAGES_PER_REQUEST).map(|batch| async move {
-            let answers = match tokio::time::timeout(self.timeout, self.ask(branch, batch)).await {
+            let answers = match tokio::time::timeout(self.timeout, self.ask(slot, branch, batch)).await {
                 Ok(outcome) => outcome,
                 Err(_) => Err(unavailable(format!("no answer within {} ms", self.timeout.as_millis()))),
             };

@@ -196,3 +196,22 @@ async fn floods_do_not_hold_up_the_urgent() {
         assert!(answers.try_recv().is_err(), "more were turned away than had to be");
     }
 }
+
+#[tokio::test]
+async fn long_scans_have_a_stream_of_their_own() {
+    let (address, _) = serve_pages(([127, 0, 0, 1], 0).into(), Arc::new(Busy)).await;
+    let client = connect(address);
+    let prefetch = |count| {
+        let mut requests = requests(0, count);
+        requests.iter_mut().for_each(|request| request.priority = Priority::Prefetch);
+        requests
+    };
+    let long = prefetch(MAX_PAGES_PER_REQUEST as u64);
+    let scans = (0..21).map(|_| client.get_pages(BranchId(1), &long));
+    // A stream admits 20 of these requests, so the only answer shows that it is full.
+    let (refused, _, _admitted) = futures::future::select_all(scans).await;
+    assert!(matches!(refused[0], Err(PageError::Overloaded { .. })), "{:?}", refused[0]);
+    let short = prefetch(1);
+    let answer = tokio::time::timeout(Duration::from_millis(200), client.get_pages(BranchId(1), &short)).await;
+    assert!(answer.is_err(), "the short request was not admitted: {answer:?}");
+}
