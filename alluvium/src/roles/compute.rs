@@ -121,8 +121,7 @@ pub struct ComputeArguments {
     #[command(flatten)]
     s3: S3Arguments,
 
-    /// Directory for the disk cache, and for sorts and transactions that exceed memory. It is emptied at startup and holds no
-    /// durable data.
+    /// Directory for the disk cache, and for sorts and transactions that exceed memory. It holds no durable data.
     #[arg(long, env = "ALLUVIUM_TEMP_DIR", default_value = "alluvium-tmp")]
     temp_dir: PathBuf,
 

@@ -1,6 +1,6 @@
 //! A compute's pages in a [`LocalCache`]. Writes go through a bounded queue, which drops pages when the disk is too slow.
 //!
-//! The saved index begins with an LSN and a checksum of its name. Every entry that it lists is the version of its page at that LSN.
+//! The saved index begins with a [`SavedAt`] and a checksum of its name. Every entry that it lists is the version of its page at that LSN.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -12,7 +12,7 @@ use alluvium_pageserver::client::{GetPage, Priority};
 use alluvium_storage::encryption::DataKeys;
 use alluvium_storage::local_cache::{Disk, IndexIdentity, LocalCache, Location};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
-use alluvium_storage::{Lsn, PageNo};
+use alluvium_storage::{LogPosition, Lsn, PageNo};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, MutexGuard};
@@ -44,9 +44,27 @@ pub struct Earlier {
     pub index: Box<dyn Read + Send>,
 }
 
+/// The moment that a saved index describes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SavedAt {
+    /// The durable LSN at which the listed entries are current.
+    pub lsn: Lsn,
+    /// A position of the log that includes that LSN, if the log's client tells one. An older copy of the log uses the same LSNs
+    /// for other commits, but lacks this position.
+    pub position: Option<LogPosition>,
+}
+
+impl SavedAt {
+    /// Returns the stored numbers. No position has the index zero.
+    fn numbers(self) -> [u64; 3] {
+        let LogPosition { term_id, index } = self.position.unwrap_or(LogPosition { term_id: 0, index: 0 });
+        [self.lsn.0, term_id, index]
+    }
+}
+
 /// A saved index of which only the head has been read.
 struct SavedIndex {
-    at: Lsn,
+    at: SavedAt,
     /// The CRC-32 of [`index_name`]. It saves reading the log for an index of another history.
     name_crc: u32,
     entries: Box<dyn Read + Send>,
@@ -54,16 +72,19 @@ struct SavedIndex {
 
 impl SavedIndex {
     fn read(mut entries: Box<dyn Read + Send>) -> Option<SavedIndex> {
-        let mut at = [0; 8];
+        let mut numbers = [[0; 8]; 3];
         let mut name_crc = [0; 4];
-        entries.read_exact(&mut at).and_then(|()| entries.read_exact(&mut name_crc)).ok()?;
-        Some(SavedIndex { at: Lsn(u64::from_le_bytes(at)), name_crc: u32::from_le_bytes(name_crc), entries })
+        entries.read_exact(numbers.as_flattened_mut()).and_then(|()| entries.read_exact(&mut name_crc)).ok()?;
+        let [lsn, term_id, index] = numbers.map(u64::from_le_bytes);
+        let at = SavedAt { lsn: Lsn(lsn), position: (index > 0).then_some(LogPosition { term_id, index }) };
+        Some(SavedIndex { at, name_crc: u32::from_le_bytes(name_crc), entries })
     }
 }
 
 /// Returns the name to which a saved index is bound. It includes the release, because the file holds pages as they are in memory.
-fn index_name(history: &str, at: Lsn) -> String {
-    format!("{} {history} {}", env!("CARGO_PKG_VERSION"), at.0)
+fn index_name(history: &str, at: SavedAt) -> String {
+    let [lsn, term_id, index] = at.numbers();
+    format!("{} {history} {lsn} {term_id} {index}", env!("CARGO_PKG_VERSION"))
 }
 
 /// Settings of a disk cache.
@@ -154,30 +175,39 @@ impl DiskCache {
         })
     }
 
-    /// Saves the index of the entries that are current at the durable LSN `at`. `history` names the database and the branch.
+    /// Saves the index of the entries that are current at `at`. `history` names the database and the branch.
     /// `last_change` returns an LSN after which a page has no record up to `at`. It blocks, and a failure is counted as an error.
-    pub fn save(&self, history: &str, at: Lsn, last_change: impl Fn(PageNo) -> Lsn) {
+    pub fn save(&self, history: &str, at: SavedAt, last_change: impl Fn(PageNo) -> Lsn) {
         let _saving = self.saving.lock();
         let name = index_name(history, at);
         let identity = IndexIdentity { name: &name, keys: self.config.index_keys.as_ref() };
         let saved_tag = |page: u64, validity: Validity| {
             let page = PageNo(page);
-            let request = GetPage { page, at, not_modified_since: last_change(page), priority: Priority::Background };
+            let request =
+                GetPage { page, at: at.lsn, not_modified_since: last_change(page), priority: Priority::Background };
             validity.answers(&request).then_some(validity.page_lsn.0)
         };
         let saved = self.config.disk.save_index(&mut |out| {
-            out.write_all(&at.0.to_le_bytes())?;
+            out.write_all(at.numbers().map(u64::to_le_bytes).as_flattened())?;
             out.write_all(&crc32fast::hash(name.as_bytes()).to_le_bytes())?;
             self.pages.save(identity, out, saved_tag)
         });
         self.check("save the index of", saved);
     }
 
-    /// Returns the LSN of the earlier compute's index, if that seems to belong to `history` and has not been adopted yet.
-    pub fn saved_at(&self, history: &str) -> Option<Lsn> {
+    /// Returns the moment of the earlier compute's index, if that seems to belong to `history` and has not been adopted yet.
+    pub fn saved_at(&self, history: &str) -> Option<SavedAt> {
         let earlier = self.earlier.lock();
         let index = earlier.as_ref()?;
         (crc32fast::hash(index_name(history, index.at).as_bytes()) == index.name_crc).then_some(index.at)
+    }
+
+    /// Gives up the index of the earlier compute, and frees the space of its entries. It blocks.
+    pub fn discard_earlier(&self) {
+        let mut earlier = self.earlier.lock();
+        if earlier.take().is_some() {
+            self.check("resize", self.pages.resize(self.pages.usage().1));
+        }
     }
 
     /// Adopts the entries of the earlier compute whose pages have not changed since it saved them, and returns their number. They
@@ -189,10 +219,11 @@ impl DiskCache {
         let name = index_name(history, at);
         let identity = IndexIdentity { name: &name, keys: self.config.index_keys.as_ref() };
         let validity = |page: u64, page_lsn: u64| {
-            (last_change(PageNo(page)) <= at).then_some(Validity { page_lsn: Lsn(page_lsn), valid_through: through })
+            (last_change(PageNo(page)) <= at.lsn)
+                .then_some(Validity { page_lsn: Lsn(page_lsn), valid_through: through })
         };
         // An index from beyond `through` may list versions that the caller must not see yet.
-        let adopted = if at <= through { self.pages.adopt(identity, &mut entries, validity) } else { 0 };
+        let adopted = if at.lsn <= through { self.pages.adopt(identity, &mut entries, validity) } else { 0 };
         self.check("resize", self.pages.resize(self.pages.usage().1));
         adopted
     }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::client::{CacheClient, CacheUnavailable, MAX_CHANGES_PER_RENEWAL, Renewal};
-use crate::disk::{DiskCache, DiskCacheConfig};
+use crate::disk::{DiskCache, DiskCacheConfig, SavedAt};
 use crate::node::{CacheNode, ENTRY_BYTES};
 use crate::page_list::PageList;
 use crate::pool::CachePool;
@@ -59,20 +59,23 @@ fn read(cache: &DiskCache, request: GetPage) -> Option<u64> {
     Some(found.page_lsn.0)
 }
 
+const SAVED_AT: SavedAt =
+    SavedAt { lsn: Lsn(50), position: Some(alluvium_storage::LogPosition { term_id: 7, index: 9 }) };
+
 /// Returns a disk whose index was saved at LSN 50. Page 1 had changed before that, and page 4 has a version from after it.
 fn saved_disk() -> MemoryDisk {
     let (cache, disk) = disk_cache(16);
     for cached in [version(1, 10, 20), version(2, 10, 20), version(3, 10, 20), version(4, 55, 60)] {
         write(&cache, cached);
     }
-    cache.save("database/1", Lsn(50), |page| Lsn([0, 30, 10, 10, 55][page.0 as usize]));
+    cache.save("database/1", SAVED_AT, |page| Lsn([0, 30, 10, 10, 55][page.0 as usize]));
     disk
 }
 
 #[test]
 fn the_next_compute_adopts_the_pages_that_have_not_changed() {
     let cache = disk_cache_on(&saved_disk(), 16);
-    assert_eq!(cache.saved_at("database/1"), Some(Lsn(50)));
+    assert_eq!(cache.saved_at("database/1"), Some(SAVED_AT));
     assert_eq!(read(&cache, request(3, 10, 15)), None, "nothing answers before the adoption");
     assert_eq!(cache.adopt("database/1", Lsn(70), |page| Lsn(if page.0 == 2 { 51 } else { 50 })), 1);
     assert_eq!([1, 2, 3, 4].map(|page| read(&cache, request(page, 70, 90))), [None, None, Some(10), None]);
@@ -94,6 +97,13 @@ fn nothing_is_adopted_from_another_history_or_without_the_log_since_the_save() {
     let disk = saved_disk();
     disk.0.lock().index.as_mut().unwrap()[0] += 20;
     assert_eq!(disk_cache_on(&disk, 16).adopt("database/1", Lsn(70), |_| Lsn(60)), 0, "the LSN is damaged");
+    let disk = saved_disk();
+    disk.0.lock().index.as_mut().unwrap()[16] = 0;
+    assert_eq!(disk_cache_on(&disk, 16).saved_at("database/1"), None, "the position is damaged");
+    let disk = saved_disk();
+    let cache = disk_cache_on(&disk, 16);
+    cache.discard_earlier();
+    assert_eq!((cache.adopt("database/1", Lsn(70), |_| Lsn(0)), disk.0.lock().bytes.len()), (0, 0));
 }
 
 #[test]

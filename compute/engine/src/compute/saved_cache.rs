@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_logstore::client::LogClient;
+use alluvium_pagecache::disk::SavedAt;
 use alluvium_storage::blocking::blocking;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -30,7 +31,7 @@ impl Compute {
         let engine = self.engine().clone();
         let history = format!("{database}/{}", engine.config.branch);
         adopt(&engine, self.log().clone(), history.clone()).await;
-        save_again_and_again(engine, history)
+        save_again_and_again(engine, self.log().clone(), history)
     }
 }
 
@@ -38,16 +39,19 @@ async fn adopt(engine: &Arc<Engine>, log: Arc<dyn LogClient>, history: String) {
     let Some(disk) = &engine.cache.lower.disk else { return };
     let opened_at = engine.cache.opened_at();
     // A replica can open behind the saved LSN. The entries may then be newer than anything that it knows of.
-    let saved_at = disk.saved_at(&history).filter(|saved_at| *saved_at <= opened_at);
-    if let Some(saved_at) = saved_at {
-        let _ = timeout(LEARN_WITHIN, engine.earlier_changes.learn(log, engine.config.branch, saved_at)).await;
-    }
+    let saved_at = disk.saved_at(&history).filter(|saved_at| saved_at.lsn <= opened_at);
+    let is_usable = match saved_at {
+        Some(saved_at) => timeout(LEARN_WITHIN, learn_changes(engine, log, saved_at)).await == Ok(true),
+        None => false,
+    };
     let engine = engine.clone();
     let adopt = move || {
         let Some(disk) = &engine.cache.lower.disk else { return 0 };
-        // If the log could not be read, this is the start itself for every page, and no page counts as unchanged.
-        let last_change = |page| engine.earlier_changes.refine(page, opened_at);
-        disk.adopt(&history, opened_at, last_change)
+        if !is_usable {
+            disk.discard_earlier();
+            return 0;
+        }
+        disk.adopt(&history, opened_at, |page| engine.earlier_changes.refine(page, opened_at))
     };
     let pages = blocking(adopt).await.unwrap_or(0);
     if saved_at.is_some() {
@@ -55,7 +59,17 @@ async fn adopt(engine: &Arc<Engine>, log: Arc<dyn LogClient>, history: String) {
     }
 }
 
-async fn save_again_and_again(engine: Arc<Engine>, history: String) {
+/// Reads the log since a save. Returns false if that fails, or if the log is an older copy that has been written on differently.
+async fn learn_changes(engine: &Engine, log: Arc<dyn LogClient>, saved_at: SavedAt) -> bool {
+    let is_same_log = match saved_at.position {
+        Some(position) => log.check_position(position).await.is_ok(),
+        // Only a log in this process has no positions.
+        None => log.position().is_none(),
+    };
+    is_same_log && engine.earlier_changes.learn(log, engine.config.branch, saved_at.lsn).await.is_ok()
+}
+
+async fn save_again_and_again(engine: Arc<Engine>, log: Arc<dyn LogClient>, history: String) {
     let Some(disk) = &engine.cache.lower.disk else { return };
     let mut saved = None;
     let mut took = Duration::ZERO;
@@ -72,9 +86,10 @@ async fn save_again_and_again(engine: Arc<Engine>, history: String) {
         let began = Instant::now();
         let cache = engine.cache.clone();
         let history = history.clone();
+        let at = SavedAt { lsn: durable, position: log.position() };
         let save = move || {
             if let Some(disk) = &cache.lower.disk {
-                disk.save(&history, durable, |page| cache.last_change(page));
+                disk.save(&history, at, |page| cache.last_change(page));
             }
         };
         blocking(save).await;
