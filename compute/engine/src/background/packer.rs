@@ -13,7 +13,7 @@ use alluvium_storage::TreeId;
 use alluvium_storage::btree::Effort;
 
 use crate::engine::Engine;
-use crate::engine::packing::{MAX_WINDOW_LEAVES, PackStep, Packed};
+use crate::engine::packing::{MAX_WINDOW_LEAVES, MIN_WINDOW_LEAVES, PackStep, Packed};
 
 /// The first interval at which a step looks whether it can begin.
 const FIRST_POLL: Duration = Duration::from_millis(1);
@@ -24,13 +24,14 @@ pub(super) fn pack_next_place(engine: &Weak<Engine>) -> ControlFlow<()> {
     let places = &engine.sequencer.sparse_leaves;
     let Some((place, window_leaves)) = places.pop() else { return ControlFlow::Continue(()) };
     wait_for_turn(&engine, place.tree)?;
+    let smaller_window = (window_leaves / 2).max(MIN_WINDOW_LEAVES);
     match engine.pack_step(place.tree, &place.key, window_leaves, Effort::Background) {
         Ok(PackStep { outcome: Packed::At(_), next: Some(next), .. }) => {
             places.advance(place, next, (2 * window_leaves).min(MAX_WINDOW_LEAVES));
         }
         // The work goes on behind leaves that writers keep busy. Their own deletions note them again.
         Ok(PackStep { outcome: Packed::Overtaken, next: Some(next), .. }) => {
-            places.advance(place, next, window_leaves / 2);
+            places.advance(place, next, smaller_window);
         }
         Ok(_) => {}
         // The place is given up, which costs only space. The pause limits the messages while page servers are away.

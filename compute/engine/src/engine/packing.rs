@@ -13,6 +13,8 @@ use crate::cache::tree_reads::existing;
 
 /// The maximum number of leaves in a step. Their images take at most half a megabyte of log.
 pub(crate) const MAX_WINDOW_LEAVES: usize = 64;
+/// The minimum number of leaves in a step: a leaf and its two siblings.
+pub(crate) const MIN_WINDOW_LEAVES: usize = 3;
 
 /// The outcome of [`Engine::pack_step`].
 pub(crate) struct PackStep {
@@ -46,7 +48,7 @@ impl Engine {
         let at = self.positions.durable();
         let protected = self.cache.protect(at);
         let reader = SnapshotReader::new(self.cache.clone(), at);
-        let window_leaves = window_leaves.min(self.cache.batch_pages()).clamp(3, MAX_WINDOW_LEAVES);
+        let window_leaves = window_leaves.min(self.cache.batch_pages()).clamp(MIN_WINDOW_LEAVES, MAX_WINDOW_LEAVES);
         let planned = btree::plan_packing(&reader, tree, from, window_leaves, effort);
         let step = existing(&self.cache, tree, at, planned)?.unwrap_or_default();
         drop(protected);

@@ -5,7 +5,7 @@ use alluvium_storage::TreeId;
 use alluvium_storage::btree::Effort;
 
 use super::EngineTransaction;
-use crate::engine::packing::{MAX_WINDOW_LEAVES, Packed};
+use crate::engine::packing::{MAX_WINDOW_LEAVES, MIN_WINDOW_LEAVES, Packed};
 use crate::transaction::sink::keep_background_pace;
 
 impl EngineTransaction {
@@ -28,8 +28,8 @@ impl EngineTransaction {
             let step = engine.pack_step(tree, key, window_leaves, Effort::Full)?;
             match step.outcome {
                 // A smaller window is less likely to be overtaken. Leaves that change even then stay as they are.
-                Packed::Overtaken if window_leaves > 1 => {
-                    window_leaves /= 4;
+                Packed::Overtaken if window_leaves > MIN_WINDOW_LEAVES => {
+                    window_leaves = (window_leaves / 4).max(MIN_WINDOW_LEAVES);
                     engine.block_durable(engine.positions.applied())?;
                     continue;
                 }
