@@ -1,7 +1,8 @@
 //! Background packing of the sparse leaves that commits have noted.
 //!
-//! A step examines three leaves at a new place. The window doubles while steps gain pages, and the first step without a gain ends the
-//! work at that place. So the pages that are read are proportional to the leaves that commits have changed or that are freed.
+//! A step examines three leaves at a new place. The window doubles after a step that gains pages, and is halved after any other. A step
+//! of the smallest window without a gain ends the work at that place. So the pages that are read are proportional to the leaves that
+//! commits have changed or that are freed.
 //!
 //! The steps run on the reclaimer's thread. Therefore no dropped tree is freed during a step, and no table lock is needed.
 
@@ -31,6 +32,11 @@ pub(super) fn pack_next_place(engine: &Weak<Engine>) -> ControlFlow<()> {
         }
         // The work goes on behind leaves that writers keep busy. Their own deletions note them again.
         Ok(PackStep { outcome: Packed::Overtaken, next: Some(next), .. }) => {
+            places.advance(place, next, smaller_window);
+        }
+        // A short stretch without a gain, such as the last leaf of a parent, must not end the work. The places behind it may have
+        // been forgotten.
+        Ok(PackStep { outcome: Packed::Needless, next: Some(next), .. }) if window_leaves > MIN_WINDOW_LEAVES => {
             places.advance(place, next, smaller_window);
         }
         Ok(_) => {}

@@ -51,6 +51,21 @@ fn the_sparse_leaves_of_a_large_deletion_are_packed_in_the_background() {
 }
 
 #[test]
+fn background_packing_goes_on_behind_a_few_full_leaves() {
+    let (world, tree, mut model) = loaded(4000);
+    let full = settled_leaves(&world, tree);
+    // This small commit leaves its leaves too full to be merged or noted. The second step finds only full leaves.
+    commit(&world, tree, &mut model, (0..ROWS).filter(|row| row % 3 != 0 && !(100..240).contains(row)), &[]);
+    assert!(settled_leaves(&world, tree) >= full * 9 / 10, "no place is known yet");
+    let engine = world.compute.engine();
+    engine.sequencer.sparse_leaves.note(tree, Vec::new());
+    engine.reclaim.request_packing();
+    let remaining = settled_leaves(&world, tree);
+    assert!(remaining <= full * 2 / 3, "{remaining} of {full} leaves remain");
+    check(&world, &[tree], &[&model]);
+}
+
+#[test]
 fn a_leaf_is_packed_with_a_sibling_that_was_not_in_memory() {
     let (mut world, tree, mut model) = loaded(300);
     let full = settled_leaves(&world, tree);
