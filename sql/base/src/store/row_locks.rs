@@ -5,7 +5,8 @@
 //! needs in one request, so it holds nothing of a row while it waits for that row.
 //!
 //! **A claim is the right to give a unique key to a row.** It waits only for the *writers* of that key: another claim, or a lock in one
-//! of the two modes that tell that the row is being written. No row lock waits for a claim. A claim of a key that a row has is never kept.
+//! of the two modes that tell that the row is being written. No row lock waits for a claim. A claim of a key that a row has is given back.
+//! Only a [claim without a read](super::UniqueKeys::claim_unread) keeps it, until its statement finds the duplicate and fails.
 //!
 //! ```text
 //!   requested \ held      KeyShare  Share  NoKeyUpdate  Exclusive  Update  Delete  claim
