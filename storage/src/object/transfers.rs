@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::time::timeout;
 
 use super::{ObjectError, ObjectStore};
 
@@ -50,9 +50,9 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// Adapts the window to a transfer that has ended.
-    fn observe(&mut self, bytes: u64, took: Duration) {
-        let window_bytes = if took < SLOW_AFTER { self.window_bytes + bytes } else { self.window_bytes / 2 };
+    /// Adapts the window to a transfer that has ended in time, or has turned out to be slow.
+    fn observe(&mut self, bytes: u64, is_timely: bool) {
+        let window_bytes = if is_timely { self.window_bytes + bytes } else { self.window_bytes / 2 };
         self.window_bytes = window_bytes.min(self.limit_bytes);
     }
 }
@@ -134,10 +134,13 @@ impl<T: Send + 'static, E: From<ObjectError> + Send + 'static> Transfers<T, E> {
         let budget = self.budget.clone();
         // The box keeps the code of the task from being compiled again for each kind of transfer.
         let transfer: BoxFuture<'static, Result<T, E>> = Box::pin(async move {
-            let began = Instant::now();
-            let outcome = transfer.await;
-            budget.lock().observe(bytes, began.elapsed());
-            outcome
+            let mut transfer = std::pin::pin!(transfer);
+            let timely = timeout(SLOW_AFTER, &mut transfer).await;
+            budget.lock().observe(bytes, timely.is_ok());
+            match timely {
+                Ok(outcome) => outcome,
+                Err(_) => transfer.await,
+            }
         });
         // UNSUPERVISED: the task moves a bounded number of bytes, and ends with its queue.
         let task = tokio::spawn(transfer);

@@ -74,7 +74,7 @@ async fn queues_share_a_budget_and_none_starves() {
 async fn slow_transfers_shrink_the_budget_and_timely_ones_restore_it() {
     let mut queue = store(100).uploads();
     let mut counts = Vec::new();
-    for duration in [SLOW_AFTER, SECOND, SECOND, SECOND, SECOND, SECOND] {
+    for duration in [SLOW_AFTER + SECOND, SECOND, SECOND, SECOND, SECOND, SECOND] {
         counts.push(fill(&mut queue, 10, duration));
         drain(&mut queue).await;
     }
