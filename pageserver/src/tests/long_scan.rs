@@ -15,6 +15,8 @@ async fn a_long_scan_is_answered_from_layers_and_not_cached() {
     // The first part of a request exceeds this limit.
     config.admission.scan_pages = 100;
     config.compaction.hot_page_records = usize::MAX;
+    // The cache has room for all pages.
+    config.page_cache_bytes = 16 << 20;
     let caches = Caches::new(&config, &fixture.store);
     let server = PageServer::start_beside(config, &caches, fixture.store.clone(), fixture.log.clone()).await.unwrap();
     let client = server.client();
