@@ -31,15 +31,17 @@ fn jobs(cluster: &Cluster<'_>, by: &str, outcome: &str) -> f64 {
     cluster.pages.values().map(|tier| metric(tier, &name)).fold(0.0, |sum, count| sum + count)
 }
 
-/// Rows in large transactions, so that there is much to rewrite; answers how many were acknowledged.
+/// Adds rows in large transactions, and returns how many were acknowledged. Loaded rows are not rewritten, so each transaction
+/// also replaces the values of the first rows, which gives the compactors much to do.
 fn fill(address: SocketAddr, go_on: Arc<AtomicBool>) -> JoinHandle<u64> {
     query(address, "CREATE TABLE filler (n bigint PRIMARY KEY, filler text)");
     std::thread::spawn(move || {
         let mut rows = 0;
         while go_on.load(Ordering::SeqCst) {
-            let values = format!("SELECT g, repeat('x', 300) FROM generate_series({}, {}) g", rows + 1, rows + 5000);
-            query(address, &format!("INSERT INTO filler {values}"));
-            rows += 5000;
+            let values = format!("SELECT g, '' FROM generate_series({}, {}) g", rows + 1, rows + 1000);
+            let update = format!("UPDATE filler SET filler = repeat(md5('{rows}'), 45) WHERE n <= 1000");
+            query(address, &format!("INSERT INTO filler {values}; {update}"));
+            rows += 1000;
         }
         rows
     })
