@@ -105,7 +105,7 @@ async fn check_round_trip(kind: LayerKind, entries: Vec<LayerEntry>, layer_targe
 }
 
 fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread().build().expect("runtime")
+    tokio::runtime::Builder::new_current_thread().enable_time().build().expect("runtime")
 }
 
 fn entries(images: bool) -> impl Strategy<Value = Vec<LayerEntry>> {
