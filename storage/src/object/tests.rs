@@ -80,7 +80,7 @@ fn scratch_leaves_nothing_behind() {
             let named = std::fs::read_dir(directory.path().join("below")).expect("it is there").count();
             assert_eq!(named, 0, "files with a name");
         };
-        runtime.build().expect("a runtime").block_on(work);
+        runtime.enable_time().build().expect("a runtime").block_on(work);
     }
 }
 
