@@ -108,8 +108,8 @@ impl TierArguments {
             disk: (capacity_bytes > 0).then_some(DiskCacheConfig { disk, capacity_bytes, index_keys }),
             cache_nodes: Some(pool),
             warms_up: !self.no_warm_up,
-            is_standby: false,
             memory: MemoryScale::up_to(self.max_memory_bytes(memory_bytes)? as f64 / memory_bytes as f64),
+            ..TierConfig::default()
         })
     }
 }

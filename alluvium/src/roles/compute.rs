@@ -11,7 +11,7 @@ use alluvium_admin::{AdminServer, Observatory, readiness};
 use alluvium_cluster::health::processes;
 use alluvium_cluster::memory::{MIN_COMPUTE_BYTES, MemoryDirectory};
 use alluvium_cluster::{InstanceType, Node, NodeState, Role, RoleKind};
-use alluvium_compute::ComputeConfig;
+use alluvium_compute::{ComputeConfig, TierConfig};
 use alluvium_failover::{Clients, ComputeNode, NodeConfig, RoleSource};
 use alluvium_frontend::resizer::Resizer;
 use alluvium_frontend::{BranchSettings, ComputeProcess, Port, PostgresHost, fragments, run_node};
@@ -201,9 +201,14 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     arguments.s3.encryption.publish(log.clone(), log.clone(), processes::COMPUTE, &name)?;
     let sizes = MemoryDirectory::new(log.clone(), log.clone());
     let silence_limit = arguments.log_silence.max(LEAST_SILENCE);
+    let objects = match &arguments.store {
+        Some(url) => Some(open_without_waiting(&arguments.s3, url)?),
+        None => None,
+    };
+    let tiers = arguments.tiers.start(arguments.memory, &arguments.temp_dir, &remote, sizes.clone(), masters)?;
     let compute = ComputeConfig {
         name,
-        tiers: arguments.tiers.start(arguments.memory, &arguments.temp_dir, &remote, sizes.clone(), masters)?,
+        tiers: TierConfig { objects: objects.clone(), ..tiers },
         spill_directory: Some(temporary.clone()),
         spill_bound: arguments.front.spill_bound(),
         backpressure: arguments.backpressure.config(),
@@ -237,10 +242,6 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
         max_memory_bytes: arguments.tiers.max_memory_bytes(arguments.memory)?,
         certificate: None,
         is_transient: arguments.transient,
-    };
-    let objects = match &arguments.store {
-        Some(url) => Some(open_without_waiting(&arguments.s3, url)?),
-        None => None,
     };
     let clients = Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() };
     let branches = BranchSettings {

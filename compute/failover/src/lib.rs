@@ -36,6 +36,7 @@ mod local_pool;
 mod machine;
 mod misdated_commits;
 mod node;
+mod page_lists;
 mod served;
 pub mod takeovers;
 pub mod timeline;

@@ -1,6 +1,6 @@
 //! Background work for a compute's caches: the disk cache's index, cache nodes, warm-up, and the list of its pages in use.
 //!
-//! The primary and the read replicas of a branch each publish a list in the metadata map. A starting compute warms up from the list
+//! The primary and the read replicas of a branch each [publish a list](crate::page_lists). A starting compute warms up from the list
 //! of its kind, and a standby follows that of the primary. A compute publishes only after its warm-up, so that a restart does not
 //! replace a full list with an empty one.
 
@@ -8,37 +8,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_compute::{Compute, ComputeConfig};
-use alluvium_logstore::client::{LogError, MetadataClient};
-use alluvium_logstore::state_machine::command::MAX_VALUE_BYTES;
+use alluvium_logstore::client::MetadataClient;
 use alluvium_pagecache::page_list::PageList;
 use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_storage::{BranchId, PageNo};
-use bytes::Bytes;
+use alluvium_storage::PageNo;
+use alluvium_storage::blocking::blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::Clients;
 use crate::follower::Follower;
+use crate::page_lists::{ListPlace, ListSizes};
 
-const LISTS: &str = "volatile/pages-in-use/";
-/// The total size limit of the published lists of cached pages. It is a quarter of the metadata map.
-const ALL_LISTS_BYTES: usize = 1 << 20;
-/// The minimum space that must be available for a list of cached pages to be published.
-const LEAST_LIST_BYTES: usize = 64;
 /// The minimum interval at which a list of cached pages is published or read.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum bandwidth for lists of cached pages. Longer lists are published and read less often.
 const BYTES_PER_SECOND: u32 = 32 << 10;
+/// The same bandwidth for the lists in the object store.
+const OBJECT_BYTES_PER_SECOND: u32 = 256 << 10;
 /// The fraction (1/n) of cached pages that must be new before the page list is published again.
 const WORTH_TELLING: usize = 16;
 /// Pause after the log service has failed.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-fn key(branch: BranchId, of_primary: bool) -> String {
-    format!("{LISTS}{branch}/{}", if of_primary { "primary" } else { "replica" })
-}
-
-fn pause_after(bytes: usize) -> Duration {
-    INTERVAL + Duration::from_secs(bytes as u64) / BYTES_PER_SECOND
+fn pause_after(sizes: ListSizes) -> Duration {
+    let for_value = Duration::from_secs(sizes.value_bytes as u64) / BYTES_PER_SECOND;
+    INTERVAL + for_value + Duration::from_secs(sizes.object_bytes as u64) / OBJECT_BYTES_PER_SECOND
 }
 
 /// Runs the background work for a compute's caches for as long as it serves. `database` is the log's identity from
@@ -83,52 +77,56 @@ async fn confirmed(database: Option<String>, metadata: &Arc<dyn MetadataClient>)
 }
 
 async fn keep_warm(compute: &Compute, metadata: &Arc<dyn MetadataClient>, config: &ComputeConfig) {
-    let own = key(config.branch, !compute.is_replica());
-    let primary = key(config.branch, true);
+    let place = |of_primary| ListPlace::new(metadata.clone(), config.tiers.objects.clone(), config.branch, of_primary);
+    let own = place(!compute.is_replica());
+    let primary = place(true);
     if compute.is_replica() && config.tiers.is_standby {
-        return follow(compute, &**metadata, &primary).await;
+        return follow(compute, &primary).await;
     }
-    let stored = loop {
-        let found = match metadata.get(&own).await {
-            Ok(None) if compute.is_replica() => metadata.get(&primary).await,
-            found => found,
+    let (source, value) = loop {
+        let (source, found) = match own.value().await {
+            Ok(None) if compute.is_replica() => (&primary, primary.value().await),
+            found => (&own, found),
         };
         match found {
-            Ok(found) => break found,
+            Ok(found) => break (source, found),
             Err(_) => sleep(RETRY_AFTER).await,
         }
     };
-    if let Some(list) = stored.and_then(|stored| PageList::decode(&stored.bytes)) {
+    if let Some((_, value)) = value
+        && let Some(list) = source.list_of(&value).await
+    {
         let began = Instant::now();
         let is_complete = compute.warm_up(&list).await;
         let pages = list.memory.len() + list.disk.len();
         let seconds = began.elapsed().as_secs_f64();
         tracing::info!(pages, seconds, is_complete, "cache warm-up finished");
     }
-    let mut published = PageList::default();
-    let mut size_bytes = 0;
+    let mut published = Arc::<PageList>::default();
+    let mut sizes = ListSizes::default();
     loop {
-        sleep(pause_after(size_bytes)).await;
-        let list = compute.pages_in_use().await;
-        if differs(&list, &published)
-            && let Ok(Some(bytes)) = publish(metadata, &own, &list).await
+        sleep(pause_after(sizes)).await;
+        let list = Arc::new(compute.pages_in_use().await);
+        let compared = (list.clone(), published.clone());
+        if blocking(move || differs(&compared.0, &compared.1)).await == Some(true)
+            && let Ok(Some(stored)) = own.publish(&list).await
         {
             published = list;
-            size_bytes = bytes;
+            sizes = stored;
         }
     }
 }
 
 /// Warms up from the lists of the primary, as far as a [`Follower`] asks for it.
-async fn follow(compute: &Compute, metadata: &dyn MetadataClient, key: &str) {
+async fn follow(compute: &Compute, primary: &ListPlace) {
     let mut version = None;
     let mut follower = Follower::default();
     loop {
-        let stored = metadata.get(key).await.ok().flatten();
-        if let Some(stored) = stored.as_ref().filter(|stored| version != Some(stored.version))
-            && let Some(list) = PageList::decode(&stored.bytes)
+        let stored = primary.value().await.ok().flatten();
+        if let Some((found, value)) = stored.as_ref().filter(|(found, _)| version != Some(*found))
+            && let Some(list) = primary.list_of(value).await
         {
-            version = Some(stored.version);
+            version = Some(*found);
             follower.receive(list);
         }
         if let Some(list) = follower.poll(compute.caches_are_full())
@@ -136,7 +134,9 @@ async fn follow(compute: &Compute, metadata: &dyn MetadataClient, key: &str) {
         {
             follower.failed();
         }
-        sleep(pause_after(stored.map_or(0, |stored| stored.bytes.len()))).await;
+        // The object is read only when the primary has written it anew, so the primary's pace bounds that traffic.
+        sleep(pause_after(ListSizes { value_bytes: stored.map_or(0, |(_, value)| value.len()), object_bytes: 0 }))
+            .await;
     }
 }
 
@@ -145,28 +145,4 @@ fn differs(list: &PageList, published: &PageList) -> bool {
     let new_in_memory = list.memory.iter().filter(is_new).count();
     new_in_memory > list.memory.len() / WORTH_TELLING
         || list.disk.len().abs_diff(published.disk.len()) > list.disk.len() / WORTH_TELLING
-}
-
-/// Stores a list of cached pages, and removes the lists of deleted branches. Returns the list's size, or `None` if it
-/// was not stored.
-async fn publish(metadata: &Arc<dyn MetadataClient>, own: &str, list: &PageList) -> Result<Option<usize>, LogError> {
-    let (mine, others): (Vec<_>, Vec<_>) = metadata.list(LISTS).await?.into_iter().partition(|(key, _)| key == own);
-    let directory = if others.is_empty() { None } else { Directory::new(metadata.clone()).load().await.ok() };
-    let mut room = ALL_LISTS_BYTES;
-    for (key, value) in others {
-        let branch = key[LISTS.len()..].split('/').next().and_then(|number| number.parse().ok()).map(BranchId);
-        if branch.zip(directory.as_ref()).is_some_and(|(branch, directory)| directory.is_gone(branch)) {
-            metadata.compare_and_swap(&key, Some(value.version), None).await?;
-        } else {
-            room = room.saturating_sub(key.len() + value.bytes.len());
-        }
-    }
-    if room < LEAST_LIST_BYTES {
-        return Ok(None);
-    }
-    let bytes: Bytes = list.encode(room.min(MAX_VALUE_BYTES));
-    let size_bytes = bytes.len();
-    // After a conflict the list of another replica stands, which is as good.
-    metadata.compare_and_swap(own, mine.first().map(|(_, value)| value.version), Some(bytes)).await?;
-    Ok(Some(size_bytes))
 }

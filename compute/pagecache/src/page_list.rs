@@ -12,8 +12,12 @@ use bytes::Bytes;
 
 /// Version written.
 pub const VERSION: u8 = 1;
-/// The maximum number of pages in the memory part or the disk part of a list (32 GiB).
-pub const MAX_LISTED_PAGES: usize = 1 << 22;
+/// The first byte of a list that is the beginning of a longer one, which is stored elsewhere. The format is that of [`VERSION`].
+const CONTINUED: u8 = 2;
+/// The maximum number of pages in either part of a list (256 GiB).
+const MAX_LISTED_PAGES: usize = 1 << 25;
+/// The number of pages of its disk cache that a compute lists (32 GiB). Listing more would block the cache's readers for long.
+pub const MAX_LISTED_DISK_PAGES: usize = 1 << 22;
 /// Longest encoding of a run, and the bytes that end a list.
 const SLACK_BYTES: usize = 20 + 6;
 
@@ -27,13 +31,29 @@ pub struct PageList {
 }
 
 impl PageList {
-    /// The stored form, of at most `limit_bytes`. Pages that do not fit are left out, those on disk first.
-    pub fn encode(&self, limit_bytes: usize) -> Bytes {
-        let mut out = vec![VERSION];
+    /// Returns the stored form, of at most `limit_bytes`, and whether it is whole. Pages that do not fit are left out, those on disk first.
+    pub fn encode(&self, limit_bytes: usize) -> (Bytes, bool) {
+        self.encode_as(VERSION, limit_bytes)
+    }
+
+    /// Returns the stored form like [`PageList::encode`], with a mark that the whole list is stored elsewhere.
+    pub fn encode_continued(&self, limit_bytes: usize) -> Bytes {
+        self.encode_as(CONTINUED, limit_bytes).0
+    }
+
+    /// Returns whether a stored form has the mark of [`PageList::encode_continued`].
+    pub fn is_continued(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&CONTINUED)
+    }
+
+    fn encode_as(&self, version: u8, limit_bytes: usize) -> (Bytes, bool) {
+        let mut out = vec![version];
+        let mut is_whole = true;
         for pages in [&self.memory, &self.disk] {
             let mut end = 0;
             for run in pages[..pages.len().min(MAX_LISTED_PAGES)].chunk_by(|a, b| a.0 + 1 == b.0) {
                 if out.len() + SLACK_BYTES > limit_bytes {
+                    is_whole = false;
                     break;
                 }
                 put_varint(&mut out, run.len() as u64);
@@ -44,14 +64,14 @@ impl PageList {
         }
         let crc = crc32fast::hash(&out);
         out.extend_from_slice(&crc.to_le_bytes());
-        out.into()
+        (out.into(), is_whole)
     }
 
     /// Reads the stored form; `None` if it is damaged or of another version.
     pub fn decode(bytes: &[u8]) -> Option<PageList> {
         let (body, crc) = bytes.split_last_chunk::<4>()?;
         let mut input = Input::new(body);
-        if u32::from_le_bytes(*crc) != crc32fast::hash(body) || input.byte().ok()? != VERSION {
+        if u32::from_le_bytes(*crc) != crc32fast::hash(body) || ![VERSION, CONTINUED].contains(&input.byte().ok()?) {
             return None;
         }
         let list = PageList { memory: decode_runs(&mut input)?, disk: decode_runs(&mut input)? };

@@ -299,7 +299,8 @@ async fn a_late_read_also_goes_to_the_page_servers() {
 fn page_lists_round_trip_within_their_limit() {
     let pages = |numbers: &[u64]| numbers.iter().copied().map(PageNo).collect::<Vec<_>>();
     let list = PageList { memory: pages(&[0, 1, 2, 9, 1 << 35]), disk: pages(&[5, 6]) };
-    let bytes = list.encode(1000);
+    let (bytes, is_whole) = list.encode(1000);
+    assert!(is_whole && !PageList::is_continued(&bytes));
     assert_eq!(bytes[..5], [1, 3, 0, 1, 6]);
     assert_eq!(PageList::decode(&bytes), Some(list));
     for position in 0..bytes.len() {
@@ -308,6 +309,8 @@ fn page_lists_round_trip_within_their_limit() {
         assert_eq!((PageList::decode(&damaged), PageList::decode(&bytes[..position])), (None, None));
     }
     let long = PageList { memory: (0..1000).map(|page| PageNo(3 * page)).collect(), disk: pages(&[1]) };
-    let cut = PageList::decode(&long.encode(200)).unwrap();
-    assert!(long.encode(200).len() <= 200 && cut.memory.len() > 80 && long.memory.starts_with(&cut.memory));
+    let (bytes, is_whole) = long.encode(200);
+    let cut = PageList::decode(&bytes).unwrap();
+    assert_eq!(PageList::decode(&long.encode_continued(200)).as_ref(), Some(&cut));
+    assert!(!is_whole && bytes.len() <= 200 && cut.memory.len() > 80 && long.memory.starts_with(&cut.memory));
 }

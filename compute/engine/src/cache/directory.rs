@@ -1,112 +1,94 @@
-//! [`Directory`]: from a page number to the newest version in memory, as a tree of arrays.
+//! [`Directory`]: a hash table from page numbers to the versions in memory.
 //!
-//! Three levels of 4096 cover 2^36 pages (512 TiB). Arrays come into being when a page of theirs is first
-//! asked for and stay: 16 bytes for each page ever touched.
+//! A bucket heads one chain of frames. The chain may hold several pages, and has the versions of each from newer to older. The table
+//! is sized by the cache, so its memory does not depend on the size of the database.
 
-use std::ptr;
 use std::sync::atomic::Ordering;
 
 use alluvium_storage::PageNo;
 
-use crate::sync::{AtomicPtr, AtomicU32, AtomicU64, Mutex};
+use super::pool::{Frame, FramePool};
+use crate::sync::{AtomicU32, Mutex};
 
-const LEVEL_BITS: u32 = 12;
-const LEVEL_SIZE: usize = 1 << LEVEL_BITS;
+/// The number of pages that a branch can have (512 TiB).
+pub(crate) const MAX_PAGES: u64 = 1 << 36;
+/// An odd number near 2^64 divided by the golden ratio, as in Knuth's multiplicative hashing.
+const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// The number of pages that a directory can address.
-pub(crate) const MAX_PAGES: u64 = 1 << (3 * LEVEL_BITS);
-
+/// The head of a chain of frames.
 #[derive(Default)]
-pub(super) struct Slot {
-    /// Newest version's frame, or zero. Versions follow each other from newer to older.
-    pub(super) newest: AtomicU32,
-    /// Held while the chain is changed; readers do not take it.
+pub(super) struct Bucket {
+    /// The first frame, or zero.
+    pub(super) first: AtomicU32,
+    /// The lock that is held while the chain is changed. Readers of pages do not take it.
     pub(super) chain: Mutex<()>,
-    /// An upper bound on the LSNs of the page's changes that are not in memory.
-    pub(super) evicted_lsn: AtomicU64,
 }
 
-type Leaf = [Slot; LEVEL_SIZE];
-type Branch<T> = [AtomicPtr<T>; LEVEL_SIZE];
+impl Bucket {
+    /// Returns the frames of the chain. The caller must hold the chain's lock or an epoch guard.
+    #[inline]
+    pub(super) fn frames<'a>(&'a self, pool: &'a FramePool) -> impl Iterator<Item = Frame> + 'a {
+        let mut link = &self.first;
+        std::iter::from_fn(move || {
+            let frame = Some(Frame(link.load(Ordering::Acquire))).filter(|frame| frame.0 != 0)?;
+            link = &pool.header(frame).next;
+            Some(frame)
+        })
+    }
 
-/// A map from a page number to its newest version in memory, stored as a tree of arrays.
+    /// Returns the versions of a page, from newer to older. Without the chain's lock, a version that is linked meanwhile may be missed,
+    /// together with the older one if that is dropped.
+    #[inline]
+    pub(super) fn versions<'a>(&'a self, pool: &'a FramePool, page: PageNo) -> impl Iterator<Item = Frame> + 'a {
+        self.frames(pool).filter(move |frame| pool.header(*frame).page() == page)
+    }
+
+    /// Returns the link that follows the frame `before`, or the head of the chain.
+    pub(super) fn link_after<'a>(&'a self, pool: &'a FramePool, before: Option<Frame>) -> &'a AtomicU32 {
+        before.map_or(&self.first, |before| &pool.header(before).next)
+    }
+}
+
+/// A hash table with at least one bucket for each frame.
 pub(super) struct Directory {
-    root: Box<Branch<Branch<Leaf>>>,
+    /// The buckets, whose number is a power of two.
+    buckets: Box<[Bucket]>,
 }
 
 impl Directory {
-    pub(super) fn new() -> Self {
-        Self { root: new_branch() }
+    pub(super) fn new(frames: usize) -> Self {
+        Self { buckets: (0..frames.next_power_of_two()).map(|_| Bucket::default()).collect() }
     }
 
-    /// The page's slot, made if need be. Panics past [`MAX_PAGES`].
+    /// Returns the bucket of a page.
     #[inline]
-    pub(super) fn slot(&self, page: PageNo) -> &Slot {
-        assert!(page.0 < MAX_PAGES, "page {page} exceeds the maximum branch size");
-        let index = |level: u32| (page.0 >> (level * LEVEL_BITS)) as usize % LEVEL_SIZE;
-        let middle = child(&self.root[index(2)], new_branch::<Leaf>);
-        let leaf = child(&middle[index(1)], new_leaf);
-        &leaf[index(0)]
+    pub(super) fn bucket(&self, page: PageNo) -> &Bucket {
+        // Consecutive pages get consecutive buckets. A scan then reads the table in order, and a database that fits has no collisions.
+        let shift = (page.0 >> self.buckets.len().trailing_zeros()).wrapping_mul(MULTIPLIER) >> 32;
+        &self.buckets[page.0.wrapping_add(shift) as usize & (self.buckets.len() - 1)]
     }
 
-    /// Visits every array of slots that exists, in ascending order, with the number of its first page.
-    pub(super) fn for_each_leaf(&self, mut visit: impl FnMut(PageNo, &[Slot])) {
-        for (high, middle) in children(&self.root) {
-            for (low, leaf) in children(middle) {
-                visit(PageNo((high << LEVEL_BITS | low) << LEVEL_BITS), leaf);
+    pub(super) fn buckets(&self) -> &[Bucket] {
+        &self.buckets
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashMap;
+
+    use super::*;
+
+    #[test]
+    fn pages_at_any_stride_over_a_terabyte_have_short_chains() {
+        const FRAMES: u64 = 1 << 12;
+        let directory = Directory::new(FRAMES as usize);
+        for stride in [1, 2, 255, 256, 1024, FRAMES, (1 << 27) / FRAMES] {
+            let mut lengths = HashMap::new();
+            for page in (0..FRAMES).map(|number| PageNo(number * stride)) {
+                *lengths.entry(std::ptr::from_ref(directory.bucket(page))).or_insert(0) += 1;
             }
-        }
-    }
-}
-
-fn children<T>(branch: &Branch<T>) -> impl Iterator<Item = (u64, &T)> {
-    // SAFETY: set once, from a box that lives until the directory is dropped.
-    (0..).zip(branch).filter_map(|(index, pointer)| Some((index, unsafe { pointer.load(Ordering::Acquire).as_ref() }?)))
-}
-
-#[inline]
-fn child<T>(pointer: &AtomicPtr<T>, make: fn() -> Box<T>) -> &T {
-    let found = pointer.load(Ordering::Acquire);
-    // SAFETY: set once, from a box that lives until the directory is dropped.
-    unsafe { found.as_ref() }.unwrap_or_else(|| make_child(pointer, make))
-}
-
-#[cold]
-fn make_child<T>(pointer: &AtomicPtr<T>, make: fn() -> Box<T>) -> &T {
-    let made = Box::into_raw(make());
-    match pointer.compare_exchange(ptr::null_mut(), made, Ordering::AcqRel, Ordering::Acquire) {
-        // SAFETY: ours, and now the directory's until it is dropped.
-        Ok(_) => unsafe { &*made },
-        Err(winner) => {
-            // SAFETY: just made, and not shared yet.
-            drop(unsafe { Box::from_raw(made) });
-            // SAFETY: not null, as the exchange failed; lives until the directory is dropped.
-            unsafe { &*winner }
-        }
-    }
-}
-
-fn new_branch<T>() -> Box<Branch<T>> {
-    let pointers: Box<[AtomicPtr<T>]> = (0..LEVEL_SIZE).map(|_| AtomicPtr::new(ptr::null_mut())).collect();
-    pointers.try_into().unwrap_or_else(|_| unreachable!("collected that many"))
-}
-
-fn new_leaf() -> Box<Leaf> {
-    let slots: Box<[Slot]> = (0..LEVEL_SIZE).map(|_| Slot::default()).collect();
-    slots.try_into().unwrap_or_else(|_| unreachable!("collected that many"))
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let take = |pointer: *mut Branch<Leaf>| {
-            // SAFETY: not null, from `Box::into_raw`, and no reference to the directory is left.
-            (!pointer.is_null()).then(|| unsafe { Box::from_raw(pointer) })
-        };
-        for middle in self.root.iter().filter_map(|pointer| take(pointer.load(Ordering::Relaxed))) {
-            for leaf in middle.iter().map(|pointer| pointer.load(Ordering::Relaxed)).filter(|leaf| !leaf.is_null()) {
-                // SAFETY: as above.
-                drop(unsafe { Box::from_raw(leaf) });
-            }
+            assert!(lengths.values().all(|length| *length <= 8), "stride {stride}");
         }
     }
 }

@@ -268,7 +268,7 @@ impl PageCache {
     /// durable LSN. No tier has a later LSN yet, and after a failover that LSN would refer to other records. Freeing a
     /// page is the only undurable change that leaves no version in memory, once [`PageCache::awaits_log`] is false.
     pub(super) fn request_for(&self, page: PageNo, at: Lsn, priority: Priority) -> GetPage {
-        let absent_change = Lsn(self.directory.slot(page).evicted_lsn.load(Ordering::Acquire));
+        let absent_change = self.last_changes.get(page);
         let durable = self.positions.durable();
         let is_freed = durable < absent_change && absent_change <= at;
         let at = if is_freed { at } else { at.min(durable) };

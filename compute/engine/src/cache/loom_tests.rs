@@ -139,7 +139,6 @@ fn eviction_takes_no_page_from_a_commit() {
     assert_eq!(results, [(None, None), (Some(40), Some(200))]);
 }
 
-/// The two also race to make the arrays of the directory.
 #[test]
 fn two_fetches_of_a_page_install_one_frame() {
     let results = check(|cache| {
@@ -147,6 +146,22 @@ fn two_fetches_of_a_page_install_one_frame() {
         (first == second, read(cache, Lsn(100)), FRAMES - cache.pool.available())
     });
     assert_eq!(results, [(true, Some(40), 1)]);
+}
+
+#[test]
+fn the_last_change_of_a_page_is_found_while_its_old_version_is_collected() {
+    let results = check(|cache| {
+        fetch(cache);
+        changed(cache, 200);
+        // Another page heads the chain, so the reader can be overtaken before it reaches a version of its own page.
+        super::tests::fetch_colliding_page(cache);
+        let replace = |cache: &PageCache| {
+            changed(cache, 300);
+            cache.collect(&mut Collector::default());
+        };
+        race(cache, replace, |cache| cache.last_change(PAGE).0.min(300)).1
+    });
+    assert_eq!(results, [200, 300]);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The page cache: every page's versions by LSN, within a fixed amount of memory.
 //!
 //! ```text
-//!   directory[page] ──► version [60, ∞) ──► version [40, 60) ──► version [10, 30)
-//!                        the current one                    gap: 30..40 is a miss
+//!   the page's bucket ──► version [60, ∞) ──► version [40, 60) ──► version [10, 30)
+//!                          the current one                    gap: 30..40 is a miss
 //! ```
 //!
 //! Version rules:
@@ -14,7 +14,7 @@
 //!   dropped at any time; readers and snapshots do not prevent it, they only make it a bad choice.
 //! - A large commit may leave the new version of a leaf out of memory altogether (`unapplied.rs`).
 //!
-//! Readers walk chains under an epoch guard, pinned per page. Chains change under the page's `chain` lock.
+//! Readers walk chains under an epoch guard, pinned per page. Chains change under the bucket's `chain` lock.
 //! A frame that leaves a chain is reused an epoch later, or when its last pin is gone.
 
 mod batch;
@@ -25,6 +25,7 @@ mod error;
 mod eviction;
 mod eviction_pace;
 mod fetch;
+mod last_changes;
 #[cfg(test)]
 mod loom_tests;
 mod lower;
@@ -49,16 +50,17 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use alluvium_logstore::client::EpochGrant;
 use alluvium_pagecache::disk::DiskCache;
 use alluvium_pageserver::client::PageClient;
-use alluvium_storage::page::Page;
+use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
 use alluvium_storage::{BranchId, Lsn, PageNo, TreeId};
-use directory::Directory;
 pub(crate) use directory::MAX_PAGES;
+use directory::{Bucket, Directory};
 pub(crate) use error::{CacheError, tree_error};
 pub(crate) use eviction::Eviction;
 use fetch::Flights;
+use last_changes::LastChanges;
 use lower::LowerTiers;
 pub(crate) use pool::Frame;
-use pool::{CURRENT, FramePool, PENDING};
+use pool::{CURRENT, FramePool, PENDING, frames_of};
 pub(crate) use reader::{GuardedReader, PinnedPage, SealedPage, SnapshotReader};
 use statistics::ReadTotals;
 pub(crate) use statistics::thread_reads;
@@ -72,10 +74,15 @@ use crate::positions::Positions;
 use crate::snapshot::{Snapshot, Snapshots};
 use crate::sync::{Mutex, MutexGuard};
 
+/// The least number of changed pages whose LSNs are remembered exactly after they have left memory (8 GiB of pages).
+const MIN_REMEMBERED_CHANGES: usize = 1 << 20;
+
 /// The page cache, which holds versions of pages by LSN in a bounded amount of memory.
 pub(crate) struct PageCache {
     pool: Arc<FramePool>,
     directory: Directory,
+    /// Upper bounds on the LSNs of the changes that are not in memory. No other lock is taken under those of this table.
+    last_changes: LastChanges,
     positions: Arc<Positions>,
     snapshots: Arc<Snapshots>,
     branch: BranchId,
@@ -159,6 +166,11 @@ impl PageCache {
     ) -> Self {
         let scale = config.tiers.memory;
         let pool = FramePool::new(scale.of(config.memory_bytes), scale.most_of(config.memory_bytes));
+        let most_frames = frames_of(scale.most_of(config.memory_bytes)) as usize;
+        // A page on the local disk is useful only while its bound is exact, or older than its copy.
+        let disk_pages = config.tiers.disk.as_ref().map_or(0, |disk| disk.capacity_bytes as usize / PAGE_SIZE_BYTES);
+        let by_caches = MIN_REMEMBERED_CHANGES.max(most_frames + disk_pages);
+        let last_changes = LastChanges::new(config.tiers.remembered_changes.unwrap_or(by_caches), grant.end_lsn);
         let disk = config.tiers.disk.and_then(|disk| {
             let created = DiskCache::create(&disk, (pool.limit() as usize / 8).clamp(128, 4096));
             created.inspect_err(|error| tracing::warn!(%error, "this compute node runs without a disk cache")).ok()
@@ -166,7 +178,8 @@ impl PageCache {
         let lower = Arc::new(LowerTiers::new(config.branch, positions.clone(), config.client, disk));
         Self {
             pool: Arc::new(pool),
-            directory: Directory::new(),
+            directory: Directory::new(most_frames),
+            last_changes,
             positions,
             snapshots,
             branch: config.branch,
@@ -246,33 +259,24 @@ impl PageCache {
         self.counters.versions_droppable.fetch_max(made, Ordering::Relaxed);
     }
 
-    fn frame(raw: u32) -> Option<Frame> {
-        (raw != 0).then_some(Frame(raw))
-    }
-
     /// Returns the frame of the page version that is valid at `at`. The guard protects it from reuse.
     #[inline]
     fn find(&self, page: PageNo, at: Lsn, _guard: &Guard) -> Option<Frame> {
-        let mut next = self.directory.slot(page).newest.load(Ordering::Acquire);
-        while let Some(frame) = Self::frame(next) {
-            let header = self.pool.header(frame);
-            if header.lsn() <= at {
-                if at < header.end() {
-                    header.touch();
-                    return Some(frame);
-                }
-                return None;
-            }
-            next = header.older.load(Ordering::Acquire);
+        let mut versions = self.directory.bucket(page).versions(&self.pool, page);
+        let frame = versions.find(|frame| self.pool.header(*frame).lsn() <= at)?;
+        let header = self.pool.header(frame);
+        if at >= header.end() {
+            return None;
         }
-        None
+        header.touch();
+        Some(frame)
     }
 
     /// The current version, if it is in memory. The guard protects it from reuse; whether its bytes may be
     /// read is the caller's concern.
     #[inline]
     fn current(&self, page: PageNo, _guard: &Guard) -> Option<Frame> {
-        let frame = Self::frame(self.directory.slot(page).newest.load(Ordering::Acquire))?;
+        let frame = self.directory.bucket(page).versions(&self.pool, page).next()?;
         self.pool.header(frame).is_current().then_some(frame)
     }
 
@@ -285,27 +289,29 @@ impl PageCache {
     /// Returns an upper bound on the LSNs of a page's published records, whether or not the page is in memory. For the
     /// holder of the sequencer lock, it covers all records while no batch is open.
     pub(crate) fn last_change(&self, page: PageNo) -> Lsn {
-        let _guard = reclamation::pin();
-        let slot = self.directory.slot(page);
-        let newest = Self::frame(slot.newest.load(Ordering::Acquire)).map(|frame| self.pool.header(frame));
+        let bucket = self.directory.bucket(page);
+        // Without the lock, the walk could miss both a new version and the one that it replaces.
+        let _chain = bucket.chain.lock();
+        let newest = bucket.versions(&self.pool, page).next().map(|frame| self.pool.header(frame));
         let lsn = newest.map_or(Lsn::ZERO, |header| header.lsn());
         if newest.is_some_and(|header| header.is_current()) {
             return lsn;
         }
-        // A version that a commit has just replaced is not reflected in `evicted_lsn`.
-        self.last_known_change(slot.evicted_lsn.load(Ordering::Acquire)).max(lsn)
+        // A version that a commit has just replaced is not reflected in `last_changes`.
+        self.last_changes.get(page).max(lsn)
     }
 
     /// Publishes a fetched page, which has its contents as of `at` and was last changed at `lsn`. Returns the pinned
     /// frame that now holds it.
     fn install(&self, page: PageNo, frame: Frame, lsn: Lsn, at: Lsn) -> Result<Frame, CacheError> {
-        let slot = self.directory.slot(page);
-        let _chain = slot.chain.lock();
+        let bucket = self.directory.bucket(page);
+        let _chain = bucket.chain.lock();
         let mut newer = None;
-        let mut next = Self::frame(slot.newest.load(Ordering::Acquire));
+        let mut versions = bucket.versions(&self.pool, page);
+        let mut next = versions.next();
         while let Some(seen) = next.filter(|seen| self.pool.header(*seen).lsn() > lsn) {
             newer = Some(seen);
-            next = Self::frame(self.pool.header(seen).older.load(Ordering::Acquire));
+            next = versions.next();
         }
         let contradicts = |reason| {
             self.pool.give_back(frame);
@@ -314,7 +320,7 @@ impl PageCache {
         if newer.is_some_and(|newer| self.pool.header(newer).lsn() <= at) {
             return contradicts("the page from the page server lacks a WAL record that was applied in memory");
         }
-        let last_known = self.last_known_change(slot.evicted_lsn.load(Ordering::Acquire));
+        let last_known = self.last_changes.get(page);
         // The newest content there is, or only known to hold at the very LSN that was asked for.
         let is_current = newer.is_none() && at >= last_known;
         if is_current && lsn > last_known {
@@ -335,58 +341,43 @@ impl PageCache {
         header.end.store(end, Ordering::Relaxed);
         self.spare(frame, 1);
         self.pool.pin(frame);
-        self.link(slot, page, frame, newer, next);
+        self.link(bucket, page, frame, newer);
         Ok(frame)
     }
 
-    /// Returns an upper bound on the LSNs of the records of a page that has no current version in memory.
-    fn last_known_change(&self, evicted_lsn: u64) -> Lsn {
-        Lsn(evicted_lsn).max(self.opened_at)
-    }
-
-    /// Puts a frame between two neighbours of a chain. The chain is locked.
-    fn link(&self, slot: &directory::Slot, page: PageNo, frame: Frame, newer: Option<Frame>, older: Option<Frame>) {
+    /// Puts a frame into a chain, behind the next newer version of its page. The chain is locked.
+    fn link(&self, bucket: &Bucket, page: PageNo, frame: Frame, newer: Option<Frame>) {
+        let link = bucket.link_after(&self.pool, newer);
         let header = self.pool.header(frame);
         header.page.store(page.0, Ordering::Relaxed);
-        header.older.store(older.map_or(0, |older| older.0), Ordering::Relaxed);
+        header.next.store(link.load(Ordering::Acquire), Ordering::Relaxed);
         header.referenced.store(true, Ordering::Relaxed);
         header.used.store(true, Ordering::Relaxed);
         header.prefetched_from.store(0, Ordering::Relaxed);
         header.linked.store(true, Ordering::Release);
-        match newer {
-            Some(newer) => self.pool.header(newer).older.store(frame.0, Ordering::Release),
-            None => slot.newest.store(frame.0, Ordering::Release),
-        }
+        link.store(frame.0, Ordering::Release);
     }
 
     /// Takes a version out of its page's chain, if it still is there and may be dropped. The caller gives the
     /// frame to [`PageCache::retire`].
     fn unlink(&self, page: PageNo, frame: Frame, lsn: Lsn) -> bool {
-        if lsn > self.positions.durable() {
+        let durable = self.positions.durable();
+        if lsn > durable {
             return false;
         }
-        let slot = self.directory.slot(page);
-        let _chain = slot.chain.lock();
-        let mut newer = None;
-        let mut next = Self::frame(slot.newest.load(Ordering::Acquire));
-        while let Some(seen) = next.filter(|seen| *seen != frame) {
-            newer = Some(seen);
-            next = Self::frame(self.pool.header(seen).older.load(Ordering::Acquire));
-        }
+        let bucket = self.directory.bucket(page);
+        let _chain = bucket.chain.lock();
+        let link = bucket.link_after(&self.pool, bucket.frames(&self.pool).take_while(|seen| *seen != frame).last());
         let header = self.pool.header(frame);
         // The frame may have been reused since the caller looked, even for the same page.
-        if next.is_none() || header.lsn() != lsn {
+        if link.load(Ordering::Acquire) != frame.0 || header.page() != page || header.lsn() != lsn {
             return false;
         }
         if header.is_current() {
             // Before the version disappears: a reader that misses it must know what to wait for.
-            slot.evicted_lsn.fetch_max(lsn.0, Ordering::AcqRel);
+            self.last_changes.record(page, lsn, durable);
         }
-        let older = header.older.load(Ordering::Acquire);
-        match newer {
-            Some(newer) => self.pool.header(newer).older.store(older, Ordering::Release),
-            None => slot.newest.store(older, Ordering::Release),
-        }
+        link.store(header.next.load(Ordering::Acquire), Ordering::Release);
         header.linked.store(false, Ordering::Release);
         true
     }
@@ -488,10 +479,10 @@ impl PageCache {
         header.lsn.store(PENDING, Ordering::Relaxed);
         header.end.store(CURRENT, Ordering::Relaxed);
         let previous = {
-            let slot = self.directory.slot(page);
-            let _chain = slot.chain.lock();
-            let older = Self::frame(slot.newest.load(Ordering::Acquire));
-            self.link(slot, page, made, None, older);
+            let bucket = self.directory.bucket(page);
+            let _chain = bucket.chain.lock();
+            let older = bucket.versions(&self.pool, page).next();
+            self.link(bucket, page, made, None);
             older.filter(|older| self.pool.header(*older).is_current())
         };
         changes.push(Change { frame: made, page, previous });
@@ -530,10 +521,10 @@ impl PageCache {
     /// Records that a page changes at `lsn`, without applying the change. Any cached version is then no longer current.
     /// Must be called with the sequencer lock held, before the change is published.
     pub(crate) fn outdate(&self, page: PageNo, lsn: Lsn) -> Option<ReplacedVersion> {
-        let slot = self.directory.slot(page);
-        let _chain = slot.chain.lock();
-        slot.evicted_lsn.fetch_max(lsn.0, Ordering::AcqRel);
-        let frame = Self::frame(slot.newest.load(Ordering::Acquire))?;
+        let bucket = self.directory.bucket(page);
+        let _chain = bucket.chain.lock();
+        self.last_changes.record(page, lsn, self.positions.durable());
+        let frame = bucket.versions(&self.pool, page).next()?;
         let header = self.pool.header(frame);
         if !header.is_current() {
             return None;

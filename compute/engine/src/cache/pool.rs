@@ -48,8 +48,8 @@ pub(super) struct FrameHeader {
     pub(super) page: AtomicU64,
     /// A fetched page is exempt from eviction until the cache's count of fetched and evicted pages reaches this value.
     pub(super) spared_until: AtomicU64,
-    /// The next older version's frame, or zero.
-    pub(super) older: AtomicU32,
+    /// The next frame in the chain of the page's bucket, or zero.
+    pub(super) next: AtomicU32,
     pins: AtomicU32,
     /// Whether the frame has been read since the clock sweep last passed it.
     pub(super) referenced: AtomicBool,

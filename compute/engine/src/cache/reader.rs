@@ -70,8 +70,10 @@ impl PageCache {
     /// successive calls in the processor's cache overlap, those in the directory included.
     #[inline]
     pub(crate) fn prefetch_header(&self, page: PageNo) {
-        if let Some(frame) = Self::frame(self.directory.slot(page).newest.load(Ordering::Relaxed)) {
-            self.pool.prefetch(frame);
+        // The first frame of the chain is usually the one. Finding out would wait for the very miss that is to be hidden.
+        let first = self.directory.bucket(page).first.load(Ordering::Relaxed);
+        if first != 0 {
+            self.pool.prefetch(Frame(first));
         }
     }
 

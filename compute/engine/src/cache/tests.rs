@@ -52,6 +52,15 @@ fn fetched(cache: &PageCache, lsn: u64, at: u64) -> Result<(), CacheError> {
     Ok(())
 }
 
+/// Installs another page of the same bucket as [`PAGE`], which was last changed at LSN 40.
+pub(super) fn fetch_colliding_page(cache: &PageCache) -> PageNo {
+    let collides = |page: &PageNo| std::ptr::eq(cache.directory.bucket(*page), cache.directory.bucket(PAGE));
+    let page = (PAGE.0 + 1..).map(PageNo).find(collides).expect("the buckets are few");
+    let frame = cache.pool.take().expect("room");
+    cache.pool.unpin(cache.install(page, frame, Lsn(40), Lsn(100)).expect("sound"));
+    page
+}
+
 /// Pretends that a batch ending at `lsn` changed the page; then that its group is durable.
 pub(super) fn changed(cache: &PageCache, lsn: u64) {
     let guard = reclamation::pin();
@@ -98,6 +107,22 @@ fn versions_hold_for_their_interval_and_gaps_are_misses() {
 }
 
 #[test]
+fn pages_of_one_bucket_keep_their_own_versions() {
+    let runtime = runtime();
+    let cache = cache(&runtime, 64);
+    fetched(&cache, 40, 100).expect("sound");
+    let other = fetch_colliding_page(&cache);
+    changed(&cache, 200);
+    assert_eq!(found(&cache, &[100, 200]), [Some(40), Some(200)]);
+    let frame = cache.current(other, &reclamation::pin()).expect("it is in memory");
+    assert!(!cache.unlink(PAGE, frame, Lsn(40)), "the frame holds the other page");
+    cache.collect(&mut Collector::default());
+    assert_eq!(found(&cache, &[100, 200]), [None, Some(200)]);
+    assert_eq!([PAGE, other].map(|page| cache.last_change(page)), [Lsn(200), Lsn(40)]);
+    assert_eq!(cache.changed_after(Lsn(100)), [(PAGE, Lsn(200))]);
+}
+
+#[test]
 fn a_commit_with_many_copies_collects_a_bounded_backlog() {
     let runtime = runtime();
     let most = MIN_COPIES_TO_COLLECT * MAX_EXAMINED_PER_COPY;
@@ -141,7 +166,7 @@ fn eviction_remembers_the_last_change_and_spares_the_undurable() {
     while found(&cache, &[200]) != [None] {
         cache.make_room();
     }
-    assert_eq!(cache.directory.slot(PAGE).evicted_lsn.load(Ordering::Relaxed), 200);
+    assert_eq!(cache.last_changes.get(PAGE), Lsn(200));
     // At 150 it is not known to be the newest; at 200 it is.
     fetched(&cache, 40, 150).expect("sound");
     assert_eq!(found(&cache, &[150, 160]), [Some(40), None]);

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_pagecache::disk::DiskCacheConfig;
 use alluvium_pagecache::pool::CachePool;
+use alluvium_storage::object::ObjectStore;
 
 /// Settings of the tiers below memory. The default has none.
 #[derive(Clone, Debug, Default)]
@@ -15,10 +16,14 @@ pub struct TierConfig {
     pub cache_nodes: Option<Arc<CachePool>>,
     /// Whether the compute publishes its pages in use, and warms up from those of others.
     pub warms_up: bool,
+    /// The object store, for lists of pages in use that are too long for the metadata map.
+    pub objects: Option<ObjectStore>,
     /// A replica that may become the primary: it applies the log to the pages of its disk cache, too.
     pub is_standby: bool,
     /// The factor that scales the compute's memory while it runs.
     pub memory: MemoryScale,
+    /// The number of changed pages whose LSNs are remembered exactly after they have left memory. The default follows the caches.
+    pub remembered_changes: Option<usize>,
 }
 
 /// A factor on the memory limits of a [`crate::ComputeConfig`], which can change while the compute runs. Clones share it.

@@ -37,8 +37,7 @@ impl PageCache {
     /// Returns whether a page version that is not in memory may have unapplied records that are not durable.
     pub(super) fn awaits_log(&self, page: PageNo, at: Lsn) -> bool {
         let durable = self.positions.durable();
-        at.min(self.last_unapplied()) > durable
-            && self.directory.slot(page).evicted_lsn.load(Ordering::Acquire) > durable.0
+        at.min(self.last_unapplied()) > durable && self.last_changes.get(page) > durable
     }
 
     /// Waits until the version of a page at `at` can be fetched.

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use alluvium_pagecache::page_list::{MAX_LISTED_PAGES, PageList};
+use alluvium_pagecache::page_list::{MAX_LISTED_DISK_PAGES, PageList};
 use alluvium_pageserver::client::{GetPage, PageImage, Priority};
 use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
 use alluvium_storage::{Lsn, PageNo};
@@ -43,7 +43,7 @@ impl PageCache {
         let mut memory: Vec<PageNo> = current.map(|header| header.page()).collect();
         memory.sort_unstable();
         memory.dedup();
-        let mut disk = self.lower.disk.as_ref().map(|disk| disk.pages(MAX_LISTED_PAGES)).unwrap_or_default();
+        let mut disk = self.lower.disk.as_ref().map(|disk| disk.pages(MAX_LISTED_DISK_PAGES)).unwrap_or_default();
         disk.retain(|page| memory.binary_search(page).is_err());
         disk.sort_unstable();
         PageList { memory, disk }
@@ -185,22 +185,17 @@ impl PageCache {
         }
     }
 
-    /// The pages that have changed since this compute opened and after `since`, in ascending order, each with an LSN not below its
-    /// last durable change. Takes time in proportion to the pages ever touched.
+    /// Returns the pages that may have changed since this compute opened and after `since`, each with an LSN not below its last
+    /// durable change. They are in no order, and a page may appear with lower LSNs too. Takes time in proportion to the cache.
     pub(crate) fn changed_after(&self, since: Lsn) -> Vec<(PageNo, Lsn)> {
         let mut changed = Vec::new();
-        self.directory.for_each_leaf(|first, slots| {
-            let _guard = reclamation::pin();
-            for (page, slot) in (first.0..).zip(slots) {
-                // In this order: eviction raises `evicted_lsn` before it unlinks.
-                let newest =
-                    Self::frame(slot.newest.load(Ordering::Acquire)).map(|frame| self.pool.header(frame).lsn());
-                let last = newest.unwrap_or(Lsn::ZERO).max(Lsn(slot.evicted_lsn.load(Ordering::Acquire)));
-                if last > since {
-                    changed.push((PageNo(page), last));
-                }
-            }
-        });
+        for bucket in self.directory.buckets().iter().filter(|bucket| bucket.first.load(Ordering::Acquire) != 0) {
+            let _chain = bucket.chain.lock();
+            let headers = bucket.frames(&self.pool).map(|frame| self.pool.header(frame));
+            changed.extend(headers.map(|header| (header.page(), header.lsn())).filter(|(_, lsn)| *lsn > since));
+        }
+        // The table comes last, because eviction records a page there before it unlinks the page.
+        self.last_changes.list_after(since, &mut changed);
         changed
     }
 }

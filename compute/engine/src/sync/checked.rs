@@ -12,7 +12,6 @@ use super::model;
 
 pub(crate) type AtomicU32 = Atomic<u32>;
 pub(crate) type AtomicU64 = Atomic<u64>;
-pub(crate) type AtomicPtr<T> = Atomic<*mut T>;
 
 /// A value of an [`Atomic`].
 pub(crate) trait Word: Copy {
@@ -37,16 +36,6 @@ impl Word for u32 {
 
     fn decode(bits: u64) -> Self {
         bits as u32
-    }
-}
-
-impl<T> Word for *mut T {
-    fn encode(self) -> u64 {
-        self.expose_provenance() as u64
-    }
-
-    fn decode(bits: u64) -> Self {
-        ptr::with_exposed_provenance_mut(bits as usize)
     }
 }
 

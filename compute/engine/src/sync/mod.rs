@@ -14,12 +14,12 @@ pub(crate) mod model;
 pub(crate) use {
     crossbeam_epoch::Guard,
     parking_lot::{Condvar, Mutex, MutexGuard},
-    std::sync::atomic::{AtomicPtr, AtomicU32, AtomicU64},
+    std::sync::atomic::{AtomicU32, AtomicU64},
 };
 
 #[cfg(test)]
 pub(crate) use self::{
-    checked::{AtomicPtr, AtomicU32, AtomicU64, Condvar, Mutex, MutexGuard},
+    checked::{AtomicU32, AtomicU64, Condvar, Mutex, MutexGuard},
     epochs::{Guard, pin_with},
 };
 

@@ -5,4 +5,5 @@ mod fixture;
 mod follower;
 mod history_lease;
 mod limits;
+mod page_lists;
 mod roles;

@@ -85,7 +85,10 @@ pub fn policy(tier: &str, store: &str, backups: Option<&str>) -> Result<Value, C
     let (read, written) = match tier {
         "log" => ("keys/* identity/*", "probe/* log/*"),
         "pages" => ("*", "probe/* branches/* identity/* repair/*"),
-        "compute" => ("keys/* identity/*", "probe/* branches/*/columns/* branches/*/columns-* exports/*"),
+        "compute" => (
+            "keys/* identity/*",
+            "probe/* branches/*/columns/* branches/*/columns-* branches/*/pages-in-use/* exports/*",
+        ),
         // Backups and restores go to any bucket that the operator names.
         _ => {
             let actions = [&WRITE[..], &["s3:ListBucket", "s3:CreateBucket"]].concat();
@@ -253,6 +256,7 @@ mod tests {
             ("bucket/database/branches/9/shards/0/layers/00000001-00000001", "pages control", "pages control"),
             (&columns(0), "pages compute control", "pages compute control"),
             (&columns(1), "pages compute control", "pages compute control"),
+            ("bucket/database/branches/9/pages-in-use/primary", "pages compute control", "pages compute control"),
             ("bucket/database/log/recovery", "log pages control", "log control"),
             ("bucket/database/keys/ring", "log pages compute control", "control"),
             ("bucket/other/log/recovery", "control", "control"),

@@ -125,7 +125,9 @@ impl Plane {
         });
         let memory = MemoryScale::up_to(4.0);
         self.tiers.scales.lock().insert(process.id, memory.clone());
-        TierConfig { disk, cache_nodes, warms_up: true, is_standby: true, memory }
+        // Half of the processes remember few changes exactly, as if the database were far larger than their caches.
+        let remembered_changes = process.id.is_multiple_of(2).then_some(1024);
+        TierConfig { disk, cache_nodes, warms_up: true, objects: None, is_standby: true, memory, remembered_changes }
     }
 
     /// Ends the pauses of cache nodes.
