@@ -1,11 +1,11 @@
 //! [`BlockFile`]: a temporary file of blocks. Runs of entries and the row engine's rows are both stored in it.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::{FILES, SpillError, SpillSpace, WRITTEN_BYTES};
+use super::{SpillError, SpillSpace, WRITTEN_BYTES, create_nameless};
 use crate::encryption::TAG_BYTES;
 use crate::encryption::local::FileKey;
 
@@ -32,10 +32,7 @@ pub struct BlockFile {
 impl BlockFile {
     /// An empty file in `space`.
     pub fn new(space: &Arc<SpillSpace>) -> Result<Arc<Self>, SpillError> {
-        let number = FILES.fetch_add(1, Ordering::Relaxed);
-        let path = space.directory().join(format!("spill-{}-{number}.tmp", std::process::id()));
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
-        std::fs::remove_file(&path)?;
+        let file = create_nameless(space.directory())?;
         space.count_file();
         Ok(Arc::new(Self { file, space: Arc::clone(space), bytes: AtomicU64::new(0), key: FileKey::new() }))
     }

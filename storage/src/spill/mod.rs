@@ -1,4 +1,4 @@
-//! Temporary files on local disk ([`BlockFile`]), and sorted runs in them.
+//! Temporary files on local disk ([`BlockFile`], [`ExtentFile`]), and sorted runs in them.
 //!
 //! A run holds keys in ascending order, each with a value or the mark that it is deleted. It is written once
 //! and read in both directions, from any key, by any number of readers. [`Sorter`] makes runs of entries in
@@ -16,6 +16,8 @@ mod arena;
 mod block_file;
 mod bloom;
 mod cursor;
+mod extent_file;
+mod extents;
 mod merge;
 mod run;
 mod sorter;
@@ -23,10 +25,13 @@ mod space;
 #[cfg(test)]
 mod tests;
 
+use std::fs::{File, OpenOptions};
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use block_file::{BlockFile, BlockPlace};
 pub use cursor::RunCursor;
+pub use extent_file::{Extent, ExtentFile};
 pub use merge::Merge;
 pub use run::{Run, RunWriter};
 pub use sorter::{Sorted, Sorter};
@@ -87,6 +92,15 @@ static WRITTEN_BYTES: AtomicU64 = AtomicU64::new(0);
 static FILES: AtomicU64 = AtomicU64::new(0);
 static USED_BYTES: AtomicU64 = AtomicU64::new(0);
 static REFUSALS: AtomicU64 = AtomicU64::new(0);
+
+/// Creates a file in `directory`, and removes its name.
+fn create_nameless(directory: &Path) -> std::io::Result<File> {
+    let number = FILES.fetch_add(1, Ordering::Relaxed);
+    let path = directory.join(format!("spill-{}-{number}.tmp", std::process::id()));
+    let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
+    std::fs::remove_file(&path)?;
+    Ok(file)
+}
 
 /// Returns the totals of all spill spaces of this process, for metrics.
 pub fn totals() -> SpillTotals {
