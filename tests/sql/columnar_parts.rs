@@ -176,3 +176,19 @@ async fn fallbacks_do_not_double_the_work_at_each_level_of_a_recursion() {
     check(&client, "SELECT sum(n) FROM t", &[" segments, "]).await;
     program.stop();
 }
+
+#[tokio::test]
+async fn a_table_of_many_times_the_columnar_memory_keeps_its_copy() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start_with(directory.path(), &["--columnar-memory", "128KiB"]);
+    let client = program.connect().await;
+    let load = "CREATE TABLE wide (id int PRIMARY KEY, a bigint, b text);
+        INSERT INTO wide SELECT g, hashint8(g)::bigint * g, md5(g::text) FROM generate_series(1, 200000) g; ANALYZE wide";
+    rows(&client, load).await;
+    for change in ["SELECT", "UPDATE wide SET a = 1 WHERE id % 997 = 0", "DELETE FROM wide WHERE id % 5 = 0"] {
+        rows(&client, change).await;
+        check(&client, "SELECT count(*), sum(a), max(b) FROM wide WHERE id % 3 > 0", &["segments"]).await;
+    }
+    let sizes = "SELECT bytes > 64 * 128 * 1024, memory_bytes <= 128 * 1024 FROM alluvium_columnar_tables";
+    assert_eq!(rows(&client, sizes).await, ["t|t"]);
+}

@@ -75,8 +75,8 @@ pub struct FrontArguments {
     #[arg(long, env = "ALLUVIUM_COLUMNAR_MEMORY", value_parser = size::parse)]
     pub columnar_memory: Option<u64>,
 
-    /// Local disk space for columns that exceed --columnar-memory. The copies of all tables may use half of it. Default: 32
-    /// times --columnar-memory.
+    /// Local disk space for columns that exceed --columnar-memory. The copies of all tables may use half of it. Default: half
+    /// of the free space.
     #[cfg(feature = "columnar")]
     #[arg(long, env = "ALLUVIUM_COLUMNAR_DISK", value_parser = size::parse)]
     pub columnar_disk: Option<u64>,

@@ -80,8 +80,10 @@ use alluvium_executor::engine::{Engine, ExportFile, FragmentBatches, Listing, Pa
 use alluvium_executor::{ExecContext, OperatorMemory};
 use alluvium_planner::plan::{OutputColumn, PartPlanner, Plan, PlannedPart};
 use alluvium_storage::Lsn;
+use alluvium_storage::local_cache::Headroom;
 use alluvium_storage::object::ObjectStore;
 use alluvium_types::functions::system::information::EngineTable;
+use copies::cache::{ColumnCache, ColumnDisk};
 use copies::tables::{Storing, Tables};
 use execution::part::ColumnarPart;
 pub use fragments::{Fragment, FragmentError, Peer, Peers};
@@ -94,6 +96,8 @@ pub struct Limits {
     pub disk_bytes: usize,
     /// The directory for the columns that spill to disk.
     pub directory: PathBuf,
+    /// The free space that those columns leave to other files, if `disk_bytes` follows the size of the disk.
+    pub headroom: Option<Headroom>,
     /// Memory for joins and groups, shared with the row engine.
     pub operator_memory: Arc<OperatorMemory>,
 }
@@ -116,16 +120,10 @@ impl Columnar {
         peers: Option<Arc<dyn Peers>>,
     ) -> std::io::Result<Columnar> {
         let workers = Arc::new(execution::part::Workers::new(&limits, peers)?);
-        let disk_bytes = limits.disk_bytes.min(copies::cache::max_disk_bytes(limits.memory_bytes));
-        if disk_bytes < limits.disk_bytes {
-            tracing::warn!(
-                disk_bytes,
-                "only a part of --columnar-disk is used, because --columnar-memory is too small"
-            );
-        }
+        let Limits { memory_bytes, disk_bytes, directory, headroom, .. } = limits;
         // The other half is for copies under construction and for replaced ones that queries still read.
-        let copies_bytes = limits.memory_bytes.max(disk_bytes) / 2;
-        let cache = copies::cache::ColumnCache::new(limits.memory_bytes, limits.directory, disk_bytes);
+        let copies_bytes = memory_bytes.max(disk_bytes) / 2;
+        let cache = ColumnCache::new(memory_bytes, ColumnDisk { directory, limit_bytes: disk_bytes, headroom });
         let storing =
             objects.clone().map(|(objects, prefix)| Storing::new(objects, prefix, copies_bytes, workers.pool.clone()));
         let tables = Arc::new(Tables::new(cache, copies_bytes, storing));

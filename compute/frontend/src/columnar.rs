@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use alluvium_columnar::{Columnar, Fragment, FragmentError, Limits, Peer};
 use alluvium_failover::HostError;
+use alluvium_process::disk::free_bytes;
 use alluvium_proto::analytics::{RunFragmentRequest, RunFragmentResponse};
 use alluvium_session::Server;
+use alluvium_storage::local_cache::Headroom;
 use alluvium_storage::{BranchId, stored_columns};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -13,6 +15,9 @@ use futures::future::BoxFuture;
 
 use crate::peers::{Peers, Replica};
 use crate::process::{ComputeProcess, ServerSettings};
+
+/// The default disk space for columns, as a multiple of their memory, where the free space cannot be measured.
+const UNKNOWN_DISK_TIMES: u64 = 32;
 
 /// Gives a server its columnar engine, unless the settings leave no memory for one.
 pub(crate) fn add_engine(
@@ -25,11 +30,15 @@ pub(crate) fn add_engine(
     if memory_bytes == 0 {
         return Ok(server);
     }
-    let disk_bytes = settings.columnar.disk_bytes.unwrap_or(memory_bytes.saturating_mul(32));
+    let headroom =
+        Headroom::measure(&server.temporary_directory, free_bytes).filter(|_| settings.columnar.disk_bytes.is_none());
+    let by_disk = headroom.as_ref().map_or(memory_bytes.saturating_mul(UNKNOWN_DISK_TIMES), Headroom::cache_bytes);
+    let disk_bytes = settings.columnar.disk_bytes.unwrap_or(by_disk);
     let limits = Limits {
         memory_bytes: usize::try_from(memory_bytes).unwrap_or(usize::MAX),
         disk_bytes: usize::try_from(disk_bytes).unwrap_or(usize::MAX),
         directory: server.temporary_directory.to_path_buf(),
+        headroom,
         operator_memory: server.operator_memory.clone(),
     };
     let prefix = stored_columns::prefix(settings.branch.id, process.node.timeline.lineage().timeline);

@@ -107,7 +107,7 @@ impl GatewaySettings {
 pub struct ColumnarLimits {
     /// The memory. Zero disables the columnar engine, and the default is half of the memory for hash tables.
     pub memory_bytes: Option<u64>,
-    /// The local disk space. The default is 32 times the memory.
+    /// The local disk space. The default is half of the free space.
     pub disk_bytes: Option<u64>,
 }
 

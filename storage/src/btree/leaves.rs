@@ -1,5 +1,7 @@
 //! The leaves of a tree, without reading them.
 
+use std::ops::ControlFlow;
+
 use super::PageReader;
 use super::read::{check_child, check_root};
 use crate::ids::{PageNo, TreeId};
@@ -7,10 +9,17 @@ use crate::ids::{PageNo, TreeId};
 /// The number of parents of leaves that are loaded together.
 const LOADED_PARENTS: usize = 64;
 
-/// Calls `found` for each leaf in key order, with its number and the lower end of its keys, which is empty for the first leaf. Reads the
-/// inner pages only.
-pub fn leaves<R: PageReader>(reader: &R, tree: TreeId, found: &mut dyn FnMut(PageNo, &[u8])) -> Result<(), R::Error> {
-    pages_of_level(reader, tree, 0, found)
+/// The callback of [`leaves`]. It is given a page and the lower end of its keys, which is empty for the first page of a level.
+pub type PageVisitor<'a> = dyn FnMut(PageNo, &[u8]) -> ControlFlow<()> + 'a;
+
+/// Calls `found` for each leaf in key order, from the leaf of the key `from` on, until it breaks. Reads the inner pages only.
+pub fn leaves<R: PageReader>(
+    reader: &R,
+    tree: TreeId,
+    from: &[u8],
+    found: &mut PageVisitor<'_>,
+) -> Result<(), R::Error> {
+    pages_of_level(reader, tree, 0, from, found)
 }
 
 /// The parents whose leaves [`spread_leaves`] visits.
@@ -34,13 +43,16 @@ pub fn spread_leaves<R: PageReader>(
     found: &mut SpreadVisitor<'_>,
 ) -> Result<(), R::Error> {
     let mut parents = 0;
-    pages_of_level(reader, tree, 1, &mut |_, _| parents += 1)?;
+    pages_of_level(reader, tree, 1, &[], &mut |_, _| {
+        parents += 1;
+        ControlFlow::Continue(())
+    })?;
     let spread = Spread { read_parents: most_parents.clamp(1, parents), parents };
     // Each parent that is read, with the ends of its keys.
     let mut chosen: Vec<(PageNo, Vec<u8>, Option<Vec<u8>>)> = Vec::new();
     let mut position = 0;
     let mut follows_chosen = false;
-    pages_of_level(reader, tree, 1, &mut |page, lower| {
+    pages_of_level(reader, tree, 1, &[], &mut |page, lower| {
         if let Some((.., upper)) = chosen.last_mut().filter(|_| follows_chosen) {
             *upper = Some(lower.to_vec());
         }
@@ -50,6 +62,7 @@ pub fn spread_leaves<R: PageReader>(
             chosen.push((page, lower.to_vec(), None));
         }
         position += 1;
+        ControlFlow::Continue(())
     })?;
     for batch in chosen.chunks(LOADED_PARENTS) {
         reader.load(&batch.iter().map(|(page, ..)| *page).collect::<Vec<_>>())?;
@@ -72,46 +85,51 @@ pub fn spread_leaves<R: PageReader>(
     Ok(())
 }
 
-/// Calls `found` for each page of a level in key order, with the lower end of its keys. A tree that is too low has only its root there.
-/// Reads the root and the pages above that level.
+/// Calls `found` for each page of a level in key order, from the page of the key `from` on. A tree that is too low has only its root
+/// there. Reads the root and the pages above that level.
 fn pages_of_level<R: PageReader>(
     reader: &R,
     tree: TreeId,
     wanted_level: u8,
-    found: &mut dyn FnMut(PageNo, &[u8]),
+    from: &[u8],
+    found: &mut PageVisitor<'_>,
 ) -> Result<(), R::Error> {
     let root = reader.page_owned(tree.0)?;
     check_root(&root, tree)?;
     if root.level() <= wanted_level {
-        found(tree.0, &[]);
+        let _ = found(tree.0, &[]);
         return Ok(());
     }
+    let enter = |page: R::Owned| -> Result<_, R::Error> {
+        // All pages after those of the first descent lie above `from`, so this is their first slot.
+        let first = page.child_slot(from);
+        if page.level() > wanted_level + 1 {
+            reader.load(&(first..page.slot_count()).map(|slot| page.child(slot)).collect::<Vec<_>>())?;
+        }
+        Ok((page, first))
+    };
     // Inner pages from the root down, each with its next slot.
-    let mut path = vec![(root, 0)];
+    let mut path = vec![enter(root)?];
     let mut lower = Vec::new();
     while let Some((page, next)) = path.last_mut() {
         if *next == page.slot_count() {
             path.pop();
             continue;
         }
-        if *next == 0 && page.level() > wanted_level + 1 {
-            reader.load(&(0..page.slot_count()).map(|slot| page.child(slot)).collect::<Vec<_>>())?;
-        }
         // The first child begins where its parent does.
         if *next > 0 {
-            lower.clear();
             page.read_key(*next, &mut lower);
         }
         let child = page.child(*next);
         let level = page.level();
         *next += 1;
-        if level == wanted_level + 1 {
-            found(child, &lower);
-            continue;
+        if level > wanted_level + 1 {
+            let page = reader.page_owned(child)?;
+            check_child(&page, tree, child, level)?;
+            path.push(enter(page)?);
+        } else if found(child, &lower).is_break() {
+            break;
         }
-        let page = reader.page_owned(child)?;
-        check_child(&page, tree, child, level)?;
-        path.push((page, 0));
     }
     Ok(())
 }

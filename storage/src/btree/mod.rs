@@ -66,7 +66,7 @@ pub use leaf_edit::{LeafEdit, LeafRecords};
 pub use leaf_finder::{LeafAt, LeafFinder};
 pub use leaf_rows::LeafRows;
 pub use leaf_run::write_within_leaf;
-pub use leaves::{Spread, SpreadVisitor, leaves, spread_leaves};
+pub use leaves::{PageVisitor, Spread, SpreadVisitor, leaves, spread_leaves};
 pub use load_paths::{Depth, load_paths};
 pub use locate::{LeafRun, Location, locate};
 pub(crate) use overflow::collect_overflow;

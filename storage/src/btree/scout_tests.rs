@@ -149,7 +149,11 @@ fn an_unreadable_inner_page_fails_only_the_scan_that_reaches_it() {
 fn a_scan_counts_as_long_until_it_turns_around() {
     let (pages, tree) = table();
     let mut count = 0;
-    leaves(&pages, tree, &mut |_, _| count += 1).unwrap();
+    let mut add = |_, _: &[u8]| {
+        count += 1;
+        std::ops::ControlFlow::Continue(())
+    };
+    leaves(&pages, tree, &[], &mut add).unwrap();
     let reader = recorder(&pages);
     let mut cursor = Cursor::new(&reader, tree);
     cursor.seek_first().unwrap();

@@ -58,7 +58,11 @@ pub(super) fn check(pages: &MemoryPages, tree: TreeId, model: &Model) {
 /// Each leaf holds the keys from its lower end up to that of the next one.
 fn check_leaves(pages: &MemoryPages, tree: TreeId) {
     let mut found: Vec<(PageNo, Vec<u8>)> = Vec::new();
-    leaves(pages, tree, &mut |page, lower| found.push((page, lower.to_vec()))).expect("readable");
+    let mut add = |page, lower: &[u8]| {
+        found.push((page, lower.to_vec()));
+        std::ops::ControlFlow::Continue(())
+    };
+    leaves(pages, tree, &[], &mut add).expect("readable");
     assert_eq!(found[0].1, b"");
     let ends: Vec<_> =
         (0..found.len()).map(|at| (&found[at].1[..], found.get(at + 1).map(|next| &next.1[..]))).collect();

@@ -35,7 +35,7 @@ pub fn parquet(input: &[u8]) -> bool {
     let server = open_server(empty_store(), directory.clone(), Arc::new(|| 0));
     let server = server.expect("an empty store opens");
     let operator_memory = server.operator_memory.clone();
-    let limits = Limits { memory_bytes: 64 << 20, disk_bytes: 64 << 20, directory, operator_memory };
+    let limits = Limits { memory_bytes: 64 << 20, disk_bytes: 64 << 20, directory, headroom: None, operator_memory };
     let engine = Columnar::new(limits, Some((objects, "columns".to_owned())), None).expect("its threads start");
     let mut session = connect(&Arc::new(server.with_engine(Arc::new(engine))));
 

@@ -14,12 +14,16 @@ use bytes::Bytes;
 use crate::copies::copy::TableCopy;
 use crate::copies::segment::{Range, VisibleTable};
 
+/// The most leaves that are listed with a copy (2 GiB of rows). A list takes about 64 bytes for each. The limit is lower in tests,
+/// which would otherwise need large tables to exceed it.
+const MAX_LISTED_LEAVES: usize = if cfg!(test) { 32 } else { 1 << 18 };
+
 /// A columnar copy of a table, and the snapshot that it reflects.
 #[derive(Clone)]
 pub(crate) struct Version {
     pub(crate) copy: Arc<TableCopy>,
     pub(crate) at: Lsn,
-    /// The table's leaf pages at the snapshot, if they were needed to derive this version.
+    /// The table's leaf pages at the snapshot, if they are few and will be needed. Otherwise they are read from that snapshot.
     pub(crate) leaves: Option<Arc<Vec<Leaf>>>,
 }
 
@@ -39,15 +43,24 @@ impl Version {
         if store.changed_keys().is_some_and(|changed| changed.between(table.tree, after, until, &mut note)) {
             return Ok(Version { copy: self.copy.patched(source, &ranges_of(keys))?, at, leaves: None });
         }
-        let before = match &self.leaves {
-            Some(leaves) => leaves.clone(),
-            None => Arc::new(snapshot_reader(store, self.at)?.leaves(table.tree)?),
+        // A table that was too large for a list stays without one, so that its leaves are not walked twice.
+        let now = if self.leaves.is_some() { listed_leaves(source)? } else { None };
+        let ranges = match (&self.leaves, &now) {
+            (Some(before), Some(now)) => changed_ranges(before.iter().map(Ok), now.iter().map(Ok), after),
+            (Some(before), None) => changed_ranges(before.iter().map(Ok), statement.leaves(table.tree), after),
+            (None, _) => {
+                changed_ranges(snapshot_reader(store, self.at)?.leaves(table.tree), statement.leaves(table.tree), after)
+            }
         };
-        let now = Arc::new(statement.leaves(table.tree)?);
-        let ranges: Vec<Range> =
-            changed_ranges(&before, &now, after).into_iter().map(|range| (range.lower, range.upper)).collect();
-        Ok(Version { copy: self.copy.patched(source, &ranges)?, at, leaves: Some(now) })
+        let ranges: Vec<Range> = ranges?.into_iter().map(|range| (range.lower, range.upper)).collect();
+        Ok(Version { copy: self.copy.patched(source, &ranges)?, at, leaves: now })
     }
+}
+
+/// Returns the leaves of a table, or `None` if they are too many to be kept.
+pub(crate) fn listed_leaves(source: VisibleTable<'_>) -> Result<Option<Arc<Vec<Leaf>>>> {
+    let leaves = source.statement.leaves(source.table.tree).take(MAX_LISTED_LEAVES + 1).collect::<Result<Vec<_>>>()?;
+    Ok((leaves.len() <= MAX_LISTED_LEAVES).then(|| Arc::new(leaves)))
 }
 
 /// A range for each key, ascending.

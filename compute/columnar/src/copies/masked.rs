@@ -51,6 +51,14 @@ impl Masked {
         Ok((part.live_rows > 0).then_some(part))
     }
 
+    /// Returns the number of live rows whose keys are in `ranges`, which ascend.
+    pub(crate) fn live_rows_within(&self, ranges: &[Range]) -> Result<usize> {
+        let count = |rows: &std::ops::Range<usize>| {
+            self.live.as_ref().map_or(rows.len(), |live| live.slice(rows.start, rows.len()).count_set_bits())
+        };
+        Ok(self.segment.rows_within(ranges)?.iter().map(count).sum())
+    }
+
     fn mask_of(&self, ranges: &[Range]) -> Result<Option<BooleanBuffer>> {
         let within = self.segment.rows_within(ranges)?;
         if within.is_empty() {

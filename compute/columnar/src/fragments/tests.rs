@@ -171,7 +171,7 @@ fn routines_with_built_in_names_are_neither_translated_nor_sent() {
     let catalog = server.catalogs.committed(POSTGRES_DATABASE_OID).unwrap();
     let directory = directory.path().to_owned();
     let operator_memory = server.operator_memory.clone();
-    let limits = crate::Limits { memory_bytes: MUCH, disk_bytes: MUCH, directory, operator_memory };
+    let limits = crate::Limits { memory_bytes: MUCH, disk_bytes: MUCH, directory, headroom: None, operator_memory };
     let engine = crate::Columnar::new(limits, None, None).unwrap();
     let literal = |expr: &Expr| Ok(if let Expr::Literal { value, .. } = expr { Some(value.clone()) } else { None });
     for query in ["SELECT max(n) FROM t", "SELECT count(lower(kind)) FROM t", "SELECT count(*) FROM t WHERE n = 1"] {

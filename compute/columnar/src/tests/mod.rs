@@ -64,7 +64,13 @@ pub(crate) fn server_with(
     let server = open_server(store.clone(), directory.clone(), Arc::new(|| 0))
         .expect("it opens")
         .with_operator_memory(hash_bytes);
-    let limits = Limits { memory_bytes, disk_bytes: MUCH, directory, operator_memory: server.operator_memory.clone() };
+    let limits = Limits {
+        memory_bytes,
+        disk_bytes: MUCH,
+        directory,
+        headroom: None,
+        operator_memory: server.operator_memory.clone(),
+    };
     Arc::new(server.with_engine(Arc::new(Columnar::new(limits, None, peers).expect("an engine"))))
 }
 

@@ -61,14 +61,15 @@ pub(super) fn estimate_pages(cache: &Arc<PageCache>, tree: TreeId, at: Lsn) -> R
     existing(cache, tree, at, btree::estimate_pages(&SnapshotReader::new(cache.clone(), at), tree))
 }
 
-/// The leaves of a tree at an LSN, which the caller protects. None if it did not exist then.
-pub(super) fn leaves(engine: &Engine, tree: TreeId, at: Lsn) -> Result<Vec<Leaf>> {
+/// Returns at most `most` leaves of a tree, from the leaf of the key `from` on. The caller protects the LSN.
+pub(super) fn leaves(engine: &Engine, tree: TreeId, at: Lsn, from: &[u8], most: usize) -> Result<Vec<Leaf>> {
     let cache = &engine.cache;
     let mut leaves = Vec::new();
     let reader = SnapshotReader::new(cache.clone(), at);
-    let outcome = btree::leaves(&reader, tree, &mut |page, lower| {
+    let outcome = btree::leaves(&reader, tree, from, &mut |page, lower| {
         let last_change = engine.earlier_changes.refine(page, cache.last_change(page));
         leaves.push(Leaf { page, lower: lower.into(), last_change });
+        if leaves.len() < most { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
     required(cache, tree, at, outcome).map(|()| leaves)
 }

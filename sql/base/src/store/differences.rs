@@ -1,5 +1,6 @@
 //! Comparison of a tree at two snapshots.
 
+use std::borrow::Borrow;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -20,37 +21,48 @@ pub fn snapshot_reader(store: &dyn Store, at: Lsn) -> Result<OpenStatement> {
 
 /// Returns the key ranges whose rows may differ between two snapshots, by comparing their leaves. A leaf is unchanged
 /// if it has the same keys in both snapshots and was not modified after `since`, the earlier snapshot.
-pub fn changed_ranges(before: &[Leaf], now: &[Leaf], since: Lsn) -> Vec<KeyRange> {
-    fn upper(leaves: &[Leaf], at: usize) -> Option<&[u8]> {
-        leaves.get(at + 1).map(|next| &*next.lower)
+pub fn changed_ranges<B: Borrow<Leaf>, N: Borrow<Leaf>>(
+    mut before: impl Iterator<Item = Result<B>>,
+    mut now: impl Iterator<Item = Result<N>>,
+    since: Lsn,
+) -> Result<Vec<KeyRange>> {
+    fn lower_of(leaf: Option<&impl Borrow<Leaf>>) -> Option<&[u8]> {
+        leaf.map(|leaf| &*leaf.borrow().lower)
     }
     let mut ranges: Vec<(Bytes, Option<Bytes>)> = Vec::new();
-    let mut known = 0;
-    for (at, leaf) in now.iter().enumerate() {
-        while before.get(known).is_some_and(|known| known.lower < leaf.lower) {
-            known += 1;
+    let mut known = before.next().transpose()?;
+    let mut after_known = before.next().transpose()?;
+    let mut next = now.next().transpose()?;
+    if next.is_none() {
+        ranges.push((Bytes::new(), None));
+    }
+    while let Some(leaf) = next {
+        next = now.next().transpose()?;
+        let leaf: &Leaf = leaf.borrow();
+        while lower_of(known.as_ref()).is_some_and(|lower| *lower < *leaf.lower) {
+            known = std::mem::replace(&mut after_known, before.next().transpose()?);
         }
-        let is_same = before.get(known).is_some_and(|known| known.lower == leaf.lower && known.page == leaf.page)
-            && upper(before, known) == upper(now, at)
+        let is_same = known
+            .as_ref()
+            .map(Borrow::borrow)
+            .is_some_and(|known: &Leaf| known.lower == leaf.lower && known.page == leaf.page)
+            && lower_of(after_known.as_ref()) == lower_of(next.as_ref())
             && leaf.last_change <= since;
         if is_same {
             continue;
         }
         let lower = Bytes::copy_from_slice(&leaf.lower);
-        let upper = upper(now, at).map(Bytes::copy_from_slice);
+        let upper = lower_of(next.as_ref()).map(Bytes::copy_from_slice);
         match ranges.last_mut() {
             Some((_, end)) if end.as_ref() == Some(&lower) => *end = upper,
             _ => ranges.push((lower, upper)),
         }
     }
-    if now.is_empty() {
-        ranges.push((Bytes::new(), None));
-    }
     let range = |(lower, upper): (Bytes, Option<Bytes>)| KeyRange {
         lower: Bound::Included(lower),
         upper: upper.map_or(Bound::Unbounded, Bound::Excluded),
     };
-    ranges.into_iter().map(range).collect()
+    Ok(ranges.into_iter().map(range).collect())
 }
 
 #[cfg(test)]
@@ -68,7 +80,8 @@ mod tests {
             Bound::Included(key) | Bound::Excluded(key) => String::from_utf8(key.to_vec()).expect("text"),
             Bound::Unbounded => "end".to_owned(),
         };
-        changed_ranges(before, now, Lsn(10)).iter().map(|range| (text(&range.lower), text(&range.upper))).collect()
+        let ranges = changed_ranges(before.iter().map(Ok), now.iter().map(Ok), Lsn(10)).expect("lists do not fail");
+        ranges.iter().map(|range| (text(&range.lower), text(&range.upper))).collect()
     }
 
     #[test]

@@ -431,9 +431,7 @@ impl Comparison<'_> {
         if self.descriptor(then.oid, &present)?.is_none_or(|committed| committed.tree != then.tree) {
             return Ok(false);
         }
-        let leaves = present.leaves(then.tree)?;
-        Ok(leaves.iter().all(|leaf| leaf.last_change <= self.snapshot)
-            && leaves.iter().map(|leaf| leaf.page).eq(past.leaves(then.tree)?.iter().map(|leaf| leaf.page)))
+        Ok(store::changed_ranges(past.leaves(then.tree), present.leaves(then.tree), self.snapshot)?.is_empty())
     }
 
     fn descriptor(&self, table: Oid, reader: &store::Statement) -> Result<Option<Table>> {

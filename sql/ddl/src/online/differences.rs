@@ -67,8 +67,8 @@ impl Differences<'_> {
     /// differ if only a long value has changed.
     pub fn for_each(&self, differs: EachDifference<'_>) -> Result<()> {
         let Some(keys) = &self.keys else {
-            let old_leaves = self.before.leaves(self.tree)?;
-            let ranges = changed_ranges(&old_leaves, &self.after.leaves(self.tree)?, self.before.snapshot_lsn()?);
+            let old_leaves = self.before.leaves(self.tree);
+            let ranges = changed_ranges(old_leaves, self.after.leaves(self.tree), self.before.snapshot_lsn()?)?;
             return ranges.into_iter().try_for_each(|range| self.compare(range, differs));
         };
         keys.iter().try_for_each(|key| {

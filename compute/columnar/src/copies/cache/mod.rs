@@ -2,56 +2,54 @@
 //!
 //! Every column counts from the moment it is built, so the limit also covers copies under construction and replaced copies that a query
 //! still reads. Eviction is second-chance FIFO (Corbató, *A paging experiment with the Multics system*, 1968). Columns are immutable, so
-//! each is written at most once.
+//! each is written at most once. A column on disk takes about a thousandth of its size in memory.
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::VecDeque;
-use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::unsupervised;
-use alluvium_storage::local_cache::{LocalCache, LocalFile, Location};
+use alluvium_storage::local_cache::Headroom;
+use alluvium_storage::spill::{Extent, ExtentFile, SpillError};
 use arrow::datatypes::DataType;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 
 use crate::columns::packed::Column;
+use crate::copies::layout::refused;
 use crate::copies::stored::{decode_column, encode_column};
 
-const BLOCK_BYTES: usize = 16 << 10;
-/// Memory for each block on disk: its entries in the index and in an [`Extent`], with their spare capacity.
-const INDEX_BYTES_PER_BLOCK: usize = 200;
-/// The size up to which the index of spilled blocks is exempt from the memory limit, so that a very small cache can
-/// still hold columns.
-const UNCOUNTED_INDEX_BYTES: usize = 64 << 10;
+/// The memory that a column takes even while it is on disk: its entry, and its minimum and maximum in the segment.
+const ENTRY_BYTES: usize = 512;
+/// The number of entries that are exempt from the memory limit, so that a very small cache can still hold columns.
+const UNCOUNTED_ENTRIES: usize = 128;
+/// The number of entries that a cache of any size may have (16 MiB).
+const MIN_ENTRY_LIMIT: usize = 1 << 15;
 
-/// Returns the maximum file size for a cache with `limit_bytes` of memory. The file's index takes at most four fifths
-/// of that memory, or 13 MB.
-pub(crate) fn max_disk_bytes(limit_bytes: usize) -> usize {
-    limit_bytes.saturating_mul(64).max(1 << 30)
+/// The local disk space of a [`ColumnCache`].
+pub(crate) struct ColumnDisk {
+    pub(crate) directory: PathBuf,
+    pub(crate) limit_bytes: usize,
+    /// The free space that must be left, if the limit follows the disk.
+    pub(crate) headroom: Option<Headroom>,
 }
-
-/// The blocks of a column on disk. They are never evicted, because they may be its only copy.
-type Extent = Vec<(u64, Location)>;
 
 /// Keeps the columns of segments within a memory limit, and spills the others to local disk.
 pub(crate) struct ColumnCache {
     limit_bytes: usize,
     resident_bytes: AtomicUsize,
-    /// The memory of the index of `blocks` that counts against the limit. The index never shrinks.
-    index_bytes: AtomicUsize,
+    /// The number of columns, in memory or on disk.
+    entries: AtomicUsize,
     /// The columns in memory; the first is the next candidate for eviction.
     queue: Mutex<VecDeque<Weak<CachedColumn>>>,
-    directory: PathBuf,
-    disk_bytes: u64,
+    disk: ColumnDisk,
     /// The spill file, which the first write creates. The file has no name, so it disappears with the process.
-    blocks: OnceLock<LocalCache<u64>>,
-    next_block: AtomicU64,
+    file: OnceLock<Arc<ExtentFile>>,
     has_lost_columns: AtomicBool,
 }
 
@@ -68,27 +66,40 @@ pub(crate) struct CachedColumn {
 /// The locations of a column in memory and on disk. At least one of them is set.
 struct Places {
     resident: Option<Arc<Column>>,
-    spilled: Option<Extent>,
+    spilled: Option<Arc<Extent>>,
 }
 
 impl ColumnCache {
-    /// A cache of `limit_bytes` of memory, with a file of at most `disk_bytes` in `directory`.
-    pub(crate) fn new(limit_bytes: usize, directory: PathBuf, disk_bytes: usize) -> Arc<ColumnCache> {
+    /// Creates a cache with `limit_bytes` of memory.
+    pub(crate) fn new(limit_bytes: usize, disk: ColumnDisk) -> Arc<ColumnCache> {
         Arc::new(ColumnCache {
             limit_bytes,
             resident_bytes: AtomicUsize::new(0),
-            index_bytes: AtomicUsize::new(0),
+            entries: AtomicUsize::new(0),
             queue: Mutex::default(),
-            directory,
-            disk_bytes: disk_bytes as u64,
-            blocks: OnceLock::new(),
-            next_block: AtomicU64::new(0),
+            disk,
+            file: OnceLock::new(),
             has_lost_columns: AtomicBool::new(false),
         })
     }
 
-    /// Adds a column whose values have the type `of`. 53100 when memory is full and the disk takes no more.
+    #[cfg(test)]
+    pub(crate) fn for_tests(limit_bytes: usize, disk_bytes: usize) -> Arc<ColumnCache> {
+        Self::new(limit_bytes, ColumnDisk { directory: std::env::temp_dir(), limit_bytes: disk_bytes, headroom: None })
+    }
+
+    /// Returns the most columns that the cache takes. Their entries leave a quarter of the memory to values.
+    pub(crate) fn max_entries(&self) -> usize {
+        (self.limit_bytes / 4 * 3 / ENTRY_BYTES).max(MIN_ENTRY_LIMIT)
+    }
+
+    /// Adds a column whose values have the type `of`. Fails with 53100 if memory is full and the disk takes no more, and with 0A000 if
+    /// there are too many columns.
     pub(crate) fn insert(self: &Arc<Self>, column: Column, of: DataType) -> Result<Arc<CachedColumn>> {
+        if self.entries.load(Ordering::Relaxed) >= self.max_entries() {
+            return Err(refused("the columnar copies have more segments than --columnar-memory can keep track of"));
+        }
+        self.entries.fetch_add(1, Ordering::Relaxed);
         let bytes = column.bytes();
         let places = Mutex::new(Places { resident: Some(Arc::new(column)), spilled: None });
         let is_referenced = AtomicBool::new(false);
@@ -121,42 +132,38 @@ impl ColumnCache {
         gauge!("alluvium_columnar_memory_bytes").decrement(bytes as f64);
     }
 
-    fn blocks(&self) -> io::Result<&LocalCache<u64>> {
-        if let Some(blocks) = self.blocks.get() {
-            return Ok(blocks);
+    fn spill(&self, bytes: Vec<u8>) -> Result<Arc<Extent>> {
+        let full = |reason: &dyn std::fmt::Display| {
+            SqlError::new(SqlState::DISK_FULL, format!("could not write a column to local disk: {reason}"))
+        };
+        if self.disk.headroom.as_ref().is_some_and(|headroom| !headroom.is_free()) {
+            return Err(full(&"the remaining free space is left to other files"));
         }
-        let file = LocalFile::new(tempfile::tempfile_in(&self.directory)?, |read| read());
-        Ok(self.blocks.get_or_init(|| LocalCache::new(Box::new(file), BLOCK_BYTES, self.disk_bytes)))
+        let file = match self.file.get() {
+            Some(file) => file,
+            None => {
+                let file = ExtentFile::new(&self.disk.directory, self.disk.limit_bytes as u64)
+                    .map_err(|error| full(&error))?;
+                self.file.get_or_init(|| file)
+            }
+        };
+        let extent = file.write(bytes).map_err(|error| match error {
+            SpillError::Limit { .. } => full(&"the disk space for columnar data (--columnar-disk) is used up"),
+            error => full(&error),
+        })?;
+        gauge!("alluvium_columnar_disk_bytes").increment(extent.space_bytes() as f64);
+        Ok(Arc::new(extent))
     }
 
-    fn spill(&self, bytes: &[u8]) -> io::Result<Extent> {
-        let blocks = self.blocks()?;
-        let mut extent = Extent::new();
-        for block in bytes.chunks(BLOCK_BYTES) {
-            let key = self.next_block.fetch_add(1, Ordering::Relaxed);
-            let at = blocks.write(key, (), block, false).transpose();
-            let at = at.unwrap_or_else(|| {
-                Err(io::Error::other("the disk space for columnar data (--columnar-disk) is used up"))
-            });
-            extent.push((key, at.inspect_err(|_| self.free(&extent))?));
-            gauge!("alluvium_columnar_disk_bytes").increment(BLOCK_BYTES as f64);
-        }
-        let index_bytes = blocks.usage().0 as usize / BLOCK_BYTES * INDEX_BYTES_PER_BLOCK;
-        self.index_bytes.fetch_max(index_bytes.saturating_sub(UNCOUNTED_INDEX_BYTES), Ordering::Relaxed);
-        Ok(extent)
-    }
-
-    fn free(&self, extent: &Extent) {
-        gauge!("alluvium_columnar_disk_bytes").decrement((extent.len() * BLOCK_BYTES) as f64);
-        // In reverse, so that the next column gets adjacent slots.
-        extent.iter().rev().for_each(|(key, _)| self.blocks.get().expect("they were written").remove(key));
+    /// Returns the memory that counts against the limit.
+    fn used_bytes(&self) -> usize {
+        let entries = self.entries.load(Ordering::Relaxed).saturating_sub(UNCOUNTED_ENTRIES);
+        self.resident_bytes.load(Ordering::Relaxed) + entries * ENTRY_BYTES
     }
 
     /// Evicts columns until `bytes` more fit.
     fn make_room(&self, bytes: usize) -> Result<()> {
-        while self.resident_bytes.load(Ordering::Relaxed) + self.index_bytes.load(Ordering::Relaxed) + bytes
-            > self.limit_bytes
-        {
+        while self.used_bytes() + bytes > self.limit_bytes {
             let Some(entry) = self.queue.lock().pop_front() else { break };
             let Some(column) = entry.upgrade() else { continue };
             if column.is_referenced.swap(false, Ordering::Relaxed) {
@@ -184,8 +191,7 @@ impl CachedColumn {
             self.cache.has_lost_columns.store(true, Ordering::Relaxed);
             SqlError::new(SqlState::IO_ERROR, format!("could not read a column from local disk: {error}"))
         };
-        let mut bytes = vec![0; extent.iter().map(|(_, at)| at.length as usize).sum()];
-        self.cache.blocks().and_then(|blocks| blocks.read(&extent, &mut bytes)).map_err(|error| lost(&error))?;
+        let bytes = extent.read().map_err(|error| lost(&error))?;
         counter!("alluvium_columnar_disk_read_bytes_total").increment(bytes.len() as u64);
         // The cache has a limit of its own.
         let column = unsupervised(|| decode_column(bytes.into(), &self.of));
@@ -210,9 +216,7 @@ impl CachedColumn {
         let mut places = self.places.lock();
         if let Places { resident: Some(column), spilled: spilled @ None } = &mut *places {
             let bytes = encode_column(column).map_err(|error| SqlError::internal(error.to_string()))?;
-            *spilled = Some(unsupervised(|| self.cache.spill(&bytes)).map_err(|error| {
-                SqlError::new(SqlState::DISK_FULL, format!("could not write a column to local disk: {error}"))
-            })?);
+            *spilled = Some(unsupervised(|| self.cache.spill(bytes.into()))?);
         }
         if places.resident.take().is_some() {
             self.cache.release(self.bytes);
@@ -228,7 +232,8 @@ impl Drop for CachedColumn {
             self.cache.release(self.bytes);
         }
         if let Some(extent) = places.spilled.take() {
-            self.cache.free(&extent);
+            gauge!("alluvium_columnar_disk_bytes").decrement(extent.space_bytes() as f64);
         }
+        self.cache.entries.fetch_sub(1, Ordering::Relaxed);
     }
 }

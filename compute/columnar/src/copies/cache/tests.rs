@@ -19,8 +19,8 @@ fn fill(cache: &Arc<ColumnCache>) -> Vec<Arc<CachedColumn>> {
 
 #[test]
 fn both_limits_hold_and_dropped_columns_free_their_room() {
-    // Three columns fit in memory, and ten on disk at three blocks each.
-    let cache = ColumnCache::new(3 * COLUMN_BYTES, std::env::temp_dir(), 480 << 10);
+    // Three columns fit in memory, and ten on disk.
+    let cache = ColumnCache::for_tests(3 * COLUMN_BYTES, 420 << 10);
     for _ in 0..2 {
         let columns = fill(&cache);
         assert_eq!(columns.len(), 13);
@@ -35,19 +35,46 @@ fn both_limits_hold_and_dropped_columns_free_their_room() {
 
 #[test]
 fn a_damaged_file_gives_an_error_and_no_values() {
-    let cache = ColumnCache::new(COLUMN_BYTES, std::env::temp_dir(), 1 << 20);
+    let cache = ColumnCache::for_tests(COLUMN_BYTES, 1 << 20);
     let columns = fill(&cache);
-    cache.blocks().unwrap().disk.write("", 20_000, b"damage", 0).unwrap();
+    columns[0].places.lock().spilled.as_ref().unwrap().damage().unwrap();
     assert!(columns[1].get().is_ok() && !cache.take_loss());
     assert_eq!(columns[0].get().err().map(|error| error.state()), Some(SqlState::IO_ERROR));
     assert!(cache.take_loss());
 }
 
 #[test]
-fn the_index_of_the_file_counts_against_the_limit_of_memory() {
-    let cache = ColumnCache::new(5 * COLUMN_BYTES, std::env::temp_dir(), 16 << 20);
-    let columns = [fill(&cache), fill(&cache)].concat();
-    // The index of about 590 blocks displaces two columns.
-    assert_eq!((columns.len(), cache.resident_bytes.load(Ordering::Relaxed)), (200, 3 * COLUMN_BYTES));
-    assert!(max_disk_bytes(16 << 20) / BLOCK_BYTES * INDEX_BYTES_PER_BLOCK < 16 << 20);
+fn the_entries_of_columns_on_disk_count_against_the_limit_of_memory() {
+    let cache = ColumnCache::for_tests(5 * COLUMN_BYTES, 16 << 20);
+    let columns = [fill(&cache), fill(&cache), fill(&cache)].concat();
+    // The entries displace three columns.
+    assert_eq!((columns.len(), cache.resident_bytes.load(Ordering::Relaxed)), (300, 2 * COLUMN_BYTES));
+}
+
+#[test]
+fn the_number_of_columns_is_bounded_and_admits_a_terabyte() {
+    // The columnar memory of a compute with 32 GiB holds a terabyte of columns of eight bytes a row, and another one under construction.
+    assert!(ColumnCache::for_tests(4 << 30, 0).max_entries() / 2 * (512 << 10) >= 1 << 40);
+    let cache = ColumnCache::for_tests(MIN_ENTRY_LIMIT * ENTRY_BYTES / 3 * 4, 0);
+    let insert = || cache.insert(Column::Plain(Arc::new(Int64Array::from_iter_values([]))), DataType::Int64);
+    let mut columns: Vec<_> = std::iter::from_fn(|| insert().ok()).collect();
+    assert_eq!(columns.len(), MIN_ENTRY_LIMIT);
+    assert_eq!(insert().err().map(|error| error.state()), Some(SqlState::FEATURE_NOT_SUPPORTED));
+    columns.pop();
+    assert!(insert().is_ok());
+}
+
+#[test]
+fn a_disk_without_its_headroom_takes_no_more_columns() {
+    static FREE_BYTES: AtomicUsize = AtomicUsize::new(1 << 40);
+    let directory = tempfile::tempdir().unwrap();
+    let headroom = Headroom::measure(directory.path(), |_| Some(FREE_BYTES.load(Ordering::Relaxed) as u64));
+    let cache = ColumnCache::new(
+        COLUMN_BYTES,
+        ColumnDisk { directory: directory.path().into(), limit_bytes: 1 << 39, headroom },
+    );
+    let columns = fill(&cache);
+    FREE_BYTES.store(1 << 30, Ordering::Relaxed);
+    assert_eq!((columns.len(), fill(&cache).len()), (100, 0));
+    assert!(columns.iter().all(|column| column.get().is_ok()));
 }

@@ -8,6 +8,7 @@
 //! Every row of the table is live in exactly one segment or patch. Patching costs as much as has changed, and a scan reads patches like
 //! any segment. Small patches are merged like the runs of an LSM tree, and compaction merges them into the segments.
 
+mod compaction;
 #[cfg(test)]
 mod tests;
 
@@ -20,9 +21,6 @@ use bytes::Bytes;
 use crate::copies::layout::Layout;
 use crate::copies::masked::{Masked, merge};
 use crate::copies::segment::{Range, SEGMENT_BYTES, SEGMENT_ROWS, Segment, SegmentWriter, VisibleTable};
-
-/// A segment is rebuilt when more than 1 / `REBUILT_FROM` of its rows have changed.
-const REBUILT_FROM: usize = 32;
 
 /// The columnar copy of a table, as of one snapshot. A clone shares all values.
 #[derive(Clone)]
@@ -62,6 +60,12 @@ impl TableCopy {
         self.all().map(|masked| masked.segment.bytes).sum()
     }
 
+    /// Returns the number of entries that the copy has in the column cache.
+    pub(crate) fn cached_columns(&self) -> usize {
+        // Each segment also has a column of keys.
+        (self.segments.len() + self.patches.len()) * (self.layout.columns.len() + 1)
+    }
+
     /// Returns the size of the table column at `position`, including its `jsonb` paths.
     pub(crate) fn column_bytes(&self, position: usize) -> usize {
         let columns = self.all().flat_map(|masked| self.layout.columns.iter().zip(&masked.segment.columns));
@@ -71,7 +75,8 @@ impl TableCopy {
     /// Returns the number of rows added by patches or the number marked obsolete in the base segments, whichever is
     /// larger.
     pub(crate) fn changed_rows(&self) -> usize {
-        changed_rows(&self.segments, &self.patches)
+        let added: usize = self.patches.iter().map(|patch| patch.live_rows).sum();
+        added.max(self.segments.iter().map(Masked::dead_rows).sum())
     }
 
     /// Returns the keys of the rows added by patches or marked obsolete in the base segments. A key may appear twice.
@@ -120,46 +125,4 @@ impl TableCopy {
         self.patches.retain(|patch| patch.live_rows > 0);
         Ok(())
     }
-
-    /// Returns a copy in which the segments with many changed rows are rebuilt.
-    pub(crate) fn compacted(&self) -> Result<TableCopy> {
-        self.rebuilt(|rows| rows / REBUILT_FROM)
-    }
-
-    /// Returns a copy whose segments hold only live rows.
-    pub(crate) fn without_dead_rows(&self) -> Result<TableCopy> {
-        self.rebuilt(|_| 0)
-    }
-
-    /// Rebuilds each segment that has too many changed rows. `tolerated` maps a segment's size to the number allowed.
-    fn rebuilt(&self, tolerated: impl Fn(usize) -> usize) -> Result<TableCopy> {
-        let mut copy = TableCopy { layout: self.layout.clone(), segments: Vec::new(), patches: self.patches.clone() };
-        let mut rebuilt = Vec::new();
-        // A segment owns the keys up to the next one; the first one also those before it. An empty table has one such range, too.
-        let begin = |at: usize| self.segments.get(at).filter(|_| at > 0).map(|masked| masked.segment.first_key.clone());
-        for at in 0..self.segments.len().max(1) {
-            let own = self.segments.get(at..=at).unwrap_or_default();
-            let range = [(
-                begin(at).map_or(Bound::Unbounded, Bound::Included),
-                begin(at + 1).map_or(Bound::Unbounded, Bound::Excluded),
-            )];
-            let patches = self.patches.iter().filter_map(|patch| patch.within(&range).transpose());
-            let patches = patches.collect::<Result<Vec<_>>>()?;
-            if changed_rows(own, &patches) > own.first().map_or(0, |own| tolerated(own.segment.rows)) {
-                copy.segments.extend(merge(&[own, &patches].concat(), &self.layout)?.into_iter().map(Masked::whole));
-                rebuilt.extend(range);
-            } else {
-                copy.segments.extend_from_slice(own);
-            }
-        }
-        copy.remove_from_patches(&rebuilt)?;
-        // A few live rows must not keep a large patch.
-        let sparse: Vec<Masked> = copy.patches.extract_if(.., |patch| patch.dead_rows() > patch.live_rows).collect();
-        copy.patches.extend(merge(&sparse, &self.layout)?.into_iter().map(Masked::whole));
-        Ok(copy)
-    }
-}
-
-fn changed_rows(segments: &[Masked], patches: &[Masked]) -> usize {
-    segments.iter().map(Masked::dead_rows).sum::<usize>().max(patches.iter().map(|patch| patch.live_rows).sum())
 }

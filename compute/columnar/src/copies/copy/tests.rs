@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use arrow::array::{ArrayRef, AsArray, BinaryArray, StringViewArray};
 
+use super::compaction::{FAN_IN, REBUILT_FROM};
 use super::*;
 use crate::columns::packed::Rows;
 use crate::copies::cache::ColumnCache;
@@ -42,7 +43,7 @@ fn contents(copy: &TableCopy) -> Model {
 
 #[test]
 fn patches_and_compactions_keep_every_row_once() {
-    let cache = ColumnCache::new(100 << 10, std::env::temp_dir(), 16 << 20);
+    let cache = ColumnCache::for_tests(100 << 10, 16 << 20);
     let layout =
         Layout { columns: vec![0.into()], types: vec![alluvium_types::DataType::TEXT.into()], cache: cache.clone() };
     let mut copy = TableCopy::new(layout, Vec::new());
@@ -80,4 +81,29 @@ fn patches_and_compactions_keep_every_row_once() {
         assert!(copy.patches.len() < 20, "round {round}");
     }
     assert!(copy.segments.len() > 2);
+}
+
+#[test]
+fn scattered_changes_of_a_terabyte_leave_few_patches_over_any_segment() {
+    // A terabyte of rows of a kibibyte has this many segments. Those of this test have fewer rows.
+    const SEGMENTS: u32 = 1 << 14;
+    const ROWS_EACH: u32 = 32;
+    let cache = ColumnCache::for_tests(1 << 30, 0);
+    let layout = Layout { columns: Vec::new(), types: Vec::new(), cache: cache.clone() };
+    let segment = |rows: &mut dyn Iterator<Item = u32>| {
+        Segment::pack(&cache, BinaryArray::from_iter_values(rows.map(key)), std::iter::empty()).unwrap()
+    };
+    let loaded = (0..SEGMENTS).map(|number| segment(&mut (0..ROWS_EACH).map(|row| 2 * (number * ROWS_EACH + row))));
+    let mut copy = TableCopy::new(layout, loaded.collect());
+    // Each patch adds a row to every 32nd segment, so that no segment has enough changes to be rebuilt.
+    for number in 0..32 {
+        let mut rows = (number..SEGMENTS).step_by(32).map(|owner| 2 * owner * ROWS_EACH + 1);
+        copy.patches.push(Masked::whole(segment(&mut rows)));
+    }
+    let compacted = copy.compacted().unwrap();
+    assert!(compacted.segments.iter().zip(&copy.segments).all(|(new, old)| Arc::ptr_eq(&new.segment, &old.segment)));
+    assert_eq!(compacted.changed_keys().unwrap().len(), SEGMENTS as usize);
+    let spanned = compacted.spanned_patches();
+    let depth = |at: usize| spanned.iter().filter(|(span, _)| span.contains(&at)).count();
+    assert!((0..SEGMENTS as usize).all(|at| depth(at) < FAN_IN), "{} patches", spanned.len());
 }

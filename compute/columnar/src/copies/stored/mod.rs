@@ -6,7 +6,7 @@
 //!   branches/<branch>/columns/<writer>-<number>  a state: names segments, and has what changed since they were read · or a segment
 //! ```
 //!
-//! A state shows the table as of one LSN and lists its leaves at that LSN. A compute that loads it reads from the log which pages have
+//! A state shows the table as of one LSN and lists its leaves at that LSN, unless they are many. A compute that loads it reads from the log which pages have
 //! changed since, and then the rows of those leaves. One compute stores a table at a time: another takes over when the state is
 //! [`ABANDONED_BYTES`] behind the log. Objects that are missing or damaged cost time only, as the rows can be read again.
 
@@ -14,7 +14,7 @@ mod format;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -139,6 +139,7 @@ pub(crate) struct Loaded {
     pub(crate) copy: TableCopy,
     /// The LSN that the loaded copy and its list of changed rows reflect.
     pub(crate) at: Lsn,
+    /// The table's leaves at that LSN. The list is empty if they were too many.
     pub(crate) leaves: Vec<Leaf>,
     /// Keys of rows that had changed since their segment was read.
     pub(crate) changed: Vec<Bytes>,
@@ -296,12 +297,13 @@ impl StoredCopies {
         let rebuilt = own.is_none().then(|| copy.without_dead_rows()).transpose()?;
         let copy = rebuilt.as_ref().unwrap_or(copy);
         let name = self.name().await?;
-        let known = own.map_or(&[][..], |own| &own.segments);
+        // A weak reference keeps its address from being reused.
+        let stored = own.iter().flat_map(|own| &own.segments);
+        let known: &HashMap<usize, &String> = &stored.map(|(segment, name)| (segment.as_ptr().addr(), name)).collect();
         let segments: Vec<_> = stream::iter(copy.segments.iter().map(|masked| masked.segment.clone()))
             .map(|segment| async move {
-                let known = known.iter().find(|(known, _)| std::ptr::eq(known.as_ptr(), Arc::as_ptr(&segment)));
-                let name = match known {
-                    Some((_, name)) => name.clone(),
+                let name = match known.get(&Arc::as_ptr(&segment).addr()) {
+                    Some(name) => (*name).clone(),
                     None => self.save_segment(&segment).await?,
                 };
                 Ok::<_, StoredError>((Arc::downgrade(&segment), name))

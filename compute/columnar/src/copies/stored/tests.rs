@@ -25,7 +25,7 @@ fn segment(first: i64) -> Arc<Segment> {
 
 /// Without memory: every column goes through the disk.
 fn cache() -> Arc<ColumnCache> {
-    ColumnCache::new(0, std::env::temp_dir(), 1 << 20)
+    ColumnCache::for_tests(0, 1 << 20)
 }
 
 fn copy(segments: Vec<Arc<Segment>>) -> TableCopy {

@@ -26,7 +26,7 @@ pub(crate) use upkeep::Schedule;
 use crate::columns::id::ColumnId;
 use crate::columns::values::{BYTES, arrow_type};
 use crate::copies::cache::ColumnCache;
-use crate::copies::changed::{Version, ranges_of};
+use crate::copies::changed::{Version, listed_leaves, ranges_of};
 use crate::copies::copy::TableCopy;
 use crate::copies::layout::{Layout, refused};
 use crate::copies::segment::VisibleTable;
@@ -35,6 +35,8 @@ use crate::copies::stored::StoredAs;
 /// The delay before retrying columns that could not be read into a columnar copy. The rows or the free space may have
 /// changed by then.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
+/// The least delay before such a retry, as a multiple of the time that the failed attempt took.
+const RETRY_TIMES: u32 = 20;
 /// Failures that are remembered for each table.
 const MAX_FAILURES: usize = 32;
 /// The table size up to which a query waits for the columnar copy to be built. That is faster than running the query
@@ -114,7 +116,7 @@ struct Failure {
     /// The columns that were to be added to the copy. Queries that need all of them are refused.
     columns: BTreeSet<ColumnId>,
     reason: String,
-    at: Instant,
+    retry_at: Instant,
 }
 
 impl Failure {
@@ -227,7 +229,7 @@ impl Tables {
         known.pause_rounds = 0;
         known.source = Some(source.clone());
         let found = known.newest.clone().filter(|newest| newest.copy.layout.has(&source.table, columns));
-        known.failures.retain(|failure| failure.at.elapsed() < RETRY_AFTER);
+        known.failures.retain(|failure| Instant::now() < failure.retry_at);
         if found.is_none()
             && !waits
             && let Some(failure) = known.failures.iter().find(|failure| failure.is_within(columns))
@@ -345,8 +347,12 @@ impl Tables {
                 }
                 let layout = Layout::new(table, columns.into_iter().collect(), &self.cache)?;
                 let copy = Arc::new(TableCopy::read(VisibleTable { statement, table }, layout, self.limit_bytes)?);
-                let leaves = store.changed_keys().is_none().then(|| statement.leaves(table.tree)).transpose()?;
-                Ok(Version { copy, at: statement.snapshot_lsn()?, leaves: leaves.map(Arc::new) })
+                let leaves = if store.changed_keys().is_none() {
+                    listed_leaves(VisibleTable { statement, table })?
+                } else {
+                    None
+                };
+                Ok(Version { copy, at: statement.snapshot_lsn()?, leaves })
             })
         };
         let mut outcome = read(!lacks_room);
@@ -364,7 +370,7 @@ impl Tables {
                 self.install(source, version.clone(), None);
             }
             Err(error) if is_lasting(error) => {
-                self.known.lock().tables.entry(table.tree).or_default().note_failure(wanted, error);
+                self.known.lock().tables.entry(table.tree).or_default().note_failure(wanted, error, began);
             }
             Err(_) => {}
         }
@@ -386,7 +392,7 @@ impl Tables {
             (Some(_), _) => return,
         }
         place.newest = Some(version);
-        let gone = known.evict(self.limit_bytes, source.table.tree);
+        let gone = known.evict(self.limit_bytes, self.cache.max_entries() / 2, source.table.tree);
         drop(known);
         if let Some(store) = source.store.upgrade()
             && let Some(changed_keys) = store.changed_keys()
@@ -443,7 +449,7 @@ impl KnownTable {
 
     /// Removes the columns that could not be added to the columnar copy from the requested set, so that queries on
     /// other columns still work.
-    fn note_failure(&mut self, tried: BTreeSet<ColumnId>, error: &SqlError) {
+    fn note_failure(&mut self, tried: BTreeSet<ColumnId>, error: &SqlError, began: Instant) {
         let present = self.newest.iter().flat_map(|newest| &newest.copy.layout.columns).cloned().collect();
         let mut columns = &tried - &present;
         // The copy's own columns cannot be read any more.
@@ -455,7 +461,8 @@ impl KnownTable {
         if self.failures.len() == MAX_FAILURES {
             self.failures.remove(0);
         }
-        self.failures.push(Failure { columns, reason: error.to_string(), at: Instant::now() });
+        let retry_at = Instant::now() + RETRY_AFTER.max(began.elapsed() * RETRY_TIMES);
+        self.failures.push(Failure { columns, reason: error.to_string(), retry_at });
     }
 }
 
@@ -488,15 +495,20 @@ impl TableSource {
             changed_keys.watch(self.table.tree)?;
         }
         let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
-        let transaction = store.begin(options, interrupt)?;
+        let transaction = store.begin(options, interrupt.clone())?;
         let in_transaction = || {
-            let is_locked = transaction.lock_table(self.lock_key, TableLockMode::AccessShare, WaitPolicy::Skip)?;
-            let statement = transaction.begin_statement_at_newest()?;
+            // The lock has a transaction of its own, because it is needed only to take the snapshot. Reading a large table can take
+            // an hour, for which a schema change and all statements behind it would have to wait.
+            let locker = store.begin(options, interrupt)?;
+            let is_locked = locker.lock_table(self.lock_key, TableLockMode::AccessShare, WaitPolicy::Skip);
+            let statement = transaction.begin_statement_at_newest();
             // A replica has no locks of the primary: its snapshot tells.
-            if !is_locked || store.schema_version() > self.catalog_version {
+            let is_changed = store.schema_version() > self.catalog_version;
+            locker.rollback();
+            if !is_locked? || is_changed {
                 return Err(busy(format!("table {} may have a concurrent schema change", self.table.name)));
             }
-            read(&statement, &*store)
+            read(&*statement?, &*store)
         };
         let outcome = in_transaction();
         transaction.rollback();
@@ -506,14 +518,17 @@ impl TableSource {
 
 impl Known {
     /// Evicts the least recently used tables, other than `kept`, until the rest fit.
-    fn evict(&mut self, limit_bytes: usize, kept: TreeId) -> Vec<TreeId> {
+    fn evict(&mut self, limit_bytes: usize, limit_columns: usize, kept: TreeId) -> Vec<TreeId> {
         let bytes = |known: &KnownTable| known.newest.as_ref().map_or(0, |newest| newest.copy.bytes());
         let mut all: usize = self.tables.values().map(bytes).sum();
+        let columns = |known: &KnownTable| known.newest.as_ref().map_or(0, |newest| newest.copy.cached_columns());
+        let mut all_columns: usize = self.tables.values().map(columns).sum();
         let mut gone = Vec::new();
-        while all > limit_bytes {
+        while all > limit_bytes || all_columns > limit_columns {
             let others = self.tables.iter().filter(|(tree, known)| **tree != kept && known.newest.is_some());
             let Some((&tree, known)) = others.min_by_key(|(_, known)| known.used) else { break };
             all -= bytes(known);
+            all_columns -= columns(known);
             self.tables.remove(&tree);
             gone.push(tree);
         }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{TableSource, Tables};
 use crate::columns::id::ColumnId;
-use crate::copies::changed::{Version, ranges_of};
+use crate::copies::changed::{Version, listed_leaves, ranges_of};
 use crate::copies::layout::Layout;
 use crate::copies::segment::VisibleTable;
 use crate::copies::stored::{Loaded, STORE_EVERY_BYTES, StoredAs, StoredCopies};
@@ -24,6 +24,8 @@ use crate::execution::pool::{INTERRUPT_POLL, Pool};
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 /// The minimum interval between reads of the manifest of stored copies.
 const ASK_EVERY: Duration = Duration::from_secs(10);
+/// The most changed rows with which a copy is stored. Each stored state lists their keys, so it would otherwise grow with the table.
+const MAX_STORED_CHANGES: usize = 1 << 22;
 
 /// The object store, and how it is reached from threads of queries.
 pub(crate) struct Storing {
@@ -125,7 +127,8 @@ impl Tables {
         let found = source.at_newest(interrupt.clone(), |statement, store| {
             // A row that has not changed since is the same as at that time; `moved` reads the others again.
             let copy = Arc::new(copy).patched(VisibleTable { statement, table }, &ranges_of(changed))?;
-            Version { copy, at, leaves: Some(Arc::new(leaves)) }.moved(VisibleTable { statement, table }, store)
+            let leaves = (!leaves.is_empty()).then(|| Arc::new(leaves));
+            Version { copy, at, leaves }.moved(VisibleTable { statement, table }, store)
         })?;
         tracing::info!(
             table = table.name,
@@ -156,14 +159,12 @@ impl Tables {
         let is_new = |stored: &StoredAs| {
             stored.columns == newest.copy.layout.columns && durable.0 < stored.at.0 + STORE_EVERY_BYTES
         };
-        if before.as_ref().is_some_and(is_new) {
+        if before.as_ref().is_some_and(is_new) || newest.copy.changed_rows() > MAX_STORED_CHANGES {
             return Ok(());
         }
         let (version, leaves) = source.at_newest(Arc::default(), |statement, store| {
-            Ok((
-                newest.moved(VisibleTable { statement, table: &source.table }, store)?,
-                statement.leaves(source.table.tree)?,
-            ))
+            let visible = VisibleTable { statement, table: &source.table };
+            Ok((newest.moved(visible, store)?, listed_leaves(visible)?.unwrap_or_default()))
         })?;
         // What a lost end of the log could take back is not stored.
         store.block_until_durable(version.at)?;

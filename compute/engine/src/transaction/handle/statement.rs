@@ -468,10 +468,10 @@ impl StatementWrites for EngineTransaction {
 }
 
 impl StatementPages for EngineTransaction {
-    fn leaves(&self, id: StatementId, tree: TreeId) -> Result<Vec<Leaf>> {
+    fn leaves(&self, id: StatementId, tree: TreeId, from: &[u8], most: usize) -> Result<Vec<Leaf>> {
         self.prepare_read(id, tree)?;
         let at = self.base_of(&self.shared.state.lock(), id, tree)?;
-        at.map_or(Ok(Vec::new()), |at| read::leaves(&self.engine, tree, at))
+        at.map_or(Ok(Vec::new()), |at| read::leaves(&self.engine, tree, at, from, most))
     }
 
     // Reading ahead does not settle the snapshot: the pages of an earlier one are nearly all the same.

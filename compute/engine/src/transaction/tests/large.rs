@@ -457,7 +457,9 @@ fn a_deletion_of_megabytes_of_keys_merges_its_leaves() {
     let leaves_after = |transaction: &Sequential| {
         world.commit(transaction).expect("commit");
         let engine = world.compute.engine();
-        crate::transaction::read::leaves(engine, tree, engine.positions.durable()).expect("leaves").len()
+        crate::transaction::read::leaves(engine, tree, engine.positions.durable(), &[], usize::MAX)
+            .expect("leaves")
+            .len()
     };
     let loading = world.begin();
     statement(&loading, StatementOutcome::Keep, || {

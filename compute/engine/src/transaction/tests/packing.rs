@@ -33,7 +33,7 @@ fn settled_leaves(world: &World, tree: TreeId) -> usize {
     }
     let engine = world.compute.engine();
     engine.block_durable(engine.positions.applied()).expect("durable");
-    crate::transaction::read::leaves(engine, tree, engine.positions.durable()).expect("leaves").len()
+    crate::transaction::read::leaves(engine, tree, engine.positions.durable(), &[], usize::MAX).expect("leaves").len()
 }
 
 #[test]
@@ -70,7 +70,8 @@ fn a_leaf_is_packed_with_a_sibling_that_was_not_in_memory() {
     let (mut world, tree, mut model) = loaded(300);
     let full = settled_leaves(&world, tree);
     let engine = world.compute.engine();
-    let leaves = crate::transaction::read::leaves(engine, tree, engine.positions.durable()).expect("leaves");
+    let leaves =
+        crate::transaction::read::leaves(engine, tree, engine.positions.durable(), &[], usize::MAX).expect("leaves");
     for pair in leaves[10..13].windows(2) {
         world.restart(300);
         let keys = model.range(pair[0].lower.to_vec()..pair[1].lower.to_vec()).skip(1);

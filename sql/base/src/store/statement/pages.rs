@@ -5,10 +5,13 @@ use alluvium_storage::{Lsn, PageNo, TreeId};
 use crate::error::Result;
 use crate::store::{Direction, KeyBatch, KeyRange, PeekVisitor, Statement, StatementId};
 
+/// The number of leaves that [`Statement::leaves`] lists at a time.
+const LISTED_LEAVES: usize = 4096;
+
 /// A statement's access to pages. The engine implements this trait, and other code calls it through [`Statement`].
 #[allow(missing_docs)]
 pub trait StatementPages {
-    fn leaves(&self, id: StatementId, tree: TreeId) -> Result<Vec<Leaf>>;
+    fn leaves(&self, id: StatementId, tree: TreeId, from: &[u8], most: usize) -> Result<Vec<Leaf>>;
     fn load(&self, id: StatementId, keys: &KeyBatch) -> Result<()>;
     fn peek(
         &self,
@@ -30,9 +33,29 @@ pub trait StatementPages {
 }
 
 impl Statement {
-    /// Returns the leaves of a tree at the snapshot, in key order. There are no leaves if the tree did not exist yet.
-    pub fn leaves(&self, tree: TreeId) -> Result<Vec<Leaf>> {
-        self.transaction.leaves(self.id, tree)
+    /// Returns the leaves of a tree at the snapshot, in key order. There are no leaves if the tree did not exist yet. They are listed
+    /// a batch at a time, because all leaves of a terabyte would take several gigabytes. The iterator ends after an error.
+    pub fn leaves(&self, tree: TreeId) -> impl Iterator<Item = Result<Leaf>> {
+        let mut batch = Vec::new().into_iter();
+        let mut next_key: Option<Box<[u8]>> = Some(Box::default());
+        std::iter::from_fn(move || {
+            if batch.as_slice().is_empty() {
+                let from = next_key.take()?;
+                let listed = self
+                    .interrupt()
+                    .check()
+                    .and_then(|()| self.transaction.leaves(self.id, tree, &from, LISTED_LEAVES + 1));
+                let mut leaves = match listed {
+                    Ok(leaves) => leaves,
+                    Err(error) => return Some(Err(error)),
+                };
+                if leaves.len() > LISTED_LEAVES {
+                    next_key = leaves.pop().map(|leaf| leaf.lower);
+                }
+                batch = leaves.into_iter();
+            }
+            batch.next().map(Ok)
+        })
     }
 
     /// Prefetches the pages of the keys and their values, with one round trip for each tree level. This affects only
