@@ -170,6 +170,48 @@ class PostgreSQL(Server):
         self.wait()
 
 
+class Quorum(PostgreSQL):
+    """PostgreSQL with two standbys. A commit waits until one of them has it on disk. `more_settings` apply to all three."""
+
+    def __init__(self, directory, programs, shared_buffers="1GB", more_settings=(), standby_buffers="256MB"):
+        super().__init__(directory, programs, shared_buffers, more_settings)
+        self.standbys = []
+        user, data = postgres_identity(), os.path.join(directory, "postgres")
+        with open(os.path.join(data, "pg_hba.conf"), "a") as rules:
+            rules.write("host replication postgres 127.0.0.1/32 trust\n")
+        self.psql("SELECT pg_reload_conf()")
+        for number in (1, 2):
+            copy = os.path.join(directory, f"standby-{number}")
+            os.mkdir(copy, 0o700)
+            if user:
+                os.chown(copy, user["user"], user["group"])
+            source = ["-d", self.url, "-D", copy, "-R", "-X", "stream", "--checkpoint=fast"]
+            subprocess.run([f"{programs}/pg_basebackup", *source], check=True, capture_output=True, **user)
+            settings = {"port": free_port(), "listen_addresses": "127.0.0.1", "unix_socket_directories": ""}
+            settings |= {"shared_buffers": standby_buffers, "fsync": "on"} | dict(more_settings)
+            command = [f"{programs}/postgres", "-D", copy]
+            command += [part for name, value in settings.items() for part in ("-c", f"{name}={value}")]
+            self.standbys.append(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **user))
+        for _ in range(300):
+            if self.psql("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'") == "2":
+                break
+            time.sleep(0.1)
+        self.psql("ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'")
+        self.psql("SELECT pg_reload_conf()")
+        time.sleep(0.5)
+        if self.psql("SHOW synchronous_standby_names") != "ANY 1 (*)":
+            sys.exit("the standbys are not synchronous")
+
+    def cpu(self):
+        return super().cpu() + sum(cpu_seconds(standby.pid, True) for standby in self.standbys)
+
+    def stop(self):
+        super().stop()
+        for standby in self.standbys:
+            standby.send_signal(signal.SIGINT)
+            standby.wait(60)
+
+
 def pgbench(server, arguments, seconds, clients):
     cpu, log = server.cpu(), server.log_bytes()
     command = ["pgbench", "-n", "-T", str(seconds), "-c", str(clients), "-j", str(min(clients, 2)), *arguments]
