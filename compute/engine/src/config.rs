@@ -45,7 +45,7 @@ pub struct ComputeConfig {
     pub test_aids: TestAids,
 }
 
-/// Settings for tests that run SQL without a connection. A server leaves all of them off.
+/// Settings for the simulator, and for tests that run SQL without a connection. A server leaves all of them off.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TestAids {
     /// Whether a commit returns only when it is durable, so that other sessions see it at once. In a server, the connection waits
@@ -54,6 +54,8 @@ pub struct TestAids {
     /// Whether the compute reports round trips that did not happen, and asks for very small batches of pages. Operators then run both
     /// with and without read-ahead, although the small tables of a test never leave memory.
     pub provokes_read_ahead: bool,
+    /// Whether every large commit builds its inner pages outside the sequencer, as otherwise only those of gigabytes do.
+    pub provokes_relinking: bool,
 }
 
 impl ComputeConfig {

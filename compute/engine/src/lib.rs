@@ -47,7 +47,7 @@
 //! - A page version newer than the durable LSN is never evicted, because no page server has it. A large commit may not create
 //!   such a version at all. Its readers then wait until the commit is durable (`compute/engine/src/cache/unapplied.rs`).
 //! - A large transaction spills its writes to sorted runs. Its commit prepares records or new pages for each leaf outside the
-//!   sequencer, and only attaches them inside (`compute/engine/src/transaction/large.rs`). Bulk loads and index builds are
+//!   sequencer, and only attaches them inside (`compute/engine/src/transaction/large/mod.rs`). Bulk loads and index builds are
 //!   attached in the same way.
 //! - Write conflicts are detected by key and row version. Changes of primary keys are tracked in memory and on local disk
 //!   (`compute/engine/src/private/moved_rows/`); beyond the bounds, writers get 40001.

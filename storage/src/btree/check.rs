@@ -49,8 +49,29 @@ pub fn visit_tree<R: PageReader>(
     tree: TreeId,
     visitor: &mut dyn TreeVisitor<R::Error>,
 ) -> Result<TreeSummary, R::Error> {
-    let mut visit = Visit { reader, tree, visitor, summary: TreeSummary::default(), overflow_seen: false };
+    visit_from_root(reader, tree, visitor, false)
+}
+
+/// Checks a dropped tree like [`visit_tree`], but reads only the pages that [`reclaim_step`](super::reclaim_step) needs to free it.
+/// The other pages are only reached, because they [may be of any kind](crate::bulk::Discarded).
+pub fn visit_dropped_tree<R: PageReader>(
+    reader: &R,
+    tree: TreeId,
+    visitor: &mut dyn TreeVisitor<R::Error>,
+) -> Result<TreeSummary, R::Error> {
+    visit_from_root(reader, tree, visitor, true)
+}
+
+fn visit_from_root<R: PageReader>(
+    reader: &R,
+    tree: TreeId,
+    visitor: &mut dyn TreeVisitor<R::Error>,
+    is_dropped: bool,
+) -> Result<TreeSummary, R::Error> {
+    let summary = TreeSummary::default();
+    let mut visit = Visit { reader, tree, visitor, summary, overflow_seen: false, reads_leaves: true };
     let Some(root) = visit.open(tree.0)? else { return Ok(visit.summary) };
+    visit.reads_leaves = !is_dropped || root.flags() & FLAG_OVERFLOW != 0;
     match check_root(&root, tree) {
         Ok(()) => visit.page(tree.0, &root, None, None)?,
         Err(problem) => visit.report(tree.0, &problem)?,
@@ -68,20 +89,29 @@ struct Visit<'r, R: PageReader> {
     visitor: &'r mut dyn TreeVisitor<R::Error>,
     summary: TreeSummary,
     overflow_seen: bool,
+    reads_leaves: bool,
 }
 
 impl<'r, R: PageReader> Visit<'r, R> {
     /// A page, unless it was reached before or cannot be read.
     fn open(&mut self, number: PageNo) -> Result<Option<R::Ref<'r>>, R::Error> {
-        self.visitor.poll()?;
-        if !self.visitor.reach(number) {
-            self.visitor.problem(number, "page is referenced twice, or does not belong to the tree")?;
+        if !self.reach(number)? {
             return Ok(None);
         }
         match self.reader.page(number) {
             Ok(page) => Ok(Some(page)),
             Err(error) => self.visitor.unreadable(number, error).map(|()| None),
         }
+    }
+
+    /// Counts a use of a page. Returns false if that use is invalid.
+    fn reach(&mut self, number: PageNo) -> Result<bool, R::Error> {
+        self.visitor.poll()?;
+        let is_first = self.visitor.reach(number);
+        if !is_first {
+            self.visitor.problem(number, "page is referenced twice, or does not belong to the tree")?;
+        }
+        Ok(is_first)
     }
 
     fn report(&mut self, number: PageNo, problem: &TreeError) -> Result<(), R::Error> {
@@ -126,6 +156,9 @@ impl<'r, R: PageReader> Visit<'r, R> {
     }
 
     fn children(&mut self, page: &Page, low: Option<&[u8]>, high: Option<&[u8]>) -> Result<(), R::Error> {
+        if page.level() == 1 && !self.reads_leaves {
+            return (0..page.slot_count()).try_for_each(|slot| self.reach(page.child(slot)).map(drop));
+        }
         let mut left = low.map(<[u8]>::to_vec);
         let mut right = Vec::new();
         for slot in 0..page.slot_count() {

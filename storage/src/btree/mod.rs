@@ -59,7 +59,7 @@ mod tests;
 mod write;
 
 pub use access::{PageReader, PageWriter, TreeError};
-pub use check::{TreeReport, TreeSummary, TreeVisitor, check_tree, visit_tree};
+pub use check::{TreeReport, TreeSummary, TreeVisitor, check_tree, visit_dropped_tree, visit_tree};
 pub use copy::{copy_tree, is_single_page};
 pub use cursor::Cursor;
 pub use leaf_edit::{LeafEdit, LeafRecords};
@@ -75,9 +75,12 @@ pub use pack::{Effort, Packing, PackingStep, measure_packing, pack, plan_packing
 pub(crate) use prepare::is_inline;
 pub use prepare::{Located, Prepared, check_limits, prepare, prepare_located};
 pub use read::{Value, estimate_pages, estimate_rows, get, read_overflow};
+pub(crate) use read::{check_child, check_root};
 pub use read_ahead::MAX_LEAVES_AHEAD;
 pub use reclaim::{Reclaimed, reclaim_step};
-pub use replace::{Replacement, ReplacementNeeds, count_leaves, finish_replacing, measure_replacement, replace_leaf};
+pub use replace::{
+    Replacement, ReplacementNeeds, count_leaves, count_parents, finish_replacing, measure_replacement, replace_leaf,
+};
 pub use scout::LongScans;
 pub use seek::{SeekVisitor, encloses, seek_many};
 pub use space::{PageSet, SpaceCheck, check_space};

@@ -135,14 +135,14 @@ pub fn read_overflow<R: PageReader>(
     }
 }
 
-pub(super) fn check_root(page: &Page, tree: TreeId) -> Result<(), TreeError> {
+pub(crate) fn check_root(page: &Page, tree: TreeId) -> Result<(), TreeError> {
     let sound = page.is_slotted() && page.tree() == tree && (page.is_leaf() || page.slot_count() > 0);
     if sound { Ok(()) } else { Err(TreeError::Damaged { tree, page: tree.0, reason: "not the root of this tree" }) }
 }
 
 /// Checks a page reached from a parent at `level`. Levels fall with every step, so a descent ends.
 #[inline]
-pub(super) fn check_child(page: &Page, tree: TreeId, number: PageNo, level: u8) -> Result<(), TreeError> {
+pub(crate) fn check_child(page: &Page, tree: TreeId, number: PageNo, level: u8) -> Result<(), TreeError> {
     let sound = page.is_slotted()
         && page.tree() == tree
         && page.level() + 1 == level

@@ -62,6 +62,33 @@ pub fn count_leaves<'k, R: PageReader>(
     Ok(leaves)
 }
 
+/// Returns the number of parents of leaves below which the sorted `keys` lie, counted no further than `most`. Reads the root and
+/// the pages above the parents. A root does not count.
+pub fn count_parents<R: PageReader>(
+    reader: &R,
+    tree: TreeId,
+    keys: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    most: usize,
+) -> Result<usize, R::Error> {
+    let root = reader.page_owned(tree.0)?;
+    check_root(&root, tree)?;
+    let mut parents = 0;
+    let mut last = None;
+    for key in keys.into_iter().take_while(|_| root.level() > 1) {
+        let mut number = root.child(root.child_slot(key.as_ref()));
+        for level in (3..=root.level()).rev() {
+            let page = reader.page(number)?;
+            check_child(&page, tree, number, level)?;
+            number = page.child(page.child_slot(key.as_ref()));
+        }
+        parents += usize::from(last.replace(number) != Some(number));
+        if parents >= most {
+            break;
+        }
+    }
+    Ok(parents)
+}
+
 #[derive(Clone, Debug)]
 pub struct Replacement {
     pub leaf: PageNo,

@@ -4,13 +4,20 @@
 //! caller writes the root's content to the tree's root page ([`BulkTree::attach_op`]), which is one record.
 //! At hand are one page a level and the entries of the pages being filled.
 
+mod discarded;
+mod inner;
 mod leaves;
 mod rebuild;
+mod relink;
+#[cfg(test)]
+mod relink_tests;
 #[cfg(test)]
 mod tests;
 
+pub use discarded::Discarded;
 pub use leaves::{LeafBuilder, NewLeaf, SpareLeaf};
 pub use rebuild::LeafRebuilder;
+pub use relink::{Relinked, relink};
 
 use crate::btree::{TreeError, check_limits, separator_len, write_overflow_to};
 use crate::ids::{PageNo, TreeId};
@@ -53,7 +60,7 @@ pub struct BulkBuilder {
 #[derive(Debug)]
 pub struct BulkTree {
     root: Box<Page>,
-    /// The number of rows in the tree.
+    /// The number of rows that were loaded. It is zero for a tree that was built from existing leaves.
     pub rows: u64,
 }
 

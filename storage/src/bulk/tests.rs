@@ -22,7 +22,7 @@ impl BulkSink for MemoryPages {
     }
 }
 
-fn build(rows: &BTreeMap<Vec<u8>, Vec<u8>>, fill_percent: u8) -> (MemoryPages, TreeId) {
+pub(super) fn build(rows: &BTreeMap<Vec<u8>, Vec<u8>>, fill_percent: u8) -> (MemoryPages, TreeId) {
     let mut pages = MemoryPages::new();
     let tree = pages.create_tree().expect("room");
     let built = pages.commit(|pages| {
@@ -40,7 +40,7 @@ fn build(rows: &BTreeMap<Vec<u8>, Vec<u8>>, fill_percent: u8) -> (MemoryPages, T
     (pages, tree)
 }
 
-fn check(pages: &MemoryPages, tree: TreeId, rows: &BTreeMap<Vec<u8>, Vec<u8>>) -> crate::btree::TreeReport {
+pub(super) fn check(pages: &MemoryPages, tree: TreeId, rows: &BTreeMap<Vec<u8>, Vec<u8>>) -> crate::btree::TreeReport {
     let mut cursor = Cursor::new(pages, tree);
     let mut more = cursor.seek_first().expect("readable");
     for (key, value) in rows {

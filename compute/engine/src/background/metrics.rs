@@ -47,6 +47,7 @@ fn publish(engine: &Engine) {
     counter!("alluvium_compute_commits_total").absolute(engine.sequencer.commits());
     // Counted where they happen; this makes the series exist before the first one.
     counter!("alluvium_compute_serialization_failures_total").increment(0);
+    counter!("alluvium_compute_relinked_commits_total").absolute(engine.relinked_commits.load(Ordering::Relaxed));
     counter!("alluvium_compute_groups_total").absolute(engine.shipper.group_count.load(Ordering::Relaxed));
     counter!("alluvium_compute_log_bytes_total").absolute(engine.shipper.group_bytes.load(Ordering::Relaxed));
     gauge!("alluvium_compute_applied_lsn").set(engine.positions.applied().0 as f64);

@@ -18,6 +18,7 @@ use alluvium_storage::Lsn;
 use alluvium_storage::page::pending_frees::PendingFree;
 use tokio::runtime::Handle;
 
+pub(crate) use self::commit_pauses::CommitPause;
 use self::commit_pauses::CommitPauses;
 use self::omitted_indexes::OmittedIndexes;
 pub(crate) use self::reclaim_queue::{ReclaimQueue, ReclaimWork};
@@ -74,6 +75,8 @@ pub(crate) struct Engine {
     pub(crate) next_owner: AtomicU64,
     /// The number of requests for the page reads. They are counted only if a test provokes read-ahead.
     pub(crate) page_read_queries: AtomicU64,
+    /// The number of large commits that have built their inner pages outside the sequencer.
+    pub(crate) relinked_commits: AtomicU64,
     /// The number of rounds in which large commits have rebuilt leaves a second time.
     #[cfg(test)]
     pub(crate) rebuilding_rounds: AtomicU64,

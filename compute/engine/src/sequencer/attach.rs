@@ -2,7 +2,8 @@
 //!
 //! The remaining work is a pointer or some records for each leaf, so the frames are bounded by the tree's inner pages and the time
 //! by the number of leaves and the budget for records. A leaf that another commit changed meanwhile is reported:
-//! its writes must be built into its current version, or be given as direct writes.
+//! its writes must be built into its current version, or be given as direct writes. A commit for which even the pointers are too many
+//! brings new inner pages too ([`RelinkedTrees`]).
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::btree::{self, LeafRecords, PageWriter, Prepared, ReplacementNeeds};
@@ -29,6 +30,18 @@ pub(crate) struct LargeBatch<'a> {
     pub(crate) direct: &'a [CommitTree],
     /// Page numbers taken and not used.
     pub(crate) unused: &'a [PageNo],
+    /// The new inner pages of all `rebuilt` trees, if they have been built in advance too.
+    pub(crate) relinked: Option<&'a RelinkedTrees>,
+}
+
+/// Trees whose rebuilt leaves are already linked into new inner pages.
+pub(crate) struct RelinkedTrees {
+    /// The new contents of the roots.
+    pub(crate) roots: Vec<(TreeId, BulkTree)>,
+    /// The pages from which the new ones were built, each with the LSN at which it was read.
+    pub(crate) read: Vec<(PageNo, Lsn)>,
+    /// The tree that [lists the old pages](alluvium_storage::bulk::Discarded). The commit's direct writes record it as dropped.
+    pub(crate) discarded: TreeId,
 }
 
 impl LargeBatch<'_> {
@@ -77,7 +90,8 @@ impl PageWriter for WithoutLeaves<'_, '_> {
 pub(crate) enum Attached {
     /// The commit was applied, and its batch ends at this LSN.
     Done(Lsn),
-    /// Nothing was applied, because these leaves (tree, position) have changed since their replacements were built.
+    /// Nothing was applied, because these leaves (tree, position) have changed since their replacements were built. The list is empty
+    /// for relinked trees, of which any page may have changed.
     Stale(Vec<(usize, usize)>),
     /// Nothing was applied: a tree that was built whole is no longer empty.
     NotEmpty,
@@ -85,6 +99,8 @@ pub(crate) enum Attached {
     NotResident(PageNo),
     /// Nothing was applied: make room for so many pages.
     NoRoom(usize),
+    /// Nothing was applied, because the changes of the inner pages would exceed the longest batch.
+    TooLarge(SqlError),
 }
 
 impl Sequencer {
@@ -92,9 +108,16 @@ impl Sequencer {
     pub(crate) fn attach_rebuilt(&self, batch: &LargeBatch<'_>) -> Result<Attached> {
         let mut stale = Vec::new();
         let mut has_rows = false;
+        let mut log_bytes = 0;
+        let edited: Vec<(PageNo, LeafRecords)> = batch.edited().collect();
         // Only the writes of superseded replacements share a tree with edited leaves.
         let mut hidden: Vec<PageNo> =
-            if batch.superseded.is_empty() { Vec::new() } else { batch.edited().map(|(leaf, _)| leaf).collect() };
+            if batch.superseded.is_empty() { Vec::new() } else { edited.iter().map(|(leaf, _)| *leaf).collect() };
+        assert!(batch.relinked.is_none() || batch.superseded.is_empty(), "a relinked tree gets no direct writes");
+        let (replaced, roots, read) = match batch.relinked {
+            Some(relinked) => (&[][..], &relinked.roots[..], &relinked.read[..]),
+            None => (batch.rebuilt, &[][..], &[][..]),
+        };
         hidden.sort_unstable();
         let outcome = {
             let mut inner = self.enter()?;
@@ -106,6 +129,10 @@ impl Sequencer {
                         let root = writer.latest(tree.0)?;
                         has_rows |= root.slot_count() > 0;
                     }
+                    if read.iter().any(|(page, at)| self.cache.last_change(*page) > *at) {
+                        return Err(SequencerError::Stale);
+                    }
+                    roots.iter().try_for_each(|(tree, _)| writer.latest(tree.0).map(drop))?;
                     let prepared = batch
                         .direct
                         .iter()
@@ -113,8 +140,8 @@ impl Sequencer {
                         .collect::<Result<Vec<_>, _>>()?;
                     let mut written: Vec<PageNo> = prepared.iter().flat_map(Prepared::leaf_pages).collect();
                     written.sort_unstable();
-                    let mut needs = vec![ReplacementNeeds::default(); batch.rebuilt.len()];
-                    for (number, tree) in batch.rebuilt.iter().enumerate() {
+                    let mut needs = vec![ReplacementNeeds::default(); replaced.len()];
+                    for (number, tree) in replaced.iter().enumerate() {
                         for (position, leaf) in batch.replacements(number) {
                             // An unchanged leaf gets direct writes if it has taken over the keys of a removed neighbour.
                             let is_current = (self.cache.last_change(leaf.replacement.leaf) <= leaf.at)
@@ -130,18 +157,22 @@ impl Sequencer {
                         // Another transaction has committed to these trees while the new leaves were being built.
                         return Err(SequencerError::Stale);
                     }
-                    let log_bytes: usize = needs.iter().map(ReplacementNeeds::log_bytes_bound).sum();
+                    log_bytes = needs.iter().map(ReplacementNeeds::log_bytes_bound).sum();
                     if log_bytes > BATCH_LIMIT_BYTES {
                         // The pointers to the new leaves must fit into one batch, because only a batch is atomic.
                         return Err(SequencerError::Refused(too_large(log_bytes)));
                     }
                     let freed = batch.unused.len() / alluvium_storage::page::meta::META_CAPACITY + 1;
                     let rebuilt: usize = needs.iter().map(ReplacementNeeds::pages_bound).sum();
-                    self.check_room_with(&prepared, true, rebuilt + batch.built.len() + freed + writer.feed_pages)?;
-                    for (tree, built) in batch.built {
+                    self.check_room_with(
+                        &prepared,
+                        true,
+                        rebuilt + batch.built.len() + roots.len() + freed + writer.feed_pages,
+                    )?;
+                    for (tree, built) in batch.built.iter().chain(roots) {
                         writer.apply(tree.0, &built.attach_op())?;
                     }
-                    for (number, tree) in batch.rebuilt.iter().enumerate() {
+                    for (number, tree) in replaced.iter().enumerate() {
                         batch
                             .replacements(number)
                             .try_for_each(|(_, leaf)| btree::replace_leaf(writer, tree.tree, &leaf.replacement))?;
@@ -158,7 +189,7 @@ impl Sequencer {
                     }
                     alluvium_storage::page::meta::free(writer, batch.unused)?;
                     // The records come last, because their leaves may take only the frames that are left over.
-                    batch.edited().try_for_each(|(leaf, records)| writer.log_records(leaf, &records))
+                    edited.iter().try_for_each(|(leaf, records)| writer.log_records(*leaf, records))
                 })
             });
             self.leave(inner);
@@ -169,11 +200,12 @@ impl Sequencer {
                 self.commits.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                 Ok(Attached::Done(lsn))
             }
-            // In the next four cases no page has changed. The caller removes the obstacle outside the sequencer, and tries again.
+            // In the next five cases no page has changed. The caller removes the obstacle outside the sequencer, and tries again.
             Err(SequencerError::Stale) if has_rows => Ok(Attached::NotEmpty),
             Err(SequencerError::Stale) => Ok(Attached::Stale(stale)),
             Err(SequencerError::NotResident(page)) => Ok(Attached::NotResident(page)),
             Err(SequencerError::NoRoom(pages)) => Ok(Attached::NoRoom(pages)),
+            Err(SequencerError::Refused(error)) if log_bytes > BATCH_LIMIT_BYTES => Ok(Attached::TooLarge(error)),
             Err(error) => Err(error.into()),
         }
     }

@@ -39,7 +39,7 @@ use alluvium_pageserver::config::WallClock;
 use alluvium_storage::batch::BatchEncoder;
 use alluvium_storage::btree::TreeError;
 use alluvium_storage::{Lsn, PageNo, TreeId};
-pub(crate) use attach::{Attached, LargeBatch};
+pub(crate) use attach::{Attached, LargeBatch, RelinkedTrees};
 use bytes::Bytes;
 pub(crate) use commit::{Commit, CommitMode, CommitTree};
 use hashbrown::HashMap;

@@ -24,16 +24,22 @@ pub(crate) struct RebuiltLeaves {
     encoded: Vec<u8>,
     count: usize,
     edited_leaves: usize,
+    linked_pages: usize,
 }
 
 impl RebuiltLeaves {
     pub(crate) fn new(tree: TreeId) -> Self {
-        Self { tree, encoded: Vec::new(), count: 0, edited_leaves: 0 }
+        Self { tree, encoded: Vec::new(), count: 0, edited_leaves: 0, linked_pages: 0 }
     }
 
     /// Returns the number of leaves that stay in the tree, and are changed by records.
     pub(crate) fn edited_leaves(&self) -> usize {
         self.edited_leaves
+    }
+
+    /// Returns the number of pages that the commit links into the tree or frees.
+    pub(crate) fn linked_pages(&self) -> usize {
+        self.linked_pages
     }
 
     pub(crate) fn push(&mut self, leaf: &RebuiltLeaf) {
@@ -61,6 +67,8 @@ impl RebuiltLeaves {
             put_bytes(out, &records.encoded);
             self.edited_leaves += 1;
         }
+        self.linked_pages +=
+            usize::from(replacement.records.is_none()) + replacement.leaves.len() + replacement.outdated.len();
         self.count += 1;
     }
 

@@ -27,12 +27,12 @@ pub fn empty_store() -> Arc<dyn Store> {
 
 /// Starts a primary like that of [`empty_store`] at the end of `log`. An earlier store on that log can no longer write.
 pub fn store_on(log: Arc<MemoryLog>) -> Arc<dyn Store> {
-    start(log, TestAids { commits_wait_for_log: true, provokes_read_ahead: true })
+    start(log, TestAids { commits_wait_for_log: true, provokes_read_ahead: true, provokes_relinking: true })
 }
 
 /// Starts a primary on an empty log that reports no cache miss unless it has one.
 pub fn store_without_provoked_misses() -> Arc<dyn Store> {
-    start(Arc::default(), TestAids { commits_wait_for_log: true, provokes_read_ahead: false })
+    start(Arc::default(), TestAids { commits_wait_for_log: true, ..TestAids::default() })
 }
 
 fn start(log: Arc<MemoryLog>, test_aids: TestAids) -> Arc<dyn Store> {

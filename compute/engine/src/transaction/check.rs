@@ -159,6 +159,10 @@ pub(super) fn check_pages(
         Ok(found(PageProblem { tree: None, page, problem: reason.to_owned() })?)
     })?;
     let Some(mut space) = space else { return Ok(()) };
+    let visit_dropped = |tree: TreeId, space: &mut SpaceCheck, found: &mut Found<'_>| -> Result<()> {
+        btree::visit_dropped_tree(&reader, tree, &mut Report { tree, space, found, interrupted })?;
+        Ok(())
+    };
     let visit = |tree: TreeId, space: &mut SpaceCheck, found: &mut Found<'_>| -> Result<()> {
         let mut report = Report { tree, space, found, interrupted };
         btree::visit_tree(&reader, tree, &mut report)?;
@@ -178,7 +182,7 @@ pub(super) fn check_pages(
                     })?;
                 }
             }
-            Ok(PendingFree::Dropped { tree }) => visit(tree, &mut space, &mut found)?,
+            Ok(PendingFree::Dropped { tree }) => visit_dropped(tree, &mut space, &mut found)?,
             Err(_) if is_directory_key(cursor.key()) => {}
             Err(_) if cursor.key() == safe_snapshot::KEY && safe_snapshot::decode(cursor.value()).is_ok() => {}
             Err(error) => {

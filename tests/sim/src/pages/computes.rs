@@ -17,7 +17,7 @@ use alluvium_base::store::{
 };
 use alluvium_base::supervision::interruptible;
 use alluvium_base::testing::Sequential;
-use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig, StartError};
+use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig, StartError, TestAids};
 use alluvium_logstore::client::LogError;
 use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_pageserver::cluster::routes::RoutedPages;
@@ -194,6 +194,7 @@ impl Plane {
             backpressure: BackpressureConfig { ingest_lag_bytes, ..BackpressureConfig::default() },
             clock: self.clock(process.id),
             tiers: self.tier_config(process),
+            test_aids: TestAids { provokes_relinking: pages.is_multiple_of(2), ..TestAids::default() },
             ..ComputeConfig::new(MAIN, memory_bytes)
         }
     }

@@ -18,6 +18,7 @@ mod packing;
 mod range_batches;
 mod receipts;
 mod record;
+mod relinking;
 mod resignation;
 mod retired_trees;
 mod round_trips;

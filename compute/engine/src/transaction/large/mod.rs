@@ -21,8 +21,12 @@
 //! A load beyond the size of the cache into an empty tree is built whole, with its inner pages, and only the root is written inside.
 //! Its size is then bound neither by the cache nor by the longest batch. If the tree gets rows meanwhile, the commit starts again.
 //!
+//! Any other commit whose inner pages exceed the cache or the longest batch builds these outside as well (`relinking.rs`).
+//!
 //! Values out of line are written outside too. Until the commit the tree of pending frees names all new pages: whatever
 //! ends the transaction before that, they are given back.
+
+mod relinking;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
@@ -39,8 +43,8 @@ use alluvium_storage::{PageNo, TreeId};
 use super::load::FILL_PERCENT;
 use super::sink::{LoadError, PageSink};
 use crate::cache::{PinnedPage, SnapshotReader, thread_reads};
-use crate::engine::Engine;
-use crate::sequencer::{Attached, Commit, CommitTree, LargeBatch, PageRun, RebuiltLeaf, RebuiltLeaves};
+use crate::engine::{CommitPause, Engine};
+use crate::sequencer::{Attached, Commit, CommitTree, LargeBatch, PageRun, RebuiltLeaf, RebuiltLeaves, RelinkedTrees};
 use crate::writes::{TreeWrites, Write, Writes};
 
 /// The maximum total size of out-of-line values that a commit writes inside the sequencer.
@@ -74,6 +78,12 @@ const MIN_REUSED_LEAVES: usize = 4;
 const LEAVES_PER_SNAPSHOT: usize = 64;
 /// Keys that are looked at for each leaf that a load may fetch. Writes with so many keys in a leaf are read ahead like a scan.
 const KEYS_PER_LEAF: usize = 4;
+/// The most pages that a commit links or frees inside the sequencer (2 GiB). More would hold up all other commits for long.
+const MAX_LINKED_PAGES: usize = 1 << 18;
+/// The part (1/n) of the cache that the inner pages may be which a commit changes inside the sequencer.
+const INNER_PAGES_SHARE: usize = 2;
+/// The number of inner pages that a commit may change inside the sequencer in a cache of any size. The reserve for commits holds them.
+const MIN_INNER_PAGES: usize = 16;
 
 /// Returns whether a commit should rebuild its leaves outside the sequencer. It should if it is partly on disk, touches
 /// too many leaves for the cache, or would hold the sequencer for long.
@@ -198,6 +208,14 @@ struct LateWrites {
     /// The pages that were written for those replacements.
     unused: BTreeSet<PageNo>,
     bytes: usize,
+}
+
+/// The reason why an attempt to commit has applied nothing.
+enum Obstacle {
+    /// The originals of these replacements (tree, position) have changed.
+    Stale(Vec<(usize, usize)>),
+    /// The changes do not fit into memory or into one batch.
+    TooLarge(SqlError),
 }
 
 /// The writes whose leaves have been loaded.
@@ -380,8 +398,9 @@ impl<'a> Work<'a> {
         let mut pins = None;
         let mut stale_before = usize::MAX;
         let mut found = Vec::new();
-        let pause_trees =
-            |work: &Self| engine.commit_pauses.begin(commit, work.rebuilt.iter().map(|tree| tree.tree).collect());
+        if engine.config.test_aids.provokes_relinking || self.exceeds_sequencer()? {
+            return self.attach_by_relinking(commit, None);
+        }
         loop {
             self.interrupt.check()?;
             if pause.is_none() {
@@ -392,7 +411,7 @@ impl<'a> Work<'a> {
                 // The stale leaves or their writes are too many for the sequencer.
                 if pause.is_none() && (stale.len() <= FEW_LEAVES || stale.len() > stale_before / 4 * 3) {
                     pins = Some(pins.map_or_else(|| self.pin_inner_pages(), Ok)?);
-                    pause = Some(pause_trees(self)?);
+                    pause = Some(self.pause_trees(commit)?);
                 }
                 if pause.is_some() {
                     self.sink.note_commit_pause();
@@ -404,22 +423,51 @@ impl<'a> Work<'a> {
             let Some(pins) = &mut pins else {
                 // Other commits go on while the pages are fetched, so the leaves are examined again afterwards.
                 let mut loaded = self.pin_inner_pages()?;
-                loaded.extend(engine.sequencer.pin_for(&self.direct_with_upkeep())?);
+                loaded.extend(engine.sequencer.pin_for(&self.direct_with_upkeep(None))?);
                 self.spare_frames_for_records();
                 pins = Some(loaded);
                 continue;
             };
             if pause.is_none() && !stale.is_empty() {
                 // The trees have busy writers. The leaves that these change until the pause begins are in memory.
-                pins.extend(engine.sequencer.pin_for(&self.direct_with_upkeep())?);
-                pause = Some(pause_trees(self)?);
+                pins.extend(engine.sequencer.pin_for(&self.direct_with_upkeep(None))?);
+                pause = Some(self.pause_trees(commit)?);
                 continue;
             }
-            match self.try_attach(commit, pins)? {
+            match self.try_attach(commit, pins, None)? {
                 ControlFlow::Break(lsn) => return Ok(lsn),
-                ControlFlow::Continue(stale) => found = stale,
+                ControlFlow::Continue(Obstacle::Stale(stale)) => found = stale,
+                ControlFlow::Continue(Obstacle::TooLarge(_)) => {
+                    pins.clear();
+                    return self.attach_by_relinking(commit, pause);
+                }
             }
         }
+    }
+
+    /// Pauses the other commits to the rebuilt trees.
+    fn pause_trees(&self, commit: &Commit) -> Result<CommitPause<'a>> {
+        self.engine.commit_pauses.begin(commit, self.rebuilt.iter().map(|tree| tree.tree).collect())
+    }
+
+    /// Returns whether linking the rebuilt leaves inside the sequencer would take too long, or pin too much of the cache.
+    fn exceeds_sequencer(&self) -> Result<bool> {
+        if self.rebuilt.iter().map(RebuiltLeaves::linked_pages).sum::<usize>() > MAX_LINKED_PAGES {
+            return Ok(true);
+        }
+        let cache = &self.engine.cache;
+        let mut room = (cache.capacity_pages() as usize / INNER_PAGES_SHARE).max(MIN_INNER_PAGES);
+        let at = self.engine.positions.durable();
+        let _protected = cache.protect(at);
+        let reader = SnapshotReader::new(cache.clone(), at);
+        for tree in &self.rebuilt {
+            let keys = tree.iter().map(|(_, leaf)| leaf.replacement.first_key);
+            let Some(left) = room.checked_sub(btree::count_parents(&reader, tree.tree, keys, room + 1)?) else {
+                return Ok(true);
+            };
+            room = left;
+        }
+        Ok(false)
     }
 
     /// Puts the writes of the `stale` replacements, which ascend, in their place. Returns false and changes nothing if those writes are
@@ -485,24 +533,26 @@ impl<'a> Work<'a> {
         stale
     }
 
-    /// Tries to commit by attaching the rebuilt leaves. Otherwise returns the rebuilt leaves whose originals have
-    /// changed meanwhile.
+    /// Tries to commit by attaching the rebuilt leaves, or the `relinked` trees that hold them.
     fn try_attach(
         &mut self,
         commit: &Commit,
         pins: &mut Vec<PinnedPage>,
-    ) -> Result<ControlFlow<Option<alluvium_storage::Lsn>, Vec<(usize, usize)>>> {
+        relinked: Option<&RelinkedTrees>,
+    ) -> Result<ControlFlow<Option<alluvium_storage::Lsn>, Obstacle>> {
         let sequencer = &self.engine.sequencer;
         let cache_pages = self.engine.cache.capacity_pages() as usize;
         let mut rooms = 0;
         loop {
             sequencer.wait_for_log()?;
-            let mut unused: Vec<PageNo> = self.unused.iter().copied().collect();
+            // Relinking has listed the unused pages among the discarded ones.
+            let mut unused: Vec<PageNo> =
+                if relinked.is_some() { Vec::new() } else { self.unused.iter().copied().collect() };
             unused.extend(self.late.iter().flat_map(|late| late.unused.difference(&self.unused)));
             if let Some((run, used)) = self.sink.last_run() {
                 unused.extend((run.first.0 + used..run.first.0 + run.pages).map(PageNo));
             }
-            let direct = self.direct_with_upkeep();
+            let direct = self.direct_with_upkeep(relinked.map(|relinked| relinked.discarded));
             let gathered = sequencer.pin_for(&direct)?;
             self.spare_frames_for_records();
             let batch = LargeBatch {
@@ -512,6 +562,7 @@ impl<'a> Work<'a> {
                 built: &self.built,
                 direct: &direct,
                 unused: &unused,
+                relinked,
             };
             match sequencer.attach_rebuilt(&batch)? {
                 Attached::Done(lsn) => return Ok(ControlFlow::Break(Some(lsn))),
@@ -521,7 +572,7 @@ impl<'a> Work<'a> {
                 Attached::NoRoom(pages) if !self.superseded().is_empty() && (rooms > 0 || pages > cache_pages / 4) => {
                     let superseded = self.superseded().to_vec();
                     self.late = None;
-                    return Ok(ControlFlow::Continue(superseded));
+                    return Ok(ControlFlow::Continue(Obstacle::Stale(superseded)));
                 }
                 Attached::NoRoom(pages) if rooms < 4 => {
                     rooms += 1;
@@ -529,13 +580,13 @@ impl<'a> Work<'a> {
                     self.engine.cache.make_room_for(pages)?;
                 }
                 Attached::NoRoom(_) => {
-                    return Err(SqlError::new(
-                        SqlState::OUT_OF_MEMORY,
-                        "transaction changes more internal B-tree pages than fit into memory",
-                    )
-                    .with_hint("Split it into several transactions, or give the server more memory."));
+                    let error =
+                        SqlError::new(SqlState::OUT_OF_MEMORY, "transaction changes more pages than fit into memory")
+                            .with_hint("Split it into several transactions, or give the server more memory.");
+                    return Ok(ControlFlow::Continue(Obstacle::TooLarge(error)));
                 }
-                Attached::Stale(stale) => return Ok(ControlFlow::Continue(stale)),
+                Attached::TooLarge(error) => return Ok(ControlFlow::Continue(Obstacle::TooLarge(error))),
+                Attached::Stale(stale) => return Ok(ControlFlow::Continue(Obstacle::Stale(stale))),
             }
         }
     }
@@ -557,12 +608,7 @@ impl<'a> Work<'a> {
         stale.sort_unstable();
         #[cfg(test)]
         self.engine.rebuilding_rounds.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        self.attempts += 1;
-        if self.attempts > MAX_ATTEMPTS {
-            let text = "could not serialize access due to concurrent update";
-            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
-                .with_detail("The pages of a large transaction changed faster than its commit could be prepared."));
-        }
+        self.count_attempt()?;
         // What the leaves were changed to can be read once it is durable.
         self.engine.block_durable(self.engine.positions.applied())?;
         for stale in stale.chunk_by(|a, b| a.0 == b.0) {
@@ -596,12 +642,25 @@ impl<'a> Work<'a> {
         self.sink.flush()
     }
 
+    /// Counts an attempt that has found pages changed. Fails with 40001 if there have been too many.
+    fn count_attempt(&mut self) -> Result<()> {
+        self.attempts += 1;
+        if self.attempts > MAX_ATTEMPTS {
+            let text = "could not serialize access due to concurrent update";
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
+                .with_detail("The pages of a large transaction changed faster than its commit could be prepared."));
+        }
+        Ok(())
+    }
+
     /// Returns the writes to apply inside the sequencer, including those that remove the new pages from the tree of
-    /// pending frees.
-    fn direct_with_upkeep(&self) -> Vec<CommitTree> {
+    /// pending frees, and add the tree of `discarded` pages to it.
+    fn direct_with_upkeep(&self, discarded: Option<TreeId>) -> Vec<CommitTree> {
         let pending_frees = self.engine.sequencer.pending_frees_tree;
         let runs = self.sink.runs().iter().map(|run: &PageRun| run.pending_free());
-        let rows = runs.map(|row: PendingFree| (row.key(), Write::Delete));
+        let dropped =
+            discarded.map(|tree| PendingFree::Dropped { tree }).map(|row| (row.key(), Write::Put(row.value().into())));
+        let rows = runs.map(|row: PendingFree| (row.key(), Write::Delete)).chain(dropped);
         let mut direct = self.direct.clone();
         direct.extend(self.late.iter().flat_map(|late| late.writes.clone()));
         match direct.iter_mut().find(|(tree, _)| *tree == pending_frees) {
