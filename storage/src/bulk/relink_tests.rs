@@ -8,7 +8,9 @@ use proptest::prelude::*;
 
 use super::tests::{build, check};
 use super::*;
-use crate::btree::{LeafFinder, PageReader, PageWriter, Reclaimed, Replacement, leaves, reclaim_step, write_sorted};
+use crate::btree::{
+    LeafFinder, PageReader, PageWriter, Reclaimed, Replacement, leaves, reclaim_step, spread_leaves, write_sorted,
+};
 use crate::page::PAGE_SIZE_BYTES;
 use crate::testing::MemoryPages;
 
@@ -216,4 +218,19 @@ fn the_leaves_of_a_terabyte_are_listed_from_any_key() {
     let expected = (first..first + 600).map(|leaf| (number_of(0, leaf), leaf.to_be_bytes().to_vec()));
     assert!(found.into_iter().eq(expected));
     assert!(reader.reads.get() < 10, "{} pages were read", reader.reads.get());
+}
+
+#[test]
+fn a_sample_of_a_terabyte_reads_few_of_its_parents() {
+    let reader = Terabyte { reads: Cell::new(0) };
+    let mut candidates = 0;
+    let mut parents = 0;
+    let mut count = |spread: crate::btree::Spread, _: &[u8], _: Option<&[u8]>| {
+        candidates += 1;
+        parents = spread.parents;
+    };
+    spread_leaves(&reader, TREE, 100, &mut count).unwrap();
+    assert_eq!((parents, candidates), (u64::from(LEAVES >> FANOUT_BITS), 100 << FANOUT_BITS));
+    // The pages above the parents are read twice. They are a 256th of the parents.
+    assert!((reader.reads.get() as u64) < parents / 100, "{} pages were read", reader.reads.get());
 }

@@ -186,7 +186,7 @@ impl PageCache {
     }
 
     /// Returns the pages that may have changed since this compute opened and after `since`, each with an LSN not below its last
-    /// durable change. They are in no order, and a page may appear with lower LSNs too. Takes time in proportion to the cache.
+    /// durable change. They are in no order, and a page may appear with lower LSNs too. Takes time in proportion to the cache and the result.
     pub(crate) fn changed_after(&self, since: Lsn) -> Vec<(PageNo, Lsn)> {
         let mut changed = Vec::new();
         for bucket in self.directory.buckets().iter().filter(|bucket| bucket.first.load(Ordering::Acquire) != 0) {
