@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use alluvium_pageserver::client::{GetPage, PageClient, Priority};
 use alluvium_pageserver::grpc::GrpcPageClient;
-use alluvium_storage::btree::{Cursor, PageReader, SpaceCheck, TreeError, TreeVisitor, visit_tree};
+use alluvium_storage::btree::{Cursor, PageReader, SpaceCheck, TreeError, TreeVisitor, visit_dropped_tree};
 use alluvium_storage::page::Page;
 use alluvium_storage::page::meta::{META_PAGE, PENDING_FREES_TREE};
 use alluvium_storage::page::pending_frees::PendingFree;
@@ -101,7 +101,7 @@ impl Pages {
         let mut is_on_row = cursor.seek_first()?;
         while is_on_row {
             if let Ok(PendingFree::Dropped { tree }) = PendingFree::decode(cursor.key(), cursor.value()) {
-                visit_tree(self, tree, &mut unreachable)?;
+                visit_dropped_tree(self, tree, &mut unreachable)?;
             }
             is_on_row = cursor.next_row()?;
         }

@@ -79,7 +79,7 @@ pub(crate) use read::{check_child, check_root};
 pub use read_ahead::MAX_LEAVES_AHEAD;
 pub use reclaim::{Reclaimed, reclaim_step};
 pub use replace::{
-    Replacement, ReplacementNeeds, count_leaves, count_parents, finish_replacing, measure_replacement, replace_leaf,
+    Replacement, ReplacementNeeds, count_inner_pages, count_leaves, finish_replacing, measure_replacement, replace_leaf,
 };
 pub use scout::LongScans;
 pub use seek::{SeekVisitor, encloses, seek_many};

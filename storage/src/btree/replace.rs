@@ -62,9 +62,9 @@ pub fn count_leaves<'k, R: PageReader>(
     Ok(leaves)
 }
 
-/// Returns the number of parents of leaves below which the sorted `keys` lie, counted no further than `most`. Reads the root and
-/// the pages above the parents. A root does not count.
-pub fn count_parents<R: PageReader>(
+/// Returns the number of inner pages between the root and the leaves of the sorted `keys`. Counting stops once it has reached `most`.
+/// Reads the root and the pages above the parents of leaves.
+pub fn count_inner_pages<R: PageReader>(
     reader: &R,
     tree: TreeId,
     keys: impl IntoIterator<Item = impl AsRef<[u8]>>,
@@ -72,21 +72,24 @@ pub fn count_parents<R: PageReader>(
 ) -> Result<usize, R::Error> {
     let root = reader.page_owned(tree.0)?;
     check_root(&root, tree)?;
-    let mut parents = 0;
-    let mut last = None;
+    let mut count = 0;
+    // The page of each level on the path to the previous key.
+    let mut path = vec![None; usize::from(root.level())];
     for key in keys.into_iter().take_while(|_| root.level() > 1) {
         let mut number = root.child(root.child_slot(key.as_ref()));
-        for level in (3..=root.level()).rev() {
-            let page = reader.page(number)?;
-            check_child(&page, tree, number, level)?;
-            number = page.child(page.child_slot(key.as_ref()));
+        for level in (1..root.level()).rev() {
+            count += usize::from(path[usize::from(level)].replace(number) != Some(number));
+            if level > 1 {
+                let page = reader.page(number)?;
+                check_child(&page, tree, number, level + 1)?;
+                number = page.child(page.child_slot(key.as_ref()));
+            }
         }
-        parents += usize::from(last.replace(number) != Some(number));
-        if parents >= most {
+        if count >= most {
             break;
         }
     }
-    Ok(parents)
+    Ok(count)
 }
 
 #[derive(Clone, Debug)]

@@ -154,6 +154,7 @@ fn assemble_around(
         reclaim: Arc::new(ReclaimQueue::default()),
         next_owner: AtomicU64::new(1),
         page_read_queries: AtomicU64::new(0),
+        pinned_inner_pages: Default::default(),
         relinked_commits: Default::default(),
         #[cfg(test)]
         rebuilding_rounds: Default::default(),

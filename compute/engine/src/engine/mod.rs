@@ -9,7 +9,7 @@ mod write_counts;
 pub(crate) mod write_gate;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Interrupt;
@@ -75,6 +75,8 @@ pub(crate) struct Engine {
     pub(crate) next_owner: AtomicU64,
     /// The number of requests for the page reads. They are counted only if a test provokes read-ahead.
     pub(crate) page_read_queries: AtomicU64,
+    /// The number of inner pages that large commits have reserved for pinning.
+    pub(crate) pinned_inner_pages: AtomicUsize,
     /// The number of large commits that have built their inner pages outside the sequencer.
     pub(crate) relinked_commits: AtomicU64,
     /// The number of rounds in which large commits have rebuilt leaves a second time.

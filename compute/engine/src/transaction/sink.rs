@@ -37,6 +37,8 @@ pub(super) struct PageSink {
     /// The transaction and tree in which each run of page numbers is recorded as soon as it is allocated.
     owner: Option<(Arc<Shared>, TreeId)>,
     runs: Vec<PageRun>,
+    /// For each run, the count of page numbers that were allocated before it.
+    run_starts: Vec<u64>,
     /// The count of page numbers used from the last run.
     used: u64,
     allocated: u64,
@@ -91,6 +93,7 @@ impl PageSink {
             interrupt,
             owner: None,
             runs: Vec::new(),
+            run_starts: Vec::new(),
             used: 0,
             allocated: 0,
             next_run_pages: FIRST_RUN_PAGES,
@@ -121,15 +124,11 @@ impl PageSink {
 
     /// Returns the page numbers at the positions `from..to` in allocation order.
     pub(super) fn numbers(&self, from: u64, to: u64) -> Vec<PageNo> {
-        let mut numbers = Vec::new();
-        let mut start = 0;
-        for run in &self.runs {
-            let first = from.max(start);
-            let end = to.min(start + run.pages);
-            numbers.extend((first..end.max(first)).map(|number| PageNo(run.first.0 + number - start)));
-            start += run.pages;
-        }
-        numbers
+        let number = |position: u64| {
+            let run = self.run_starts.partition_point(|start| *start <= position) - 1;
+            PageNo(self.runs[run].first.0 + position - self.run_starts[run])
+        };
+        (from..to).map(number).collect()
     }
 
     /// Writes the buffered pages.
@@ -209,6 +208,7 @@ impl BulkSink for PageSink {
                     transaction.add_run(*tree, run);
                 }
                 self.runs.push(run);
+                self.run_starts.push(self.allocated);
                 self.next_run_pages = (2 * self.next_run_pages).min(LAST_RUN_PAGES);
                 self.used = 0;
                 run

@@ -31,6 +31,7 @@ mod relinking;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Interrupt;
@@ -80,7 +81,7 @@ const LEAVES_PER_SNAPSHOT: usize = 64;
 const KEYS_PER_LEAF: usize = 4;
 /// The most pages that a commit links or frees inside the sequencer (2 GiB). More would hold up all other commits for long.
 const MAX_LINKED_PAGES: usize = 1 << 18;
-/// The part (1/n) of the cache that the inner pages may be which a commit changes inside the sequencer.
+/// The part (1/n) of the cache that the inner pages may be which all large commits together pin for the sequencer.
 const INNER_PAGES_SHARE: usize = 2;
 /// The number of inner pages that a commit may change inside the sequencer in a cache of any size. The reserve for commits holds them.
 const MIN_INNER_PAGES: usize = 16;
@@ -208,6 +209,18 @@ struct LateWrites {
     /// The pages that were written for those replacements.
     unused: BTreeSet<PageNo>,
     bytes: usize,
+}
+
+/// A commit's part of the inner pages that large commits may pin. Dropping it gives that part back.
+struct Allowance<'a> {
+    taken: &'a AtomicUsize,
+    pages: usize,
+}
+
+impl Drop for Allowance<'_> {
+    fn drop(&mut self) {
+        self.taken.fetch_sub(self.pages, Ordering::Relaxed);
+    }
 }
 
 /// The reason why an attempt to commit has applied nothing.
@@ -398,9 +411,7 @@ impl<'a> Work<'a> {
         let mut pins = None;
         let mut stale_before = usize::MAX;
         let mut found = Vec::new();
-        if engine.config.test_aids.provokes_relinking || self.exceeds_sequencer()? {
-            return self.attach_by_relinking(commit, None);
-        }
+        let Some(allowance) = self.inner_page_allowance()? else { return self.attach_by_relinking(commit, None) };
         loop {
             self.interrupt.check()?;
             if pause.is_none() {
@@ -439,6 +450,7 @@ impl<'a> Work<'a> {
                 ControlFlow::Continue(Obstacle::Stale(stale)) => found = stale,
                 ControlFlow::Continue(Obstacle::TooLarge(_)) => {
                     pins.clear();
+                    drop(allowance);
                     return self.attach_by_relinking(commit, pause);
                 }
             }
@@ -450,24 +462,26 @@ impl<'a> Work<'a> {
         self.engine.commit_pauses.begin(commit, self.rebuilt.iter().map(|tree| tree.tree).collect())
     }
 
-    /// Returns whether linking the rebuilt leaves inside the sequencer would take too long, or pin too much of the cache.
-    fn exceeds_sequencer(&self) -> Result<bool> {
-        if self.rebuilt.iter().map(RebuiltLeaves::linked_pages).sum::<usize>() > MAX_LINKED_PAGES {
-            return Ok(true);
+    /// Reserves the inner pages that linking the rebuilt leaves inside the sequencer must pin. Returns `None` if the cache has no room
+    /// for them beside those of other commits, or if the linking would take too long.
+    fn inner_page_allowance(&self) -> Result<Option<Allowance<'a>>> {
+        let linked_pages: usize = self.rebuilt.iter().map(RebuiltLeaves::linked_pages).sum();
+        if linked_pages > MAX_LINKED_PAGES || self.engine.config.test_aids.provokes_relinking {
+            return Ok(None);
         }
         let cache = &self.engine.cache;
-        let mut room = (cache.capacity_pages() as usize / INNER_PAGES_SHARE).max(MIN_INNER_PAGES);
+        let limit = cache.capacity_pages() as usize / INNER_PAGES_SHARE;
         let at = self.engine.positions.durable();
         let _protected = cache.protect(at);
         let reader = SnapshotReader::new(cache.clone(), at);
+        let mut pages = 0;
         for tree in &self.rebuilt {
             let keys = tree.iter().map(|(_, leaf)| leaf.replacement.first_key);
-            let Some(left) = room.checked_sub(btree::count_parents(&reader, tree.tree, keys, room + 1)?) else {
-                return Ok(true);
-            };
-            room = left;
+            pages += btree::count_inner_pages(&reader, tree.tree, keys, limit + MIN_INNER_PAGES + 1)?;
         }
-        Ok(false)
+        let taken = &self.engine.pinned_inner_pages;
+        let before = taken.fetch_add(pages, Ordering::Relaxed);
+        Ok(Some(Allowance { taken, pages }).filter(|_| pages <= MIN_INNER_PAGES || before + pages <= limit))
     }
 
     /// Puts the writes of the `stale` replacements, which ascend, in their place. Returns false and changes nothing if those writes are
@@ -607,7 +621,7 @@ impl<'a> Work<'a> {
         let mut stale = [stale, &self.late.as_mut().map(std::mem::take).unwrap_or_default().superseded].concat();
         stale.sort_unstable();
         #[cfg(test)]
-        self.engine.rebuilding_rounds.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        self.engine.rebuilding_rounds.fetch_add(1, Ordering::Relaxed);
         self.count_attempt()?;
         // What the leaves were changed to can be read once it is durable.
         self.engine.block_durable(self.engine.positions.applied())?;
@@ -618,7 +632,7 @@ impl<'a> Work<'a> {
             let earlier = std::mem::replace(&mut self.rebuilt[number], empty);
             let mut first_key = None;
             let mut spares = Vec::new();
-            for (position, leaf) in earlier.iter() {
+            for (position, leaf) in earlier.into_leaves() {
                 if !is_stale(position) {
                     self.rebuilt[number].push(&leaf);
                     continue;

@@ -129,3 +129,18 @@ fn the_leaves_of_a_tree_are_listed_across_batches() {
     assert!(expected > 4096 && leaves.is_sorted_by(|one, next| one.lower < next.lower), "{expected} leaves");
     assert_eq!(leaves.len() as u64, expected);
 }
+
+#[test]
+fn large_commits_share_the_room_for_pinned_inner_pages() {
+    let (mut world, tree, mut model) = loaded();
+    world.restart(8 * CACHE_PAGES);
+    let engine = world.compute.engine().clone();
+    let transaction = world.begin();
+    write(&transaction, tree, &mut model, (0..ROWS).step_by(38), &[2; 1000]);
+    world.commit(&transaction).expect("commit");
+    assert_eq!(engine.relinked_commits.load(Ordering::Relaxed), 0, "alone, the commit has room");
+    assert_eq!(engine.pinned_inner_pages.swap(4 * CACHE_PAGES, Ordering::Relaxed), 0);
+    commit(&world, tree, &mut model, (0..ROWS).step_by(38), &[3; 1000]);
+    assert_eq!(engine.pinned_inner_pages.load(Ordering::Relaxed), 4 * CACHE_PAGES);
+    check(&world, &[tree], &[&model]);
+}
