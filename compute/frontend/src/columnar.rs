@@ -16,8 +16,8 @@ use futures::future::BoxFuture;
 use crate::peers::{Peers, Replica};
 use crate::process::{ComputeProcess, ServerSettings};
 
-/// The default disk space for columns, as a multiple of their memory, where the free space cannot be measured.
-const UNKNOWN_DISK_TIMES: u64 = 32;
+/// The default disk space for columns, as a multiple of their memory, for a hosted branch or a disk of unknown size.
+const DISK_TIMES: u64 = 32;
 
 /// Gives a server its columnar engine, unless the settings leave no memory for one.
 pub(crate) fn add_engine(
@@ -30,10 +30,11 @@ pub(crate) fn add_engine(
     if memory_bytes == 0 {
         return Ok(server);
     }
-    let headroom =
-        Headroom::measure(&server.temporary_directory, free_bytes).filter(|_| settings.columnar.disk_bytes.is_none());
-    let by_disk = headroom.as_ref().map_or(memory_bytes.saturating_mul(UNKNOWN_DISK_TIMES), Headroom::cache_bytes);
-    let disk_bytes = settings.columnar.disk_bytes.unwrap_or(by_disk);
+    // A process hosts many branches, so only its own compute may take a share of the disk.
+    let follows_disk = settings.columnar.disk_bytes.is_none() && !settings.is_hosted;
+    let headroom = Headroom::measure(&server.temporary_directory, free_bytes).filter(|_| follows_disk);
+    let default_bytes = headroom.as_ref().map_or(memory_bytes.saturating_mul(DISK_TIMES), Headroom::cache_bytes);
+    let disk_bytes = settings.columnar.disk_bytes.unwrap_or(default_bytes);
     let limits = Limits {
         memory_bytes: usize::try_from(memory_bytes).unwrap_or(usize::MAX),
         disk_bytes: usize::try_from(disk_bytes).unwrap_or(usize::MAX),

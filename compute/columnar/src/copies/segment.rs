@@ -3,8 +3,8 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::{Direction, KeyRange, Statement};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Direction, KeyRange, Statement, Store};
 use alluvium_catalog::Table;
 use alluvium_executor::table::RowCodec;
 use alluvium_types::Row;
@@ -172,6 +172,8 @@ pub(crate) struct SegmentWriter<'t> {
     filling: Filling,
     segments: Vec<Arc<Segment>>,
     room_bytes: usize,
+    /// The store that tells whether the table has been dropped, if no lock prevents that.
+    store: Option<&'t dyn Store>,
 }
 
 #[derive(Default)]
@@ -190,7 +192,23 @@ impl<'t> SegmentWriter<'t> {
         let filling = Filling::default();
         let mut positions: Vec<usize> = layout.columns.iter().map(|column| column.position).collect();
         positions.dedup();
-        Self { statement, table, layout, codec, positions, row: Row::new(), filling, segments: Vec::new(), room_bytes }
+        Self {
+            statement,
+            table,
+            layout,
+            codec,
+            positions,
+            row: Row::new(),
+            filling,
+            segments: Vec::new(),
+            room_bytes,
+            store: None,
+        }
+    }
+
+    /// Makes the writer fail once the table has been dropped, truncated or rewritten, and its pages have been freed.
+    pub(crate) fn while_in(self, store: Option<&'t dyn Store>) -> SegmentWriter<'t> {
+        SegmentWriter { store, ..self }
     }
 
     /// Adds the table's rows of a range of keys, which lies above those added before.
@@ -250,6 +268,19 @@ impl<'t> SegmentWriter<'t> {
     fn end_segment(&mut self) -> Result<()> {
         if self.filling.keys.is_empty() {
             return Ok(());
+        }
+        let name = &self.table.name;
+        if self.store.is_some_and(|store| store.is_freed(self.table.tree).unwrap_or(false)) {
+            return Err(SqlError::new(
+                SqlState::UNDEFINED_TABLE,
+                format!("table {name} has been dropped or rewritten"),
+            ));
+        }
+        // The other half of the entries is for the copies that this one will replace or evict.
+        if (self.segments.len() + 1) * (self.layout.columns.len() + 1) > self.layout.cache.max_entries() / 2 {
+            return Err(refused(format!(
+                "the columnar copy of table {name} has too many segments for --columnar-memory"
+            )));
         }
         let Filling { mut keys, builders, .. } = std::mem::take(&mut self.filling);
         let arrays = builders.into_iter().map(|builder| Ok(builder.finish()));

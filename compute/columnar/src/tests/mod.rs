@@ -1,5 +1,6 @@
 //! The engine under sessions, on a store in memory. The row engine is the oracle.
 
+mod large_copies;
 mod operators;
 mod types;
 #[cfg(test)]

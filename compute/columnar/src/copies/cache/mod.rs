@@ -31,6 +31,9 @@ const UNCOUNTED_ENTRIES: usize = 128;
 /// The number of entries that a cache of any size may have (16 MiB).
 const MIN_ENTRY_LIMIT: usize = 1 << 15;
 
+/// The state of the error for a disk that other files have filled. Unlike the limit of the cache, that says nothing about the copies.
+pub(crate) const DISK_IS_SHORT: SqlState = SqlState::INSUFFICIENT_RESOURCES;
+
 /// The local disk space of a [`ColumnCache`].
 pub(crate) struct ColumnDisk {
     pub(crate) directory: PathBuf,
@@ -88,12 +91,17 @@ impl ColumnCache {
         Self::new(limit_bytes, ColumnDisk { directory: std::env::temp_dir(), limit_bytes: disk_bytes, headroom: None })
     }
 
+    /// Returns the limit of memory.
+    pub(crate) fn limit_bytes(&self) -> usize {
+        self.limit_bytes
+    }
+
     /// Returns the most columns that the cache takes. Their entries leave a quarter of the memory to values.
     pub(crate) fn max_entries(&self) -> usize {
         (self.limit_bytes / 4 * 3 / ENTRY_BYTES).max(MIN_ENTRY_LIMIT)
     }
 
-    /// Adds a column whose values have the type `of`. Fails with 53100 if memory is full and the disk takes no more, and with 0A000 if
+    /// Adds a column whose values have the type `of`. Fails with 53100 or [`DISK_IS_SHORT`] if memory is full and the disk takes no more, and with 0A000 if
     /// there are too many columns.
     pub(crate) fn insert(self: &Arc<Self>, column: Column, of: DataType) -> Result<Arc<CachedColumn>> {
         if self.entries.load(Ordering::Relaxed) >= self.max_entries() {
@@ -136,8 +144,9 @@ impl ColumnCache {
         let full = |reason: &dyn std::fmt::Display| {
             SqlError::new(SqlState::DISK_FULL, format!("could not write a column to local disk: {reason}"))
         };
+        let short = || SqlError::new(DISK_IS_SHORT, "could not write a column to local disk: too little space is free");
         if self.disk.headroom.as_ref().is_some_and(|headroom| !headroom.is_free()) {
-            return Err(full(&"the remaining free space is left to other files"));
+            return Err(short());
         }
         let file = match self.file.get() {
             Some(file) => file,
@@ -149,6 +158,7 @@ impl ColumnCache {
         };
         let extent = file.write(bytes).map_err(|error| match error {
             SpillError::Limit { .. } => full(&"the disk space for columnar data (--columnar-disk) is used up"),
+            error if error.is_disk_full() => short(),
             error => full(&error),
         })?;
         gauge!("alluvium_columnar_disk_bytes").increment(extent.space_bytes() as f64);

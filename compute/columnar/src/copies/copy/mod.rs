@@ -16,6 +16,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_base::store::Store;
 use bytes::Bytes;
 
 use crate::copies::layout::Layout;
@@ -38,9 +39,14 @@ impl TableCopy {
         TableCopy { layout: layout.into(), segments, patches: Vec::new() }
     }
 
-    /// Reads the columns of all rows at a transaction's snapshot.
-    pub(crate) fn read(source: VisibleTable<'_>, layout: Layout, limit_bytes: usize) -> Result<TableCopy> {
-        let mut writer = SegmentWriter::new(source, &layout, limit_bytes);
+    /// Reads the columns of all rows at a transaction's snapshot. If `store` is given, the reading ends when the table is gone from it.
+    pub(crate) fn read(
+        source: VisibleTable<'_>,
+        layout: Layout,
+        limit_bytes: usize,
+        store: Option<&dyn Store>,
+    ) -> Result<TableCopy> {
+        let mut writer = SegmentWriter::new(source, &layout, limit_bytes).while_in(store);
         writer.read(&(Bound::Unbounded, Bound::Unbounded))?;
         let segments = writer.finish()?;
         Ok(TableCopy::new(layout, segments))

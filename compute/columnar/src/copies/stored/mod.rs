@@ -187,6 +187,11 @@ impl StoredCopies {
         known.usable(tree).is_some_and(|entry| entry.has(columns))
     }
 
+    /// Returns the LSN and the size in memory of a table's stored copy, if one is known.
+    pub(crate) fn summary(&self, tree: TreeId) -> Option<(Lsn, usize)> {
+        self.known.lock().usable(tree).map(|entry| (Lsn(entry.at), entry.bytes))
+    }
+
     /// Reads the manifest again.
     pub(crate) async fn refresh(&self) -> Result<()> {
         self.manifest().await.map(drop)
@@ -288,7 +293,9 @@ impl StoredCopies {
         let columns = copy.layout.columns.clone();
         let own = before.filter(|before| entry.is_some_and(|entry| entry.name == before.name));
         if let Some(entry) = entry.filter(|_| own.is_none()) {
-            let is_kept = at.0 < entry.at + ABANDONED_BYTES && self.known.lock().usable(tree).is_some();
+            // The log grows while a large copy is uploaded, so its first state is behind when it appears.
+            let is_kept = at.0 < entry.at + ABANDONED_BYTES.max(2 * entry.bytes as u64)
+                && self.known.lock().usable(tree).is_some();
             if is_kept && entry.has(&columns) {
                 return Ok((StoredAs { name: String::new(), at, columns, segments: Vec::new() }, None));
             }
@@ -324,6 +331,8 @@ impl StoredCopies {
         let entry = Entry { name: name.clone(), at: at.0, since, columns: columns.clone(), bytes: copy.bytes() };
         let limit_bytes = self.limit_bytes;
         let change = move |manifest: &mut Manifest| {
+            // A compute with a small disk must not remove the copies of one with a large disk.
+            let limit_bytes = limit_bytes.max(manifest.tables.values().map(|entry| entry.bytes).sum());
             manifest.tables.insert(tree.0.0, entry.clone());
             manifest.evict(limit_bytes);
         };

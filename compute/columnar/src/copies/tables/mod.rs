@@ -25,7 +25,7 @@ pub(crate) use upkeep::Schedule;
 
 use crate::columns::id::ColumnId;
 use crate::columns::values::{BYTES, arrow_type};
-use crate::copies::cache::ColumnCache;
+use crate::copies::cache::{ColumnCache, DISK_IS_SHORT};
 use crate::copies::changed::{Version, listed_leaves, ranges_of};
 use crate::copies::copy::TableCopy;
 use crate::copies::layout::{Layout, refused};
@@ -158,7 +158,7 @@ impl Tables {
         if table.tree.is_temporary() {
             let ascending: BTreeSet<ColumnId> = columns.iter().cloned().collect();
             let layout = Layout::new(table, ascending.into_iter().collect(), &self.cache)?;
-            return TableCopy::read(VisibleTable { statement, table }, layout, self.limit_bytes).map(Arc::new);
+            return TableCopy::read(VisibleTable { statement, table }, layout, self.limit_bytes, None).map(Arc::new);
         }
         statement.note_read_of_copy(table.tree);
         let source = TableSource::new(table, context)?;
@@ -173,9 +173,17 @@ impl Tables {
             version.copy.patched(VisibleTable { statement, table }, &written)
         };
         let known = match self.look(&source, columns, waits)? {
-            None => self.load(&source, columns, statement.interrupt())?,
+            None if waits || self.is_quick_to_load(table.tree, columns) => {
+                let loaded = self.load(&source, columns, statement.interrupt());
+                if statement.interrupt().check().is_err() {
+                    // The next statement must not have to start over, or a timeout could end each of them.
+                    self.read_in_background(source.clone(), true);
+                }
+                loaded?
+            }
             known => known,
         };
+        let has_none = known.is_none();
         let reason = match known {
             // In these cases reading the table again would not mend a failure.
             Some(known) if statement.snapshot_lsn()? < known.at || !written.is_empty() => {
@@ -183,6 +191,8 @@ impl Tables {
             }
             Some(known) => match at_snapshot(known) {
                 Ok(copy) => return Ok(copy),
+                // Reading the table again would need even more room, and its failure would discard the copy.
+                Err(error) if error.state() == DISK_IS_SHORT => return Err(error),
                 Err(error) => error,
             },
             None => refused(format!("the columnar copy of table {} is being built", table.name)),
@@ -192,15 +202,15 @@ impl Tables {
         if waits || statement.estimated_rows(table.tree)?.is_some_and(|rows| rows <= QUICK_ROWS) {
             return at_snapshot(self.read(&source, columns, statement.interrupt().clone())?);
         }
-        self.read_in_background(source, false);
+        self.read_in_background(source, has_none);
         Err(reason)
     }
 
     /// Starts building a columnar copy of a table in the background, unless one with these columns exists.
     pub(crate) fn want(self: &Arc<Self>, table: &Arc<Table>, columns: &[ColumnId], context: &ExecContext) {
         let Ok(source) = TableSource::new(table, context) else { return };
-        if matches!(self.look(&source, columns, false), Ok(None)) && !self.is_stored(table.tree, columns) {
-            self.read_in_background(source, false);
+        if matches!(self.look(&source, columns, false), Ok(None)) && !self.is_quick_to_load(table.tree, columns) {
+            self.read_in_background(source, true);
         }
     }
 
@@ -273,10 +283,10 @@ impl Tables {
         self.known.lock().tables.retain(|_, known| !known.source.as_ref().is_some_and(is_dropped));
     }
 
-    /// Whether there is a copy with these columns, here or in the object store.
+    /// Whether there is a copy with these columns, here or within quick reach in the object store.
     pub(crate) fn has(&self, table: &Table, columns: &[ColumnId]) -> bool {
         self.newest(table.tree).is_some_and(|newest| newest.copy.layout.has(table, columns))
-            || self.is_stored(table.tree, columns)
+            || self.is_quick_to_load(table.tree, columns)
     }
 
     /// Returns the number of segments in a table's columnar copy.
@@ -346,7 +356,12 @@ impl Tables {
                     columns.extend(small);
                 }
                 let layout = Layout::new(table, columns.into_iter().collect(), &self.cache)?;
-                let copy = Arc::new(TableCopy::read(VisibleTable { statement, table }, layout, self.limit_bytes)?);
+                let copy = Arc::new(TableCopy::read(
+                    VisibleTable { statement, table },
+                    layout,
+                    self.limit_bytes,
+                    Some(store),
+                )?);
                 let leaves = if store.changed_keys().is_none() {
                     listed_leaves(VisibleTable { statement, table })?
                 } else {
@@ -434,7 +449,7 @@ impl Tables {
 
 /// Whether reading the same columns again at once would fail, too.
 fn is_lasting(error: &SqlError) -> bool {
-    [SqlState::FEATURE_NOT_SUPPORTED, SqlState::DISK_FULL].contains(&error.state())
+    [SqlState::FEATURE_NOT_SUPPORTED, SqlState::DISK_FULL, DISK_IS_SHORT].contains(&error.state())
 }
 
 impl KnownTable {

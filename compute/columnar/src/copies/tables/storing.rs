@@ -24,8 +24,12 @@ use crate::execution::pool::{INTERRUPT_POLL, Pool};
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 /// The minimum interval between reads of the manifest of stored copies.
 const ASK_EVERY: Duration = Duration::from_secs(10);
-/// The most changed rows with which a copy is stored. Each stored state lists their keys, so it would otherwise grow with the table.
-const MAX_STORED_CHANGES: usize = 1 << 22;
+/// The number of changed rows up to which a copy is stored, whatever the memory. Each stored state lists their keys.
+const MIN_STORED_CHANGES: usize = 1 << 20;
+/// The memory that one of those keys takes while it is saved or loaded.
+const CHANGE_BYTES: usize = 128;
+/// The size up to which a query waits for a stored copy. It is lower in tests, which would otherwise need large tables.
+const QUICK_LOAD_BYTES: usize = if cfg!(test) { 100 << 10 } else { 256 << 20 };
 
 /// The object store, and how it is reached from threads of queries.
 pub(crate) struct Storing {
@@ -34,12 +38,18 @@ pub(crate) struct Storing {
     asked: Mutex<Option<Instant>>,
     /// Held while a copy is loaded: a second query finds it in memory afterwards.
     loading: Mutex<()>,
+    /// The same for large copies, so that they do not hold up small ones.
+    loading_large: Mutex<()>,
 }
 
 impl Storing {
     pub(crate) fn new(objects: ObjectStore, prefix: String, limit_bytes: usize, pool: Pool) -> Storing {
         let copies = StoredCopies::new(objects, prefix, limit_bytes);
-        Storing { copies, pool, asked: Mutex::default(), loading: Mutex::default() }
+        Storing { copies, pool, asked: Mutex::default(), loading: Mutex::default(), loading_large: Mutex::default() }
+    }
+
+    fn is_large(&self, tree: TreeId) -> bool {
+        self.copies.summary(tree).is_some_and(|(_, bytes)| bytes > QUICK_LOAD_BYTES)
     }
 
     /// Returns whether the object store has a columnar copy of the table with these columns.
@@ -72,9 +82,9 @@ impl Storing {
 }
 
 impl Tables {
-    /// Whether a copy with these columns could be loaded.
-    pub(super) fn is_stored(&self, tree: TreeId, columns: &[ColumnId]) -> bool {
-        self.storing.as_ref().is_some_and(|storing| storing.has(tree, columns))
+    /// Whether a copy with these columns could be loaded, and is so small that a query should wait for that.
+    pub(super) fn is_quick_to_load(&self, tree: TreeId, columns: &[ColumnId]) -> bool {
+        self.storing.as_ref().is_some_and(|storing| storing.has(tree, columns) && !storing.is_large(tree))
     }
 
     /// Loads the copy of a table, if one with these columns is stored.
@@ -87,8 +97,9 @@ impl Tables {
         let tree = source.table.tree;
         let Some(storing) = self.storing.as_ref().filter(|storing| storing.has(tree, columns)) else { return Ok(None) };
         let _urgent = alluvium_base::supervision::urgent();
+        let lock = if storing.is_large(tree) { &storing.loading_large } else { &storing.loading };
         let _loading = loop {
-            if let Some(loading) = storing.loading.try_lock_for(INTERRUPT_POLL) {
+            if let Some(loading) = lock.try_lock_for(INTERRUPT_POLL) {
                 break loading;
             }
             interrupt.check()?;
@@ -113,14 +124,19 @@ impl Tables {
     fn load_now(&self, storing: &Storing, source: &TableSource, interrupt: &Arc<Interrupt>) -> Result<Option<Version>> {
         let table = &source.table;
         let began = Instant::now();
+        let unusable = |error: &dyn std::fmt::Display| SqlError::new(SqlState::IO_ERROR, error.to_string());
+        let store = source.store.upgrade().ok_or_else(|| unusable(&"the server is shutting down"))?;
+        if let Some((at, _)) = storing.copies.summary(table.tree) {
+            // The log since the stored state may be gone, now or by the end of a long download.
+            store.block_until_durable(at)?;
+            store.learn_changes(at)?;
+        }
         let layout = |columns| Layout::new(table, columns, &self.cache);
         let delegation = Delegation::apart_from(interrupt);
         let loading = storing.copies.load(table.tree, layout, &storing.pool, delegation.supervisor());
         let loaded = storing.pool.wait(interrupt, loading)?;
-        let unusable = |error: &dyn std::fmt::Display| SqlError::new(SqlState::IO_ERROR, error.to_string());
         let Some(loaded) = loaded.map_err(|error| unusable(&error))? else { return Ok(None) };
         let Loaded { copy, at, leaves, changed, stored, read_bytes } = loaded;
-        let store = source.store.upgrade().ok_or_else(|| unusable(&"the server is shutting down"))?;
         // A replica that is behind the stored state cannot tell which of its rows are from the future.
         store.block_until_durable(at)?;
         store.learn_changes(at)?;
@@ -159,7 +175,8 @@ impl Tables {
         let is_new = |stored: &StoredAs| {
             stored.columns == newest.copy.layout.columns && durable.0 < stored.at.0 + STORE_EVERY_BYTES
         };
-        if before.as_ref().is_some_and(is_new) || newest.copy.changed_rows() > MAX_STORED_CHANGES {
+        let most_changes = MIN_STORED_CHANGES.max(self.cache.limit_bytes() / CHANGE_BYTES);
+        if before.as_ref().is_some_and(is_new) || newest.copy.changed_rows() > most_changes {
             return Ok(());
         }
         let (version, leaves) = source.at_newest(Arc::default(), |statement, store| {

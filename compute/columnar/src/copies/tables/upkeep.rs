@@ -7,6 +7,7 @@ use alluvium_base::error::Result;
 use tokio::time::Instant;
 
 use super::{Busy, TableSource, Tables};
+use crate::copies::cache::DISK_IS_SHORT;
 use crate::copies::changed::Version;
 use crate::copies::segment::VisibleTable;
 
@@ -73,8 +74,11 @@ impl Tables {
                 continue;
             }
             let _busy = Busy(self, tree);
-            // Where it cannot be found out what has changed, the whole table is read.
-            let renewed = self.renew(&source).or_else(|_| self.read(&source, &[], Arc::default()).map(drop));
+            // Where it cannot be found out what has changed, the whole table is read. A disk that is short has no room for that.
+            let renewed = match self.renew(&source) {
+                Err(error) if error.state() != DISK_IS_SHORT => self.read(&source, &[], Arc::default()).map(drop),
+                outcome => outcome,
+            };
             if let Err(error) = renewed {
                 tracing::debug!(table = source.table.name, %error, "cannot bring a table's columnar copy up to date");
             } else if let Err(error) = self.store(&source) {
