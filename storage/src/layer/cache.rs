@@ -113,3 +113,38 @@ impl LayerCache {
         self.parts.run_pending_tasks();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::LayerName;
+    use super::super::format::BlockHandle;
+    use super::*;
+    use crate::page::PAGE_SIZE_BYTES;
+    use crate::{BranchId, Generation, PageNo, ShardId};
+
+    #[test]
+    fn the_outlines_of_a_terabyte_fit_into_the_smallest_usual_page_server() {
+        const LAYER_BYTES: u64 = 64 << 20;
+        let stored_bytes = PAGE_SIZE_BYTES as u32;
+        let block = |number: u32| {
+            let page = PageNo(number.into());
+            BlockHandle {
+                first_page: page,
+                last_page: page,
+                offset: u64::from(number * stored_bytes),
+                stored_bytes,
+                number,
+            }
+        };
+        let index =
+            LayerIndex { blocks: (0..LAYER_BYTES as u32 / stored_bytes).map(block).collect(), holes: Vec::new() };
+        let outline = Arc::new(Outline::of(&index).unwrap());
+        // A page server with 512 MiB gives an eighth of them to indexes.
+        let cache = LayerCache::new(0, 64 << 20);
+        let name = |sequence| (BranchId(1), ShardId(0), LayerName { generation: Generation(1), sequence });
+        let layers = || (0..(1 << 40) / LAYER_BYTES).map(name);
+        layers().for_each(|layer| cache.outlines.insert(layer, outline.clone()));
+        cache.settle();
+        assert!(layers().all(|layer| cache.outline(layer).is_some()));
+    }
+}
