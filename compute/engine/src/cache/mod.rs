@@ -76,6 +76,9 @@ use crate::sync::{Mutex, MutexGuard};
 
 /// The least number of changed pages whose LSNs are remembered exactly after they have left memory (8 GiB of pages).
 const MIN_REMEMBERED_CHANGES: usize = 1 << 20;
+/// The part (1/n) of its limit by which a replica's cache may grow while it applies one batch, and the least number of such frames.
+const OVERDRAFT_SHARE: u32 = 32;
+const MIN_OVERDRAFT_FRAMES: u32 = 16;
 
 /// The page cache, which holds versions of pages by LSN in a bounded amount of memory.
 pub(crate) struct PageCache {
@@ -235,6 +238,12 @@ impl PageCache {
     /// Pages that fit into memory.
     pub(crate) fn capacity_pages(&self) -> u32 {
         self.pool.limit()
+    }
+
+    /// Returns the number of frames that have ever been used.
+    #[cfg(test)]
+    pub(crate) fn touched_frames(&self) -> u32 {
+        self.pool.touched_frames()
     }
 
     /// Pages that could be taken into memory without dropping any.
@@ -516,6 +525,12 @@ impl PageCache {
     /// frames that are kept free must remain available for cache misses.
     pub(crate) fn admits(&self, tree: TreeId, guard: &Guard) -> bool {
         tree.0.0 < MAX_PAGES && self.spare_frames() > 0 && self.current(tree.0, guard).is_some()
+    }
+
+    /// Returns whether the frames in use exceed the limit by so much that a replica should make no further version.
+    pub(crate) fn is_overdrawn(&self) -> bool {
+        self.pool.available() == 0
+            && self.pool.excess() > (self.pool.limit() / OVERDRAFT_SHARE).max(MIN_OVERDRAFT_FRAMES)
     }
 
     /// Records that a page changes at `lsn`, without applying the change. Any cached version is then no longer current.

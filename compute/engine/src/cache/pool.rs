@@ -192,6 +192,11 @@ impl FramePool {
         self.available.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of frames that are in use beyond the limit.
+    pub(super) fn excess(&self) -> u32 {
+        self.free.lock().in_use.saturating_sub(self.limit())
+    }
+
     /// Frames that [`FramePool::take_reserved`] could give now.
     pub(crate) fn available_reserved(&self) -> u32 {
         with_reserve(self.limit()).saturating_sub(self.free.lock().in_use)

@@ -29,11 +29,15 @@ impl Sequencer {
             for record in batch.records() {
                 let record = record.map_err(|error| damaged(batch.start_lsn, error.0))?;
                 let is_kept = record.op.initializes_page_of().is_some_and(|tree| self.cache.admits(tree, &guard));
+                // One batch can change every cached page, and nothing is evicted meanwhile. The copies would double the cache.
+                let has_room = !self.cache.is_overdrawn() || self.cache.changes_in_place(record.page, &guard);
                 // SAFETY: this holds the sequencer, under the guard; no other reference to a page outlives its round.
-                let page = unsafe { self.cache.change(record.page, is_kept, |_, _| None, changes, &guard) };
+                let page = has_room
+                    .then(|| unsafe { self.cache.change(record.page, is_kept, |_, _| None, changes, &guard) })
+                    .flatten();
                 match page {
                     Some(page) => redo(page, &record.op).map_err(|error| damaged(batch.start_lsn, error.0))?,
-                    // The page is not in memory. Its next reader must fetch a version that includes this batch.
+                    // The page is not in memory, or its copy has no room. Its next reader must fetch a version that includes this batch.
                     None => made.extend(self.cache.outdate(record.page, batch.end_lsn)),
                 }
             }

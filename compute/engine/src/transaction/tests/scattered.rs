@@ -103,3 +103,23 @@ fn a_leaf_that_is_only_in_the_log_is_fetched_once_it_is_durable() {
     world.compute.block_until_durable(lsn).expect("durable");
     check(&world, &[tree], &[&model]);
 }
+
+#[test]
+fn a_replica_stays_within_its_cache_when_one_commit_changes_all_its_pages() {
+    let (world, tree, mut model) = loaded();
+    let config = crate::ComputeConfig { memory_bytes: 3 * world.config.memory_bytes, ..world.config.clone() };
+    let replica = crate::Compute::follow(config, world.log.clone(), world.pages.clone(), crate::testing::always_open());
+    let replica = world.runtime.block_on(replica).expect("a replica");
+    let assert_replica = |model: &Rows| {
+        let transaction = super::begin(&replica, IsolationLevel::ReadCommitted);
+        transaction.begin_statement().expect("statement");
+        assert_rows(&transaction, tree, model);
+    };
+    assert_replica(&model);
+    logged_bytes(&world, tree, &mut model, (1..KEYS).step_by(40), &[2; 30]);
+    replica.block_until_durable(world.compute.durable_lsn()).expect("the replica follows");
+    assert_replica(&model);
+    let cache = &replica.engine().cache;
+    // Frames are touched 256 at a time.
+    assert!(cache.touched_frames() <= cache.capacity_pages() + 256, "{} frames have been used", cache.touched_frames());
+}
