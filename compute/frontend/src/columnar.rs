@@ -30,10 +30,11 @@ pub(crate) fn add_engine(
     if memory_bytes == 0 {
         return Ok(server);
     }
+    let headroom =
+        Headroom::measure(&server.temporary_directory, free_bytes).filter(|_| settings.columnar.disk_bytes.is_none());
     // A process hosts many branches, so only its own compute may take a share of the disk.
-    let follows_disk = settings.columnar.disk_bytes.is_none() && !settings.is_hosted;
-    let headroom = Headroom::measure(&server.temporary_directory, free_bytes).filter(|_| follows_disk);
-    let default_bytes = headroom.as_ref().map_or(memory_bytes.saturating_mul(DISK_TIMES), Headroom::cache_bytes);
+    let share_bytes = headroom.as_ref().filter(|_| !settings.is_hosted).map(Headroom::cache_bytes);
+    let default_bytes = share_bytes.unwrap_or(memory_bytes.saturating_mul(DISK_TIMES));
     let disk_bytes = settings.columnar.disk_bytes.unwrap_or(default_bytes);
     let limits = Limits {
         memory_bytes: usize::try_from(memory_bytes).unwrap_or(usize::MAX),

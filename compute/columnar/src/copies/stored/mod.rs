@@ -19,7 +19,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use alluvium_base::error::SqlError;
+use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::handoff::Supervisor;
 use alluvium_base::store::Leaf;
 use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
@@ -106,6 +106,9 @@ struct Entry {
     columns: Vec<ColumnId>,
     /// Memory of the copy.
     bytes: usize,
+    /// The limit on all copies of the compute that has stored this one. It is zero in the entries of version 0.4.0.
+    #[serde(default)]
+    limit_bytes: usize,
 }
 
 impl Entry {
@@ -170,6 +173,16 @@ pub(crate) enum StoredError {
 }
 
 type Result<T> = std::result::Result<T, StoredError>;
+
+impl From<StoredError> for SqlError {
+    fn from(error: StoredError) -> SqlError {
+        match error {
+            // The fault is that of the local cache, and not of the stored copy.
+            StoredError::Format { error: FormatError::Cache(error), .. } => error,
+            error => SqlError::new(SqlState::IO_ERROR, error.to_string()),
+        }
+    }
+}
 
 impl StoredCopies {
     pub(crate) fn new(objects: ObjectStore, prefix: String, limit_bytes: usize) -> StoredCopies {
@@ -328,13 +341,17 @@ impl StoredCopies {
             Ok(writer.finish(&key))
         });
         self.objects.put(&key, written.map_err(|error| StoredError::Format { key: key.clone(), error })?).await?;
-        let entry = Entry { name: name.clone(), at: at.0, since, columns: columns.clone(), bytes: copy.bytes() };
-        let limit_bytes = self.limit_bytes;
+        let entry = Entry {
+            name: name.clone(),
+            at: at.0,
+            since,
+            columns: columns.clone(),
+            bytes: copy.bytes(),
+            limit_bytes: self.limit_bytes,
+        };
         let change = move |manifest: &mut Manifest| {
-            // A compute with a small disk must not remove the copies of one with a large disk.
-            let limit_bytes = limit_bytes.max(manifest.tables.values().map(|entry| entry.bytes).sum());
             manifest.tables.insert(tree.0.0, entry.clone());
-            manifest.evict(limit_bytes);
+            manifest.evict();
         };
         let (before, after) = self.change(change).await?;
         for (_, gone) in before.tables.iter().filter(|(tree, entry)| after.tables.get(tree) != Some(entry)) {
@@ -448,7 +465,9 @@ async fn get(objects: &ObjectStore, key: &str) -> Result<Bytes> {
 
 impl Manifest {
     /// Evicts the least recently stored tables, which include dropped tables, until the others fit.
-    fn evict(&mut self, limit_bytes: usize) {
+    fn evict(&mut self) {
+        // A compute with a small disk must not remove the copies of one with a large disk.
+        let limit_bytes = self.tables.values().map(|entry| entry.limit_bytes).max().unwrap_or(0);
         while self.tables.len() > 1 && self.tables.values().map(|entry| entry.bytes).sum::<usize>() > limit_bytes {
             let oldest = self.tables.iter().min_by_key(|(_, entry)| entry.at).map(|(tree, _)| *tree);
             oldest.map(|tree| self.tables.remove(&tree));

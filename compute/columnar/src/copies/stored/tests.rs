@@ -243,3 +243,13 @@ async fn the_loss_of_the_manifest_gives_no_name_out_twice() {
         assert_eq!(loaded.copy.segments[0].segment.keys().unwrap(), segment(300).keys().unwrap());
     }
 }
+
+#[tokio::test]
+async fn a_compute_with_a_small_limit_keeps_the_copies_of_others() {
+    let objects = store();
+    let all = copy(vec![segment(0)]);
+    copies(&objects, 1 << 20).save(tree(1), &all, LSN, &leaves(), None).await.expect("stored");
+    let small = copies(&objects, all.bytes());
+    small.save(tree(2), &all, LSN, &leaves(), None).await.expect("stored");
+    assert!(small.has(tree(1), &[]) && small.has(tree(2), &[]));
+}

@@ -372,7 +372,7 @@ impl Tables {
         };
         let mut outcome = read(!lacks_room);
         // A column that was read ahead may need too much room.
-        if !lacks_room && outcome.as_ref().is_err_and(is_lasting) {
+        if !lacks_room && outcome.as_ref().is_err_and(|error| is_lasting(error) && error.state() != DISK_IS_SHORT) {
             self.known.lock().tables.entry(table.tree).or_default().lacks_room = true;
             outcome = read(false);
         }
@@ -424,11 +424,11 @@ impl Tables {
             let tables = self.clone();
             let started = Supervisor::background().start_thread("columnar-copy", move || {
                 let _busy = Busy(&tables, source.table.tree);
-                let _reading = tables.reading.lock();
                 let is_loaded = loads && {
                     let wanted: Vec<ColumnId> = tables.wanted(source.table.tree).into_iter().collect();
                     matches!(tables.load(&source, &wanted, &Arc::default()), Ok(Some(_)))
                 };
+                let _reading = (!is_loaded).then(|| tables.reading.lock());
                 if !is_loaded && let Err(error) = tables.read(&source, &[], Arc::default()) {
                     tracing::info!(table = source.table.name, %error, "cannot build a columnar copy of a table");
                 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlState};
 use alluvium_base::handoff::Delegation;
 use alluvium_base::store::Interrupt;
 use alluvium_base::supervision::wait_interrupt;
@@ -14,10 +14,11 @@ use tokio::time::{Instant, timeout};
 
 use super::{TableSource, Tables};
 use crate::columns::id::ColumnId;
+use crate::copies::cache::DISK_IS_SHORT;
 use crate::copies::changed::{Version, listed_leaves, ranges_of};
 use crate::copies::layout::Layout;
 use crate::copies::segment::VisibleTable;
-use crate::copies::stored::{Loaded, STORE_EVERY_BYTES, StoredAs, StoredCopies};
+use crate::copies::stored::{Loaded, STORE_EVERY_BYTES, StoredAs, StoredCopies, StoredError};
 use crate::execution::pool::{INTERRUPT_POLL, Pool};
 
 /// The timeout for reading the manifest of stored copies.
@@ -113,7 +114,10 @@ impl Tables {
                     table = source.table.name, %error,
                     "cannot load a table's columnar copy from the object store"
                 );
-                storing.copies.give_up(tree);
+                // A schema change or a shortage of disk space says nothing about the stored copy.
+                if ![SqlState::LOCK_NOT_AVAILABLE, DISK_IS_SHORT].contains(&error.state()) {
+                    storing.copies.give_up(tree);
+                }
                 Ok(None)
             }
             // The stored copy may have been replaced by one with other columns.
@@ -124,8 +128,7 @@ impl Tables {
     fn load_now(&self, storing: &Storing, source: &TableSource, interrupt: &Arc<Interrupt>) -> Result<Option<Version>> {
         let table = &source.table;
         let began = Instant::now();
-        let unusable = |error: &dyn std::fmt::Display| SqlError::new(SqlState::IO_ERROR, error.to_string());
-        let store = source.store.upgrade().ok_or_else(|| unusable(&"the server is shutting down"))?;
+        let store = source.store.upgrade().ok_or(StoredError::Stopped)?;
         if let Some((at, _)) = storing.copies.summary(table.tree) {
             // The log since the stored state may be gone, now or by the end of a long download.
             store.block_until_durable(at)?;
@@ -135,11 +138,15 @@ impl Tables {
         let delegation = Delegation::apart_from(interrupt);
         let loading = storing.copies.load(table.tree, layout, &storing.pool, delegation.supervisor());
         let loaded = storing.pool.wait(interrupt, loading)?;
-        let Some(loaded) = loaded.map_err(|error| unusable(&error))? else { return Ok(None) };
+        let Some(loaded) = loaded? else { return Ok(None) };
         let Loaded { copy, at, leaves, changed, stored, read_bytes } = loaded;
         // A replica that is behind the stored state cannot tell which of its rows are from the future.
         store.block_until_durable(at)?;
         store.learn_changes(at)?;
+        // After a schema change of any table during the download, only the definition from a later query is known to be current.
+        let latest = self.known.lock().tables.get(&table.tree).and_then(|known| known.source.clone());
+        let source = latest.as_ref().filter(|latest| copy.layout.has(&latest.table, &[])).unwrap_or(source);
+        let table = &source.table;
         let found = source.at_newest(interrupt.clone(), |statement, store| {
             // A row that has not changed since is the same as at that time; `moved` reads the others again.
             let copy = Arc::new(copy).patched(VisibleTable { statement, table }, &ranges_of(changed))?;
@@ -187,7 +194,7 @@ impl Tables {
         store.block_until_durable(version.at)?;
         let saving = storing.copies.save(tree, &version.copy, version.at, &leaves, before.as_ref());
         let stored = storing.pool.wait(&wait_interrupt().unwrap_or_default(), saving)?;
-        let (stored, rebuilt) = stored.map_err(|error| SqlError::new(SqlState::IO_ERROR, error.to_string()))?;
+        let (stored, rebuilt) = stored?;
         if let Some(rebuilt) = rebuilt {
             self.install(source, Version { copy: Arc::new(rebuilt), ..version }, Some(&newest));
         }

@@ -5,7 +5,7 @@
 //! the page again. So the pages that seem to have changed since any LSN must not be many more than those that have.
 //!
 //! The bounds of recently changed pages are exact. When these are too many, the oldest are [rounded up](rounded). A rounded bound takes
-//! half a byte, which is 70 MiB for a terabyte that is updated all over. Pages that are no longer written take about 4 MiB a terabyte.
+//! half a byte, which is 70 MiB for a terabyte that is updated all over. Pages that were loaded and never updated take about 4 MiB a terabyte.
 
 mod rounded;
 #[cfg(test)]
