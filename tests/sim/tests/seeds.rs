@@ -220,4 +220,7 @@ fn seeds_that_have_failed_hold() {
             assert!(holds, "{scenario} {seed}: {report}\n{failures}");
         }
     }
+    // This one makes a large commit, whose reserved pages the check of the page space took for leaked.
+    let (holds, report, failures) = simulate(&["--seed", "930000241", "--limit-s", "300"]);
+    assert!(holds, "{report}\n{failures}");
 }

@@ -9,9 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use alluvium_storage::batch::{BatchEncoder, MIN_PART_BYTES};
-use alluvium_storage::btree::{Cursor, PageReader, PageWriter, TreeError, check_space, check_tree, get, write_sorted};
+use alluvium_storage::btree::{
+    Cursor, PageReader, PageWriter, TreeError, TreeVisitor, check_space, check_tree, get, visit_dropped_tree,
+    write_sorted,
+};
 use alluvium_storage::page::Page;
 use alluvium_storage::page::meta::{self, CATALOG_TREE, PENDING_FREES_TREE};
+use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::record::RedoOp;
 use alluvium_storage::record::redo::redo;
 use alluvium_storage::{Lsn, PageNo};
@@ -251,6 +255,43 @@ impl PageReader for Fetched {
     }
 }
 
+/// The pages of a dropped tree.
+struct DroppedPages<'a>(&'a mut Vec<PageNo>);
+
+impl TreeVisitor<TreeError> for DroppedPages<'_> {
+    fn reach(&mut self, page: PageNo) -> bool {
+        self.0.push(page);
+        true
+    }
+
+    fn problem(&mut self, page: PageNo, reason: &'static str) -> Result<(), TreeError> {
+        panic!("page {page} of a dropped tree: {reason}")
+    }
+
+    fn unreadable(&mut self, _: PageNo, error: TreeError) -> Result<(), TreeError> {
+        Err(error)
+    }
+}
+
+/// Returns the pages that a large commit has reserved, and those that it has left to be freed.
+fn pending_pages(pages: &Fetched) -> Result<Vec<PageNo>, TreeError> {
+    let mut pending = Vec::new();
+    let mut cursor = Cursor::new(pages, PENDING_FREES_TREE);
+    let mut on_row = cursor.seek_first()?;
+    while on_row {
+        match PendingFree::decode(cursor.key(), cursor.value()) {
+            Ok(PendingFree::Run { first, pages }) => pending.extend((first.0..first.0 + pages).map(PageNo)),
+            Ok(PendingFree::Dropped { tree }) => {
+                visit_dropped_tree(pages, tree, &mut DroppedPages(&mut pending))?;
+            }
+            // The tree also holds state that names no pages.
+            Err(_) => {}
+        }
+        on_row = cursor.next_row()?;
+    }
+    Ok(pending)
+}
+
 /// Checks a database as of one LSN: its trees, its page space, its rows. An error: a page is missing. What is wrong panics.
 pub fn check(pages: &Fetched, at: &str) -> Result<Rows, TreeError> {
     let mut used = Vec::new();
@@ -259,6 +300,7 @@ pub fn check(pages: &Fetched, at: &str) -> Result<Rows, TreeError> {
         assert!(report.problems.is_empty(), "{at}: tree {tree}: {:?}", report.problems);
         used.extend(report.pages);
     }
+    used.extend(pending_pages(pages)?);
     let problems = check_space(pages, used)?;
     assert!(problems.is_empty(), "{at}: page space: {problems:?}");
     let mut rows = Rows::default();
