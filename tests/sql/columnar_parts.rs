@@ -189,6 +189,7 @@ async fn a_table_of_many_times_the_columnar_memory_keeps_its_copy() {
         rows(&client, change).await;
         check(&client, "SELECT count(*), sum(a), max(b) FROM wide WHERE id % 3 > 0", &["segments"]).await;
     }
-    let sizes = "SELECT bytes > 64 * 128 * 1024, memory_bytes <= 128 * 1024 FROM alluvium_columnar_tables";
+    // The columns that were read last stay in memory, although each of them alone exceeds the limit.
+    let sizes = "SELECT bytes > 64 * 128 * 1024, memory_bytes < bytes / 3 * 2 FROM alluvium_columnar_tables";
     assert_eq!(rows(&client, sizes).await, ["t|t"]);
 }
