@@ -172,6 +172,18 @@ async fn fallbacks_do_not_double_the_work_at_each_level_of_a_recursion() {
     )
     .await;
     assert_eq!(state(client.simple_query("SELECT descend(40)").await), "P0001");
+    // With an index, the choice between two plans evaluates the bound first.
+    client
+        .batch_execute("INSERT INTO t SELECT generate_series(101, 2000); ALTER TABLE t ADD doc jsonb; CREATE INDEX ON t (n); ANALYZE t")
+        .await
+        .expect("the table is changed");
+    let by_choice = "CREATE OR REPLACE FUNCTION descend(depth int) RETURNS bigint STABLE LANGUAGE plpgsql AS $$
+         BEGIN
+             IF depth = 0 THEN RAISE 'bottom'; END IF;
+             RETURN (SELECT count(doc) FROM t WHERE n > (SELECT descend(depth - 1)));
+         END $$;
+         SELECT descend(40)";
+    assert_eq!(state(client.simple_query(by_choice).await), "P0001");
     // The next statement may use the columnar engine again.
     check(&client, "SELECT sum(n) FROM t", &[" segments, "]).await;
     program.stop();

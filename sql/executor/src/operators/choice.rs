@@ -8,7 +8,7 @@ use alluvium_planner::plan::{Restriction, Test};
 use alluvium_types::Row;
 
 use super::precheck::{attempt, is_of_environment};
-use super::{Factory, Need, Node, Operator, Sink};
+use super::{Factory, Need, Node, Operator, Sink, repeated};
 use crate::{CompiledExpr, Context};
 
 /// The compiled [`alluvium_planner::plan::Node::Choice`].
@@ -22,7 +22,7 @@ pub(crate) struct ChoiceCode {
 }
 
 impl ChoiceCode {
-    fn choose(&self, cx: &Context) -> Result<&Node> {
+    fn open_chosen(&self, cx: &Context) -> Result<Box<dyn Operator>> {
         let mut share = 0.0;
         let outcome = attempt(self.needs_subtransaction, cx, &mut || {
             let arguments = &mut |test: &Test<CompiledExpr>| test.argument.eval(&[], cx).map(Some);
@@ -34,11 +34,12 @@ impl ChoiceCode {
             Ok(())
         });
         match outcome {
-            Ok(()) if share <= self.most_share => Ok(&self.narrow),
+            Ok(()) if share <= self.most_share => Ok(self.narrow.open(cx)),
+            Ok(()) => Ok(self.wide.open(cx)),
             // An endless recursion must not start again at each of its levels.
             Err(error) if is_of_environment(&error) || error.state() == SqlState::STATEMENT_TOO_COMPLEX => Err(error),
             // The query raises the error of an argument again if it needs the value.
-            Ok(()) | Err(_) => Ok(&self.wide),
+            Err(_) => Ok(repeated::open(&self.wide, cx)),
         }
     }
 }
@@ -59,7 +60,7 @@ impl Choice {
     fn chosen(&mut self, cx: &Context) -> Result<&mut Box<dyn Operator>> {
         Ok(match &mut self.chosen {
             Some(chosen) => chosen,
-            empty => empty.insert(self.code.choose(cx)?.open(cx)),
+            empty => empty.insert(self.code.open_chosen(cx)?),
         })
     }
 }

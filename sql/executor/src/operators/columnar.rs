@@ -6,7 +6,7 @@ use alluvium_base::error::Result;
 use alluvium_planner::plan::PartOptions;
 use alluvium_types::Row;
 
-use super::{Factory, Node, Operator};
+use super::{Factory, Node, Operator, repeated};
 use crate::engine::{Part, Rows};
 use crate::{CompiledExpr, Context};
 
@@ -46,42 +46,46 @@ pub(crate) struct ColumnarCode {
     pub fallback: Node,
 }
 
+impl ColumnarCode {
+    /// Opens the fallback if the part must not be started.
+    fn open_instead_of_part(&self, cx: &Context) -> Option<Box<dyn Operator>> {
+        if cx.statement().interrupt().uses_only_row_engine() {
+            return Some(self.fallback.open(cx));
+        }
+        self.preconditions.iter().find_map(|condition| match condition.test(&[], cx) {
+            Ok(true) => None,
+            Ok(false) => Some(self.fallback.open(cx)),
+            // The fallback raises the error of a condition if it reaches that condition.
+            Err(_) => Some(repeated::open(&self.fallback, cx)),
+        })
+    }
+}
+
 struct Columnar {
     code: Arc<ColumnarCode>,
     running: Option<Box<dyn Operator>>,
-    /// Whether the part has failed, so that the running operator is the fallback and repeats the part's work.
-    has_failed: bool,
 }
 
 impl Factory for ColumnarCode {
     fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
-        Box::new(Columnar { code: self, running: None, has_failed: false })
+        Box::new(Columnar { code: self, running: None })
     }
 }
 
 impl Operator for Columnar {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        let interrupt = cx.statement().interrupt();
         if let Some(running) = &mut self.running {
-            // The statements of a routine could fail and be repeated too, which would double the work at each level of a recursion.
-            if self.has_failed && cx.calls_routines {
-                return interrupt.using_only_row_engine(|| running.next(cx, out));
-            }
             return running.next(cx, out);
         }
-        // The fallback raises the error of a condition if it reaches that condition.
-        let holds = |condition: &CompiledExpr| matches!(condition.test(&[], cx), Ok(true));
-        if interrupt.uses_only_row_engine() || !self.code.preconditions.iter().all(holds) {
+        if let Some(fallback) = self.code.open_instead_of_part(cx) {
             cx.poll()?;
-            return self.running.insert(self.code.fallback.open(cx)).next(cx, out);
+            return self.running.insert(fallback).next(cx, out);
         }
         self.running.insert(self.code.part.open(cx)).next(cx, out).or_else(|error| {
             // An interrupt ends the statement in either engine.
             cx.poll()?;
             tracing::debug!(%error, "falling back to the row engine for a subplan");
-            self.has_failed = true;
-            self.running = Some(self.code.fallback.open(cx));
-            self.next(cx, out)
+            self.running.insert(repeated::open(&self.code.fallback, cx)).next(cx, out)
         })
     }
 }

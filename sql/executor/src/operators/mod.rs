@@ -20,6 +20,7 @@ mod precheck;
 mod project_set;
 mod read_deferred;
 mod reopened;
+mod repeated;
 pub(crate) mod scans;
 mod set_operation;
 mod sort;
