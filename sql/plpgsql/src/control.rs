@@ -238,7 +238,7 @@ impl Interpreter<'_> {
                 None => return Ok(false),
                 Some(part) if slice == 0 => (part[0].clone(), element),
                 Some(part) => {
-                    (Parts::concat([part])?.into_array(array.element, dimensions.to_vec()), data_type.beneath())
+                    (Parts::concat([part])?.into_array(array.element, dimensions.to_vec())?, data_type.beneath())
                 }
             };
             this.assign_element(targets, value).map(|()| true)

@@ -104,7 +104,7 @@ impl TypeChange {
             Datum::Record(record) => record,
             Datum::Array(array) if data_type.base == BaseType::Record => {
                 let elements = Parts::collect(array.elements.iter().map(|item| self.value(item, array.element)))?;
-                return Ok(elements.into_array(array.element, array.dimensions.clone()));
+                return elements.into_array(array.element, array.dimensions.clone());
             }
             other => return Ok(other.clone()),
         };

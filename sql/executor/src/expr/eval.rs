@@ -400,7 +400,7 @@ pub(super) fn array_of(parts: Parts, element: DataType) -> Result<Datum> {
         dimensions.push((values.len() as u32, 1));
         dimensions.extend(&first.dimensions);
     }
-    elements.into_array(element, dimensions).within_limits()
+    elements.into_array(element, dimensions)?.within_limits()
 }
 
 /// `array[index, …]`: NULL outside the bounds, or with another number of indexes than dimensions.

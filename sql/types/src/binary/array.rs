@@ -32,7 +32,7 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
         let length = next()?;
         let lower = next()?;
         let length = u32::try_from(length).map_err(|_| malformed(data_type))?;
-        if i64::from(lower) + i64::from(length) - 1 > i64::from(i32::MAX) {
+        if lower.checked_add_unsigned(length).is_none() {
             let message = format!("array lower bound is too large: {lower}");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
@@ -62,7 +62,7 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     if elements.is_empty() {
         dimensions.clear();
     }
-    Ok(elements.into_array(element, dimensions))
+    elements.into_array(element, dimensions)
 }
 
 pub(super) fn encode(array: &Array, element: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {

@@ -38,7 +38,7 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
         let source = from.element().unwrap_or(from);
         let target = to.element().unwrap_or(to);
         let elements = array.elements.iter().map(|item| cast(item, source, target.bare(), explicit, context));
-        return Ok(Parts::collect(elements)?.into_array(target, array.dimensions.clone()));
+        return Parts::collect(elements)?.into_array(target, array.dimensions.clone());
     }
     if let (Datum::Array(array), true) = (value, from.array && to.is_vector()) {
         if array.dimensions.len() > 1 || array.elements.iter().any(Datum::is_null) {

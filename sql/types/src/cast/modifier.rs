@@ -25,7 +25,7 @@ fn fit(value: Datum, data_type: DataType, explicit: bool) -> Result<Datum> {
         (Datum::Array(array), _) if data_type.array => {
             let element = data_type.element().unwrap_or(data_type);
             let fitted = array.elements.iter().map(|item| apply_modifier(item.clone(), element, explicit));
-            Ok(Parts::collect(fitted)?.into_array(array.element, array.dimensions.clone()))
+            Parts::collect(fitted)?.into_array(array.element, array.dimensions.clone())
         }
         (Datum::Text(text), BaseType::Varchar) => {
             Ok(Datum::Text(limit(text, modifier - 4, explicit, "character varying")?))

@@ -79,7 +79,7 @@ pub fn parse_array(text: &str, data_type: DataType, context: &EvalContext) -> Re
         false if bounds.iter().map(|bound| bound.0).eq(lengths.iter().copied()) => bounds,
         false => return Err(malformed(text, "Specified array dimensions do not match array contents.")),
     };
-    Ok(elements.into_array(element, dimensions))
+    elements.into_array(element, dimensions)
 }
 
 struct Parser<'a> {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::{memory, supervision};
 
 use crate::{Array, DataType, Datum, Record, RowType};
@@ -92,8 +92,16 @@ impl Parts {
     }
 
     /// The array of these elements. `dimensions` are as in [`Array`].
-    pub fn into_array(self, element: DataType, dimensions: Vec<(u32, i32)>) -> Datum {
-        Array::unchecked(element, dimensions, self.values)
+    ///
+    /// Errors: 54000 if a subscript would reach the largest `integer`. The text form of such an array is not valid input.
+    pub fn into_array(self, element: DataType, dimensions: Vec<(u32, i32)>) -> Result<Datum> {
+        if let Some((_, lower)) =
+            dimensions.iter().find(|(length, lower)| lower.checked_add_unsigned(*length).is_none())
+        {
+            let message = format!("array lower bound is too large: {lower}");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        Ok(Array::unchecked(element, dimensions, self.values))
     }
 
     /// The one-dimensional array of these elements.
@@ -104,7 +112,7 @@ impl Parts {
     /// The array of these elements with the subscripts of `int2vector` and `oidvector`, which begin at 0 even if it is empty.
     pub fn into_vector(self, element: DataType) -> Datum {
         let dimensions = vec![(self.values.len() as u32, 0)];
-        self.into_array(element, dimensions)
+        Array::unchecked(element, dimensions, self.values)
     }
 
     /// Returns the row of these fields. Fails with 54001 when rows nest too deeply in it.

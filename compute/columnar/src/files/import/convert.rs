@@ -117,7 +117,7 @@ pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, 
                 elements.push(value(item, array, row, element, eval)?)
             })?;
             let dimensions = lengths.into_iter().filter(|_| !elements.is_empty()).map(|length| (length, 1)).collect();
-            Ok(elements.into_array(element, dimensions))
+            elements.into_array(element, dimensions)
         }
         _ if is(to, BaseType::Jsonb) => document(shape, array, row, eval).map(Datum::Jsonb),
         _ => text::parse(&json_text(&document(shape, array, row, eval)?)?, to, eval),

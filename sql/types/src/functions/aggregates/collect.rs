@@ -116,7 +116,7 @@ impl AggregateState for Arrays {
         let length = self.arrays.len() as u32;
         let dimensions = [(length, 1)].into_iter().chain(first.dimensions.iter().copied()).collect();
         let elements = Parts::concat(std::mem::take(&mut self.arrays).iter().map(|array| &array.elements[..]))?;
-        elements.into_array(first.element, dimensions).within_limits()
+        elements.into_array(first.element, dimensions)?.within_limits()
     }
 
     fn memory_bytes(&self) -> usize {

@@ -124,7 +124,7 @@ impl AggregateState for Percentile {
         }
         let Datum::Array(fractions) = &self.fraction else { return self.at(&self.fraction) };
         let elements = Parts::collect(fractions.elements.iter().map(|fraction| self.at(fraction)))?;
-        Ok(elements.into_array(self.element, fractions.dimensions.clone()))
+        elements.into_array(self.element, fractions.dimensions.clone())
     }
 
     fn memory_bytes(&self) -> usize {

@@ -72,7 +72,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         let kept = Parts::collect(kept.filter_map(Result::transpose))?;
         let lower = from.dimensions.first().map_or(1, |dimension| dimension.1);
         let dimensions = if kept.is_empty() { Vec::new() } else { vec![(kept.len() as u32, lower)] };
-        Ok(kept.into_array(from.element, dimensions))
+        kept.into_array(from.element, dimensions)
     })
     .nullable(),
     scalar("array_replace", &[ARRAY, ELEMENT, ELEMENT], ARRAY, |_, args| {
@@ -82,7 +82,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         let from = searched(&args[0])?;
         let change = |item: &Datum| if same(item, &args[1]) { args[2].clone() } else { item.clone() };
         let elements = Parts::collect(from.elements.iter().map(change).map(Ok))?;
-        Ok(elements.into_array(from.element, from.dimensions.clone()))
+        elements.into_array(from.element, from.dimensions.clone())
     })
     .nullable(),
     scalar("trim_array", &[ANY, T::INT4], ANY, |_, args| {
@@ -99,7 +99,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
             *first = (kept, 1);
         }
         let elements = Parts::concat([&from.elements[..kept as usize * row]])?;
-        Ok(elements.into_array(from.element, dimensions))
+        elements.into_array(from.element, dimensions)
     }),
     typed("array_fill", &[T::new(BaseType::AnyElement), INTEGERS], ANY, fill).nullable(),
     typed("array_fill", &[T::new(BaseType::AnyElement), INTEGERS, INTEGERS], ANY, fill).nullable(),
@@ -179,7 +179,7 @@ fn fill(_: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     let dimensions = if total == 0 { Vec::new() } else { dimensions };
     let total = if dimensions.is_empty() { 0 } else { total };
     let elements = Parts::collect(std::iter::repeat_n(args[0].clone(), total as usize).map(Ok))?;
-    Ok(elements.into_array(types[0].bare(), dimensions))
+    elements.into_array(types[0].bare(), dimensions)
 }
 
 fn cut_to_table(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
@@ -341,7 +341,7 @@ fn slice(args: &[Datum]) -> Result<Datum> {
     let elements = array.elements.iter().enumerate().filter(|(number, _)| inside(*number));
     let elements = Parts::collect(elements.map(|(_, element)| Ok(element.clone())))?;
     let dimensions = ranges.iter().map(|(first, last)| ((last - first + 1) as u32, 1)).collect();
-    Ok(elements.into_array(array.element, dimensions))
+    elements.into_array(array.element, dimensions)
 }
 
 /// Returns the array in which to search for an element. Fails with 42883 if it has elements whose type has no equality

@@ -52,7 +52,7 @@ fn assemble(from: &Array, items: &[&[Datum]], lower_bound: Option<i32>) -> Resul
     if let Some(first) = dimensions.first_mut() {
         *first = (items.len() as u32, lower_bound.unwrap_or(first.1));
     }
-    Ok(Parts::concat(items.iter().copied())?.into_array(from.element, dimensions))
+    Parts::concat(items.iter().copied())?.into_array(from.element, dimensions)
 }
 
 impl Array {

@@ -73,7 +73,7 @@ fn original(value: &Datum, data_type: T) -> Result<Array> {
 
 /// Converts the modified copy of an array back to a value.
 fn changed(copy: Array) -> Result<Datum> {
-    Ok(Parts::of(copy.elements)?.into_array(copy.element, copy.dimensions))
+    Parts::of(copy.elements)?.into_array(copy.element, copy.dimensions)
 }
 
 /// Makes room for the positions from `first` to `last` in an array of one dimension; new ones are NULL.

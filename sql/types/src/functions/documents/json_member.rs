@@ -240,7 +240,7 @@ fn convert(node: Node<'_>, to: T, base: &Datum, key: &str, context: &EvalContext
             flatten(node, &dimensions, &mut Vec::new(), key, &mut items)?;
             let dimensions = if items.is_empty() { Vec::new() } else { dimensions };
             let elements = items.into_iter().map(|item| convert(item, element, &Datum::Null, key, context));
-            Ok(Parts::collect(elements)?.into_array(element.bare(), dimensions))
+            Parts::collect(elements)?.into_array(element.bare(), dimensions)
         }
         _ => text::parse(&node.text()?, to, context),
     }

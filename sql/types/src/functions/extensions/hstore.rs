@@ -184,7 +184,7 @@ twice! {
         let map = map(&args[0])?;
         let found = |key: &Datum| Ok(if key.is_null() { Datum::Null } else { text(map.get(string(key)?)) });
         let keys = array(&args[1])?;
-        Ok(Parts::collect(keys.elements.iter().map(found))?.into_array(T::TEXT, keys.dimensions.clone()))
+        Parts::collect(keys.elements.iter().map(found))?.into_array(T::TEXT, keys.dimensions.clone())
     };
     "hs_concat" "||" &[T::HSTORE, T::HSTORE], T::HSTORE, |_, args| joined(&args[0], &args[1]);
     "exist" "?" &[T::HSTORE, T::TEXT], T::BOOL, |_, args| Ok(Datum::Bool(map(&args[0])?.contains_key(string(&args[1])?)));

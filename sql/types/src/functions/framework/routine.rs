@@ -119,7 +119,7 @@ pub(super) fn each_element(
         let value = if is_skipped { Datum::Null } else { function.call(context, &args, function.args())? };
         converted.push(value)?;
     }
-    Ok(converted.into_array(element, array.dimensions.clone()))
+    converted.into_array(element, array.dimensions.clone())
 }
 
 impl std::fmt::Debug for Routine {

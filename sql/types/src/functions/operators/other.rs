@@ -78,7 +78,7 @@ pub fn concatenate_arrays(left: &Arc<Array>, right: &Arc<Array>) -> Result<Datum
         return Err(incompatible());
     };
     let elements = Parts::concat([&left.elements[..], &right.elements[..]])?;
-    Ok(elements.into_array(left.element, dimensions))
+    elements.into_array(left.element, dimensions)
 }
 
 fn array_with_array(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
@@ -100,7 +100,7 @@ pub fn with_element(array: &Array, element: Datum, at_end: bool) -> Result<Datum
     let elements = Parts::concat(if at_end { [&array.elements[..], added] } else { [added, &array.elements[..]] })?;
     let length = u32::try_from(elements.len())
         .map_err(|_| SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "array size exceeds the maximum allowed"))?;
-    Ok(elements.into_array(array.element, vec![(length, lower)]))
+    elements.into_array(array.element, vec![(length, lower)])
 }
 
 const fn lenient(mut function: ScalarFunction) -> ScalarFunction {

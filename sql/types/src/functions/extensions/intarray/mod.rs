@@ -144,7 +144,7 @@ fn sort(value: &Datum, is_descending: bool) -> Result<Datum> {
     if is_descending {
         elements.reverse();
     }
-    Ok(Parts::of(elements)?.into_array(I, array(value)?.dimensions.clone()))
+    Parts::of(elements)?.into_array(I, array(value)?.dimensions.clone())
 }
 
 /// Returns `length` elements from position `start`, which counts from the end if negative. If `length` is not positive,
