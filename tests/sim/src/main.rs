@@ -282,6 +282,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "archived_groups",
         "histories_checked",
         "server_crashes",
+        "merges_crashed",
         "server_pauses",
         "recycled_segments",
         "jobs_handed_back",

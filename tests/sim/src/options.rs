@@ -232,6 +232,11 @@ impl PageOptions {
         (self.layer_target_bytes / 1024).is_multiple_of(2)
     }
 
+    /// Merges reach high levels in many pieces, between which servers crash. Not drawn either.
+    pub fn merges_in_pieces(&self) -> bool {
+        self.crash_points && !self.layer_target_bytes.is_multiple_of(2048)
+    }
+
     /// Read replicas beside the computes that write. Not drawn either.
     pub fn replicas(&self) -> u64 {
         u64::from(self.computes > 0 && !self.compute_pages.is_multiple_of(3))

@@ -73,11 +73,18 @@ impl Plane {
             let defaults = PageServerConfig::new(MAIN, 64 << 20);
             let mut compaction = defaults.compaction;
             if options.crash_points {
-                // Merges are frequent and have several pieces. Late images let them reach higher levels.
+                // Merges are frequent, and write small layers.
                 compaction.fan_in = 2 + options.buffer_bytes / 1024 % 3;
                 compaction.merge_job_bytes = options.buffer_bytes as u64 / 4;
                 compaction.merged_layer_bytes = options.buffer_bytes as u64 / 4;
-                compaction.run_trigger = if options.layer_target_bytes.is_multiple_of(2048) { 2 } else { 6 };
+            }
+            if options.merges_in_pieces() {
+                // A flush writes one layer, so only a merge of merged runs has several pieces. An image would cover these runs before
+                // their tier is full. With this ratio, only pages without an image get one.
+                compaction.image_ratio = 0;
+                compaction.fan_in = 2;
+                compaction.merge_job_bytes = 1024;
+                compaction.merged_layer_bytes = 1024;
             }
             PageServerConfig {
                 cache_dir: cache.map(|directory| directory.path().to_owned()),

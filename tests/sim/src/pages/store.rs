@@ -216,7 +216,7 @@ impl StoreHandle {
         });
         if may_crash
             && self.store.watch.lock().is_between_pieces(location.as_ref())
-            && sim.random(|random| random.percent(5))
+            && sim.random(|random| random.percent(10))
         {
             sim.count("ServerCrashBetweenPieces");
             self.process.crash_in(sim.random(|random| random.between(1, 6)));

@@ -100,6 +100,8 @@ pub struct Report {
     pub cache_node_hits: u64,
     /// The number of page servers that random faults have killed.
     pub server_crashes: u64,
+    /// The number of page servers that were set to crash between two pieces of a merge.
+    pub merges_crashed: u64,
     /// The number of page servers that random faults have paused.
     pub server_pauses: u64,
     /// The number of log segments that began in a recycled file, on the disks that exist at the end.
@@ -800,6 +802,7 @@ impl World {
             disk_hits: of_pages.cache_hits.0,
             cache_node_hits: of_pages.cache_hits.1,
             server_crashes: self.counts.get("ServerCrash").copied().unwrap_or(0),
+            merges_crashed: self.counts.get("ServerCrashBetweenPieces").copied().unwrap_or(0),
             server_pauses: self.counts.get("ServerPause").copied().unwrap_or(0),
             recycled_segments: self.machines.values().map(|machine| machine.disk.reused_files()).sum(),
             faults: self.counts.clone(),
