@@ -51,6 +51,15 @@ pub fn blocking<R>(wait: impl FnOnce() -> R) -> R {
     }
 }
 
+/// Runs a read of the disk cache that must wait for the device, and shows it as a wait event.
+///
+/// Only such reads count as waits. A wait event sends the held answers of a pipeline, and moves the connection to a thread of its
+/// own. Both cost more than a read from the kernel's cache.
+pub fn wait_for_disk<R>(read: impl FnOnce() -> R) -> R {
+    let _wait = waiting(Wait::PageRead);
+    blocking(read)
+}
+
 /// Waits for a future from synchronous code. The future is dropped if this thread's statement is interrupted. The call
 /// would deadlock on the thread of a current-thread runtime, where the engine never runs.
 pub fn block_on<F: Future<Output: Send> + Send>(runtime: &Handle, future: F) -> Result<F::Output> {

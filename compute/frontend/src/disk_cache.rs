@@ -44,7 +44,7 @@ impl LocalDisk {
 
     fn disk(&self, file: File) -> io::Result<Box<dyn Disk>> {
         let allowed_bytes = file.metadata()?.len().into();
-        let file = LocalFile::new(file, |read| alluvium_compute::blocking::blocking(read));
+        let file = LocalFile::new(file, |read| alluvium_compute::blocking::wait_for_disk(read));
         Ok(Box::new(GrowingFile { file, headroom: self.headroom.clone(), allowed_bytes }))
     }
 }

@@ -25,6 +25,10 @@ const PAGE_BYTES: u64 = PAGE_SIZE_BYTES as u64;
 const GROW_AGAIN_AFTER: Duration = Duration::from_secs(600);
 /// Pages written before their writeback is started: 512 KiB, like PostgreSQL's `bgwriter_flush_after`.
 const WRITEBACK_PAGES: usize = 64;
+/// The fraction (1/n) of the pages of long scans that a full cache takes.
+const SCANNED_SHARE: u64 = 8;
+/// The number of consecutive pages of long scans that a full cache takes. The gaps then stay long enough for large reads.
+const SCANNED_RUN_PAGES: u64 = 128;
 
 /// The storage of a disk cache: a local directory, or a simulated one.
 pub trait CacheDisk: Debug + Send + Sync {
@@ -112,6 +116,15 @@ enum Content {
     Written(Location),
 }
 
+/// The kind of read for which a page came into memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Demand {
+    /// Any access other than a long scan.
+    Lookup,
+    /// A scan of many leaves, which may never return to the page.
+    LongScan,
+}
+
 #[derive(Default)]
 struct Queue {
     /// Versions that the file does not have yet. Readers are answered from here.
@@ -120,6 +133,8 @@ struct Queue {
     order: VecDeque<PageNo>,
     /// Pages written since writeback was last started.
     dirty_pages: usize,
+    /// The number of scanned pages that have been evicted from memory while the cache was full.
+    scanned_pages: u64,
     /// Time of the last failed write, while the capacity is reduced.
     failed_at: Option<Instant>,
     counters: DiskStatus,
@@ -264,6 +279,23 @@ impl DiskCache {
             Some((validity, _)) => Some(visit(validity)),
             None => self.pages.with_tag(&page.0, visit),
         }
+    }
+
+    /// Returns whether an evicted page should be [offered](DiskCache::offer).
+    ///
+    /// A full cache would drop most pages of a long scan unread, so it takes only some runs of them. A table that is scanned again and
+    /// again still arrives over time. This is bimodal insertion (Qureshi et al., ISCA 2007).
+    pub fn admits(&self, demand: Demand) -> bool {
+        if demand == Demand::Lookup {
+            return true;
+        }
+        let (used_bytes, capacity_bytes) = self.pages.usage();
+        if used_bytes + PAGE_BYTES <= capacity_bytes {
+            return true;
+        }
+        let mut queue = self.queue.lock();
+        queue.scanned_pages += 1;
+        (queue.scanned_pages / SCANNED_RUN_PAGES).is_multiple_of(SCANNED_SHARE)
     }
 
     /// Offers a version of a page, without waiting for the disk. `copy` is called only if its bytes are needed.

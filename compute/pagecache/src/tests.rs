@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::client::{CacheClient, CacheUnavailable, MAX_CHANGES_PER_RENEWAL, Renewal};
-use crate::disk::{DiskCache, DiskCacheConfig, SavedAt};
+use crate::disk::{Demand, DiskCache, DiskCacheConfig, SavedAt};
 use crate::node::{CacheNode, ENTRY_BYTES};
 use crate::page_list::PageList;
 use crate::pool::CachePool;
@@ -313,4 +313,15 @@ fn page_lists_round_trip_within_their_limit() {
     let cut = PageList::decode(&bytes).unwrap();
     assert_eq!(PageList::decode(&long.encode_continued(200)).as_ref(), Some(&cut));
     assert!(!is_whole && bytes.len() <= 200 && cut.memory.len() > 80 && long.memory.starts_with(&cut.memory));
+}
+
+#[test]
+fn a_full_disk_cache_takes_an_eighth_of_a_long_scan() {
+    let (cache, _disk) = disk_cache(16);
+    let admitted = |demand| (0..8192).filter(|_| cache.admits(demand)).count();
+    (0..15).for_each(|page| write(&cache, version(page, 10, 20)));
+    assert_eq!(admitted(Demand::LongScan), 8192);
+    write(&cache, version(15, 10, 20));
+    assert_eq!(admitted(Demand::LongScan), 1024);
+    assert_eq!(admitted(Demand::Lookup), 8192);
 }

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use alluvium_base::page_reads::Tier;
+use alluvium_pagecache::disk::Demand;
 use alluvium_pageserver::client::{PageError, PageImage, Priority};
 use alluvium_storage::btree::{self, Depth, MAX_LEAVES_AHEAD};
 use alluvium_storage::{Lsn, PageNo, TreeId};
@@ -154,7 +155,7 @@ impl PageCache {
                 for (page, (answer, tier)) in claim.pages.iter().zip(answers) {
                     match answer {
                         Ok(image) => match self.frame_at_hand() {
-                            Some(frame) => self.publish(*page, at, frame, &image, tier, Priority::Foreground),
+                            Some(frame) => self.publish(*page, at, frame, &image, tier),
                             None => without_frame.push((*page, image, tier)),
                         },
                         Err(error) if error.is_transient() => return Err(error),
@@ -165,14 +166,14 @@ impl PageCache {
             Ok::<(), PageError>(())
         })??;
         for (page, image, tier) in without_frame {
-            self.publish(page, at, self.take_frame()?, &image, tier, Priority::Foreground);
+            self.publish(page, at, self.take_frame()?, &image, tier);
         }
         Ok(())
     }
 
     /// Asks for pages that a scan will soon need, without waiting for the network.
     pub(crate) fn prefetch(self: &Arc<Self>, pages: &mut dyn Iterator<Item = PageNo>, at: Lsn) {
-        self.prefetch_missing(self.missing(&mut pages.take(MAX_LEAVES_AHEAD), at), at, REQUEST_PAGES);
+        self.prefetch_missing(self.missing(&mut pages.take(MAX_LEAVES_AHEAD), at), at, REQUEST_PAGES, Demand::Lookup);
     }
 
     /// Asks for the next leaves of a long scan, without waiting for the network. Returns the number of leaves that the scan may
@@ -183,14 +184,20 @@ impl PageCache {
         // A cache node must answer within milliseconds, or it counts as failed. It could not do that behind a large window.
         let is_streamed = self.lower.nodes().is_none();
         let request_pages = if is_streamed { SCAN_REQUEST_PAGES } else { REQUEST_PAGES };
-        let is_remote = self.prefetch_missing(missing, at, request_pages);
+        let is_remote = self.prefetch_missing(missing, at, request_pages, Demand::LongScan);
         // A large window only hides the latency of the network. Pages from the local disk are best used while the processor's
         // cache has them.
         if is_remote && is_streamed { window } else { window.min(MAX_LEAVES_AHEAD) }
     }
 
     /// Prefetches pages that are not in memory, with requests of `request_pages`. Returns whether any must come over the network.
-    fn prefetch_missing(self: &Arc<Self>, mut pages: Vec<PageNo>, at: Lsn, request_pages: usize) -> bool {
+    fn prefetch_missing(
+        self: &Arc<Self>,
+        mut pages: Vec<PageNo>,
+        at: Lsn,
+        request_pages: usize,
+        demand: Demand,
+    ) -> bool {
         pages.retain(|page| !self.awaits_log(*page, at));
         if pages.is_empty() {
             return false;
@@ -201,25 +208,25 @@ impl PageCache {
         self.read_from_disk(&mut pages, at, Priority::Prefetch);
         for claim in pages.chunks(request_pages).filter_map(|pages| self.claim(pages)) {
             // UNSUPERVISED: the task fetches a bounded number of pages into frames of the shared cache.
-            self.runtime.spawn(self.clone().fetch_ahead(claim, at));
+            self.runtime.spawn(self.clone().fetch_ahead(claim, at, demand));
         }
         !pages.is_empty()
     }
 
     /// Fetches and installs the claimed pages of a prefetch.
-    async fn fetch_ahead(self: Arc<Self>, claim: FetchGuard, at: Lsn) {
+    async fn fetch_ahead(self: Arc<Self>, claim: FetchGuard, at: Lsn, demand: Demand) {
         let mut pages = claim.pages.to_vec();
         let mut pauses_ms = OVERLOAD_PAUSES_MS.into_iter();
         loop {
             let answers = self.ask(&pages, at, Priority::Prefetch, Route::AnyTier).await;
-            pages = self.install_prefetched(&pages, answers, at).await;
+            pages = self.install_prefetched(&pages, answers, at, demand).await;
             let Some(pause_ms) = pauses_ms.next().filter(|_| !pages.is_empty()) else { return };
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         }
     }
 
     /// Installs the answers of a prefetch. Returns the pages that were refused because of overload.
-    async fn install_prefetched(&self, pages: &[PageNo], answers: Vec<Answer>, at: Lsn) -> Vec<PageNo> {
+    async fn install_prefetched(&self, pages: &[PageNo], answers: Vec<Answer>, at: Lsn, demand: Demand) -> Vec<PageNo> {
         let mut refused = Vec::new();
         let mut pauses = 0;
         for (number, (page, (answer, tier))) in pages.iter().zip(answers).enumerate() {
@@ -230,7 +237,11 @@ impl PageCache {
             match answer {
                 Ok(image) => loop {
                     if let Some(frame) = self.frame_at_hand() {
-                        break self.publish(*page, at, frame, &image, tier, Priority::Prefetch);
+                        if let Ok(frame) = self.accept(*page, at, frame, &image) {
+                            self.pool.header(frame).is_scanned.store(demand == Demand::LongScan, Ordering::Relaxed);
+                            self.count_and_unpin(frame, tier, Priority::Prefetch);
+                        }
+                        break;
                     }
                     if pauses == MAX_FRAME_PAUSES {
                         break;
@@ -259,7 +270,6 @@ impl PageCache {
         if entries.is_empty() {
             return;
         }
-        let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::PageRead);
         let began = Instant::now();
         let mut is_read_ahead = false;
         for (number, found) in entries.iter().enumerate() {
@@ -274,10 +284,10 @@ impl PageCache {
         self.counters.reads.waited(0, began.elapsed());
     }
 
-    /// Installs a fetched page unless it is damaged.
-    fn publish(&self, page: PageNo, at: Lsn, frame: Frame, image: &PageImage, tier: Tier, priority: Priority) {
+    /// Installs a page that a statement waits for, unless it is damaged.
+    fn publish(&self, page: PageNo, at: Lsn, frame: Frame, image: &PageImage, tier: Tier) {
         if let Ok(frame) = self.accept(page, at, frame, image) {
-            self.count_and_unpin(frame, tier, priority);
+            self.count_and_unpin(frame, tier, Priority::Foreground);
         }
     }
 

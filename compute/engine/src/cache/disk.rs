@@ -1,9 +1,9 @@
 //! Reads of the disk cache: one read into the page's frame and one checksum, on the calling thread.
 //!
 //! The disk cache holds pages as they are in memory, unsealed. Its reads are not single-flight: two threads that read the same page
-//! at once cost less than the bookkeeping would, and only one copy is installed.
+//! at once cost less than the bookkeeping would, and only one copy is installed. The disk itself reports a
+//! [wait event](crate::blocking::wait_for_disk), if a read misses the kernel's cache.
 
-use alluvium_base::interrupt::Wait;
 use alluvium_base::page_reads::Tier;
 use alluvium_pagecache::disk::Found;
 use alluvium_pageserver::client::Priority;
@@ -21,7 +21,6 @@ impl PageCache {
         take: impl Fn(&Self) -> Result<Frame, CacheError>,
     ) -> Result<Option<PinnedPage>, CacheError> {
         let Some(found) = self.find_on_disk(page, at) else { return Ok(None) };
-        let _wait = crate::blocking::waiting(Wait::PageRead);
         let began = Instant::now();
         let Some(frame) = self.restore(&found, at, take(self)?) else { return Ok(None) };
         self.counters.reads.waited(0, began.elapsed());

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use alluvium_base::handoff::priority::has_low_priority;
+use alluvium_pagecache::disk::Demand;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use tokio::time::Instant;
 
@@ -356,8 +357,10 @@ impl PageCache {
         if self.lower.takes_pages() {
             // A version that was still current when it was unlinked was so at `durable`, which was read before.
             for frame in evicted.iter().filter(|frame| self.pool.header(**frame).is_current()) {
+                let header = self.pool.header(*frame);
+                let demand = if header.is_scanned.load(Ordering::Relaxed) { Demand::LongScan } else { Demand::Lookup };
                 // SAFETY: a durable version never changes, and the frame is not reused before it is retired.
-                self.lower.offer_evicted(self.pool.header(*frame).page(), unsafe { self.pool.page(*frame) }, durable);
+                self.lower.offer_evicted(header.page(), unsafe { self.pool.page(*frame) }, durable, demand);
             }
             self.wake_disk_writer();
         }

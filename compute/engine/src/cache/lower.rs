@@ -5,7 +5,7 @@
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::page_reads::Tier;
-use alluvium_pagecache::disk::DiskCache;
+use alluvium_pagecache::disk::{Demand, DiskCache};
 use alluvium_pagecache::shared::{Answer, SharedCache};
 use alluvium_pagecache::{CachedPage, Validity};
 use alluvium_pageserver::client::{GetPage, PageClient, PageImage};
@@ -82,9 +82,9 @@ impl LowerTiers {
 
     /// Offers an evicted page version to the lower cache tiers. The version was current at the durable LSN
     /// `valid_through`.
-    pub(super) fn offer_evicted(&self, page: PageNo, content: &Page, valid_through: Lsn) {
+    pub(super) fn offer_evicted(&self, page: PageNo, content: &Page, valid_through: Lsn, demand: Demand) {
         let validity = Validity { page_lsn: content.lsn(), valid_through };
-        if let Some(disk) = &self.disk {
+        if let Some(disk) = self.disk.as_ref().filter(|disk| disk.admits(demand)) {
             disk.offer(page, validity, || Bytes::copy_from_slice(content.bytes()));
         }
         if let Some(nodes) = self.nodes() {

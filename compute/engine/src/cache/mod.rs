@@ -363,6 +363,7 @@ impl PageCache {
         header.referenced.store(true, Ordering::Relaxed);
         header.used.store(true, Ordering::Relaxed);
         header.prefetched_from.store(0, Ordering::Relaxed);
+        header.is_scanned.store(false, Ordering::Relaxed);
         header.linked.store(true, Ordering::Release);
         link.store(frame.0, Ordering::Release);
     }

@@ -1,10 +1,14 @@
 //! The page cache alone: intervals and gaps, contradictions, eviction, copies per group, pins.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use alluvium_base::handoff::priority::{has_low_priority, lower_priority};
+use alluvium_base::store::Interrupt;
+use alluvium_base::supervision::interruptible;
 use alluvium_logstore::client::EpochGrant;
+use alluvium_pagecache::disk::DiskCacheConfig;
+use alluvium_pagecache::testing::MemoryDisk;
 use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority};
 use alluvium_storage::{BranchId, Epoch, Lsn, PageNo};
 use tokio::runtime::Runtime;
@@ -13,6 +17,7 @@ use super::eviction::{Collector, MAX_EXAMINED_PER_COPY, MIN_COPIES_TO_COLLECT};
 use super::lower::Route;
 use super::pool::FramePool;
 use super::{CacheConfig, CacheError, PageCache};
+use crate::TierConfig;
 use crate::cache::reclamation;
 use crate::positions::Positions;
 use crate::snapshot::Snapshots;
@@ -26,11 +31,15 @@ pub(super) fn cache(runtime: &Runtime, pages: usize) -> Arc<PageCache> {
 }
 
 fn cache_over(client: Arc<dyn PageClient>, runtime: &Runtime, pages: usize) -> Arc<PageCache> {
+    cache_with(client, TierConfig::default(), runtime, pages)
+}
+
+fn cache_with(client: Arc<dyn PageClient>, tiers: TierConfig, runtime: &Runtime, pages: usize) -> Arc<PageCache> {
     let positions = Arc::new(Positions::new(Lsn(100)));
     let config = CacheConfig {
         branch: BranchId(1),
         memory_bytes: pages * alluvium_storage::page::PAGE_SIZE_BYTES,
-        tiers: crate::TierConfig::default(),
+        tiers,
         client,
         runtime: runtime.handle().clone(),
     };
@@ -336,4 +345,35 @@ fn long_scans_share_a_window_that_fits_into_the_cache() {
     for (capacity_pages, scans, window) in cases {
         assert_eq!(super::batch::scan_window(capacity_pages, scans), window, "{scans} scans in {capacity_pages} pages");
     }
+}
+
+#[test]
+fn only_a_read_that_waits_for_the_device_is_announced() {
+    let runtime = runtime();
+    let disk = DiskCacheConfig { disk: Arc::new(MemoryDisk::default()), capacity_bytes: 1 << 20, index_keys: None };
+    let client = Arc::new(ReplayPages::new(Arc::new(MemoryLog::default())));
+    let cache = cache_with(client, TierConfig { disk: Some(disk), ..TierConfig::default() }, &runtime, 64);
+    let evict = || {
+        while cache.pin_version(PAGE, Lsn(100)).is_some() {
+            cache.make_room();
+        }
+    };
+    fetched(&cache, 40, 100).expect("sound");
+    let interrupt = Arc::new(Interrupt::default());
+    let announcements = Arc::new(AtomicUsize::new(0));
+    let counted = announcements.clone();
+    interrupt.set_observer(Box::new(move |_| {
+        counted.fetch_add(1, Ordering::Relaxed);
+    }));
+    let _statement = interruptible(&interrupt);
+
+    evict();
+    cache.load(PAGE, Lsn(100)).expect("the disk cache has the page");
+    evict();
+    cache.load_batch(&[PAGE], Lsn(100)).expect("the disk cache has the page");
+    assert_eq!(found(&cache, &[100]), [Some(40)]);
+    assert_eq!(announcements.load(Ordering::Relaxed), 0);
+
+    crate::blocking::wait_for_disk(|| assert!(interrupt.wait().is_some()));
+    assert_eq!(announcements.load(Ordering::Relaxed), 1);
 }
