@@ -106,7 +106,9 @@ fn seeds_hold() {
         std::env::var("ALLUVIUM_SIM_SEEDS").map_or(size(15, 40), |text| text.parse().expect("a number of seeds"));
     let failover_seeds = seeds / 5;
     let mut totals = BTreeMap::<String, u64>::new();
-    for (count, mixture) in [(seeds - failover_seeds, &[][..]), (failover_seeds, &["--failover"])] {
+    // Few seeds have merges of many pieces. Seed 39 is one of them.
+    let in_pieces = (1, &["--from", "39"][..]);
+    for (count, mixture) in [(seeds - failover_seeds, &[][..]), (failover_seeds, &["--failover"]), in_pieces] {
         let (holds, report, failures) = simulate(&[&["--seeds", &count.to_string(), "--jobs", "2"], mixture].concat());
         assert!(holds, "{mixture:?}: {report}\n{failures}");
         let told = report.split_once(": ").and_then(|(_, told)| told.split_once(';')).expect("totals").0;
