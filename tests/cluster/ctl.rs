@@ -269,6 +269,43 @@ async fn every_command_works_against_dev() {
     assert!(succeeded("completions", program("completions bash", &[])).contains("abandon-archive"));
 }
 
+#[test]
+fn calls_that_change_something_are_audited_with_their_token() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let root = directory.path().display().to_string();
+    let secrets = secrets(&root);
+    let log_path = directory.path().join("server.log");
+    let line = format!("dev --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --data-dir {root}/data");
+    let mut command = Command::new(binary());
+    command.args(line.split(' ')).args(["--tokens", &format!("{secrets}/tokens")]);
+    command.env("ALLUVIUM_LOG", "off").env("ALLUVIUM_LOG_FORMAT", "json");
+    command.stdout(Stdio::piped()).stderr(std::fs::File::create(&log_path).expect("the file is ours"));
+    let dev = Tier::of(command.spawn().expect("it starts"), "dev");
+
+    let operator = Ctl::new(dev.address("watch"), &secrets);
+    let with_token = |name: &str| Ctl { token_file: format!("{secrets}/{name}"), ..Ctl::new(dev.address("watch"), "") };
+    std::fs::write(format!("{secrets}/wrong-token"), "0123").expect("the file is ours");
+    operator.run("branch list");
+    operator.run("restore-point create before");
+    with_token("reader-token").refuses("shard split", "read-only");
+    with_token("wrong-token").refuses("shard split", "token");
+    dev.stop();
+
+    let log = std::fs::read_to_string(log_path).expect("the server log is text");
+    let records = log.lines().map(|line| serde_json::from_str::<Value>(line).expect("a line of JSON"));
+    let calls: Vec<String> = records
+        .filter(|record| record["target"] == "audit")
+        .map(|record| format!("{} {} {}", record["call"], record["caller"], record["status"]))
+        .collect();
+    let expected = [
+        r#"1 "127.0.0.1 with the token operator-token" null"#,
+        r#"1 "127.0.0.1 with the token operator-token" 200"#,
+        r#"2 "127.0.0.1 with the token reader-token" null"#,
+        r#"2 "127.0.0.1 with the token reader-token" 403"#,
+    ];
+    assert_eq!(calls, expected, "{log}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_command_works_against_a_cluster() {
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -5,6 +5,8 @@ use std::time::Instant;
 use alluvium_storage::{BranchId, Lsn};
 use metrics::{Gauge, Histogram, gauge, histogram};
 
+use crate::state_machine::MAX_METADATA_BYTES;
+
 /// The metric handles of a log node, created once.
 pub(crate) struct NodeMetrics {
     sync_seconds: Histogram,
@@ -13,6 +15,7 @@ pub(crate) struct NodeMetrics {
     term: Gauge,
     disk_bytes: Gauge,
     disk_full: Gauge,
+    metadata_used: Gauge,
     durable: Vec<(BranchId, Gauge)>,
 }
 
@@ -25,6 +28,7 @@ impl NodeMetrics {
             leader: gauge!("alluvium_log_is_leader", "node" => node.clone()),
             term: gauge!("alluvium_log_term", "node" => node.clone()),
             disk_full: gauge!("alluvium_log_disk_full", "node" => node.clone()),
+            metadata_used: gauge!("alluvium_log_metadata_used_ratio", "node" => node.clone()),
             disk_bytes: gauge!("alluvium_log_disk_bytes", "node" => node),
             durable: Vec::new(),
         }
@@ -71,6 +75,11 @@ impl NodeMetrics {
     /// Sets the metric that shows whether the disk is full.
     pub(crate) fn disk_full(&self, is_full: bool) {
         self.disk_full.set(f64::from(u8::from(is_full)));
+    }
+
+    /// Records the share of its limit that the metadata map takes.
+    pub(crate) fn metadata(&self, used_bytes: usize) {
+        self.metadata_used.set(used_bytes as f64 / MAX_METADATA_BYTES as f64);
     }
 
     /// Records the node's role, term and disk usage.

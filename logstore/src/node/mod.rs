@@ -415,6 +415,7 @@ impl Node {
             self.publish_role(&self.committed_tail.clone());
         }
         self.metrics.state(leads, self.core.term(), self.log.set().total_bytes());
+        self.metrics.metadata(self.machine.metadata_bytes());
         Ok(())
     }
 

@@ -97,6 +97,11 @@ impl StateMachine {
         self.applied_index
     }
 
+    /// The bytes of all keys and values of the metadata map. They never exceed [`MAX_METADATA_BYTES`].
+    pub fn metadata_bytes(&self) -> usize {
+        self.metadata_bytes
+    }
+
     /// A branch's state; `None` if it has had neither writer nor reader.
     pub fn branch(&self, branch: BranchId) -> Option<&BranchState> {
         self.branches.get(&branch)

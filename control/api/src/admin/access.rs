@@ -11,6 +11,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use sha2::{Digest, Sha256};
 
+use super::audit::run_audited;
 use super::error::ErrorBody;
 
 /// The permissions of a token.
@@ -158,14 +159,18 @@ fn shown_token<'a>(tokens: &'a [Token], headers: &HeaderMap) -> Option<&'a Token
     tokens.iter().filter(|token| token.hash == hash).max_by_key(|token| token.scope)
 }
 
-/// Runs a request, and records its caller as the actor of the request's events.
+/// Runs a request, and records its caller as the actor of the request's events and in the audit.
 pub(crate) async fn as_caller(State(access): State<Access>, request: Request, next: Next) -> Response {
     let actor = match request.extensions().get::<ConnectInfo<SocketAddr>>() {
         Some(ConnectInfo(peer)) => access.actor(request.headers(), peer.ip()),
         // `alluvium ctl --log` serves its requests within its own process.
         None => Actor::process(),
     };
-    actor.scope(next.run(request)).await
+    if access.check(request.headers(), Scope::Read).is_err() {
+        // A stranger changes nothing, and must not be able to push audit records out of the server log's queue.
+        return actor.scope(next.run(request)).await;
+    }
+    actor.clone().scope(run_audited(&actor, request, next)).await
 }
 
 /// Refuses cross-site requests from a browser on this machine: those with a foreign origin, and those that reach this

@@ -4,6 +4,7 @@
 //! API can tell its state, and none has to stay alive for it.
 
 mod access;
+mod audit;
 mod backup_resources;
 mod backups;
 mod branches;

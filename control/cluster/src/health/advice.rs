@@ -40,6 +40,9 @@ impl ProblemKind {
                 "Read the log of the shard's page server, and check the object store and that server's disk."
             }
             Self::LogNoVote => "Stop no other log node until it votes. `alluvium ctl log status` shows its progress.",
+            Self::MetadataFilling => {
+                "Purge deleted branches, and remove the branches, leases and restore points that are no longer needed."
+            }
             Self::ClockAhead => {
                 "Correct the clock of the primary's machine. Until that time has passed, restore by LSN or restore point."
             }

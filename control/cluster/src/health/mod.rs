@@ -5,6 +5,7 @@ pub(crate) mod advice;
 pub mod clocks;
 pub mod damage;
 pub mod events;
+mod metadata_use;
 pub mod monitor;
 pub(crate) mod probes;
 mod problem;

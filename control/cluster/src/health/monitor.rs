@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::health::damage::{record_reports, reported_problems};
 use crate::health::events::{Event, Severity};
+use crate::health::metadata_use::MetadataUse;
 use crate::health::probes::ShardProbes;
 use crate::health::{Health, Problem, ProblemKind, Roster, Tier, clocks, events};
 use crate::instances::operation::{Operation, Refusal, RefusalKind, Verb};
@@ -62,6 +63,7 @@ pub struct Monitor {
     is_one_process: bool,
     observations: Mutex<Observations>,
     probes: ShardProbes,
+    metadata_use: MetadataUse,
 }
 
 async fn in_time<T>(step: impl Future<Output = Result<T, Refusal>>) -> Result<T, Refusal> {
@@ -86,6 +88,7 @@ impl Monitor {
             is_one_process,
             observations: Mutex::default(),
             probes: ShardProbes::default(),
+            metadata_use: MetadataUse::default(),
         }
     }
 
@@ -134,6 +137,7 @@ impl Monitor {
                 health
                     .problems
                     .extend(in_time(key_hosts::problems(&*self.metadata, &reports)).await.unwrap_or_default());
+                health.problems.extend(in_time(self.metadata_use.problem(&*self.metadata)).await.ok().flatten());
                 health.problems.extend(of_shards.into_iter().flatten().flatten());
                 // Only branches with an instance are asked, so that idle ones cause no requests.
                 let is_served =

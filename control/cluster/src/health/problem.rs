@@ -45,6 +45,7 @@ kinds! {
         JobStopped = "job.stopped",
         KeyMissing = "key.missing",
         LogNoVote = "log.no_vote",
+        MetadataFilling = "metadata.filling",
         NodeMissing = "node.missing",
         PrimaryMissing = "primary.missing",
         ReplicaBehind = "replica.behind",

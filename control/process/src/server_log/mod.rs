@@ -120,7 +120,11 @@ pub fn install(is_server: bool) -> Result<(), CommandError> {
     alluvium_base::thread::Thread::spawn(writer, write_queued).expect("a new process can start a thread");
     std::panic::set_hook(Box::new(report_panic));
     let default = if is_server { "info,raft=warn,slog=warn" } else { "warn" };
-    let filter = EnvFilter::try_from_env("ALLUVIUM_LOG").unwrap_or_else(|_| EnvFilter::new(default));
+    let mut filter = EnvFilter::try_from_env("ALLUVIUM_LOG").unwrap_or_else(|_| EnvFilter::new(default));
+    if is_server {
+        // A quieter log must not turn off the audit of the admin API.
+        filter = filter.add_directive("audit=info".parse().expect("the directive is valid"));
+    }
     // The subscriber would report its own errors with `eprintln!`.
     let subscriber =
         tracing_subscriber::fmt().log_internal_errors(false).with_env_filter(filter).with_writer(|| QueueWriter);
