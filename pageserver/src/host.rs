@@ -359,6 +359,17 @@ impl PageHost {
         self.shards.read().iter().map(|(key, served)| (*key, served.server.is_lost())).collect()
     }
 
+    /// Checks what a shard has changed up to `end_lsn`, as [`PageServer::scrub_changes`] does.
+    pub async fn scrub_changes(
+        &self,
+        branch: BranchId,
+        shard: ShardId,
+        end_lsn: Lsn,
+    ) -> Result<ScrubReport, PageError> {
+        self.demand.use_branch(branch).await?;
+        self.served(branch, shard).ok_or(PageError::NotServed { branch, shard })?.server.scrub_changes(end_lsn).await
+    }
+
     /// How far a shard has read its log; `None` when it is not served here.
     pub fn ingested(&self, branch: BranchId, shard: ShardId) -> Option<Lsn> {
         self.shards.read().get(&(branch, shard)).map(|served| served.server.ingested())

@@ -40,6 +40,8 @@ pub const DORMANT_SHARDS: &str = "alluvium_pageserver_dormant_shards";
 pub const SHARDS: &str = "alluvium_pageserver_shards";
 /// Bytes written to layers, by the work that wrote them.
 pub const WRITTEN_BYTES: &str = "alluvium_pageserver_written_bytes_total";
+/// The times that a branch has exchanged inherited layers for those that its parent has now.
+pub const REBASES: &str = "alluvium_pageserver_rebases_total";
 /// Rewrites, by worker and outcome.
 pub const COMPACTION_JOBS: &str = "alluvium_pageserver_compaction_jobs_total";
 /// Pauses of throttled rewrites, in microseconds.
@@ -56,6 +58,8 @@ pub const COMPACTOR_RUNNING: &str = "alluvium_compactor_running";
 pub const COMPACTOR_WRITTEN_BYTES: &str = "alluvium_compactor_written_bytes_total";
 /// Bytes that the scrubber has read.
 pub const SCRUBBED_BYTES: &str = "alluvium_pageserver_scrubbed_bytes_total";
+/// The bytes of unchanged layers that a pass of the scrubber may read.
+pub const SCRUB_BUDGET_BYTES: &str = "alluvium_pageserver_scrub_budget_bytes";
 /// Damages that the scrubber has found.
 pub const SCRUB_DAMAGES: &str = "alluvium_pageserver_scrub_damages_total";
 /// Damaged objects, by whether they were found or repaired.

@@ -19,6 +19,7 @@ use uuid::Uuid;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority};
 use crate::compaction::merge_lag;
 use crate::config::PageServerConfig;
+use crate::damage::coverage::Coverage;
 use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, ShardCheck, scrub};
 use crate::read::caches::Caches;
@@ -27,6 +28,9 @@ use crate::shard::error::OwnerError;
 use crate::shard::usage::ShardUsage;
 use crate::tasks;
 use crate::tasks::Compactor;
+
+/// The time within which the checks of several branches on request count as one check, which reads a shared layer once.
+const SAME_CHECK: std::time::Duration = std::time::Duration::from_secs(600);
 
 /// Why a page server does not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -81,6 +85,7 @@ impl PageServer {
                 tokio::spawn(tasks::spill(shard.clone())),
                 tokio::spawn(tasks::merge_times(shard.clone())),
                 tokio::spawn(tasks::tell_inherited(shard.clone())),
+                tokio::spawn(tasks::follow_parent(shard.clone())),
                 tokio::spawn(tasks::copy_all(shard.clone())),
                 tokio::spawn(tasks::copy_manifests(shard.clone())),
                 tokio::spawn(tasks::delete_garbage(shard.clone(), log.clone())),
@@ -220,7 +225,35 @@ impl PageServer {
         if let Ok(Err(error)) = tokio::spawn(async move { shard.verify_manifest().await }).await {
             return Err(PageError::Unavailable { reason: error.to_string() });
         }
-        scrub::scrub(&self.shard, bytes_per_second).await
+        // A deleted branch is checked together with all others, which cover the shared layers.
+        let is_deleted = tasks::kept(&self.shard).await.is_some_and(|kept| kept.is_deleted);
+        let coverage = match is_deleted {
+            true => Coverage::unshared(&self.shard, SAME_CHECK).await?,
+            false => Coverage::everything(),
+        };
+        scrub::scrub(&self.shard, &coverage, bytes_per_second).await
+    }
+
+    /// Writes the log up to `end_lsn` to layers, and then checks the layers and pages that the shard does not share with its parent.
+    pub async fn scrub_changes(&self, end_lsn: Lsn) -> Result<ScrubReport, PageError> {
+        let shard = &self.shard;
+        let mut changes = shard.watch_changes();
+        let flushed = async {
+            // The log of a primary that has failed may end within a batch, which no layer can hold.
+            while Lsn(shard.received.load(Ordering::Relaxed)).max(shard.ingested()) < end_lsn {
+                shard.log_wanted.store(true, Ordering::Relaxed);
+                tokio::time::sleep(shard.config.retry_pause).await;
+            }
+            let ingested = shard.ingested();
+            shard.freeze();
+            while shard.view().layers().durable_lsn() < ingested {
+                // The sender lives in the shard.
+                let _ = changes.changed().await;
+            }
+        };
+        let waited = tokio::time::timeout(shard.config.wait_timeout, flushed).await;
+        waited.map_err(|_| PageError::Unavailable { reason: "the shard has not stored its log in time".to_owned() })?;
+        scrub::scrub(shard, &Coverage::unshared(shard, SAME_CHECK).await?, u64::MAX).await
     }
 
     /// The space that the shard takes in the object store.
@@ -319,7 +352,7 @@ impl PageClient for LocalPageClient {
             horizon_lsn: view.layers().horizon(),
             layers: view.layers().all().len() as u64,
             store_fails: self.shard.store_fails(),
-            merge_lag: merge_lag(view.layers().mergeable_runs(), &self.shard.config.compaction),
+            merge_lag: merge_lag(&self.shard.runs_to_merge(), &self.shard.config.compaction),
             // A size of zero is the operator's decision to do without a cache.
             cache_shortage_bytes: self
                 .shard

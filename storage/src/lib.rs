@@ -34,6 +34,7 @@ pub mod manifest;
 pub mod object;
 pub mod page;
 pub mod record;
+pub mod rotation;
 pub mod row;
 pub mod spill;
 pub mod stored_columns;

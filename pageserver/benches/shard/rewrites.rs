@@ -61,7 +61,8 @@ pub async fn run(directory: &Path, manifest: Manifest) {
         println!("  {:.0} MiB of records a CPU second", read / spent);
         made
     };
-    let merge = plan_merge(&LayerMap::new(&manifest), &settings, &HashSet::new()).expect("there are runs");
+    let merge = plan_merge(&LayerMap::new(&manifest), alluvium_storage::Lsn::ZERO, &settings, &HashSet::new())
+        .expect("there are runs");
     measured("merge of all runs", merge).await;
     let made = measured("images from records only", images(&half).await).await;
     let mut manifest = manifest;

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use super::directory::{Directory, DirectoryError, Snapshot};
 use super::plan::ShardKey;
 use super::record::{BranchRecord, HorizonRecord};
+use super::sharing::{Parent, SharingEvent, SharingRecord};
 use crate::compaction::Retention;
 use crate::config::WallClock;
 
@@ -26,7 +27,7 @@ pub trait Descendants: fmt::Debug + Send + Sync {
     async fn named(&self, branch: BranchId, shard: ShardId) -> Option<HashSet<LayerName>>;
     /// The history to keep for reasons other than child branches. `None` as long as that is not known, and so also while the
     /// database has no policy.
-    async fn kept(&self, branch: BranchId) -> Option<Kept>;
+    async fn kept(&self, branch: BranchId, shard: ShardId) -> Option<Kept>;
     /// Returns the last result of [`Descendants::named`] if the descendants have not changed recently. It makes no
     /// request, so the result may be stale.
     fn named_of_late(&self, _branch: BranchId, _shard: ShardId) -> Option<HashSet<LayerName>> {
@@ -34,7 +35,7 @@ pub trait Descendants: fmt::Debug + Send + Sync {
     }
     /// Returns a recent state of [`Descendants::kept`] that ignores the recovery point. It makes no request, so the
     /// result may be stale.
-    fn kept_of_late(&self, _branch: BranchId) -> Option<Kept> {
+    fn kept_of_late(&self, _branch: BranchId, _shard: ShardId) -> Option<Kept> {
         None
     }
     /// Publishes a shard's horizon and its owner's generation, for the creators of leases and branches to check.
@@ -42,6 +43,9 @@ pub trait Descendants: fmt::Debug + Send + Sync {
     async fn tell_horizon(&self, branch: BranchId, shard: ShardId, generation: Generation, horizon: Lsn) -> bool;
     /// Publishes how many layers of other shards a shard's manifest names, after it has been written. False if that failed.
     async fn tell_inherited(&self, branch: BranchId, shard: ShardId, layers: u64) -> bool;
+    /// Publishes an event of a shard for its ancestors and its children. Returns false if that fails.
+    async fn tell_sharing(&self, branch: BranchId, shard: ShardId, generation: Generation, event: SharingEvent)
+    -> bool;
 }
 
 /// How much of a branch's history is to be kept.
@@ -53,12 +57,28 @@ pub struct Kept {
     pub leases: Vec<(Lsn, WallTime)>,
     /// The wall clock of a log node, if that is not this process's own clock.
     pub log_time: Option<WallTime>,
+    /// Whether users have deleted the branch. Its layers are then not rewritten.
+    pub is_deleted: bool,
+    /// The parent with which the shard shares its base. `None` if there is no parent, or if it has been purged.
+    pub parent: Option<Parent>,
+    /// Whether the directory shows a rebase of the shard.
+    pub is_rebasing: bool,
 }
 
 /// The amount by which this clock may be ahead of a log node's clock before it is reported.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
 impl Kept {
+    /// Describes a branch that has only a retention.
+    pub fn alone(retention: Retention) -> Kept {
+        Kept { retention, leases: Vec::new(), log_time: None, is_deleted: false, parent: None, is_rebasing: false }
+    }
+
+    /// Returns the LSN up to which the records belong to a base that is shared with the parent.
+    pub fn shared_until(&self) -> Option<Lsn> {
+        self.parent.map(|parent| parent.branch_point)
+    }
+
     /// Returns the clock readings by which history expires. A single clock that is ahead must not cause retained
     /// history to be dropped.
     pub fn clocks(&self, own: &WallClock) -> TwoClocks {
@@ -84,16 +104,40 @@ pub struct RegisteredDescendants {
     named: Mutex<BTreeMap<ShardKey, (DependentShards, HashSet<LayerName>)>>,
 }
 
-/// The shards that may reference another shard's layers, each with its entry of [`Snapshot::inherited`]. A manifest
-/// never gains layers of other shards. So the references read from these shards remain sufficient, and need to be
-/// reread only when this list changes.
-pub(super) type DependentShards = Vec<(ShardKey, Option<u64>)>;
+/// A shard that may reference another shard's layers. The references that were read from its manifest remain sufficient while this
+/// value is the same, because a manifest gains layers of other shards only in a rebase.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Heir {
+    pub key: ShardKey,
+    /// The shard's entry of [`Snapshot::inherited`].
+    pub inherited: Option<u64>,
+    pub sharing: SharingRecord,
+}
+
+impl Heir {
+    pub fn of(snapshot: &Snapshot, key: ShardKey) -> Heir {
+        let sharing = snapshot.sharing.get(&key).copied().unwrap_or_default();
+        Heir { key, inherited: snapshot.inherited.get(&key).copied(), sharing }
+    }
+}
+
+/// All shards that may reference another shard's layers.
+pub(super) type DependentShards = Vec<Heir>;
+
+/// Returns whether some manifest may have gained a reference between two snapshots of the directory.
+pub(super) fn may_have_gained(before: &DependentShards, after: &DependentShards) -> bool {
+    let state = |heir: &Heir| (heir.key, heir.sharing.rebases, heir.sharing.is_rebasing);
+    !before.iter().map(state).eq(after.iter().map(state))
+}
 
 /// Reads the manifests of descendant shards. Returns `None` unless all can be read, because a shard that has never been
-/// served may still need every layer.
+/// served may still need every layer. Also returns `None` during a rebase.
 pub(super) async fn manifests_of(store: &ObjectStore, heirs: &DependentShards) -> Option<Vec<Manifest>> {
     let mut manifests = Vec::new();
-    for ((branch, shard), _) in heirs {
+    if heirs.iter().any(|heir| heir.sharing.is_rebasing) {
+        return None;
+    }
+    for Heir { key: (branch, shard), .. } in heirs {
         manifests.push(StoredManifest::new(store, *branch, *shard).read_or_recover().await.ok()??.manifest);
     }
     Some(manifests)
@@ -126,23 +170,27 @@ pub(super) fn shards_that_come_from(snapshot: &Snapshot, branch: BranchId, shard
         record.layout.heirs(shard).into_iter().map(move |shard| (branch, shard)).collect::<Vec<_>>()
     };
     let heirs = records.filter(|record| !record.retired).flat_map(of_branch).filter(|heir| *heir != (branch, shard));
-    heirs.map(|heir| (heir, snapshot.inherited.get(&heir).copied())).collect()
+    heirs.map(|key| Heir::of(snapshot, key)).collect()
 }
 
-pub(super) fn kept_in(snapshot: &Snapshot, branch: BranchId) -> Option<Kept> {
+pub(super) fn kept_in(snapshot: &Snapshot, key: ShardKey) -> Option<Kept> {
+    let (branch, _) = key;
     let leases = snapshot.leases.range((branch, String::new())..).take_while(|((of, _), _)| *of == branch);
     Some(Kept {
         retention: snapshot.retention_of(branch)?,
         leases: leases.map(|(_, lease)| (lease.lsn, lease.until)).collect(),
         log_time: None,
+        is_deleted: snapshot.branches.get(&branch).is_some_and(|record| !record.is_live()),
+        parent: snapshot.parent_of(key),
+        is_rebasing: snapshot.sharing.get(&key).is_some_and(|record| record.is_rebasing),
     })
 }
 
 #[async_trait]
 impl Descendants for RegisteredDescendants {
-    async fn kept(&self, branch: BranchId) -> Option<Kept> {
+    async fn kept(&self, branch: BranchId, shard: ShardId) -> Option<Kept> {
         let snapshot = self.load().await?;
-        let mut kept = kept_in(&snapshot, branch)?;
+        let mut kept = kept_in(&snapshot, (branch, shard))?;
         // A restore must be able to go back to the recovery point.
         let recoverable = self.directory.recoverable_lsn(&snapshot, branch).await.ok()?;
         kept.leases.extend(recoverable.map(|lsn| (lsn, WallTime::NEVER)));
@@ -150,8 +198,8 @@ impl Descendants for RegisteredDescendants {
         Some(kept)
     }
 
-    fn kept_of_late(&self, branch: BranchId) -> Option<Kept> {
-        kept_in(&*self.directory.recent()?, branch)
+    fn kept_of_late(&self, branch: BranchId, shard: ShardId) -> Option<Kept> {
+        kept_in(&*self.directory.recent()?, (branch, shard))
     }
 
     fn named_of_late(&self, branch: BranchId, shard: ShardId) -> Option<HashSet<LayerName>> {
@@ -182,6 +230,18 @@ impl Descendants for RegisteredDescendants {
         self.directory.set_inherited(branch, shard, Some(layers)).await.is_ok()
     }
 
+    async fn tell_sharing(
+        &self,
+        branch: BranchId,
+        shard: ShardId,
+        generation: Generation,
+        event: SharingEvent,
+    ) -> bool {
+        let told = self.directory.tell_sharing((branch, shard), generation, event).await;
+        told.inspect_err(|error| tracing::warn!(%error, "cannot record that a storage shard has other data files"))
+            .is_ok()
+    }
+
     async fn named(&self, branch: BranchId, shard: ShardId) -> Option<HashSet<LayerName>> {
         let snapshot = self.load().await?;
         // A server that has slept through a retirement knows nothing of what became of the heirs.
@@ -196,9 +256,9 @@ impl Descendants for RegisteredDescendants {
         let layers = manifests.iter().flat_map(|manifest| &manifest.layers);
         let names: HashSet<_> =
             layers.filter(|layer| (layer.branch, layer.shard) == (branch, shard)).map(|layer| layer.name).collect();
-        // A branch or split made meanwhile may have taken over what one of these has let go since.
+        // A branch, a split or a rebase made meanwhile may have taken over what one of these has let go since.
         let after = shards_that_come_from(&self.load().await?, branch, shard);
-        if !after.iter().map(|(heir, _)| heir).eq(before.iter().map(|(heir, _)| heir)) {
+        if may_have_gained(&before, &after) {
             return None;
         }
         let mut named = self.named.lock();

@@ -17,6 +17,7 @@ use super::record::{
     BranchRecord, HorizonRecord, LeaseRecord, Placement, RecordError, ServerRecord, ZoneRecord, decode_number,
     encode_number,
 };
+use super::sharing::SharingRecord;
 use crate::shard::branch_history::BranchHistory;
 
 const PREFIX: &str = "pages/";
@@ -28,6 +29,7 @@ pub(super) const ZONES: &str = "pages/zones/";
 pub(super) const LEASES: &str = "pages/leases/";
 pub(super) const HORIZONS: &str = "pages/horizons/";
 pub(super) const INHERITED: &str = "pages/inherited/";
+pub(super) const SHARING: &str = "pages/sharing/";
 pub(super) const DAMAGE: &str = "pages/damage/";
 pub(super) const DORMANT: &str = "pages/dormant/";
 pub(super) const NAMES: &str = alluvium_logstore::client::NAMES_KEY;
@@ -84,9 +86,11 @@ pub struct Snapshot {
     pub leases: Arc<BTreeMap<(BranchId, String), LeaseRecord>>,
     /// The published horizons, by branch and shard.
     pub horizons: Arc<BTreeMap<ShardKey, HorizonRecord>>,
-    /// How many layers of other shards each shard's manifest names. The number only falls, and tells those shards when to look for
+    /// How many layers of other shards each shard's manifest names. A change of the number tells those shards to look for
     /// layers that they can delete.
     pub inherited: Arc<BTreeMap<ShardKey, u64>>,
+    /// The records of rebases and expiry passes, by branch and shard.
+    pub sharing: Arc<BTreeMap<ShardKey, SharingRecord>>,
     /// The text of each shard's [`crate::damage::ShardCheck`], by branch and shard.
     pub damage: Arc<BTreeMap<ShardKey, String>>,
     /// The number of the next branch. All lower numbers have been used. Zero until [`Directory::new_number`] has
@@ -271,6 +275,9 @@ impl Directory {
         }
         for (of, shard) in snapshot.inherited.keys().filter(|(of, _)| *of == branch) {
             self.set_inherited(*of, *shard, None).await?;
+        }
+        for key in snapshot.sharing.keys().filter(|(of, _)| *of == branch) {
+            self.forget_sharing(*key).await?;
         }
         for (of, shard) in snapshot.damage.keys().filter(|(of, _)| *of == branch) {
             self.set_damage(*of, *shard, None).await?;

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use alluvium_logstore::time::WallTime;
 use alluvium_storage::{BranchId, ShardId};
 
-use super::descendants::{kept_in, shards_that_come_from};
+use super::descendants::{Heir, kept_in, shards_that_come_from};
 use super::directory::{DORMANT, Directory, DirectoryError, Snapshot};
 use super::plan::ShardKey;
 use super::record::{BranchRecord, MAIN_NAME};
@@ -66,19 +66,23 @@ impl Snapshot {
         self.branches.values().filter(is_active).map(|record| (record.branch, record.clone())).collect()
     }
 
-    /// Returns a checksum of the directory records that determine what a shard with this usage may delete.
+    /// Returns a checksum of the directory records that determine what a shard with this usage may delete or rewrite.
     pub(super) fn basis_of(&self, key: ShardKey, usage: &ShardUsage) -> u32 {
         let (branch, shard) = key;
         let mut hasher = crc32fast::Hasher::new();
         let mut add = |numbers: &[u64]| numbers.iter().for_each(|number| hasher.update(&number.to_le_bytes()));
-        if let Some(kept) = kept_in(self, branch) {
+        if let Some(kept) = kept_in(self, key) {
             add(&[kept.retention.bytes, kept.retention.time_us]);
             kept.leases.iter().for_each(|(lsn, until)| add(&[lsn.0, until.to_unix_us()]));
+            add(&[u64::from(kept.is_deleted), u64::from(kept.is_rebasing)]);
+            kept.parent
+                .iter()
+                .for_each(|parent| add(&[parent.version.unwrap_or(u64::MAX), u64::from(parent.allows_rebase)]));
         }
         // Its garbage is kept only for other shards, and can go when they change.
         if usage.garbage_objects > 0 {
-            for ((heir, part), layers) in shards_that_come_from(self, branch, shard) {
-                add(&[heir.0, part.0, layers.unwrap_or(u64::MAX)]);
+            for Heir { key: (heir, part), inherited, sharing } in shards_that_come_from(self, branch, shard) {
+                add(&[heir.0, part.0, inherited.unwrap_or(u64::MAX), sharing.serial]);
             }
         }
         hasher.finalize()

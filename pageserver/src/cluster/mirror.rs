@@ -9,8 +9,8 @@ use alluvium_logstore::client::{MetadataChanges, MetadataValue};
 use alluvium_storage::{BranchId, LogPosition, ShardId};
 
 use super::directory::{
-    BRANCHES, DAMAGE, DORMANT, HORIZONS, INHERITED, LEASES, NAMES, NEXT_BRANCH, POLICY, REFUSAL, SERVERS, STORE,
-    Snapshot, ZONES, text,
+    BRANCHES, DAMAGE, DORMANT, HORIZONS, INHERITED, LEASES, NAMES, NEXT_BRANCH, POLICY, REFUSAL, SERVERS, SHARING,
+    STORE, Snapshot, ZONES, text,
 };
 use super::dormancy::DormantShard;
 use super::plan::ShardKey;
@@ -18,6 +18,7 @@ use super::policy::HistoryPolicy;
 use super::record::{
     BranchRecord, HorizonRecord, LeaseRecord, RecordError, ServerRecord, ZoneRecord, decode_names, decode_number,
 };
+use super::sharing::SharingRecord;
 
 /// The directory at one position of the log. A clone is cheap.
 #[derive(Clone, Default)]
@@ -106,6 +107,8 @@ impl Mirror {
         } else if let Some(shard) = key.strip_prefix(INHERITED).and_then(parse_shard) {
             let layers = bytes.map(decode_number).transpose()?.map(|number| number.0);
             set(Arc::make_mut(&mut snapshot.inherited), shard, layers);
+        } else if let Some(shard) = key.strip_prefix(SHARING).and_then(parse_shard) {
+            set(Arc::make_mut(&mut snapshot.sharing), shard, bytes.map(SharingRecord::decode).transpose()?);
         } else if let Some(shard) = key.strip_prefix(DAMAGE).and_then(parse_shard) {
             set(Arc::make_mut(&mut snapshot.damage), shard, as_text());
         } else if let Some(shard) = key.strip_prefix(DORMANT).and_then(parse_shard) {

@@ -14,6 +14,7 @@
 //! names:  version (1) · 'M' · (branch (8) · name)* · crc32 of everything before (4)
 //! zone:   version (1) · 'Z' · incarnation (16) · takes secondaries (1) · zone · count (4) · (branch (8) · shard (4))* · crc32 (4)
 //! horizon: version (1) · 'H' · generation (8) · LSN (8) · crc32 of everything before (4)
+//! sharing: version (1) · 'R' · generation (8) · serial number (8) · is rebasing (1) · crc32 of everything before (4)
 //! policy: version (1) · 'P' · origin (1) · retention: bytes (8) · µs (8) · time for which deletions are kept, µs (8) · crc32 (4)
 //! dormant: version (1) · 'D' · shards (4) · basis (4) · length of the stream (8) · due, µs since 1970 (8) · earliest commit, µs (8, 0: none) ·
 //!         bytes: present (8) · history (8) · own (8) · layers (8) · garbage (8) · durable LSN (8) · horizon (8) · crc32 (4)
@@ -37,6 +38,7 @@ use uuid::Uuid;
 
 use super::dormancy::DormantShard;
 use super::policy::{HistoryPolicy, PolicyOrigin, RetentionOptions};
+use super::sharing::SharingRecord;
 use super::terms::{BranchKind, ResourceLimits};
 use crate::compaction::Retention;
 use crate::shard::usage::ShardUsage;
@@ -58,7 +60,7 @@ pub struct Identity {
 
 impl Identity {
     pub(super) fn record(&self, beat: u64) -> ServerRecord {
-        ServerRecord { incarnation: self.incarnation, beat, address: self.address.clone() }
+        ServerRecord { incarnation: self.incarnation, beat: FIRST_BEAT + beat, address: self.address.clone() }
     }
 }
 
@@ -66,6 +68,8 @@ impl Identity {
 pub const VERSION: u8 = 1;
 /// The format version in which branch records are written.
 pub const BRANCH_VERSION: u8 = 3;
+/// The number from which a server counts its heartbeats. Version 0.4.0 counts from zero, and accepts no further field in the record.
+const FIRST_BEAT: u64 = 1 << 48;
 /// Longest name of a server or a branch, and longest address.
 pub const MAX_TEXT_BYTES: usize = 255;
 
@@ -403,7 +407,36 @@ impl HorizonRecord {
     }
 }
 
+impl SharingRecord {
+    /// Serializes the record for the metadata map.
+    pub fn encode(&self) -> Bytes {
+        let mut bytes = BytesMut::new();
+        bytes.put_slice(&[VERSION, b'R']);
+        bytes.put_u64_le(self.generation.0);
+        bytes.put_u64_le(self.serial);
+        bytes.put_u64_le(self.rebases);
+        bytes.put_u8(u8::from(self.is_rebasing));
+        finish(bytes)
+    }
+
+    /// Checks and reads what [`SharingRecord::encode`] gave.
+    pub fn decode(bytes: &[u8]) -> Result<SharingRecord, RecordError> {
+        let mut input = Input::new(bytes, b'R')?;
+        let generation = Generation(input.u64()?);
+        let serial = input.u64()?;
+        let rebases = input.u64()?;
+        let record = SharingRecord { generation, serial, rebases, is_rebasing: input.take(1)?[0] != 0 };
+        input.end()?;
+        Ok(record)
+    }
+}
+
 impl ServerRecord {
+    /// Returns whether the server deletes no layers while a descendant is being rebased.
+    pub fn knows_rebases(&self) -> bool {
+        self.beat >= FIRST_BEAT
+    }
+
     /// Serializes the record for the metadata map.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();

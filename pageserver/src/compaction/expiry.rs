@@ -22,6 +22,7 @@ use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::record::Record;
 use alluvium_storage::{Lsn, PageNo};
 
+use super::collapse::has_expired_changes;
 use super::plan::{ALL_PAGES, Job, JobKind, floors, runs_of};
 use super::tiling::{Tile, Tiling};
 use super::{CompactionSettings, Retention, bounded_image_job};
@@ -68,17 +69,22 @@ pub fn expired_layers(manifest: &Manifest, cutoff: Lsn) -> impl Iterator<Item = 
 
 /// Returns whether the image layer of a page range is older than `cutoff` and also holds other pages. These are
 /// outdated versions from other ranges, or pages of another shard.
-fn holds_too_much(tile: &Tile, cutoff: Lsn) -> bool {
+pub(super) fn holds_too_much(tile: &Tile, cutoff: Lsn) -> bool {
     tile.image.as_ref().is_some_and(|image| {
         let is_partly_covered = (image.first_page, image.last_page) != (tile.first_page, tile.last_page);
         image.end_lsn < cutoff && (is_partly_covered || image.level == UNSPLIT_LEVEL)
     })
 }
 
-/// Returns whether there is any history up to `cutoff` to remove.
-pub fn has_expired_history(manifest: &Manifest, cutoff: Lsn) -> bool {
-    manifest.horizon < cutoff
-        || expired_layers(manifest, cutoff).next().is_some()
+/// Returns whether there is any history up to `cutoff` to remove. A branch that shares its base with its parent gives its branch point.
+pub fn has_expired_history(manifest: &Manifest, shared_until: Option<Lsn>, cutoff: Lsn) -> bool {
+    if manifest.horizon < cutoff {
+        return true;
+    }
+    if let Some(branch_point) = shared_until {
+        return has_expired_changes(manifest, branch_point, cutoff);
+    }
+    expired_layers(manifest, cutoff).next().is_some()
         || Tiling::new(&manifest.layers, manifest.horizon).tiles().iter().any(|tile| holds_too_much(tile, cutoff))
 }
 

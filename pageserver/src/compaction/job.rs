@@ -83,7 +83,7 @@ impl JobContext<'_> {
 
     /// Pauses as the throttle requires, and then fails if the job should be abandoned. Called between two pages of a
     /// rewrite.
-    async fn between_pages(&self) -> Result<(), JobError> {
+    pub(super) async fn between_pages(&self) -> Result<(), JobError> {
         if let Some(throttle) = self.throttle {
             throttle.pace().await;
         }

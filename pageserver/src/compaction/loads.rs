@@ -5,9 +5,10 @@
 //! later records outweigh it, or once when it leaves the retention window. The contents of pages that have been freed by then are never
 //! written again.
 
-use alluvium_storage::PageNo;
 use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerReader};
+use alluvium_storage::{Lsn, PageNo};
 
+use super::base::is_settled;
 use super::plan::TileLoad;
 use super::tiling::Tile;
 use crate::layer_map::LayerMap;
@@ -46,7 +47,8 @@ pub(crate) fn loaded_bytes(map: &LayerMap) -> u64 {
 
 /// Returns the amount of delta records above the image of each tile, in page order. Reads the indexes of the live
 /// layers that span several tiles. Each loaded layer begins a tile, so that it is not rewritten for the sake of other pages.
-pub async fn tile_loads(reader: &LayerReader, map: &LayerMap) -> Result<Vec<TileLoad>, LayerError> {
+/// The records up to `branch_point` count as loaded pages, so that a branch makes images only for its own changes.
+pub async fn tile_loads(reader: &LayerReader, map: &LayerMap, branch_point: Lsn) -> Result<Vec<TileLoad>, LayerError> {
     let loaded = || map.live_runs().iter().flat_map(|run| &run.layers).filter(|layer| is_loaded(map, layer));
     let mut tiling = map.tiling().clone();
     loaded().for_each(|layer| tiling.split_before(layer));
@@ -56,7 +58,7 @@ pub async fn tile_loads(reader: &LayerReader, map: &LayerMap) -> Result<Vec<Tile
         // The last tile that counts this run already.
         let mut counted = None;
         for layer in &run.layers {
-            let is_loaded = is_loaded(map, layer);
+            let is_loaded = is_loaded(map, layer) || is_settled(run, branch_point);
             let first = tiling.position(layer.first_page);
             let last = tiling.position(layer.last_page);
             let index = if first == last { None } else { Some(reader.with_missing_as_lost().index(layer).await?) };

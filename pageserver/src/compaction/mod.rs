@@ -19,17 +19,21 @@
 //! Cost: each byte of records is written once by its flush, about once for each level by merges, and
 //! causes at most `image_ratio` bytes of images.
 //!
-//! A layer of loaded pages is as good as their image, so it stays as it was flushed (`loads.rs`).
+//! A layer of loaded pages is as good as their image, so it stays as it was flushed (`loads.rs`). A branch leaves the layers that
+//! it shares with its parent as they are (`base.rs`).
 //!
 //! Planning is pure; a job is a function from layers to layers, which any node can run. Damage does not end a job on the
 //! shard's owner: the result has holes there ([`crate::damage`]).
 
+mod base;
+mod collapse;
 mod expiry;
 mod holes;
 mod image_size;
 mod job;
 mod loads;
 mod plan;
+mod rebase;
 mod remake;
 mod sample;
 mod throttle;
@@ -39,6 +43,9 @@ mod tiling;
 #[cfg(test)]
 mod tests;
 
+pub use base::{above_base, base_end, runs_to_merge};
+pub use collapse::{ExpiredChanges, expired_changes, plan_remainders};
+pub(crate) use collapse::{collapse_pages, page_groups};
 pub(crate) use expiry::STEPS;
 pub use expiry::{expired_layers, has_expired_history, is_worth_a_pass, plan_expiry_images, plan_trim, stale_ranges};
 pub(crate) use image_size::bounded_image_job;
@@ -49,6 +56,7 @@ pub use loads::tile_loads;
 pub use plan::{
     ALL_PAGES, Floor, Garbage, Job, JobKind, TileLoad, depth, image_job, keep_from, plan_garbage, plan_images, runs_of,
 };
+pub use rebase::{Rebase, plan_cut, plan_rebase};
 pub use remake::{fill_holes, remake_image};
 pub use sample::{SampleError, compare_samples};
 pub use throttle::Throttle;
@@ -78,6 +86,8 @@ pub struct CompactionSettings {
     pub image_job_bytes: u64,
     /// The size up to which a pass of the expiry is never postponed, in bytes of pages that it rewrites.
     pub prompt_expiry_bytes: u64,
+    /// The most bytes that a branch rewrites in one step to keep its changed pages above a shared base. Beyond it, it copies their tiles.
+    pub collapse_bytes: u64,
     /// Pages with this many records in one buffer get an image along with them.
     pub hot_page_records: usize,
     /// An image layer is closed at the first page boundary after this many bytes.
@@ -126,6 +136,7 @@ impl Default for CompactionSettings {
             image_ratio: 1,
             image_job_bytes: 256 << 20,
             prompt_expiry_bytes: 1 << 30,
+            collapse_bytes: 1 << 30,
             hot_page_records: 512,
             layer_target_bytes: 64 << 20,
             retention: Retention::EVERYTHING,

@@ -19,6 +19,7 @@ const SETTINGS: CompactionSettings = CompactionSettings {
     image_ratio: 1,
     image_job_bytes: 100,
     prompt_expiry_bytes: 1000,
+    collapse_bytes: 1 << 20,
     hot_page_records: 512,
     layer_target_bytes: 1000,
     retention: Retention { bytes: 100, time_us: 1000 },
@@ -101,7 +102,11 @@ fn merges() {
         let id =
             |sequence: &u64| (BranchId(1), ShardId(0), LayerName { generation: Generation(1), sequence: *sequence });
         let busy: HashSet<_> = busy.iter().map(id).collect();
-        assert_eq!(describe(plan_merge(&LayerMap::new(&manifest), &SETTINGS, &busy)), expected, "{layers:?} {busy:?}");
+        assert_eq!(
+            describe(plan_merge(&LayerMap::new(&manifest), Lsn::ZERO, &SETTINGS, &busy)),
+            expected,
+            "{layers:?} {busy:?}"
+        );
     };
     let flush = |end: u64| ('d', 0, ALL, end - 1, end, 9);
     check(&[], &[], "nothing");

@@ -9,6 +9,7 @@
 //! The other copies are the local disk, [`LayerCopies`], and objects that an operator has put below [`STAGED_PREFIX`].
 //! A hole ([`alluvium_storage::layer::Hole`]) fails the reads of its pages and nothing else.
 
+pub(crate) mod coverage;
 mod findings;
 mod record;
 pub mod scrub;

@@ -7,16 +7,19 @@
 //!
 //! A layer that fails is handed to the repair task, which records the damage ([`crate::damage`]).
 
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerKind};
 use alluvium_storage::object::ObjectError;
-use alluvium_storage::page::Page;
+use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
 use alluvium_storage::record::Record;
-use alluvium_storage::{Lsn, PageNo, ShardId, stored_columns};
+use alluvium_storage::{Lsn, PageNo, ShardId, TreeId, stored_columns};
 
 use crate::client::{GetPage, PageError, Priority};
-use crate::compaction::{ALL_PAGES, JobError, ReconstructedPages, Tile, Tiling, bounded_image_job};
+use crate::compaction::{ALL_PAGES, JobError, ReconstructedPages, Tile, bounded_image_job};
+use crate::damage::coverage::Coverage;
 use crate::damage::{Damage, ScrubPosition};
 use crate::metrics as names;
 use crate::shard::Shard;
@@ -36,6 +39,8 @@ pub struct ScrubReport {
     pub damages: u64,
     /// Descriptions of the first hundred faults.
     pub damaged: Vec<String>,
+    /// The trees to which the checked pages belong. Only a caller in the same process gets them.
+    pub trees: BTreeSet<TreeId>,
 }
 
 impl ScrubReport {
@@ -55,15 +60,16 @@ impl ScrubReport {
         self.pages += other.pages;
         self.damages += other.damages;
         self.damaged.extend(other.damaged);
+        self.trees.extend(other.trees);
         self.damaged.truncate(MAX_LISTED);
     }
 }
 
 /// Checks the shard. At most so many bytes a second are read from the object store. An error means that the check could not
 /// be finished, and had found no damage until then.
-pub(crate) async fn scrub(shard: &Shard, bytes_per_second: u64) -> Result<ScrubReport, PageError> {
+pub(crate) async fn scrub(shard: &Shard, coverage: &Coverage, bytes_per_second: u64) -> Result<ScrubReport, PageError> {
     let mut report = ScrubReport::default();
-    match check_shard(shard, bytes_per_second, ScrubPosition::Wait(0), &drop, &mut report).await {
+    match check_shard(shard, coverage, bytes_per_second, ScrubPosition::Wait(0), &drop, &mut report).await {
         Ok(()) => {}
         Err(error) if report.damages == 0 => return Err(error),
         // A missing layer, for example, also keeps its pages from being made.
@@ -75,6 +81,7 @@ pub(crate) async fn scrub(shard: &Shard, bytes_per_second: u64) -> Result<ScrubR
 /// Checks the shard from the position `from` on, and reports its progress to `reached`.
 pub(crate) async fn check_shard(
     shard: &Shard,
+    coverage: &Coverage,
     bytes_per_second: u64,
     from: ScrubPosition,
     reached: &(dyn Fn(ScrubPosition) + Sync),
@@ -89,8 +96,12 @@ pub(crate) async fn check_shard(
     }
     layers.sort_by_cached_key(LayerDescriptor::key);
     for layer in layers {
+        if !coverage.has_layer(shard, &layer) {
+            continue;
+        }
         let in_use = shard.use_layers([layer.id()].into_iter(), false);
         match check_layer(shard, &layer).await {
+            Ok(()) if layer.branch != shard.config.branch => shard.checked_layers.note(layer.id()),
             Ok(()) => {}
             // Replaced and deleted since the manifest was read.
             Err(LayerError::Object(ObjectError::NotFound { .. })) if !shard.names(layer.id()).await => {}
@@ -113,14 +124,20 @@ pub(crate) async fn check_shard(
     }
     let mut of_pages = ScrubReport::default();
     let checked = async {
-        while let Some(first_page) = next_page {
-            reached(ScrubPosition::Pages(first_page));
-            next_page = check_tile(shard, first_page, bytes_per_second, &mut of_pages).await?;
+        for range in &coverage.pages {
+            while let Some(first_page) =
+                next_page.map(|page| page.max(*range.start())).filter(|page| page <= range.end())
+            {
+                reached(ScrubPosition::Pages(first_page));
+                next_page =
+                    check_tile(shard, coverage, first_page..=*range.end(), bytes_per_second, &mut of_pages).await?;
+            }
         }
         Ok(())
     };
     let checked: Result<(), PageError> = checked.await;
-    if checked.is_ok() || of_pages.damages > 0 {
+    // A check of some pages does not show that earlier damage is gone.
+    if (checked.is_ok() && coverage.rotation.is_complete()) || of_pages.damages > 0 {
         let found_us = shard.config.clock.now().to_unix_us();
         let first =
             of_pages.damaged.first().map(|fault| Damage { found_us, fault: fault.clone(), ..Damage::default() });
@@ -128,7 +145,11 @@ pub(crate) async fn check_shard(
     }
     report.add(of_pages);
     checked?;
-    check_columns(shard, bytes_per_second, report).await
+    if coverage.rotation.includes("columnar copies") {
+        check_columns(shard, bytes_per_second, report).await
+    } else {
+        Ok(())
+    }
 }
 
 async fn check_columns(shard: &Shard, bytes_per_second: u64, report: &mut ScrubReport) -> Result<(), PageError> {
@@ -206,29 +227,35 @@ async fn check_layer(shard: &Shard, layer: &LayerDescriptor) -> Result<(), Layer
     Ok(())
 }
 
-/// Checks the pages from `first_page` to the end of its tile, or as many as one image job takes. Returns the next page.
+/// Checks the first of `pages` up to the end of its tile, or as many as one image job takes, if they are due. Returns the next page.
 async fn check_tile(
     shard: &Shard,
-    first_page: PageNo,
+    coverage: &Coverage,
+    pages: RangeInclusive<PageNo>,
     bytes_per_second: u64,
     report: &mut ScrubReport,
 ) -> Result<Option<PageNo>, PageError> {
+    let first_page = *pages.start();
     let manifest = shard.manifest().await;
-    let tiling = Tiling::new(&manifest.layers, Lsn::MAX);
+    let tiling = shard.view().layers().updated(&manifest).tiling().clone();
     let Some(tile) = tiling.overlapping(first_page, first_page).first() else { return Ok(None) };
-    let rest = vec![Tile { first_page, ..tile.clone() }];
+    let rest = vec![Tile { first_page, last_page: tile.last_page.min(*pages.end()), ..tile.clone() }];
     let job = bounded_image_job(&manifest, rest, manifest.durable_lsn, shard.config.compaction.image_job_bytes);
     let job = job.expect("there is a tile");
     let last_page = *job.pages.end();
     let next_page = last_page.0.checked_add(1).map(PageNo);
+    if !coverage.rotation.includes(first_page.0.to_le_bytes()) {
+        return Ok(next_page);
+    }
     let in_use = shard.use_layers(job.reads(), false);
     let at = job.end_lsn;
     let outcome: Result<(), JobError> = async {
         let mut pages = ReconstructedPages::new(&shard.reader, shard.config.branch, &job).await?;
         while let Some((page, lsn, bytes)) = pages.next().await? {
             report.pages += 1;
-            if let Err(damage) = Page::open(&bytes, shard.config.branch, page) {
-                report.note(format!("page {page} at {lsn}: {damage}"));
+            match Page::open(&bytes, shard.config.branch, page) {
+                Ok(opened) => drop(report.trees.insert(opened.tree())),
+                Err(damage) => report.note(format!("page {page} at {lsn}: {damage}")),
             }
             let request = GetPage { page, at, not_modified_since: at, priority: Priority::Background };
             match shard.own_page(request).await {
@@ -253,7 +280,9 @@ async fn check_tile(
         }
         Err(error) => report.note(format!("pages {first_page}..={last_page}: {error}")),
     }
-    let bytes = job.runs.iter().flatten().map(|layer| layer.size_bytes).sum::<u64>();
+    // A check of a few pages reads only a small part of its layers.
+    let span_bytes = (last_page.0 - first_page.0).saturating_add(1).saturating_mul(PAGE_SIZE_BYTES as u64);
+    let bytes = job.runs.iter().flatten().map(|layer| layer.size_bytes).sum::<u64>().min(span_bytes);
     pace(shard, bytes, bytes_per_second).await?;
     Ok(next_page)
 }

@@ -167,7 +167,7 @@ impl PageClient for GrpcPageClient {
         let request = ScrubRequest { branch: branch.0, shard: shard.0, bytes_per_second: pace };
         let answer = self.client.clone().scrub(request).await.map_err(|status| unavailable(status.message()))?;
         let ScrubResponse { layers, bytes, pages, damages, damaged } = answer.into_inner();
-        Ok(ScrubReport { layers, bytes, pages, damages, damaged })
+        Ok(ScrubReport { layers, bytes, pages, damages, damaged, ..ScrubReport::default() })
     }
 
     /// Tries to repair a shard's known damage. The call has no timeout.

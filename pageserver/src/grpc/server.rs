@@ -145,7 +145,7 @@ impl page_service_server::PageService for PageService {
         let ScrubRequest { branch, shard, bytes_per_second } = request.into_inner();
         let report = self.pages.scrub(BranchId(branch), ShardId(shard), bytes_per_second).await;
         let report = report.map_err(|error| Status::unavailable(error.to_string()))?;
-        let ScrubReport { layers, bytes, pages, damages, damaged } = report;
+        let ScrubReport { layers, bytes, pages, damages, damaged, .. } = report;
         Ok(Response::new(ScrubResponse { layers, bytes, pages, damages, damaged }))
     }
 

@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 use crate::admission::Admission;
 use crate::compaction::ThrottleBudget;
 use crate::config::PageServerConfig;
+use crate::damage::coverage::CheckedLayers;
 use crate::ingest::buffer_budget::BufferBudget;
 use crate::ingest::spill::SpillSpace;
 use crate::ingest::stream_lengths::SharedLengths;
@@ -32,6 +33,7 @@ pub struct Caches {
     /// One permit for each compaction job that fits into [`PageServerConfig::job_memory_bytes`].
     pub(crate) job_slots: Arc<Semaphore>,
     pub(crate) stream_lengths: SharedLengths,
+    pub(crate) checked_layers: CheckedLayers,
 }
 
 impl Caches {
@@ -63,6 +65,7 @@ impl Caches {
             buffer_budget: BufferBudget::new(config.buffer_bytes),
             job_slots: Arc::new(Semaphore::new((config.job_memory_bytes / JOB_BYTES).max(1) as usize)),
             stream_lengths: SharedLengths::default(),
+            checked_layers: CheckedLayers::default(),
         }
     }
 }

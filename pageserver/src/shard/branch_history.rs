@@ -47,6 +47,11 @@ impl BranchHistory {
         &self.ancestors
     }
 
+    /// Returns the LSN at which the branch forks from its parent, or zero if it has none.
+    pub fn branch_point(&self) -> Lsn {
+        self.ancestors.last().map_or(Lsn::ZERO, |(_, branch_point)| *branch_point)
+    }
+
     /// Returns the branch and its ancestors, each with the LSN at which it begins.
     pub fn begins(&self) -> Vec<(BranchId, Lsn)> {
         let branches = self.ancestors.iter().map(|(branch, _)| *branch).chain([self.branch]);

@@ -3,6 +3,7 @@
 pub mod backup_pages;
 pub mod branch_history;
 pub mod error;
+pub(crate) mod following;
 mod gauges;
 pub(crate) mod local_manifests;
 pub mod owner;
@@ -29,18 +30,21 @@ use tokio::sync::{Notify, Semaphore, watch};
 use uuid::Uuid;
 
 use self::error::OwnerError;
+use self::following::Following;
 use self::gauges::ShardGauges;
 use self::owner::{ManifestOwner, WriterIdentity};
 use self::usage::{ShardUsage, size_for_split};
 use self::version::ShardVersion;
 use crate::admission::Admission;
-use crate::compaction::{Demand, Job, JobContext, Throttle, ThrottleBudget, waiting_runs};
+use crate::compaction::{Demand, Job, JobContext, Throttle, ThrottleBudget, runs_to_merge, waiting_runs};
 use crate::compactors::{Assignment, LeaseId, NAMES_OF_LEASE};
 use crate::config::PageServerConfig;
 use crate::damage::Findings;
+use crate::damage::coverage::CheckedLayers;
 use crate::ingest::buffer_budget::BufferShare;
 use crate::ingest::decode::LogDecoder;
 use crate::ingest::spill::{Spill, SpilledBuffer};
+use crate::layer_map::Run;
 use crate::metrics as names;
 use crate::read::caches::Caches;
 use crate::read::meters::ReadMetrics;
@@ -120,6 +124,10 @@ pub(crate) struct Shard {
     /// The layer names that were reserved for abandoned compaction jobs.
     strays: Mutex<Strays>,
     pub findings: Arc<Findings>,
+    /// How far the shard has followed the layers of its parent.
+    pub following: Following,
+    /// The inherited layers that the shards of this process have checked.
+    pub checked_layers: CheckedLayers,
 }
 
 /// The source of a shard's manifest.
@@ -203,6 +211,8 @@ impl Shard {
             split_size_bytes: AtomicU64::new(0),
             strays: Mutex::new(Strays { sweeps_due: SWEEPS, names: VecDeque::new() }),
             findings,
+            following: Following::default(),
+            checked_layers: caches.checked_layers.clone(),
         }
     }
 
@@ -534,6 +544,16 @@ impl Shard {
         Some((job, LayersInUse { in_use: self.in_use.clone(), layers, merge: true }))
     }
 
+    /// Marks layers as being merged. Returns `None` if a merge has one of them already.
+    pub fn try_use_for_merge(&self, layers: Vec<LayerId>) -> Option<LayersInUse> {
+        let mut in_use = self.in_use.lock();
+        if layers.iter().any(|layer| in_use.merging.contains(layer)) {
+            return None;
+        }
+        in_use.add(&layers, true);
+        Some(LayersInUse { in_use: self.in_use.clone(), layers, merge: true })
+    }
+
     /// Whether a running job reads a layer, or a repair may still need it.
     pub fn is_in_use(&self, layer: LayerId) -> bool {
         let is_read = self.in_use.lock().readers.contains_key(&layer);
@@ -645,11 +665,16 @@ impl Shard {
         }
     }
 
+    /// Returns the live runs that merges may take, oldest first.
+    pub fn runs_to_merge(&self) -> Vec<Arc<Run>> {
+        runs_to_merge(self.view().layers(), self.config.branch_history.branch_point())
+    }
+
     /// A throttle for one rewrite.
     pub fn throttle(self: &Arc<Self>) -> Throttle {
         let shard = self.clone();
         let demand = move || {
-            let merges_lag = !waiting_runs(shard.view().layers().mergeable_runs(), &shard.config.compaction).is_empty();
+            let merges_lag = !waiting_runs(&shard.runs_to_merge(), &shard.config.compaction).is_empty();
             Demand { ingested: shard.ingested(), merges_lag }
         };
         Throttle::new(self.throttle_budget.clone(), demand)

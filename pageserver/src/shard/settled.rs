@@ -10,6 +10,7 @@ use alluvium_storage::commit::Moment;
 use alluvium_storage::manifest::Manifest;
 
 use super::Shard;
+use super::following::Followed;
 use crate::cluster::descendants::Kept;
 use crate::cluster::dormancy::DormantShard;
 use crate::compaction::has_expired_history;
@@ -35,8 +36,16 @@ impl Shard {
         }
         let manifest = self.manifest().await;
         let handled_until = self.expired_until().max(self.postponed_cutoff());
-        let is_expiring = self.cutoff() > handled_until && has_expired_history(&manifest, self.cutoff());
+        let is_expiring = !kept.is_deleted
+            && self.cutoff() > handled_until
+            && has_expired_history(&manifest, kept.shared_until(), self.cutoff());
         if manifest.durable_lsn < self.ingested() || is_expiring || self.has_garbage_to_delete(&manifest) {
+            return None;
+        }
+        // A server that does not track descendants never rebases.
+        let parent = kept.parent.filter(|_| self.config.descendants.is_some());
+        let followed = parent.map(|parent| Followed::of(&parent, kept.is_deleted, manifest.durable_lsn));
+        if kept.is_rebasing || followed.is_some_and(|followed| !self.following.has_followed(followed)) {
             return None;
         }
         let end = log.status(self.config.branch).await.ok()?.durable_lsn;
@@ -47,10 +56,13 @@ impl Shard {
         }
         // The report after the last flush may have failed, and no further flush would repeat it.
         tasks::try_report(self, log, manifest.durable_lsn).await.ok()?;
-        let begin = self.config.branch_history.ancestors().last().map_or(Lsn::ZERO, |(_, begin)| *begin);
+        let begin = self.config.branch_history.branch_point();
         let oldest = self.commit_at(Moment::Lsn(manifest.horizon)).await.ok()?;
         let until_scrub = self.config.scrub_pause.saturating_mul(SCRUB_PAUSES);
-        let until_due = self.until_expiry(&manifest, begin, kept).await?.min(until_scrub);
+        let mut until_due = self.until_expiry(&manifest, begin, kept).await?.min(until_scrub);
+        if kept.parent.is_some() && self.following.awaits_flush() {
+            until_due = until_due.min(self.config.buffer_age);
+        }
         Some(DormantShard {
             shards: self.config.layout.shards(),
             basis: 0,
@@ -74,7 +86,8 @@ impl Shard {
     /// Returns the time until some history expires. `begin` is the LSN at which the branch forks from its parent. A
     /// wrong clock only wakes the shard early or late, because the removal itself checks two clocks.
     async fn until_expiry(&self, manifest: &Manifest, begin: Lsn, kept: &Kept) -> Option<Duration> {
-        if self.expired_until() == manifest.durable_lsn || !has_expired_history(manifest, manifest.durable_lsn) {
+        let is_done = kept.is_deleted || self.expired_until() == manifest.durable_lsn;
+        if is_done || !has_expired_history(manifest, kept.shared_until(), manifest.durable_lsn) {
             return Some(Duration::MAX);
         }
         let step = Duration::from_micros(kept.retention.step_us());

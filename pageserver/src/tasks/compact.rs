@@ -1,13 +1,12 @@
 //! Rewriting layers, and dropping history.
 
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use alluvium_storage::layer::{Hole, LayerDescriptor, LayerId};
 use alluvium_storage::manifest::Manifest;
-use tokio::time::Instant;
 
-use super::garbage::{discard, drop_due_history};
+use super::garbage::{discard, drop_due_history, kept_of_late};
 use super::local_copies::copy_new;
 use super::repair::{holes_of, note_holes};
 use super::{AGING, after_failure, next_review};
@@ -33,19 +32,9 @@ impl Compactor {
     pub const ALL: [Compactor; 3] = [Compactor::Merges, Compactor::Merges, Compactor::Images];
 }
 
-/// The time after its attachment for which a shard without layers of its own branch starts no job.
-const NEW_BRANCH_GRACE: Duration = Duration::from_secs(5);
-
-/// Returns whether all layers of a shard were written by ancestors of its branch.
-fn has_only_inherited_layers(shard: &Shard) -> bool {
-    shard.shown_manifest().layers.iter().all(|layer| layer.branch != shard.config.branch)
-}
-
 /// Rewrites layers whenever there is something to gain.
 pub(crate) async fn compact(shard: Arc<Shard>, compactor: Compactor) {
     let mut changes = shard.watch_changes();
-    // The job must begin before the shard can become dormant.
-    let grace_ends = Instant::now() + NEW_BRANCH_GRACE.min(shard.config.dormant_after / 6);
     while !shard.stopping() && !shard.is_lost() {
         // Before the manifest is looked at: what changes from here on wakes the wait below.
         let seen = *changes.borrow_and_update();
@@ -53,18 +42,7 @@ pub(crate) async fn compact(shard: Arc<Shard>, compactor: Compactor) {
         if compactor == Compactor::Images && drop_due_history(&shard).await {
             continue;
         }
-        let grace = grace_ends.saturating_duration_since(Instant::now());
         let outcome = match plan(&shard, compactor).await {
-            // The branch has inherited a job that its parent had not finished. The cost of the job grows with the database, and a
-            // branch for a test is deleted before it gains anything.
-            Ok(Some((_, in_use))) if !grace.is_zero() && has_only_inherited_layers(&shard) => {
-                drop(in_use);
-                tokio::select! {
-                    _ = changes.changed() => {}
-                    () = shard.pause(grace) => {}
-                }
-                Ok(())
-            }
             Ok(Some((job, in_use))) => {
                 let outcome = compact_once(&shard, &job, |_| true).await;
                 drop(in_use);
@@ -99,15 +77,22 @@ pub(crate) async fn compact(shard: Arc<Shard>, compactor: Compactor) {
 /// The next worthwhile job, with its layers marked as in use.
 async fn plan(shard: &Shard, compactor: Compactor) -> Result<Option<(Job, LayersInUse)>, JobError> {
     let settings = &shard.config.compaction;
+    let branch_point = shard.config.branch_history.branch_point();
     if compactor == Compactor::Images {
         shard.measure().await;
+    }
+    if kept_of_late(shard).is_some_and(|kept| kept.is_deleted) {
+        // Nobody reads a deleted branch, so a rewrite would only take space.
+        return Ok(None);
+    }
+    if compactor == Compactor::Images {
         let manifest = shard.manifest().await;
-        let loads = tile_loads(&shard.reader, &shard.view().layers().updated(&manifest)).await?;
+        let loads = tile_loads(&shard.reader, &shard.view().layers().updated(&manifest), branch_point).await?;
         let job = plan_images(&manifest, settings, &loads);
         return Ok(job.map(|job| (job.clone(), shard.use_layers(job.reads(), false))));
     }
     // Planned and marked in one step: no layer is merged twice.
-    Ok(shard.use_for_merge(|merging| plan_merge(shard.view().layers(), settings, merging)))
+    Ok(shard.use_for_merge(|merging| plan_merge(shard.view().layers(), branch_point, settings, merging)))
 }
 
 /// Runs a compaction job, adds its output to the manifest, and returns the bytes written. The output is not added if it
@@ -134,7 +119,7 @@ pub(super) async fn compact_once(
         let is_gone = |source: LayerId| {
             job.reads().any(|read| read == source) && manifest.layers.iter().all(|layer| layer.id() != source)
         };
-        if manifest.layers.contains_all(&replaced)
+        if (job.kind == JobKind::Image || has_unchanged(manifest, job.runs.iter().flatten()))
             && holes.iter().flat_map(|(_, holes)| holes).all(|hole| accepts(hole) && !is_gone(hole.source.id()))
         {
             discard(manifest, &replaced);
@@ -150,7 +135,15 @@ pub(super) async fn compact_once(
     Ok(written_bytes)
 }
 
-async fn rewrite(shard: &Arc<Shard>, job: &Job) -> Result<Vec<LayerDescriptor>, JobError> {
+/// Returns whether a manifest has all these layers, and shows as much of each. A rebase can extend the visible part of a layer.
+pub(super) fn has_unchanged<'a>(manifest: &Manifest, layers: impl IntoIterator<Item = &'a LayerDescriptor>) -> bool {
+    let wanted: HashMap<_, _> = layers.into_iter().map(|layer| (layer.id(), layer.visible_lsn)).collect();
+    let found = manifest.layers.iter().rev().filter(|layer| wanted.get(&layer.id()) == Some(&layer.visible_lsn));
+    found.take(wanted.len()).count() == wanted.len()
+}
+
+/// Runs a job on a compactor or in this process. No manifest names the result yet.
+pub(super) async fn rewrite(shard: &Arc<Shard>, job: &Job) -> Result<Vec<LayerDescriptor>, JobError> {
     if let Some(layers) = hand_over(shard, job).await? {
         return Ok(layers);
     }

@@ -42,29 +42,35 @@ async fn needed_elsewhere(shard: &Shard) -> Option<HashSet<LayerName>> {
 }
 
 fn due_garbage(shard: &Shard, manifest: &Manifest, keep_from: Lsn) -> Option<Garbage> {
-    let mut garbage = plan_garbage(manifest, keep_from, shard.cutoff())?;
+    let wanted = [shard.cutoff(), shard.following.parent_horizon()].into_iter().filter(|lsn| *lsn <= keep_from).max();
+    let mut garbage = plan_garbage(manifest, keep_from, wanted.unwrap_or_default())?;
     // A merge whose layers have gone is for nothing. It leaves out itself what is not needed any more.
     garbage.layers.retain(|layer| !shard.is_being_merged(*layer));
     (!garbage.layers.is_empty() || garbage.horizon > manifest.horizon).then_some(garbage)
 }
 
-pub(super) async fn kept(shard: &Shard) -> Option<Kept> {
+/// Asks the directory what the shard must keep. Returns `None` while that is unknown.
+pub(crate) async fn kept(shard: &Shard) -> Option<Kept> {
     match &shard.config.descendants {
-        Some(descendants) => descendants.kept(shard.config.branch).await,
-        None => Some(Kept { retention: shard.config.compaction.retention, leases: Vec::new(), log_time: None }),
+        Some(descendants) => descendants.kept(shard.config.branch, shard.config.shard).await,
+        None => Some(Kept::alone(shard.config.compaction.retention)),
     }
 }
 
 /// Returns a recent result of [`kept`] without making a request. It may only be used to conclude that nothing is due.
 pub(super) fn kept_of_late(shard: &Shard) -> Option<Kept> {
-    shard.config.descendants.as_ref()?.kept_of_late(shard.config.branch)
+    shard.config.descendants.as_ref()?.kept_of_late(shard.config.branch, shard.config.shard)
+}
+
+/// Returns the LSN from which the retention and the leases need history.
+pub(super) async fn retained_from(shard: &Shard, manifest: &Manifest, kept: &Kept, clocks: TwoClocks) -> Lsn {
+    let by_time = shard.retained_from(kept.retention.time_us, clocks).await;
+    keep_from(manifest, kept.retention.bytes, by_time, &kept.leases, clocks)
 }
 
 /// The LSN from which history is to be kept, if something before it can be dropped.
 async fn due_horizon(shard: &Shard, manifest: &Manifest, kept: &Kept, clocks: TwoClocks) -> Option<Lsn> {
-    let retention = kept.retention;
-    let by_time = shard.retained_from(retention.time_us, clocks).await;
-    let intended = keep_from(manifest, retention.bytes, by_time, &kept.leases, clocks);
+    let intended = retained_from(shard, manifest, kept, clocks).await;
     due_garbage(shard, manifest, intended).map(|_| intended)
 }
 
@@ -121,16 +127,16 @@ async fn drop_history(shard: &Shard, intended: Lsn, clocks: TwoClocks) -> Result
     if needed_elsewhere(shard).await.is_none() {
         return Ok(false);
     }
-    let Some(Kept { leases, .. }) = kept(shard).await else { return Ok(false) };
+    let Some(kept) = kept(shard).await else { return Ok(false) };
     let mut dropped = false;
     let change = |manifest: &mut Manifest| {
-        let keep_from = keep_from(manifest, 0, intended, &leases, clocks);
+        let keep_from = keep_from(manifest, 0, intended, &kept.leases, clocks);
         // Planned anew: flushes went on meanwhile.
         if let Some(garbage) = due_garbage(shard, manifest, keep_from) {
             discard(manifest, &garbage.layers);
             manifest.horizon = garbage.horizon;
             // Otherwise the expiry needs the commit times to tell the age of that history, and drops them after it.
-            if !has_expired_history(manifest, shard.cutoff().min(manifest.horizon)) {
+            if !has_expired_history(manifest, kept.shared_until(), shard.cutoff().min(manifest.horizon)) {
                 let times = expire(manifest, shard.cutoff(), clocks.reached().to_unix_us());
                 discard(manifest, &times);
             }

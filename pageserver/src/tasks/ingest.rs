@@ -110,6 +110,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
     let mut silence = SILENCE;
     // A length of the stream that is known to have been read.
     let mut read_length = None;
+    let mut is_at_branch_point = until.is_none() && from_lsn == shard.config.branch_history.branch_point();
     let mut age_check = tokio::time::interval(AGE_CHECK);
     let mut opened = Instant::now();
     let mut bursts = Bursts::new(shard.config.burst_bytes, opened);
@@ -129,6 +130,10 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                 silence = SILENCE;
                 if read_until >= stalls.owed {
                     stalls.count = 0;
+                }
+                if std::mem::take(&mut is_at_branch_point) {
+                    // The parent's records become a layer of their own, which a rebase can replace.
+                    shard.freeze();
                 }
                 decoder.feed(piece)?;
                 let buffer_bytes = shard.buffers.limits().buffer_bytes.min(MAX_BUFFER_BYTES);

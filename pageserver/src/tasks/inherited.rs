@@ -10,7 +10,9 @@ pub(crate) async fn tell_inherited(shard: Arc<Shard>) {
     let mut changes = shard.watch_changes();
     let mut told = None;
     let Some(descendants) = &config.descendants else { return };
-    while !shard.stopping() && !shard.is_lost() && told != Some(0) {
+    // A rebase can bring layers of ancestors back into a manifest that had none.
+    let is_final = |told| told == Some(0) && config.branch_history.ancestors().is_empty();
+    while !shard.stopping() && !shard.is_lost() && !is_final(told) {
         changes.borrow_and_update();
         let layers = shard.manifest().await.layers;
         let inherited = layers.iter().filter(|layer| (layer.branch, layer.shard) != (config.branch, config.shard));

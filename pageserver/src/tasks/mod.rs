@@ -2,6 +2,7 @@
 //! Every task repeats what failed after a pause, and ends when the server stops or the shard is lost.
 
 mod bursts;
+mod collapse;
 mod compact;
 mod expire;
 mod flush;
@@ -11,6 +12,7 @@ mod inherited;
 mod local_copies;
 mod merge_times;
 mod pacing;
+mod rebase;
 mod repair;
 mod scrub;
 mod spill;
@@ -26,12 +28,13 @@ use crate::shard::Shard;
 pub(crate) use compact::{Compactor, compact};
 pub(crate) use expire::expire;
 pub(crate) use flush::{consumer_name, flush, report, try_report};
-pub(crate) use garbage::delete_garbage;
+pub(crate) use garbage::{delete_garbage, kept};
 pub(crate) use ingest::ingest;
 pub(crate) use inherited::tell_inherited;
 pub(crate) use local_copies::{copy_all, copy_manifests};
 pub(crate) use merge_times::merge_times;
 pub(crate) use pacing::end_pauses;
+pub(crate) use rebase::{follow_parent, read_parent};
 pub(crate) use repair::{repair, repair_when_due};
 pub(crate) use scrub::scrub_again_and_again;
 pub(crate) use spill::spill;

@@ -14,6 +14,7 @@ use alluvium_storage::object::ObjectError;
 use tokio::time::{Instant, sleep_until};
 
 use super::after_failure;
+use super::compact::has_unchanged;
 use super::garbage::discard;
 use crate::compaction::{JobError, apart, fill_holes, remake_image, run_job};
 use crate::damage::Damage;
@@ -186,7 +187,7 @@ async fn replace(
     let holes = holes_of(shard, &made).await?;
     let mut is_replaced = holes.iter().flat_map(|(_, holes)| holes).all(accepts);
     let change = |manifest: &mut Manifest| {
-        is_replaced &= manifest.layers.iter().any(|named| named.id() == layer.id());
+        is_replaced &= has_unchanged(manifest, [layer]);
         if is_replaced {
             discard(manifest, &HashSet::from([layer.id()]));
             manifest.layers.extend(made);

@@ -162,7 +162,7 @@ async fn a_shard_with_a_postponed_pass_may_become_dormant() {
     let shard = server.shard();
     assert_eq!(shard.postponed_cutoff(), aging.fixture.workload.end);
     shard.findings.set_scrub_position(ScrubPosition::Wait(u64::MAX));
-    let kept = Kept { retention: aging.config.compaction.retention, leases: Vec::new(), log_time: None };
+    let kept = Kept::alone(aging.config.compaction.retention);
     let dormant = shard.settled(&*aging.fixture.log, &kept).await.expect("the shard has no work now");
     assert_eq!(dormant.due.to_unix_us(), aging.now_us.load(Ordering::SeqCst) + WINDOW_US / 8);
 }

@@ -373,8 +373,13 @@ async fn layers_stay_few_and_history_goes() {
         server.freeze();
         let manifest = server.manifest().await;
         let keep_from = Lsn(manifest.durable_lsn.0 - config.compaction.retention.bytes);
-        crate::compaction::plan_merge(&crate::layer_map::LayerMap::new(&manifest), &config.compaction, &HashSet::new())
-            .is_none()
+        crate::compaction::plan_merge(
+            &crate::layer_map::LayerMap::new(&manifest),
+            Lsn::ZERO,
+            &config.compaction,
+            &HashSet::new(),
+        )
+        .is_none()
             && manifest.durable_lsn == fixture.workload.end
             && crate::compaction::plan_garbage(&manifest, keep_from, Lsn::ZERO).is_none()
     })

@@ -98,6 +98,8 @@ pub type LayerId = (BranchId, ShardId, LayerName);
 
 /// The level of a delta layer of pages that were new when it was flushed. Such layers do not overlap, so they are never merged.
 pub const APPENDED_LEVEL: u8 = u8::MAX;
+/// The level of a delta layer with one record for each page, which holds the whole page. It replaces the expired records of a branch.
+pub const COLLAPSED_LEVEL: u8 = u8::MAX - 1;
 /// The level of an image from before a split, which also holds pages of other shards.
 pub const UNSPLIT_LEVEL: u8 = 0;
 
@@ -112,8 +114,8 @@ pub struct LayerDescriptor {
     pub name: LayerName,
     /// The kind of the layer's entries. For [`LayerKind::Times`], the page range holds the first and last commit time.
     pub kind: LayerKind,
-    /// The compaction level: 0 for a flushed layer, and higher for the output of compaction. [`APPENDED_LEVEL`] and
-    /// [`UNSPLIT_LEVEL`] have special meanings.
+    /// The compaction level: 0 for a flushed layer, and higher for the output of compaction. [`APPENDED_LEVEL`],
+    /// [`COLLAPSED_LEVEL`] and [`UNSPLIT_LEVEL`] have special meanings.
     pub level: u8,
     /// The first page of the layer's range.
     pub first_page: PageNo,

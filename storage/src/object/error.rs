@@ -14,7 +14,12 @@ pub enum ObjectError {
     Transient { key: String, reason: String },
     /// Retrying does not help: permissions, configuration, or a damaged object.
     #[error("cannot access stored object {key:?}: {reason}")]
-    Permanent { key: String, reason: String },
+    Permanent {
+        key: String,
+        /// Whether the store has refused the credentials. That says nothing about the state of the object.
+        is_denied: bool,
+        reason: String,
+    },
 }
 
 impl ObjectError {
@@ -36,8 +41,11 @@ impl ObjectError {
         let reason = without_markup(with_cause(&error));
         match error {
             Error::Generic { .. } | Error::JoinError { .. } => ObjectError::Transient { key, reason },
-            // A missing bucket or directory, a refused permission, a condition that failed.
-            _ => ObjectError::Permanent { key, reason },
+            Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => {
+                ObjectError::Permanent { key, is_denied: true, reason }
+            }
+            // A bucket or directory is missing, or a condition has failed.
+            _ => ObjectError::Permanent { key, is_denied: false, reason },
         }
     }
 }

@@ -193,8 +193,11 @@ impl ObjectStore {
     }
 
     fn path(&self, key: &str) -> Result<Path, ObjectError> {
-        let key =
-            Path::parse(key).map_err(|e| ObjectError::Permanent { key: key.to_owned(), reason: e.to_string() })?;
+        let key = Path::parse(key).map_err(|e| ObjectError::Permanent {
+            key: key.to_owned(),
+            is_denied: false,
+            reason: e.to_string(),
+        })?;
         Ok(self.prefix.parts().chain(key.parts()).collect())
     }
 
@@ -242,7 +245,7 @@ impl ObjectStore {
                     && self.is_shorter_than(key, range.end).await
                 {
                     let reason = format!("it ends before byte {}", range.end);
-                    return Err(ObjectError::Permanent { key: key.to_owned(), reason });
+                    return Err(ObjectError::Permanent { key: key.to_owned(), is_denied: false, reason });
                 }
                 let mut options = GetOptions { range: Some(GetRange::Bounded(stored.clone())), ..Default::default() };
                 options.extensions.insert(durable_local::ContentOnly);
@@ -254,7 +257,7 @@ impl ObjectStore {
         if bytes.len() as u64 != wanted {
             self.confirm_key().await?;
             let reason = format!("asked for {wanted} bytes at {}, got {}", stored.start, bytes.len());
-            return Err(ObjectError::Permanent { key: key.to_owned(), reason });
+            return Err(ObjectError::Permanent { key: key.to_owned(), is_denied: false, reason });
         }
         self.unseal_range(key, &range, bytes).await
     }

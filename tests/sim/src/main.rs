@@ -303,6 +303,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "expiries_checked",
         "undeleted",
         "purged",
+        "trials_checked",
     ];
     let names: &[&str] = match arguments {
         Arguments { outage_reads: true, .. } => &["commits", "pages_compared"],

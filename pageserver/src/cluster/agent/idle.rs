@@ -135,7 +135,7 @@ impl Agent {
     async fn make_dormant(&self, snapshot: &Snapshot, key: ShardKey, shard: &Shard) {
         // The flush lets a later attempt succeed.
         shard.freeze();
-        let Some(kept) = kept_in(snapshot, key.0).filter(|_| !is_damaged(snapshot, key)) else { return };
+        let Some(kept) = kept_in(snapshot, key).filter(|_| !is_damaged(snapshot, key)) else { return };
         let log = self.host.log_of(&shard.config.branch_history);
         let Some(settled) = shard.settled(&*log, &kept).await else { return };
         let record = DormantShard { basis: snapshot.basis_of(key, &settled.usage), ..settled };

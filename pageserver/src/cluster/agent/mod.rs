@@ -416,6 +416,9 @@ impl Agent {
         for (branch, shard) in snapshot.damage.keys().filter(|(branch, _)| snapshot.is_gone(*branch)) {
             self.directory.set_damage(*branch, *shard, None).await?;
         }
+        for key in snapshot.sharing.keys().filter(|(branch, _)| snapshot.is_gone(*branch)) {
+            self.directory.forget_sharing(*key).await?;
+        }
         self.damage_checked = (snapshot.damage.clone(), snapshot.branches.len());
         Ok(())
     }

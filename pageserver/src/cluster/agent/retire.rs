@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{Agent, DEAD_AFTER};
-use crate::cluster::descendants::{DependentShards, manifests_of};
+use crate::cluster::descendants::{DependentShards, Heir, manifests_of, may_have_gained};
 use crate::cluster::directory::{DirectoryError, Snapshot};
 use crate::cluster::record::{BranchRecord, MAIN_NAME};
 use crate::damage::{STAGED_PREFIX, branch_objects};
@@ -44,7 +44,7 @@ fn heirs_of(snapshot: &Snapshot, branch: BranchId) -> DependentShards {
         let branch = record.branch;
         record.layout.ids().map(move |shard| (branch, shard))
     });
-    shards.map(|heir| (heir, snapshot.inherited.get(&heir).copied())).collect()
+    shards.map(|key| Heir::of(snapshot, key)).collect()
 }
 
 /// Returns whether the layers of a descendant's shard hold everything that it inherits from the log of `ancestor`.
@@ -119,9 +119,9 @@ impl Agent {
             }
             self.host.release_logs(&history, record.layout).await?;
         }
-        // A branch or split made meanwhile may have taken over what one of these has let go since. From here on none can inherit more.
+        // A branch, a split or a rebase made meanwhile may have taken over what one of these has let go since.
         let now = self.directory.load().await?;
-        if !heirs_of(&now, branch).iter().map(|(heir, _)| heir).eq(heirs.iter().map(|(heir, _)| heir)) {
+        if may_have_gained(heirs, &heirs_of(&now, branch)) {
             return Ok(false);
         }
         let layers = manifests.iter().flat_map(|manifest| &manifest.layers).filter(|layer| layer.branch == branch);

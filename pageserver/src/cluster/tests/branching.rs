@@ -9,7 +9,7 @@ use alluvium_storage::{BranchId, Lsn, ShardId};
 use super::servers::{Cluster, wait_until_served};
 use crate::client::PageClient;
 use crate::cluster::branches::{BranchPoint, NewBranch};
-use crate::cluster::descendants::RegisteredDescendants;
+use crate::cluster::descendants::{Heir, RegisteredDescendants};
 use crate::tests::workload::{BRANCH, Workload};
 use crate::tests::{check_pages, eventually};
 
@@ -215,7 +215,8 @@ async fn a_branch_with_children_is_deleted() {
     assert_eq!(load(&cluster).await.branches.keys().copied().collect::<Vec<_>>(), [BRANCH, restored[1]]);
     assert_eq!(objects(restored[0]).await, Vec::<String>::new());
     assert!(cluster.host("a").attached().keys().all(|(branch, _)| *branch == restored[1]));
-    let heirs = (0..2).map(|shard| ((restored[1], alluvium_storage::ShardId(shard)), None)).collect();
+    let snapshot = load(&cluster).await;
+    let heirs = (0..2).map(|shard| Heir::of(&snapshot, (restored[1], ShardId(shard)))).collect();
     let manifests = crate::cluster::descendants::manifests_of(&store, &heirs).await.expect("they exist");
     let layers = manifests.iter().flat_map(|manifest| &manifest.layers);
     let inherited = layers.filter(|layer| layer.branch == BRANCH).count();

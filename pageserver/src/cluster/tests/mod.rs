@@ -7,6 +7,7 @@ mod leases;
 mod outage;
 mod policy;
 mod servers;
+mod sharing;
 mod split;
 mod store_identity;
 mod times;

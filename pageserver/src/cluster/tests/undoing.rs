@@ -202,8 +202,18 @@ impl Descendants for Held {
         self.inner.named(branch, shard).await
     }
 
-    async fn kept(&self, branch: BranchId) -> Option<Kept> {
-        let kept = self.inner.kept(branch).await?;
+    async fn tell_sharing(
+        &self,
+        branch: BranchId,
+        shard: ShardId,
+        generation: Generation,
+        event: crate::cluster::sharing::SharingEvent,
+    ) -> bool {
+        self.inner.tell_sharing(branch, shard, generation, event).await
+    }
+
+    async fn kept(&self, branch: BranchId, shard: ShardId) -> Option<Kept> {
+        let kept = self.inner.kept(branch, shard).await?;
         if self.drops_beyond.borrow().is_none() {
             return Some(kept);
         }

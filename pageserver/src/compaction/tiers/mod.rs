@@ -26,10 +26,11 @@ mod tests;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerId};
+use alluvium_storage::Lsn;
+use alluvium_storage::layer::{COLLAPSED_LEVEL, LayerDescriptor, LayerId};
 
 use super::plan::{ALL_PAGES, Job, JobKind, floors};
-use super::{CompactionSettings, LsnRange, Tiling};
+use super::{CompactionSettings, LsnRange, Tiling, runs_to_merge};
 use crate::client::MergeLag;
 use crate::layer_map::{LayerMap, Run};
 
@@ -46,9 +47,15 @@ struct Piece {
     level: u8,
 }
 
-/// Plans the next piece of a merge. The layers in `busy` belong to running merges.
-pub fn plan_merge(map: &LayerMap, settings: &CompactionSettings, busy: &HashSet<LayerId>) -> Option<Job> {
-    let Piece { runs, lsns, level } = next_piece(map.mergeable_runs(), settings, busy)?;
+/// Plans the next piece of a merge. The layers in `busy` belong to running merges. `branch_point` is zero for a branch without
+/// a parent.
+pub fn plan_merge(
+    map: &LayerMap,
+    branch_point: Lsn,
+    settings: &CompactionSettings,
+    busy: &HashSet<LayerId>,
+) -> Option<Job> {
+    let Piece { runs, lsns, level } = next_piece(&runs_to_merge(map, branch_point), settings, busy)?;
     // Only runs that begin below the horizon can have records that no read needs.
     let floors = match lsns.start_lsn < map.horizon() {
         true => floors(Tiling::new(map.all(), map.horizon()).tiles()),
@@ -148,7 +155,7 @@ fn begin_merge(sources: &[&Run], settings: &CompactionSettings) -> Piece {
     Piece {
         runs: leading_layers(sources, settings.merge_job_bytes),
         lsns: LsnRange { start_lsn, end_lsn },
-        level: (sources[0].level + 1).min(APPENDED_LEVEL - 1),
+        level: (sources[0].level + 1).min(COLLAPSED_LEVEL - 1),
     }
 }
 

@@ -324,7 +324,7 @@ impl DiskCache {
     ) -> Result<Bytes, ObjectError> {
         if range.is_empty() || range.end > object_bytes {
             let reason = format!("cannot read bytes {range:?} of a file of {object_bytes} bytes");
-            return Err(ObjectError::Permanent { key: key.to_owned(), reason });
+            return Err(ObjectError::Permanent { key: key.to_owned(), is_denied: false, reason });
         }
         let object = Digest::of(key);
         let miss = match self.read_local(object, range.clone(), true).await {

@@ -158,6 +158,7 @@ impl ObjectStore {
         let Some(keys) = self.keys_to_read(&stored).await? else { return Ok(stored) };
         frames::open_range(keys, key, range, &stored).ok_or_else(|| ObjectError::Permanent {
             key: key.to_owned(),
+            is_denied: false,
             reason: format!("it ends before byte {}", range.end),
         })
     }

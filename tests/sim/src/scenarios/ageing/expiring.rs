@@ -114,7 +114,7 @@ impl Run {
         }
     }
 
-    async fn check_rows(&self, branch: BranchId, state: &Database) {
+    pub(super) async fn check_rows(&self, branch: BranchId, state: &Database) {
         let begun = Instant::now();
         let rows = loop {
             match database::read(&*self.cluster.pages, branch, state.lsn).await {

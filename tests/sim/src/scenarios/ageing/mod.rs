@@ -1,7 +1,7 @@
 //! A database that grows old, from one seed.
 //!
 //! The wall clock is put forward between commits, so a day takes some seconds of simulated time. There are a rush, busy days and idle ones,
-//! commits under a wrong clock, dropped tables, short-lived branches, restores in place, and flipped bits. Three seeds of four restart
+//! commits under a wrong clock, dropped tables, short-lived, deleted and lasting branches, restores in place, and flipped bits. Three seeds of four restart
 //! the cluster every day; the fourth never does, so that its memory can grow.
 //!
 //! Each process has a clock of its own. On most days one of them is wrong by up to 90 days, from the start of the process or by a jump.
@@ -9,7 +9,7 @@
 //!
 //! Checked every day: sampled times in the window give the model's commit and rows, and are refused only near a wrong clock. With a
 //! flipped bit in a layer, an answer is right or an error. No branch or restore point goes before its expiry,
-//! or is purged before the policy allows it.
+//! or is purged before the policy allows it. A deleted branch has its rows, and stores no more than its own log.
 //! At the end: nothing that `footprint` measures has grown.
 
 mod clocks;
@@ -18,6 +18,7 @@ mod database;
 mod expiring;
 mod footprint;
 mod model;
+mod trials;
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -36,6 +37,7 @@ use self::cluster::{Cluster, Site};
 use self::expiring::Expiring;
 use self::footprint::Footprints;
 use self::model::{Commit, Model};
+use self::trials::Trial;
 use crate::scenarios::restore::{Dice, sleep};
 use crate::simulation::block_on;
 
@@ -47,6 +49,8 @@ const BEGINNING_US: u64 = 20_820 * DAY_US;
 const NIGHT_MS: u64 = 7_000;
 /// The commits of the first day's rush: more than a manifest could list. They have left the window before sizes are compared.
 const RUSH_COMMITS: usize = 6_000;
+/// The start of the names of branches that outlast the window, and have few commits.
+const LASTING: &str = "lasting";
 /// How long a restarted cluster may take to serve.
 const PATIENCE_MS: u64 = 30_000;
 
@@ -84,6 +88,8 @@ pub struct Ageing {
     pub undeleted: u64,
     /// Expired branches that the policy has purged.
     pub purged: u64,
+    /// Checks of the rows and the stored bytes of a deleted branch.
+    pub trials_checked: u64,
 }
 
 struct Run {
@@ -93,6 +99,7 @@ struct Run {
     /// By name, each with the day on which it is deleted.
     branches: BTreeMap<String, (Model, u64)>,
     expiring: Option<Expiring>,
+    trials: Vec<Trial>,
     report: Ageing,
 }
 
@@ -112,7 +119,7 @@ async fn simulate(seed: u64, days: u64) -> Ageing {
     let main = Model { branch: MAIN_BRANCH, begin: Lsn::ZERO, commits: Default::default(), wrong: Vec::new() };
     let cluster = Cluster::start(&site, &dice, true);
     let branches = [(MAIN_NAME.to_owned(), (main, u64::MAX))].into();
-    let mut run = Run { dice, site, cluster, branches, expiring: None, report: Ageing::default() };
+    let mut run = Run { dice, site, cluster, branches, expiring: None, trials: Vec::new(), report: Ageing::default() };
     let mut footprints = Footprints::default();
     for day in 0..days {
         run.wait_until_served().await;
@@ -134,6 +141,10 @@ async fn simulate(seed: u64, days: u64) -> Ageing {
         run.make_expiring().await;
         sleep(NIGHT_MS).await;
         run.check_times(false).await;
+        run.check_trials(day).await;
+        if day % 4 == 0 {
+            run.make_trial(day).await;
+        }
         if day % 5 == 3 {
             run.check_with_flipped_bit().await;
         }
@@ -167,9 +178,10 @@ impl Run {
     /// A day's commits, in bursts. With `jumps` the primary's clock is wrong for some of those of `main`.
     async fn work(&mut self, jumps: bool) {
         for name in self.branches.keys().cloned().collect::<Vec<_>>() {
-            for _ in 0..if name == MAIN_NAME { 4 } else { 1 } {
+            let is_lasting = name.starts_with(LASTING);
+            for _ in 0..if name == MAIN_NAME { 4 } else { u64::from(!is_lasting || self.dice.percent(40)) } {
                 skip(self.dice.between(1, HOUR_US));
-                let count = self.dice.between(4, 10) as usize;
+                let count = if is_lasting { 1 } else { self.dice.between(4, 10) as usize };
                 self.commit(&name, &vec![0; count]).await;
                 sleep(self.dice.between(0, 1_000)).await;
             }
@@ -224,7 +236,9 @@ impl Run {
                 .expect("any branch but main can be deleted");
         }
         let restores = day % 6 == 5;
-        let name = format!("day-{day}");
+        let window_days = self.site.window_us / DAY_US;
+        let is_lasting = day % (6 * window_days) == 2;
+        let name = format!("{}-{day}", if is_lasting { LASTING } else { "day" });
         if !restores && day % 6 != 2 {
             return;
         }
@@ -252,7 +266,8 @@ impl Run {
             std::mem::swap(&mut model, &mut self.branches.get_mut(MAIN_NAME).expect("it exists").0);
             self.report.restores += 1;
         }
-        self.branches.insert(name, (model, day + self.dice.between(1, 3)));
+        let days = if is_lasting { 3 * window_days } else { self.dice.between(1, 3) };
+        self.branches.insert(name, (model, day + days));
     }
 
     async fn check_times(&mut self, is_damaged: bool) {
