@@ -91,6 +91,7 @@ pub use client::portal::{Fetched, RowSink, SchedulingClass};
 pub use client::resume::Resumption;
 pub use client::simple::Columns;
 pub use client::statement_log::Request;
+pub use client::verification::CheckedTrees;
 pub use context::SessionContext;
 pub use context::budget::Workload;
 pub use context::connection::ConnectionState;

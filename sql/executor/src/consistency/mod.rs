@@ -66,6 +66,8 @@ pub struct ConsistencyCheck<'a> {
     pub eval: &'a EvalContext,
     /// The function that switches to the owner of a table whose indexes or constraints may run user-defined code.
     pub as_owner: AsOwner<'a>,
+    /// Whether user-defined code may run. Without it, an index that needs such code is not compared with its table.
+    pub runs_routines: bool,
     /// Whether the transaction has deferred checks, so that its own rows may violate a deferrable constraint.
     pub has_deferred_checks: bool,
     /// The function that tells the client of a constraint that has not been verified.
@@ -125,26 +127,30 @@ impl ConsistencyCheck<'_> {
     }
 
     /// Checks everything that the store holds, and returns a row for each problem. The transaction must not have changed
-    /// the catalog.
-    pub fn check_all(&self) -> Result<Vec<Row>> {
+    /// the catalog. With `is_chosen`, only the tables are checked that have a chosen tree.
+    pub fn check_all(&self, is_chosen: Option<&dyn Fn(TreeId) -> bool>) -> Result<Vec<Row>> {
+        let is_wanted = |named: &Named| is_chosen.is_none_or(|is_chosen| is_chosen(named.tree));
         let mut problems = Problems { rows: Vec::new() };
         let mut trees = Vec::new();
         let mut tables = Vec::new();
         for database in self.catalog.databases() {
             let catalog = Catalog::load(self.statement, self.store, database.oid)?;
-            trees.extend(names(&database.name, &catalog, catalog.tables()));
+            let has_wanted_tree = |table: &&Arc<Table>| {
+                is_chosen.is_none() || names("", &catalog, std::iter::once(*table)).iter().any(is_wanted)
+            };
+            let wanted: Vec<_> = catalog.tables().filter(has_wanted_tree).cloned().collect();
+            trees.extend(names(&database.name, &catalog, wanted.iter()));
             let named = |tree| Named { tree, database: database.name.clone(), relation: "pg_largeobject".to_owned() };
-            trees.extend(catalog.large_objects().map(named));
-            tables.push((database.name.clone(), catalog));
+            trees.extend(catalog.large_objects().map(named).filter(is_wanted));
+            tables.push((database.name.clone(), catalog, wanted));
         }
         let counters = self.catalog.counters();
         trees.push(Named { tree: counters, database: String::new(), relation: "(sequences and counters)".to_owned() });
-        check_pages(self.statement, &trees, true, &mut problems)?;
-        for (database, catalog) in tables {
+        check_pages(self.statement, &trees, is_chosen.is_none(), &mut problems)?;
+        for (database, catalog, tables) in tables {
             if problems.is_full() {
                 break;
             }
-            let tables: Vec<_> = catalog.tables().cloned().collect();
             self.check_rows(&catalog, &database, &tables, &mut problems)?;
             self.check_constraints(&catalog, &database, &tables, &mut problems)?;
         }
@@ -172,10 +178,10 @@ impl ConsistencyCheck<'_> {
             let has_code = |index: &Arc<Index>| index.definitions().any(Definition::may_run_code);
             let outcome = if !table.indexes.iter().any(has_code) {
                 check(table, &eval)
-            } else if catalog.database_oid() == self.catalog.database_oid() {
+            } else if self.runs_routines && catalog.database_oid() == self.catalog.database_oid() {
                 (self.as_owner)(table.owner, &mut || check(table, self.eval))
             } else {
-                // The functions and domains of another database cannot be run.
+                // The functions and domains of another database cannot be run either.
                 let indexes = table.indexes.iter().filter(|index| !has_code(index)).cloned().collect();
                 check(&Arc::new(Table { indexes, ..Table::clone(table) }), &eval)
             };

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_catalog::POSTGRES_DATABASE_OID;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 
-use super::connect::ConnectionRequest;
 use super::portal::RowSink;
 use crate::context::server::Server;
 use crate::format::Format;
@@ -25,16 +26,18 @@ impl RowSink for NoRows {
 }
 
 impl Server {
-    /// Gives `postgres` a password if it has none, and waits until that is durable. False: it has one already.
+    /// Gives `postgres` a password if it has none, and waits until that is durable. Returns false if the role has a password, or if
+    /// users have renamed it or have taken its right to log in.
     pub fn set_first_password(self: &Arc<Self>, password: &str) -> Result<bool> {
-        if self.verifier(SUPERUSER)?.is_some() {
+        let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
+        let role = catalog.role(BOOTSTRAP_ROLE_OID);
+        if !role.is_some_and(|role| role.name == SUPERUSER && role.login && role.password.is_none()) {
             return Ok(false);
         }
-        let user = SUPERUSER.to_owned();
-        let database = SUPERUSER.to_owned();
-        let mut session = self.connect(ConnectionRequest { user, database, ..ConnectionRequest::default() })?;
+        let session = self.background_session(POSTGRES_DATABASE_OID, BOOTSTRAP_ROLE_OID, Arc::default())?;
+        let Some(mut session) = session else { return Ok(false) };
         let statement = format!(
-            "SET password_encryption = 'scram-sha-256'; ALTER ROLE {SUPERUSER} PASSWORD '{}'",
+            "SET lock_timeout = 0; SET password_encryption = 'scram-sha-256'; ALTER ROLE {SUPERUSER} PASSWORD '{}'",
             password.replace('\'', "''")
         );
         for parsed in session.parse_script(&statement)? {
@@ -66,5 +69,10 @@ mod tests {
         assert!(verifier.as_ref().is_some_and(|verifier| verifier.starts_with("SCRAM-SHA-256$")));
         assert_eq!(server.set_first_password("another"), Ok(false));
         assert_eq!(server.verifier(SUPERUSER), Ok(verifier));
+
+        // Such a server must still start.
+        let mut session = crate::testing::connect_as(&server, SUPERUSER);
+        crate::testing::query(&mut session, "ALTER ROLE postgres NOLOGIN PASSWORD NULL");
+        assert_eq!(server.set_first_password("another"), Ok(false));
     }
 }

@@ -67,6 +67,8 @@ pub struct SessionContext {
     pub database: Oid,
     /// The bits that make the OID of a relation the key of its lock: see [`alluvium_catalog::Database::lock_space`].
     pub lock_space: u64,
+    /// The trees that `alluvium_check()` reads. It is set only in the session of [`Server::verify`].
+    pub(crate) verified_trees: std::sync::OnceLock<crate::client::verification::CheckedTrees>,
     /// Whether the compute is a replica. No session outlives a promotion.
     is_on_replica: bool,
     /// The state that outlasts transactions.
@@ -97,6 +99,7 @@ impl SessionContext {
         own: Weak<SessionContext>,
     ) -> Self {
         Self {
+            verified_trees: std::sync::OnceLock::new(),
             connection: ConnectionState::new(&server, &activity, settings, is_client),
             caches: Caches::new(database.oid),
             transaction: Mutex::default(),

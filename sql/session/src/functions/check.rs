@@ -8,6 +8,7 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::amcheck::Verification;
 
 use super::direct_read::{begin_read, lock_for_read, relation_of};
+use crate::client::verification::CheckedTrees;
 use crate::context::SessionContext;
 use crate::format::Severity;
 
@@ -27,7 +28,11 @@ pub(crate) fn check_consistency(
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text)
             .with_hint("Name a relation, or call it in a transaction of its own."));
     }
-    with_check(context, caller, &|check| check.check_all())
+    let is_chosen = match context.verified_trees.get() {
+        Some(CheckedTrees::Chosen(is_chosen)) => Some(&**is_chosen as &dyn Fn(_) -> bool),
+        Some(CheckedTrees::All) | None => None,
+    };
+    with_check(context, caller, &|check| check.check_all(is_chosen))
 }
 
 /// Runs a function of `amcheck`, and returns a message for each problem.
@@ -99,6 +104,7 @@ fn with_check<T>(
             context.release(&savepoint);
             outcome
         },
+        runs_routines: context.verified_trees.get().is_none(),
         has_deferred_checks,
         notify: &|notice| context.notify(Severity::Notice, notice),
         work_mem_bytes,

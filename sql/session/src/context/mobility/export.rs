@@ -149,6 +149,8 @@ impl SessionContext {
             transaction: _,
             statement: _,
             own: _,
+            // Only the session of a verification has these, and it never moves.
+            verified_trees: _,
         } = self;
         Identity { role: login_role.oid, database: *database, started_us: activity.started_us }
     }
