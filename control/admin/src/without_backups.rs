@@ -13,7 +13,7 @@ impl Inspector for NoInspector {
         unreachable!("only a service that knows the stores restores them")
     }
 
-    async fn inspect(&self, _: u64) -> Result<(), BackupError> {
+    async fn inspect(&self, _: u64, _: alluvium_backup::Rotation) -> Result<(), BackupError> {
         unreachable!("only a service with a store of backups verifies")
     }
 

@@ -61,7 +61,7 @@ impl Expected<'_> {
 
     fn failure(&self, error: ObjectError) -> BackupError {
         match error {
-            ObjectError::Permanent { reason, .. } => BackupError::damaged(self.key, reason),
+            ObjectError::Permanent { reason, is_denied: false, .. } => BackupError::damaged(self.key, reason),
             error => error.into(),
         }
     }

@@ -36,6 +36,9 @@ pub(crate) struct StoredObject {
     /// checksum may change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_damaged: bool,
+    /// The number of the first backup that had this copy. It is zero until that backup is made, and in backups of version 0.4.0.
+    #[serde(default)]
+    pub(crate) first_backup: u64,
 }
 
 impl StoredObject {

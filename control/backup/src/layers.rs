@@ -15,8 +15,8 @@ use crate::log_source::range_with;
 /// regional standby must replay this log.
 pub(crate) const MAX_DEFERRED_BYTES: u64 = 64 << 20;
 
-/// The result of copying each layer, and whether the copy was newly written.
-pub(crate) type Copied = Vec<(Result<StoredObject, BackupError>, bool)>;
+/// The key of each layer, the result of copying it, and whether the copy was newly written.
+pub(crate) type Copied = Vec<(String, Result<StoredObject, BackupError>, bool)>;
 
 /// Copies layers. The flag of each layer says whether the target may have it already. A missing layer does not keep the
 /// others from being copied.
@@ -36,9 +36,9 @@ pub(crate) async fn copy(
                 && (!object.is_damaged
                     || (object.expected().find(source).await.is_ok() && find_fault(source, layer).await?.is_some()))
             {
-                return Ok((Ok(object), false));
+                return Ok((layer.key(), Ok(object), false));
             }
-            Ok((copy_layer(layer, Some(source), target, progress).await, true))
+            Ok((layer.key(), copy_layer(layer, Some(source), target, progress).await, true))
         });
     }
     concurrently(COPIES, copies).await
@@ -97,7 +97,7 @@ impl Drop for BackgroundCopy {
 }
 
 /// Checks a store's copy of a layer file, and describes the first corruption found.
-async fn find_fault(store: &ObjectStore, layer: &LayerDescriptor) -> Result<Option<String>, BackupError> {
+pub(crate) async fn find_fault(store: &ObjectStore, layer: &LayerDescriptor) -> Result<Option<String>, BackupError> {
     match LayerReader::new(store.clone(), LayerCache::new(0, 0)).inspect(layer).await {
         Ok(inspection) => Ok(inspection.fault),
         Err(LayerError::Object(error)) => Err(error.into()),
@@ -127,5 +127,5 @@ async fn copy_layer(
              backup can copy it"
         );
     }
-    Ok(StoredObject { key, size_bytes, crc, piece: None, is_damaged: fault.is_some() })
+    Ok(StoredObject { key, size_bytes, crc, piece: None, is_damaged: fault.is_some(), first_backup: 0 })
 }

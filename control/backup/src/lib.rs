@@ -21,6 +21,7 @@
 //!   that outlives a process must be keyed by the identity.
 //! - An empty log starts beside a used store only from a completed restore, which it claims by compare-and-swap.
 //! - Metadata that changes in an idle cluster must be under one of `VOLATILE_PREFIXES`, or it is archived repeatedly.
+//! - Damage in one branch stops no backup and no restore of another (`salvage.rs`).
 //! - A backup exists once the catalog lists it. It pins nothing in the source: after losing a race with compaction, it
 //!   continues with a newer image.
 //! - Backups are ordered by their recovery points' timeline and index, and lag is measured by positions (`region/lag.rs`). A wall clock
@@ -40,9 +41,11 @@ mod install;
 mod layers;
 mod log_source;
 mod memory_metadata;
+mod misses;
 mod record;
 pub mod region;
 mod restore;
+mod salvage;
 mod scrub;
 mod service;
 mod status;
@@ -52,11 +55,14 @@ mod writer;
 #[cfg(test)]
 mod loss_tests;
 #[cfg(test)]
+mod salvage_tests;
+#[cfg(test)]
 mod scrub_tests;
 #[cfg(test)]
 mod tests;
 
 use alluvium_storage::object::ObjectStore;
+pub use alluvium_storage::rotation::Rotation;
 pub use catalog::{
     BackupStore, DeletedBackup, FIRST_RETENTION, Lease, Listing, RECOVERABLE_FOR, Removal, RetentionChange,
     Verification, describe_period, ignored_retention,
@@ -66,9 +72,10 @@ pub use error::BackupError;
 pub use install::{Renewal, is_first_epoch};
 pub use record::{BackupKind, BackupRecord};
 pub use restore::{BranchSummary, Restore, Source, Summary};
+pub use salvage::{DamagedBranch, Selection};
 pub use service::{Backups, HistoryStore, Inspector, Job, JobKind, Readiness, Service, StandbyReport};
 pub use status::{ArchiveStatus, archive_status, confirm_no_leader, refuse_running_log, wait_until_archived};
-pub use verify::{repair_archive, verify_for_restore, verify_objects};
+pub use verify::{repair_archive, verify_objects};
 pub use writer::BackupWriter;
 
 /// Prefixes of the metadata keys that describe running processes. They are neither archived nor restored.
@@ -80,6 +87,7 @@ pub const VOLATILE_PREFIXES: &[&str] = &[
     "pages/horizons/",
     "pages/damage/",
     "pages/dormant/",
+    "pages/sharing/",
     "pages/refusal",
     "compute/nodes/",
     "compute/places/",

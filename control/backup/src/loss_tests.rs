@@ -19,6 +19,7 @@ use alluvium_storage::layer::{LayerKind, LayerName, RunSettings, RunWriter};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::Manifest;
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::rotation::Rotation;
 use alluvium_storage::{BranchId, Epoch, Generation, Lsn, PageNo, ShardId};
 use bytes::Bytes;
 use futures::future::pending;
@@ -33,7 +34,8 @@ use crate::memory_metadata::MemoryMetadata;
 use crate::*;
 
 const HOUR_US: u64 = 3_600_000_000;
-const RENEWAL: Renewal = Renewal { identity: Uuid::max(), archive: 7, now: WallTime::from_unix_us(1_000 * HOUR_US) };
+pub(crate) const RENEWAL: Renewal =
+    Renewal { identity: Uuid::max(), archive: 7, now: WallTime::from_unix_us(1_000 * HOUR_US) };
 /// The end of the database's log.
 pub(crate) const END: Lsn = Lsn(8);
 
@@ -311,7 +313,7 @@ async fn a_layer_that_was_damaged_when_it_was_copied_is_copied_again() {
 }
 
 /// Flips one bit of an object. Returns its sound bytes.
-async fn flip(store: &ObjectStore, key: &str, at: usize) -> Bytes {
+pub(crate) async fn flip(store: &ObjectStore, key: &str, at: usize) -> Bytes {
     let sound = store.get(key).await.unwrap();
     let mut flipped = sound.to_vec();
     flipped[at] ^= 1;
@@ -478,11 +480,12 @@ async fn a_restore_reads_all_objects_if_the_catalog_could_not_list_all_suspects(
         target.put(&key, bytes).await.unwrap();
     }
     let outcome = restore(&Stores::single(target), Source::Own).await;
-    assert!(matches!(&outcome, Err(BackupError::Damaged(reason)) if reason.contains("21 of 40")), "{outcome:?}");
+    // The message names five of the 21 objects that are still damaged.
+    assert!(matches!(&outcome, Err(BackupError::Damaged(reason)) if reason.contains("and 16 more")), "{outcome:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_truncated_layer_that_fails_backups_is_one_event() {
+async fn a_truncated_layer_that_backups_lack_is_one_event() {
     let source = database(&[]).await;
     let target = ObjectStore::memory(RetryPolicy::none());
     let key = source.objects.list("branches/1/shards/0/layers").await.unwrap().remove(0);
@@ -490,12 +493,11 @@ async fn a_truncated_layer_that_fails_backups_is_one_event() {
     let log = MemoryMetadata::of(LogState::default()).0;
     let mut writer = BackupWriter::new(source, BackupStore::new(target, 1)).with_log(log.clone());
     for now_us in 0..2 {
-        assert!(
-            writer.run(BackupKind::Continuous, WallTime::from_unix_us(now_us), &Progress::default()).await.is_err()
-        );
+        let record = writer.run(BackupKind::Continuous, WallTime::from_unix_us(now_us), &Progress::default()).await;
+        assert_eq!(record.unwrap().damaged_branches, ["main"]);
     }
     let events = alluvium_cluster::health::events::list(&*log).await.unwrap();
-    let is_helpful = |message: &str| message.contains(&key) && message.contains("ctl repair --scrub");
+    let is_helpful = |message: &str| message.ends_with(": main") && message.contains("ctl repair --scrub");
     assert!(matches!(&events[..], [event] if is_helpful(&event.message)), "{events:?}");
 }
 
@@ -565,7 +567,7 @@ impl MetadataClient for SilentLog {
 
 #[async_trait::async_trait]
 impl Inspector for SilentLog {
-    async fn inspect(&self, _: u64) -> Result<(), BackupError> {
+    async fn inspect(&self, _: u64, _: Rotation) -> Result<(), BackupError> {
         unreachable!("a recovery inspects no backup")
     }
 

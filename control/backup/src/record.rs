@@ -46,6 +46,12 @@ pub struct BackupRecord {
     pub branches: Vec<String>,
     /// The total number of branches in the backup.
     pub branch_count: u64,
+    /// The names of the first hundred branches with lost or damaged objects. The backup lacks parts of them, or lacks them altogether.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damaged_branches: Vec<String>,
+    /// The numbers and names of the first hundred branches that the backup lacks altogether.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_branches: Vec<(u64, String)>,
 }
 
 impl BackupRecord {

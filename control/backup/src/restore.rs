@@ -1,6 +1,6 @@
 //! A restore: its plan, which changes nothing and tells what may be lost, and its run.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use alluvium_logstore::archive::{
@@ -12,7 +12,7 @@ use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number, is_paired};
 use alluvium_pageserver::damage::branch_objects;
 use alluvium_storage::batch::BatchDecoder;
-use alluvium_storage::object::{ObjectStore, SwapError, Versioned};
+use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
 use alluvium_storage::{BranchId, Lsn, ShardId, stored_columns};
 use futures::future::BoxFuture;
 
@@ -20,12 +20,15 @@ use crate::Stores;
 use crate::catalog::BackupStore;
 use crate::copy::{COPIES, Expected, Progress, SMALL_REQUESTS, concurrently};
 use crate::error::BackupError;
-use crate::image::{Image, begin_of, key_of};
+use crate::image::{Captured, Image, begin_of, key_of};
 use crate::install::{Renewal, install, superseded};
 use crate::log_source::{LogSource, surviving_states};
 use crate::memory_metadata::MemoryMetadata;
 use crate::region::handover;
-use crate::verify::verify_suspects;
+use crate::salvage::{
+    DamagedBranch, DamagedObjects, LostBranches, Selection, leave_out_lost, missing_from, needs_salvage,
+};
+use crate::verify::{find_damage, is_suspect};
 
 /// The maximum number of attempts to read a consistent image, or to fence, while the old cluster is still running.
 const ATTEMPTS: usize = 5;
@@ -82,6 +85,8 @@ pub struct Summary {
     pub branches: Vec<BranchSummary>,
     /// The branches that were created after `time`. The restore deletes them.
     pub lost_branches: Vec<BranchId>,
+    /// The branches that are left out because of damage, or of which parts will be unreadable.
+    pub damaged: Vec<DamagedBranch>,
     /// Bytes of layers that are copied.
     pub copied_bytes: u64,
 }
@@ -101,6 +106,8 @@ struct Import {
     /// The store that layers are copied from.
     layers: Option<ObjectStore>,
     checksums: BTreeMap<String, u32>,
+    /// The layers that are known to be missing or damaged.
+    damaged: DamagedObjects,
     /// The backup was chosen as the newest one, and not by its number.
     is_newest: bool,
     /// The recovery object that the plan found.
@@ -111,10 +118,20 @@ struct Import {
 pub struct Restore {
     target: Stores,
     steps: Steps,
+    selection: Selection,
     /// The store's fence when the plan was made. Every attempt to restore raises it.
     fence: u32,
     /// The plan of the restore. If the old cluster is still running, [`Restore::run`] may keep more.
     pub summary: Summary,
+}
+
+impl Summary {
+    fn note_damage(&mut self, outcomes: Vec<DamagedBranch>) {
+        let is_left_out =
+            |branch| outcomes.iter().any(|outcome| outcome.branch == branch && outcome.unreadable.is_none());
+        self.branches.retain(|kept| !is_left_out(kept.branch));
+        self.damaged.extend(outcomes);
+    }
 }
 
 fn refused<T>(reason: &str) -> Result<T, BackupError> {
@@ -122,46 +139,68 @@ fn refused<T>(reason: &str) -> Result<T, BackupError> {
 }
 
 impl Restore {
-    /// Reads and checks what a restore of `target` needs, and changes nothing. Layers are read only if they are known
-    /// to have been damaged.
+    /// Plans a restore of all branches that salvages nothing, with [`Restore::plan_selected`].
     pub fn plan(target: Stores, source: Source) -> BoxFuture<'static, Result<Restore, BackupError>> {
+        Box::pin(
+            async move { Restore::plan_selected(target, source, Selection::default(), &Progress::default()).await },
+        )
+    }
+
+    /// Reads and checks what a restore of `target` needs, and changes nothing. Unless the selection verifies, layers are read only if
+    /// they are known to have been damaged.
+    pub fn plan_selected(
+        target: Stores,
+        source: Source,
+        selection: Selection,
+        progress: &Progress,
+    ) -> BoxFuture<'_, Result<Restore, BackupError>> {
         Box::pin(async move {
             let found = RecoveryObject::read(&target.archive).await?;
             let stage = found.as_ref().map(|(found, _)| found.stage);
             let own_backups = BackupStore::new(target.objects.clone(), 0);
             let holds_backups =
                 matches!(stage, Some(Stage::Backup | Stage::Importing(_))) && own_backups.exists().await?;
-            match source {
-                Source::Own if holds_backups => Restore::of_backup(target, found, &own_backups, None, None).await,
-                Source::OwnBackup(id) if holds_backups => {
-                    Restore::of_backup(target, found, &own_backups, Some(id), None).await
-                }
-                Source::OwnBackup(_) => refused("the store holds no backups"),
-                _ if holds_backups => refused("the store holds backups: restore into an empty one"),
-                Source::Own => Restore::in_place(target, None).await,
-                Source::Survivor(survivor) => Restore::in_place(target, Some(survivor)).await,
-                Source::Backup(backups, id) => Restore::of_backup(target, found, &backups, id, Some(true)).await,
-                Source::View(backups, id) => Restore::of_backup(target, found, &backups, id, Some(false)).await,
+            if selection.branches.is_some()
+                && matches!(source, Source::Own | Source::Survivor(_) | Source::OwnBackup(_))
+            {
+                return refused("a restore in place cannot select branches, because it would delete the others");
+            }
+            let (backups, id, copies) = match source {
+                Source::Own if holds_backups => (own_backups, None, None),
+                Source::OwnBackup(id) if holds_backups => (own_backups, Some(id), None),
+                Source::OwnBackup(_) => return refused("the store holds no backups"),
+                _ if holds_backups => return refused("the store holds backups: restore into an empty one"),
+                Source::Own => return Restore::in_place(target, None, selection).await,
+                Source::Survivor(survivor) => return Restore::in_place(target, Some(survivor), selection).await,
+                Source::Backup(backups, id) => (backups, id, Some(true)),
+                Source::View(backups, id) => (backups, id, Some(false)),
                 Source::Directory(objects, survivor) => {
                     let log = LogSource::surviving(&objects, None, &survivor).await?;
                     check_pairing(&objects, &log.point).await?;
-                    let (image, ahead) = Image::capture(&objects, &log.point, &log.trusted, None).await?;
-                    let summary = summarize(&image, &log, &ahead).await?;
+                    let mut captured = Image::capture(&objects, &log.point, &log.trusted, None).await?;
+                    selection.apply(&mut captured.image).await?;
+                    let (image, summary) = assess(captured, &log).await?;
                     let import = Import {
                         image,
                         log,
                         layers: Some(objects.clone()),
                         checksums: BTreeMap::new(),
+                        damaged: DamagedObjects::new(),
                         is_newest: false,
                         found,
                     };
-                    Restore::import(target, import, &objects, summary).await
+                    return Restore::import(target, import, &objects, selection, summary).await;
                 }
-            }
+            };
+            Restore::of_backup(target, found, &backups, id, copies, selection, progress).await
         })
     }
 
-    async fn in_place(target: Stores, survivor: Option<Arc<Survivor>>) -> Result<Restore, BackupError> {
+    async fn in_place(
+        target: Stores,
+        survivor: Option<Arc<Survivor>>,
+        selection: Selection,
+    ) -> Result<Restore, BackupError> {
         let mut attempt = 1;
         loop {
             let found = RecoveryObject::read(&target.archive).await?.map(|(found, _)| found);
@@ -171,14 +210,24 @@ impl Restore {
             }
             let log = own_log(&target, found.as_ref(), survivor.as_ref().filter(|_| !is_complete)).await?;
             let summary = async {
-                let (image, ahead) = Image::capture(&target.objects, &log.point, &log.trusted, None).await?;
-                let lost_branches = later_branches(&target.objects, &image).await?;
-                Ok(Summary { lost_branches, is_complete, ..summarize(&image, &log, &ahead).await? })
+                let captured = Image::capture(&target.objects, &log.point, &log.trusted, None).await?;
+                let (image, summary) = assess(captured, &log).await?;
+                // A branch is given up only after all attempts have failed.
+                if let Some(lost) = summary.damaged.first().filter(|_| !selection.salvages || attempt < ATTEMPTS) {
+                    return Err(needs_salvage(lost));
+                }
+                Ok(Summary { lost_branches: later_branches(&target.objects, &image).await?, is_complete, ..summary })
             };
             match summary.await {
                 Ok(summary) => {
                     let steps = if is_complete { Steps::Nothing } else { Steps::InPlace(survivor) };
-                    return Ok(Restore { target, steps, fence: found.map_or(0, |found| found.fence), summary });
+                    return Ok(Restore {
+                        target,
+                        steps,
+                        selection,
+                        fence: found.map_or(0, |found| found.fence),
+                        summary,
+                    });
                 }
                 // A cluster that still runs may have deleted what its newer point does not need.
                 Err(BackupError::Damaged(_)) if attempt < ATTEMPTS => attempt += 1,
@@ -195,15 +244,36 @@ impl Restore {
         backups: &BackupStore,
         id: Option<u64>,
         copies: Option<bool>,
+        selection: Selection,
+        progress: &Progress,
     ) -> Result<Restore, BackupError> {
         let (record, mut descriptor) = backups.open(id, copies.is_none()).await?;
         // The restored database gets the present retention, which may be longer than that of an old backup.
         if let Some(retention) = backups.last_seen().retention {
             retention.put_into(&mut descriptor.image.point.state)?;
         }
-        verify_suspects(backups, &record, &descriptor).await?;
+        selection.apply(&mut descriptor.image).await?;
+        let suspects = backups.suspects().await?;
+        let needed: HashSet<String> = descriptor.image.layers().iter().map(|layer| layer.key()).collect();
+        // The pieces of the log are read and checked below in any case.
+        descriptor.objects.retain(|object| needed.contains(&object.key));
+        if selection.verifies {
+            progress.expect(descriptor.objects.iter().map(|object| object.size_bytes).sum());
+        }
+        let damaged =
+            find_damage(backups, &descriptor, |object| selection.verifies || is_suspect(&suspects, object), progress)
+                .await?;
         let log = LogSource::archived(backups.objects(), descriptor.image.point.clone());
-        let summary = summarize(&descriptor.image, &log, &BTreeMap::new()).await?;
+        let captured = Captured { image: descriptor.image, ahead: BTreeMap::new(), lost: LostBranches::new() };
+        let (image, mut summary) = assess(captured, &log).await?;
+        selection.require_selected(&summary.damaged)?;
+        if selection.branches.is_none() {
+            // The descriptor has this list even if a program of version 0.4.0 has rewritten the catalog.
+            summary.damaged.extend(missing_from(&descriptor.record));
+        }
+        if let Some(lost) = summary.damaged.first().filter(|_| copies.is_none() && !selection.salvages) {
+            return Err(needs_salvage(lost));
+        }
         let summary = Summary { backup: Some(record.id), consumes_backups: copies.is_none(), ..summary };
         let checksums = descriptor
             .objects
@@ -212,16 +282,25 @@ impl Restore {
             .map(|object| (object.key, object.crc))
             .collect();
         let layers = (copies == Some(true)).then(|| backups.objects().clone());
-        let import = Import { image: descriptor.image, log, layers, checksums, is_newest: id.is_none(), found };
-        Restore::import(target, import, backups.objects(), summary).await
+        let import = Import { image, log, layers, checksums, damaged, is_newest: id.is_none(), found };
+        Restore::import(target, import, backups.objects(), selection, summary).await
     }
 
     async fn import(
         target: Stores,
-        import: Import,
+        mut import: Import,
         source: &ObjectStore,
+        selection: Selection,
         mut summary: Summary,
     ) -> Result<Restore, BackupError> {
+        let layers: Vec<_> = import.image.layers().iter().map(|layer| (layer.key(), layer.size_bytes)).collect();
+        let finds = layers.iter().map(|(key, size_bytes)| async move {
+            damage_of(key, Expected { key, size_bytes: *size_bytes, crc: None }.find(source).await)
+        });
+        import.damaged.extend(concurrently(SMALL_REQUESTS, finds.collect()).await?.into_iter().flatten());
+        let outcomes =
+            selection.settle_damage(&mut import.image, source, &import.damaged, summary.consumes_backups).await?;
+        summary.note_damage(outcomes);
         let point = &import.image.point;
         let fence = import.found.as_ref().map_or(0, |(found, _)| found.fence);
         match &import.found {
@@ -238,6 +317,7 @@ impl Restore {
                 return Ok(Restore {
                     target,
                     steps: Steps::Nothing,
+                    selection,
                     fence,
                     summary: Summary { is_complete: true, ..summary },
                 });
@@ -251,16 +331,12 @@ impl Restore {
                 }
             }
         }
-        let layers: Vec<_> = import.image.layers().iter().map(|layer| (layer.key(), layer.size_bytes)).collect();
-        let finds =
-            layers.iter().map(|(key, size)| Expected { key, size_bytes: *size, crc: None }.find(source)).collect();
-        concurrently(SMALL_REQUESTS, finds).await?;
         // Only the store of the backups itself can be the one successor of the database.
         summary.continues_flows = summary.consumes_backups && handover::is_last(source, &import.image.point).await?;
         if import.layers.is_some() {
-            summary.copied_bytes = layers.iter().map(|(_, size_bytes)| size_bytes).sum();
+            summary.copied_bytes = import.image.layers().iter().map(|layer| layer.size_bytes).sum();
         }
-        Ok(Restore { target, steps: Steps::Import(Box::new(import)), fence, summary })
+        Ok(Restore { target, steps: Steps::Import(Box::new(import)), selection, fence, summary })
     }
 
     /// Whether [`Restore::run`] fences the log that is archived to the target.
@@ -292,12 +368,14 @@ impl Restore {
     }
 
     async fn run_steps(self, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {
-        let Restore { target, steps, fence, summary } = self;
+        let Restore { target, steps, selection, fence, mut summary } = self;
         match steps {
             Steps::Nothing => Ok(summary),
-            Steps::InPlace(survivor) => run_in_place(&target, survivor.as_ref(), fence, renewal).await,
+            Steps::InPlace(survivor) => {
+                run_in_place(&target, survivor.as_ref(), fence, &summary.damaged, renewal).await
+            }
             Steps::Import(import) => {
-                let Import { mut image, log, layers, checksums, is_newest, found } = *import;
+                let Import { mut image, log, layers, checksums, damaged, is_newest, found } = *import;
                 if summary.consumes_backups {
                     let backups = BackupStore::new(target.objects.clone(), renewal.archive);
                     backups.close().await?;
@@ -317,7 +395,16 @@ impl Restore {
                 };
                 let held = importing.swap(&target.archive, found.as_ref().map(|(_, version)| version)).await?;
                 if let Some(source) = &layers {
-                    copy_layers(&image, &checksums, source, &target.objects, progress).await?;
+                    let mut all = copy_layers(&image, &checksums, &damaged, source, &target.objects, progress).await?;
+                    if !all.is_empty() {
+                        // The copy has found damage that the plan did not know.
+                        let salvaged = if selection.salvages { all.clone() } else { DamagedObjects::new() };
+                        salvage_layers(&image, &salvaged, source, &target.objects).await?;
+                        all.extend(damaged);
+                        let outcomes = selection.settle_damage(&mut image, source, &all, false).await?;
+                        summary.damaged.retain(|planned| planned.unreadable.is_none());
+                        summary.note_damage(outcomes);
+                    }
                 }
                 let lineage = Lineage { log: renewal.archive, timeline, restored: renewal.now };
                 if summary.continues_flows {
@@ -422,6 +509,7 @@ async fn run_in_place(
     target: &Stores,
     survivor: Option<&Arc<Survivor>>,
     planned_fence: u32,
+    planned_losses: &[DamagedBranch],
     renewal: Renewal,
 ) -> Result<Summary, BackupError> {
     for _ in 0..ATTEMPTS {
@@ -453,9 +541,11 @@ async fn run_in_place(
         let id = Some(log.point.lineage.log).filter(|id| *id != 0).unwrap_or(renewal.archive);
         let lineage = Lineage { log: id, timeline, restored: renewal.now };
         let fence = Some(lineage.first_generation());
-        let (image, ahead) = Image::capture(&target.objects, &log.point, &log.trusted, fence).await?;
-        let lost_branches = later_branches(&target.objects, &image).await?;
-        let summary = Summary { lost_branches, ..summarize(&image, &log, &ahead).await? };
+        let captured = Image::capture(&target.objects, &log.point, &log.trusted, fence).await?;
+        let (image, summary) = assess(captured, &log).await?;
+        let is_unplanned = |lost: &&DamagedBranch| planned_losses.iter().all(|planned| planned.branch != lost.branch);
+        summary.damaged.iter().find(is_unplanned).map_or(Ok(()), |lost| Err(needs_salvage(lost)))?;
+        let summary = Summary { lost_branches: later_branches(&target.objects, &image).await?, ..summary };
         install(target, &image, &log, lineage, renewal, &held).await?;
         if let Err(error) = delete_leftovers(&target.objects, &image, &summary.lost_branches).await {
             tracing::warn!(%error, "cannot delete obsolete objects from before the restore; this only wastes space");
@@ -467,30 +557,88 @@ async fn run_in_place(
     )))
 }
 
-/// Reads the whole log that is not in layers, which checks it, and finds each branch's last commit.
-async fn summarize(image: &Image, log: &LogSource, ahead: &BTreeMap<BranchId, Lsn>) -> Result<Summary, BackupError> {
+/// Returns the key and the reason if an object has turned out to be missing or damaged. Other errors are passed on.
+fn damage_of<T>(key: &str, outcome: Result<T, BackupError>) -> Result<Option<(String, String)>, BackupError> {
+    match outcome {
+        Ok(_) => Ok(None),
+        Err(BackupError::Damaged(reason)) => Ok(Some((key.to_owned(), reason))),
+        Err(error) => Err(error),
+    }
+}
+
+/// Reads the whole log that is not in layers, which checks it. Returns the image without the branches that have lost a manifest or a
+/// part of their log, and the summary of its restore.
+async fn assess(captured: Captured, log: &LogSource) -> Result<(Image, Summary), BackupError> {
+    let Captured { mut image, ahead, lost } = captured;
+    let mut damaged = leave_out_lost(&mut image, &lost).await?;
+    let mut last_commits = BTreeMap::new();
+    let mut read = BTreeSet::new();
+    // Each repetition has one branch less.
+    'tails: loop {
+        let snapshot = image.snapshot().await?;
+        for (stream, from, end) in image.tails().await? {
+            if read.contains(&stream) {
+                continue;
+            }
+            let record = snapshot.branches.get(&stream).expect("the tails are those of the directory's branches");
+            match read_tail(log, stream, begin_of(record), from, end).await {
+                Ok(time_us) => last_commits.extend(time_us.map(|time_us| (stream, time_us))),
+                Err(BackupError::Damaged(reason)) => {
+                    let Some(branch) = image.earliest_reader(stream).await? else {
+                        return Err(BackupError::Damaged(reason));
+                    };
+                    damaged.extend(leave_out_lost(&mut image, &LostBranches::from([(branch, reason)])).await?);
+                    continue 'tails;
+                }
+                Err(error) => return Err(error),
+            }
+            read.insert(stream);
+        }
+        let summary = summarize(&image, log, &ahead, &last_commits).await?;
+        return Ok((image, Summary { damaged, ..summary }));
+    }
+}
+
+/// Decodes a part of a stream that begins at the LSN `begin`. Returns the time of its last commit, in microseconds since 1970 UTC.
+async fn read_tail(
+    log: &LogSource,
+    stream: BranchId,
+    begin: Lsn,
+    from: Lsn,
+    end: Lsn,
+) -> Result<Option<u64>, BackupError> {
+    let mut last_commit_us = None;
+    let mut reader = log.read(stream, from, end);
+    let mut decoder = BatchDecoder::new(from.advance(begin.0));
+    while let Some(chunks) = reader.next().await? {
+        for chunk in chunks {
+            let fed = decoder.feed(chunk.start_lsn.advance(begin.0), chunk.epoch, chunk.bytes);
+            fed.map_err(|error| BackupError::Damaged(format!("cannot restore the WAL of branch {stream}: {error}")))?;
+            while let Some(batch) = decoder.next_batch() {
+                last_commit_us = Some(batch.commit_time_us);
+            }
+        }
+    }
+    Ok(last_commit_us)
+}
+
+/// Describes each branch of an image. `last_commits` has the times of the last commits in the log that is not in layers.
+async fn summarize(
+    image: &Image,
+    log: &LogSource,
+    ahead: &BTreeMap<BranchId, Lsn>,
+    last_commits: &BTreeMap<BranchId, u64>,
+) -> Result<Summary, BackupError> {
     let snapshot = image.snapshot().await?;
     let mut summary = Summary { time: image.point.time, uses_survivor: log.is_survivor(), ..Summary::default() };
-    for (branch, from, end) in image.tails().await? {
+    for (branch, _, end) in image.tails().await? {
         let record = snapshot.branches.get(&branch).expect("the tails are those of the directory's branches");
         let begin = begin_of(record).0;
         let own = image.manifests.iter().filter(|manifest| manifest.branch == branch);
         // A manifest that ends before its branch begins lacks the last inherited commits.
         let newest = own.filter(|manifest| manifest.durable_lsn.0 >= begin).max_by_key(|manifest| manifest.durable_lsn);
-        let mut last_commit_us = newest.map_or(record.commit_us, last_commit_us);
-        let mut reader = log.read(branch, from, end);
-        let mut decoder = BatchDecoder::new(from.advance(begin));
-        while let Some(chunks) = reader.next().await? {
-            for chunk in chunks {
-                let fed = decoder.feed(chunk.start_lsn.advance(begin), chunk.epoch, chunk.bytes);
-                fed.map_err(|error| {
-                    BackupError::Damaged(format!("cannot restore the WAL of branch {branch}: {error}"))
-                })?;
-                while let Some(batch) = decoder.next_batch() {
-                    last_commit_us = Some(batch.commit_time_us);
-                }
-            }
-        }
+        let last_commit_us =
+            last_commits.get(&branch).copied().or_else(|| newest.map_or(record.commit_us, last_commit_us));
         let last_commit = last_commit_us.map(WallTime::from_unix_us);
         // The time is only shown. The log's positions have decided what is kept.
         if let Some(time) = last_commit.filter(|_| summary.uses_survivor)
@@ -542,23 +690,52 @@ async fn delete_leftovers(store: &ObjectStore, image: &Image, lost: &[BranchId])
     concurrently(SMALL_REQUESTS, deletions).await.map(drop)
 }
 
-/// Copies the layers, skipping those that an interrupted attempt has already copied. An object appears only once it is
-/// complete and checked.
+/// Copies the layers, except those of which an interrupted attempt has left a sound copy. The `damaged` ones are copied as they are.
+/// Returns the further layers that have turned out to be damaged.
 async fn copy_layers(
     image: &Image,
     checksums: &BTreeMap<String, u32>,
+    damaged: &DamagedObjects,
     from: &ObjectStore,
     to: &ObjectStore,
     progress: &Progress,
-) -> Result<(), BackupError> {
+) -> Result<DamagedObjects, BackupError> {
     let present: HashSet<String> = to.list("branches").await?.into_iter().collect();
     let mut layers: Vec<_> = image.layers().iter().map(|layer| (layer.key(), layer.size_bytes)).collect();
-    layers.retain(|(key, _)| !present.contains(key));
+    layers.retain(|(key, _)| !damaged.contains_key(key));
+    // An interrupted attempt may have salvaged a layer whose damage this plan does not know.
+    let unreported = &Progress::default();
+    let checks = layers.iter().filter(|(key, _)| present.contains(key)).map(|(key, size_bytes)| async move {
+        let expected = Expected { key, size_bytes: *size_bytes, crc: checksums.get(key).copied() };
+        damage_of(key, expected.copy(to, None, unreported).await)
+    });
+    let unsound: DamagedObjects = concurrently(COPIES, checks.collect()).await?.into_iter().flatten().collect();
+    layers.retain(|(key, _)| !present.contains(key) || unsound.contains_key(key));
     progress.expect(layers.iter().map(|(_, size_bytes)| size_bytes).sum());
     let mut copies = Vec::new();
     for (key, size_bytes) in &layers {
         let expected = Expected { key, size_bytes: *size_bytes, crc: checksums.get(key).copied() };
-        copies.push(expected.copy(from, Some(to), progress));
+        copies.push(async move { damage_of(key, expected.copy(from, Some(to), progress).await) });
     }
-    concurrently(COPIES, copies).await.map(drop)
+    let found = concurrently(COPIES, copies).await?.into_iter().flatten().collect();
+    salvage_layers(image, damaged, from, to).await?;
+    Ok(found)
+}
+
+/// Copies what is left of the damaged layers that an image uses. Page servers read their intact blocks.
+async fn salvage_layers(
+    image: &Image,
+    damaged: &DamagedObjects,
+    from: &ObjectStore,
+    to: &ObjectStore,
+) -> Result<(), BackupError> {
+    for key in image.layers().iter().map(|layer| layer.key()).filter(|key| damaged.contains_key(key)) {
+        match from.get(&key).await {
+            Ok(bytes) => to.put(&key, bytes).await?,
+            // The plan has reported all its pages as unreadable.
+            Err(ObjectError::NotFound { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
 }

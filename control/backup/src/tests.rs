@@ -44,6 +44,8 @@ pub(crate) fn record(id: u64, kind: BackupKind, time_us: u64) -> BackupRecord {
         copied_bytes: 0,
         objects: 0,
         branches,
+        damaged_branches: Vec::new(),
+        missing_branches: Vec::new(),
         branch_count: 0,
     }
 }
@@ -77,6 +79,7 @@ fn a_descriptor_is_read_back_and_named_when_damaged_or_misplaced() {
         crc: 4,
         piece: Some((1, 1, 900)),
         is_damaged: false,
+        first_backup: 0,
     }];
     let descriptor =
         Descriptor { record: record(1, BackupKind::OnDemand, 17), image: Image { point: point(), manifests }, objects };
@@ -100,6 +103,7 @@ async fn the_next_descriptor_of_a_large_database_writes_and_reads_few_chunks() {
                 size_bytes: number,
                 piece: None,
                 is_damaged: false,
+                first_backup: 0,
             }
         };
         Descriptor {

@@ -1,14 +1,20 @@
 //! The first half of verifying a backup: every object is read and compared with its descriptor.
 
+use std::collections::HashSet;
+
 use alluvium_logstore::archive::RecoveryObject;
 use alluvium_storage::object::{ObjectError, ObjectStore};
+use alluvium_storage::rotation::Rotation;
 use futures::future::BoxFuture;
 
 use crate::catalog::{BackupStore, MORE_SUSPECTS};
 use crate::copy::{COPIES, Progress, concurrently};
-use crate::descriptor::Descriptor;
+use crate::descriptor::{Descriptor, StoredObject};
 use crate::error::BackupError;
+use crate::image::label_of;
+use crate::layers::find_fault;
 use crate::record::BackupRecord;
+use crate::salvage::DamagedObjects;
 
 /// The maximum number of damaged objects that an error names.
 const MAX_NAMED: usize = 20;
@@ -20,24 +26,61 @@ pub fn verify_objects<'a>(
     id: Option<u64>,
     progress: &'a Progress,
 ) -> BoxFuture<'a, Result<BackupRecord, BackupError>> {
-    Box::pin(async move {
-        let (record, descriptor) = backups.open(id, false).await?;
-        progress.expect(record.size_bytes);
-        let (keys, mut reasons) = find_damage(backups, &descriptor, |_| true, progress).await?;
-        if !keys.is_empty()
-            && let Err(error) = backups.add_suspects(&keys).await
-        {
-            reasons[0] += &format!(" (not recorded, so a restore without --verify will not notice: {error})");
-        }
-        refuse_damage(&record, &reasons).map(|()| record)
-    })
+    Box::pin(verify_due_objects(backups, id, Rotation::ALL, 0, progress))
 }
 
-/// Reads all objects of a backup that is about to be restored. Writes nothing.
-pub async fn verify_for_restore(backups: &BackupStore, id: u64, progress: &Progress) -> Result<(), BackupError> {
-    let (record, descriptor) = backups.open(Some(id), true).await?;
-    progress.expect(record.size_bytes);
-    refuse_damage(&record, &find_damage(backups, &descriptor, |_| true, progress).await?.1)
+/// Verifies like [`verify_objects`], but reads only some objects. These are the ones that are due in `rotation`, that were copied after
+/// the backup `verified`, or that were found damaged before.
+pub(crate) async fn verify_due_objects(
+    backups: &BackupStore,
+    id: Option<u64>,
+    rotation: Rotation,
+    verified: u64,
+    progress: &Progress,
+) -> Result<BackupRecord, BackupError> {
+    let (record, descriptor) = backups.open(id, false).await?;
+    let suspects = backups.suspects().await?;
+    let is_due = |object: &StoredObject| {
+        rotation.includes(&object.key) || object.first_backup > verified || is_suspect(&suspects, object)
+    };
+    progress.expect(descriptor.objects.iter().filter(|object| is_due(object)).map(|object| object.size_bytes).sum());
+    let mut damaged = find_damage(backups, &descriptor, is_due, progress).await?;
+    let mut remark = String::new();
+    if !damaged.is_empty()
+        && let Err(error) = backups.add_suspects(&damaged.keys().cloned().collect::<Vec<_>>()).await
+    {
+        remark = format!(" (not recorded, so a restore without --verify will not notice: {error})");
+    }
+    let stored: HashSet<&str> = descriptor.objects.iter().map(|object| object.key.as_str()).collect();
+    for key in descriptor.image.layers().iter().map(|layer| layer.key()).filter(|key| !stored.contains(key.as_str())) {
+        damaged.insert(key.clone(), format!("object {key:?} was lost before the backup"));
+    }
+    if damaged.is_empty() {
+        let Some((_, name)) = descriptor.record.missing_branches.first() else { return Ok(record) };
+        let id = record.id;
+        return Err(BackupError::Damaged(format!(
+            "backup {id} lacks branch {name}, which was damaged before the backup"
+        )));
+    }
+    let named = damaged.values().take(MAX_NAMED).map(String::as_str).collect::<Vec<_>>().join("; ");
+    let extent = describe_extent(&descriptor, &damaged).await?;
+    let count = damaged.len();
+    let objects = record.objects;
+    Err(BackupError::Damaged(format!("backup {} {extent} ({count} of {objects} objects): {named}{remark}", record.id)))
+}
+
+/// Says which branches a restore cannot give back completely.
+async fn describe_extent(descriptor: &Descriptor, damaged: &DamagedObjects) -> Result<String, BackupError> {
+    let snapshot = descriptor.image.snapshot().await?;
+    let mut branches = descriptor.image.users_of(|key| damaged.contains_key(key));
+    for object in descriptor.objects.iter().filter(|object| damaged.contains_key(&object.key)) {
+        branches.extend(object.piece.map(|(stream, ..)| alluvium_storage::BranchId(stream)));
+    }
+    let names: Vec<String> = branches.iter().filter_map(|branch| snapshot.branches.get(branch)).map(label_of).collect();
+    Ok(format!(
+        "cannot be restored completely, because of damage in branch {}",
+        names[..names.len().min(MAX_NAMED)].join(", ")
+    ))
 }
 
 /// Replaces missing or differing objects of the log archive with their intact copies from the newest backup, and
@@ -86,32 +129,26 @@ async fn repair_pieces(
     Ok(repaired)
 }
 
-/// Reads those objects of a backup that a verification found damaged, and fails unless they have been repaired. With
-/// [`MORE_SUSPECTS`] it reads all.
-pub(crate) async fn verify_suspects(
-    backups: &BackupStore,
-    record: &BackupRecord,
-    descriptor: &Descriptor,
-) -> Result<(), BackupError> {
-    let suspects = backups.suspects().await?;
-    let is_suspect = |key: &String| suspects.iter().any(|suspect| suspect == key || suspect == MORE_SUSPECTS);
-    refuse_damage(record, &find_damage(backups, descriptor, is_suspect, &Progress::default()).await?.1)
+/// Returns whether a verification has found an object damaged. With [`MORE_SUSPECTS`], every object may be.
+pub(crate) fn is_suspect(suspects: &[String], object: &StoredObject) -> bool {
+    suspects.iter().any(|suspect| *suspect == object.key || suspect == MORE_SUSPECTS)
 }
 
-/// The keys of the chosen objects that are missing or damaged, and the reasons.
-async fn find_damage(
+/// Reads the chosen objects, and returns those that are missing or damaged.
+pub(crate) async fn find_damage(
     backups: &BackupStore,
     descriptor: &Descriptor,
-    is_chosen: impl Fn(&String) -> bool,
+    is_chosen: impl Fn(&StoredObject) -> bool,
     progress: &Progress,
-) -> Result<(Vec<String>, Vec<String>), BackupError> {
+) -> Result<DamagedObjects, BackupError> {
     let mut checks = Vec::new();
     // Earlier pieces are only for a regional standby.
     let tails = descriptor.image.tails().await?;
     let is_needed =
         |(stream, _, end): (u64, u64, u64)| tails.iter().any(|(of, from, _)| of.0 == stream && from.0 < end);
     for object in &descriptor.objects {
-        if !is_chosen(&object.key) || !object.piece.is_none_or(is_needed) {
+        // A layer that was damaged when it was copied has no checksum of the backup, so it is inspected below.
+        if object.is_damaged || !is_chosen(object) || !object.piece.is_none_or(is_needed) {
             continue;
         }
         checks.push(async move {
@@ -130,16 +167,28 @@ async fn find_damage(
             }
         });
     }
-    Ok(concurrently(COPIES, checks).await?.into_iter().flatten().unzip())
+    let mut damaged: DamagedObjects = concurrently(COPIES, checks).await?.into_iter().flatten().collect();
+    damaged.extend(find_copied_damage(backups, descriptor).await?);
+    Ok(damaged)
 }
 
-fn refuse_damage(record: &BackupRecord, damaged: &[String]) -> Result<(), BackupError> {
-    if damaged.is_empty() {
-        return Ok(());
+/// Returns the layers that were damaged when they were copied, unless a later backup has replaced their copies.
+async fn find_copied_damage(backups: &BackupStore, descriptor: &Descriptor) -> Result<DamagedObjects, BackupError> {
+    let doubtful: HashSet<&str> =
+        descriptor.objects.iter().filter(|object| object.is_damaged).map(|object| object.key.as_str()).collect();
+    let mut damaged = DamagedObjects::new();
+    if doubtful.is_empty() {
+        return Ok(damaged);
     }
-    let named = damaged[..damaged.len().min(MAX_NAMED)].join("; ");
-    let id = record.id;
-    let count = damaged.len();
-    let objects = record.objects;
-    Err(BackupError::Damaged(format!("backup {id} cannot be restored ({count} of {objects} objects): {named}")))
+    for layer in descriptor.image.layers().into_iter().filter(|layer| doubtful.contains(layer.key().as_str())) {
+        let key = layer.key();
+        let reason = match find_fault(backups.objects(), layer).await {
+            Ok(None) => continue,
+            Ok(Some(fault)) => format!("object {key:?} was damaged before the backup: {fault}"),
+            Err(BackupError::Damaged(reason)) => reason,
+            Err(error) => return Err(error),
+        };
+        damaged.insert(key, reason);
+    }
+    Ok(damaged)
 }

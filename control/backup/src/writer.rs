@@ -5,6 +5,8 @@
 //!
 //! A continuous backup does not wait for new layers: it takes the manifests of the backup before and more log, while they are copied
 //! in the background. So a compaction does not delay the backup of commits.
+//!
+//! A backup goes on without an object that the source has lost. It then lacks a layer, or a whole branch other than `main`.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
@@ -35,18 +37,19 @@ use crate::chunks::ChunkKeys;
 use crate::copy::Progress;
 use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
 use crate::error::BackupError;
-use crate::image::{Image, KnownBranches, Reading};
+use crate::image::{Captured, Image, KnownBranches, Reading, label_of};
 use crate::layers::{BackgroundCopy, Copied, can_stand_in};
 use crate::log_source::range_with;
+use crate::misses::{Misses, ROUNDS_UNTIL_LOST};
 use crate::record::{BackupKind, BackupRecord, MAX_NAMED_BRANCHES};
 use crate::region::LagMeter;
+use crate::salvage::{LostBranches, leave_out_lost};
 use crate::scrub::publish;
 use crate::{Stores, chunks, layers};
 
 /// The maximum number of attempts at one backup, each with a new image.
 const MAX_ROUNDS: usize = 64;
-/// The same object must be missing in so many rounds in a row to count as lost.
-const ROUNDS_UNTIL_LOST: usize = 3;
+const REPAIR: &str = "`alluvium ctl repair --scrub`";
 /// The pause between two attempts at a backup.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// The interval between garbage collections of a continuous backup. An object is deleted by the second collection that
@@ -99,6 +102,7 @@ pub struct BackupWriter {
     references: References,
     /// The damage that has made backups fail since the last complete backup. Only one event is recorded for it.
     reported: Option<String>,
+    misses: Misses,
 }
 
 impl BackupWriter {
@@ -119,6 +123,7 @@ impl BackupWriter {
             collected: None,
             references: References::default(),
             reported: None,
+            misses: Misses::default(),
         }
     }
 
@@ -193,7 +198,15 @@ impl BackupWriter {
             for _ in 0..MAX_ROUNDS {
                 match self.round(kind, now, progress, &mut copied_bytes).await {
                     Ok(Some(record)) => {
-                        self.reported = None;
+                        if record.damaged_branches.is_empty() {
+                            self.reported = None;
+                        } else {
+                            let names = record.damaged_branches.join(", ");
+                            let message = format!(
+                                "backups lack parts of these branches, until {REPAIR} has repaired them: {names}"
+                            );
+                            self.report_damage(message, now).await;
+                        }
                         if let Err(error) = self.collect_garbage(kind).await {
                             counter!("alluvium_backup_failures_total").increment(1);
                             tracing::warn!(%error, "cannot delete the files of old backups");
@@ -211,7 +224,8 @@ impl BackupWriter {
                             .forget_incomplete(|layer| copied.is_some_and(|known| known.contains_key(&layer.key())));
                         repeated = if last.as_ref() == Some(&reason) { repeated + 1 } else { 1 };
                         if repeated >= ROUNDS_UNTIL_LOST {
-                            self.report_failure(&reason, now).await;
+                            self.report_damage(format!("backups fail until {REPAIR} has repaired this: {reason}"), now)
+                                .await;
                             return Err(BackupError::Damaged(reason));
                         }
                         last = Some(reason);
@@ -226,11 +240,10 @@ impl BackupWriter {
         })
     }
 
-    async fn report_failure(&mut self, reason: &str, now: WallTime) {
+    async fn report_damage(&mut self, message: String, now: WallTime) {
         if let Some(log) = &self.log
-            && self.reported.replace(reason.to_owned()).is_none_or(|before| before != reason)
+            && self.reported.replace(message.clone()).is_none_or(|before| before != message)
         {
-            let message = format!("backups fail until `alluvium ctl repair --scrub` has repaired this: {reason}");
             events::record(
                 &**log,
                 now.to_unix_us(),
@@ -277,9 +290,15 @@ impl BackupWriter {
                 "the source database differs from that of the existing backups".to_owned(),
             ));
         }
-        let (mut image, ahead) =
+        let Captured { mut image, ahead, lost } =
             Image::capture_as(&self.source.objects, &point, &Default::default(), Reading::Backup, &mut self.branches)
                 .await?;
+        self.misses.begin_round();
+        let doubtful: Vec<&String> = lost.values().filter(|reason| !self.misses.is_lost(reason)).collect();
+        if let Some(reason) = doubtful.first() {
+            return Err(BackupError::Damaged((*reason).clone()));
+        }
+        let mut left_out = leave_out_lost(&mut image, &lost).await?;
         let stored = catalog.retention.max(Retention::of(&point.state)?);
         let retention = stored.unwrap_or(Retention::initial(self.initial_retention));
         retention.put_into(&mut image.point.state)?;
@@ -305,6 +324,7 @@ impl BackupWriter {
             backups: &self.backups,
             inventory,
             copied_bytes,
+            misses: &mut self.misses,
         };
         let mut is_rewound = !ahead.is_empty();
         if kind == BackupKind::Continuous
@@ -317,20 +337,34 @@ impl BackupWriter {
             copier.inventory.copying = None;
         }
         // The log first: the archive drops it soon.
-        let mut objects = Vec::new();
-        image.point.ranges.clear();
         let is_followed = catalog.backups.iter().any(|record| record.kind == BackupKind::Continuous);
-        for (stream, mut from, end) in image.tails().await? {
-            if is_followed {
-                from = copier.bridge(&point, stream, from).await?;
+        let mut objects = loop {
+            match copier.copy_tails(&point, &mut image, is_followed).await {
+                Ok(objects) => break objects,
+                Err((Some(stream), BackupError::Damaged(reason))) if copier.misses.is_lost(&reason) => {
+                    let Some(branch) = image.earliest_reader(stream).await? else {
+                        return Err(BackupError::Damaged(reason));
+                    };
+                    left_out.extend(leave_out_lost(&mut image, &LostBranches::from([(branch, reason)])).await?);
+                }
+                Err((_, error)) => return Err(error),
             }
-            if from < end {
-                let range = range_with(&point, stream, from)?;
-                image.point.ranges.insert(stream, copier.copy_pieces(stream, range, from, end, &mut objects).await?);
-            }
-        }
-        objects.extend(copier.copy_layers(&image, progress).await?);
+        };
+        let lost_layers = copier.copy_layers(&image, progress, &mut objects).await?;
+        objects
+            .iter_mut()
+            .filter(|object| object.first_backup == 0)
+            .for_each(|object| object.first_backup = catalog.last_id);
         let snapshot = image.snapshot().await?;
+        let mut unsound: HashSet<&str> = lost_layers.iter().map(String::as_str).collect();
+        unsound.extend(objects.iter().filter(|object| object.is_damaged).map(|object| object.key.as_str()));
+        let incomplete =
+            if unsound.is_empty() { Default::default() } else { image.users_of(|key| unsound.contains(key)) };
+        let incomplete = incomplete.iter().map(|branch| label_of(&snapshot.branches[branch]));
+        let missing_branches =
+            left_out.iter().map(|lost| (lost.branch.0, lost.name.clone())).take(MAX_NAMED_BRANCHES).collect();
+        let damaged_branches =
+            left_out.into_iter().map(|lost| lost.name).chain(incomplete).take(MAX_NAMED_BRANCHES).collect();
         let branches: Vec<_> = snapshot.branches.values().filter(|record| record.is_live()).collect();
         let log_time_us = match &self.log {
             Some(log) => log.remote_time_us().await.ok().flatten(),
@@ -349,6 +383,8 @@ impl BackupWriter {
             copied_bytes: *copier.copied_bytes,
             objects: objects.len() as u64,
             branch_count: branches.len() as u64,
+            damaged_branches,
+            missing_branches,
             branches: branches.into_iter().take(MAX_NAMED_BRANCHES).map(|record| record.name.clone()).collect(),
         };
         let key = descriptor_key(record.id);
@@ -474,6 +510,7 @@ struct Copier<'a> {
     backups: &'a BackupStore,
     inventory: &'a mut Inventory,
     copied_bytes: &'a mut u64,
+    misses: &'a mut Misses,
 }
 
 impl Copier<'_> {
@@ -505,6 +542,30 @@ impl Copier<'_> {
         let key = piece_key(range.archive, stream, piece.start_lsn());
         publish(log, self.now, &Finding::repaired(&key, fault, "it was rewritten from the log")).await;
         Ok(piece)
+    }
+
+    /// Copies the log that the layers of an image lack, and enters its ranges into the image. With `is_followed`, it also copies the log
+    /// for a regional standby. A failure comes with its stream, if that is known.
+    async fn copy_tails(
+        &mut self,
+        point: &RecoveryPoint,
+        image: &mut Image,
+        is_followed: bool,
+    ) -> Result<Vec<StoredObject>, (Option<BranchId>, BackupError)> {
+        let mut objects = Vec::new();
+        image.point.ranges.clear();
+        for (stream, mut from, end) in image.tails().await.map_err(|error| (None, error))? {
+            let of_stream = |error| (Some(stream), error);
+            if is_followed {
+                from = self.bridge(point, stream, from).await.map_err(of_stream)?;
+            }
+            if from < end {
+                let range = range_with(point, stream, from).map_err(of_stream)?;
+                let copied = self.copy_pieces(stream, range, from, end, &mut objects).await.map_err(of_stream)?;
+                image.point.ranges.insert(stream, copied);
+            }
+        }
+        Ok(objects)
     }
 
     /// Copies the log from the end of the previous backup up to `from`, although layers already cover it. Returns the
@@ -581,6 +642,7 @@ impl Copier<'_> {
             crc: crc32fast::hash(&bytes),
             piece: Some((piece.branch.0, piece.start_lsn().0, piece.end_lsn().0)),
             is_damaged: false,
+            first_backup: 0,
         };
         drop(piece);
         while uploads.has_result() || !uploads.has_room(object.size_bytes) {
@@ -638,23 +700,39 @@ impl Copier<'_> {
     /// next backup encounters them again.
     async fn finish_background_copy(&mut self) -> Option<Image> {
         let (image, copied) = self.inventory.copying.take()?.finish().await;
-        self.note_layers(copied.ok()?).await.ok().map(|()| image)
+        self.note_layers(copied.ok()?).await.is_empty().then_some(image)
     }
 
-    /// Copies the layers of an image.
-    async fn copy_layers(&mut self, image: &Image, progress: &Progress) -> Result<Vec<StoredObject>, BackupError> {
+    /// Copies the layers of an image, and adds them to `objects`. Returns the keys of the layers that the source has lost.
+    async fn copy_layers(
+        &mut self,
+        image: &Image,
+        progress: &Progress,
+        objects: &mut Vec<StoredObject>,
+    ) -> Result<HashSet<String>, BackupError> {
         if !self.missing(image).is_empty() {
             self.finish_background_copy().await;
         }
         let copied = layers::copy(&self.missing(image), &self.source.objects, self.backups.objects(), progress).await?;
-        self.note_layers(copied).await?;
-        Ok(image.layers().iter().map(|layer| self.inventory.known[&layer.key()].clone()).collect())
+        let mut lost = HashSet::new();
+        let mut failure = None;
+        for (key, error) in self.note_layers(copied).await {
+            if matches!(error, BackupError::Damaged(_)) && self.misses.is_lost(&key) {
+                lost.insert(key);
+            } else {
+                failure = failure.or(Some(error));
+            }
+        }
+        failure.map_or(Ok(()), Err)?;
+        let keys = image.layers().into_iter().map(LayerDescriptor::key).filter(|key| !lost.contains(key));
+        objects.extend(keys.map(|key| self.inventory.known[&key].clone()));
+        Ok(lost)
     }
 
-    /// Adds copies to the inventory, and returns the first failure among them.
-    async fn note_layers(&mut self, copied: Copied) -> Result<(), BackupError> {
-        let mut failure = None;
-        for (outcome, is_copied) in copied {
+    /// Adds copies to the inventory, and returns the failures with their keys.
+    async fn note_layers(&mut self, copied: Copied) -> Vec<(String, BackupError)> {
+        let mut failures = Vec::new();
+        for (key, outcome, is_copied) in copied {
             match outcome {
                 Ok(object) => {
                     if let Some(log) = self.log.filter(|_| object.is_damaged) {
@@ -670,9 +748,9 @@ impl Copier<'_> {
                     self.count(if is_copied { object.size_bytes } else { 0 });
                     self.inventory.known.insert(object.key.clone(), object);
                 }
-                Err(error) => failure = failure.or(Some(error)),
+                Err(error) => failures.push((key, error)),
             }
         }
-        failure.map_or(Ok(()), Err)
+        failures
     }
 }

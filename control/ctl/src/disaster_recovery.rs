@@ -1,11 +1,10 @@
 //! `alluvium ctl disaster-recovery`: prepares an object store so that an empty log can begin from it.
 
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use alluvium_backup::{
-    BackupError, BackupStore, Progress, Restore, Source, Summary, repair_archive, verify_for_restore,
-};
+use alluvium_backup::{BackupError, DamagedBranch, Progress, Restore, Selection, Source, Summary, repair_archive};
 use alluvium_control::admin::{DisasterRecovery, DisasterRecoveryRequest};
 use alluvium_logstore::survivor::Survivor;
 use alluvium_logstore::time::WallTime;
@@ -18,6 +17,7 @@ use alluvium_options::store::S3Arguments;
 use alluvium_process::directory::DataDirectory;
 use alluvium_process::shell::renewal;
 use alluvium_process::{CommandError, Context, command_error, shell};
+use alluvium_storage::PageNo;
 use bytesize::ByteSize;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
@@ -25,6 +25,8 @@ use clap::{ArgMatches, Args};
 use crate::api::{Api, HttpArguments};
 use crate::output::{Consent, Output, with_progress};
 
+/// The maximum number of unreadable page ranges that are listed for one branch.
+const MAX_LISTED_RANGES: usize = 20;
 /// The options that the admin API lacks.
 const LOCAL_OPTIONS: &[&str] = &[
     "store",
@@ -34,6 +36,8 @@ const LOCAL_OPTIONS: &[&str] = &[
     "backup",
     "from_dev",
     "verify",
+    "branch",
+    "salvage",
     "log",
     "repair_from",
     "force",
@@ -79,6 +83,15 @@ pub struct RecoveryArguments {
     /// Verify the checksum of every object of the backup before changing anything. This reads the whole backup.
     #[arg(long, conflicts_with_all = ["survivor", "from_dev"])]
     verify: bool,
+
+    /// With --from or --from-dev: restore only `main` and this branch. May be repeated.
+    #[arg(long, value_name = "NAME")]
+    branch: Vec<String>,
+
+    /// Restore damaged branches too, after listing the pages that will be unreadable. A recovery in place then deletes a branch that
+    /// has lost its log or its file list. With --from, this implies --verify.
+    #[arg(long)]
+    salvage: bool,
 
     /// Report what would be lost, but change nothing. This reads the log and checks that the layers exist; --verify also checks
     /// their content.
@@ -201,7 +214,8 @@ pub async fn run(arguments: RecoveryArguments, matches: &ArgMatches, output: Out
     }
     let from = source_options(&arguments)?;
     // A dry run without --verify reads little, and changes nothing.
-    let Some(url) = arguments.from.as_ref().filter(|_| arguments.verify || !arguments.dry_run) else {
+    let Some(url) = arguments.from.as_ref().filter(|_| arguments.verify || arguments.salvage || !arguments.dry_run)
+    else {
         return recover(arguments, &from, output).await;
     };
     let lease = open_backups(&from, url)?.lease(arguments.backup).await;
@@ -234,11 +248,14 @@ async fn recover(arguments: RecoveryArguments, from: &S3Arguments, output: Outpu
         }
     }
     let is_own_archive = matches!(source, Source::Own);
-    let backups = match &source {
-        Source::Backup(backups, _) => backups.clone(),
-        _ => BackupStore::new(target.objects.clone(), 0),
+    let selection = Selection {
+        branches: Some(arguments.branch.clone()).filter(|names| !names.is_empty()),
+        salvages: arguments.salvage,
+        verifies: arguments.verify || (arguments.salvage && arguments.from.is_some()),
     };
-    let restore = Restore::plan(target, source).await.map_err(|error| match error {
+    let progress = Progress::default();
+    let planning = async { Ok(Restore::plan_selected(target, source, selection, &progress).await) };
+    let restore = with_progress("read", &progress, planning).await?.map_err(|error| match error {
         BackupError::Damaged(reason) if is_own_archive && reason.contains("archive") => command_error!(
             "{reason}. Nothing was changed. Take that object from a backup with --repair-from or from a log node's disk with \
              --survivor, or restore a backup into an empty store with --from."
@@ -252,10 +269,9 @@ async fn recover(arguments: RecoveryArguments, from: &S3Arguments, output: Outpu
     }
     if arguments.verify && !planned.is_complete {
         let id = planned.backup.context("--verify is for backups, and the store holds none. Nothing was changed.")?;
-        let progress = Progress::default();
-        let verified = with_progress("read", &progress, verify_for_restore(&backups, id, &progress)).await;
-        verified.map_err(|error| command_error!("{error}. Nothing was changed."))?;
-        output.note(format!("All objects of backup {id} match their checksums."));
+        if planned.damaged.is_empty() {
+            output.note(format!("All objects of backup {id} match their checksums."));
+        }
     }
     describe(&planned, output);
     let mut summary = planned.clone();
@@ -287,7 +303,8 @@ async fn recover(arguments: RecoveryArguments, from: &S3Arguments, output: Outpu
             command_error!("{error}. The restore is not complete: {advice}.")
         })?;
         if done != planned {
-            output.note("The old cluster was still writing. The final state is:");
+            let cause = if is_in_place { "The old cluster was still writing" } else { "The copy has found damage" };
+            output.note(format!("{cause}. The final state is:"));
             describe(&done, output);
         }
         summary = done;
@@ -317,6 +334,29 @@ pub fn describe(summary: &Summary, output: Output) {
         let last_commit = branch.last_commit.map_or_else(|| "none".to_owned(), time);
         output.note(format!("  {:<24} {:>17}  {last_commit}", branch.name, branch.end_lsn.to_string()));
     }
+    summary.damaged.iter().for_each(|damaged| output.note(describe_damage(damaged)));
+}
+
+fn describe_damage(damaged: &DamagedBranch) -> String {
+    let DamagedBranch { name, reason, unreadable, .. } = damaged;
+    let Some(ranges) = unreadable else {
+        return format!("Branch {name} is NOT restored: {reason}.");
+    };
+    let range = |pages: &RangeInclusive<PageNo>| match pages.end().0 {
+        u64::MAX => format!("{} and above", pages.start()),
+        _ => format!("{} to {}", pages.start(), pages.end()),
+    };
+    let mut listed: Vec<String> = ranges.iter().take(MAX_LISTED_RANGES).map(range).collect();
+    listed.extend(
+        (ranges.len() > MAX_LISTED_RANGES).then(|| format!("and {} more ranges", ranges.len() - MAX_LISTED_RANGES)),
+    );
+    let effect = match listed.is_empty() {
+        true => "None of its pages is affected".to_owned(),
+        false => format!("These pages may be unreadable, now or as of an earlier time: {}", listed.join(", ")),
+    };
+    format!(
+        "Branch {name} is restored with DAMAGE: {reason}. {effect}. `alluvium ctl repair --scrub` then names the tables."
+    )
 }
 
 /// Says what a restore does to replication slots, subscriptions and jobs.

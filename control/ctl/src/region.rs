@@ -92,6 +92,10 @@ pub struct PromoteArguments {
     /// Time that the old store has for each of three steps: to answer, to be fenced, and for the copy of its last commits.
     #[arg(long, default_value = "5s", value_parser = parse_duration)]
     old_store_timeout: Duration,
+
+    /// Promote although parts of `main` are known to be damaged, and delete a branch that has lost its log.
+    #[arg(long)]
+    salvage: bool,
 }
 
 /// Settings of `alluvium ctl switchover`.
@@ -181,14 +185,14 @@ async fn complete(promotion: Promotion, least: &LogState, output: Output) -> Res
 
 /// Fences the first region if that is possible, and promotes.
 pub async fn promote(arguments: PromoteArguments, output: Output) -> Result<(), CommandError> {
-    let PromoteArguments { stores, force, old_store_timeout: limit } = arguments;
+    let PromoteArguments { stores, force, salvage, old_store_timeout: limit } = arguments;
     let backups = stores.backups()?;
     let fencing = stores.fencing(&backups)?;
     let reach = async {
         let missing = || BackupError::NotFound("--old-store is not given".to_owned());
         within(limit, fencing.as_ref().ok_or_else(missing)?.is_fenced()).await
     };
-    let (planned, reached) = tokio::join!(Promotion::plan(&backups), reach);
+    let (planned, reached) = tokio::join!(Promotion::plan_with(&backups, salvage), reach);
     let Some(promotion) = planned.map_err(unchanged)? else {
         // A first region that was out of reach may be back.
         match (&fencing, reached) {

@@ -1,11 +1,11 @@
 //! The store of backups that the command line names, and the service of the admin API that works on it.
 
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_backup::{BackupError, BackupStore, Backups, Inspector, Renewal, Service, Stores};
+use alluvium_backup::{BackupError, BackupStore, Backups, Inspector, Renewal, Rotation, Service, Stores};
 use alluvium_cluster::check_address;
 use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_process::cluster::Cluster;
@@ -163,12 +163,13 @@ impl Inspector for ChildInspector {
         cluster.confirm_no_leader(false).await.map_err(|error| BackupError::Refused(error.to_string()))
     }
 
-    async fn inspect(&self, id: u64) -> Result<(), BackupError> {
+    async fn inspect(&self, id: u64, rotation: Rotation) -> Result<(), BackupError> {
         let failed =
             |error: std::io::Error| BackupError::Unavailable(format!("cannot run the backup verification: {error}"));
         let (url, s3, _) = self.backups.as_ref().expect("only a service with a store of backups verifies");
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
-        command.args(["ctl", "backup", "verify", &id.to_string(), "--only-open", "--backup-to", url]);
+        command.args(["ctl", "backup", "verify", &id.to_string(), "--backup-to", url, "--only-open"]);
+        command.args([rotation.cycle, rotation.first, rotation.count].map(|number| number.to_string()));
         command.args(["--backup-endpoint", s3.store_endpoint.as_deref().unwrap_or_default()]);
         command.args(["--backup-region", s3.store_region.as_deref().unwrap_or_default()]);
         if let Some(path) = &s3.store_credentials {
@@ -176,7 +177,11 @@ impl Inspector for ChildInspector {
         }
         s3.encryption.pass_to(&mut command);
         command.env("ALLUVIUM_LOG", "off");
-        let output = tokio::task::spawn_blocking(move || command.output()).await;
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().map_err(failed)?;
+        // The child ends when its input closes. That happens when this future is dropped, and when this process dies.
+        let _input = child.stdin.take();
+        let output = tokio::task::spawn_blocking(move || child.wait_with_output()).await;
         let output = output.map_err(|error| failed(error.into()))?.map_err(failed)?;
         if output.status.success() {
             return Ok(());

@@ -41,6 +41,9 @@ pub struct BackupResource {
     pub branches: Vec<String>,
     /// The number of all branches in the backup.
     pub branch_count: u64,
+    /// The names of the first 100 branches that had lost objects. The backup lacks parts of them, or lacks them altogether.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damaged_branches: Vec<String>,
     /// Whether it is kept until it is released.
     pub held: bool,
     /// Whether a verification, a restore or a repair has a lease on it.
@@ -198,6 +201,7 @@ impl BackupResource {
             objects: record.objects,
             branches: record.branches.clone(),
             branch_count: record.branch_count,
+            damaged_branches: record.damaged_branches.clone(),
             held: false,
             in_use: false,
         }

@@ -91,6 +91,21 @@ pub struct DisasterRecovery {
     pub branches: Vec<RecoveredBranch>,
     /// The numbers of the branches that were created after `recoveryTime`, and are deleted.
     pub lost_branches: Vec<u64>,
+    /// The branches that are left out because of damage, or of which parts are unreadable.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damaged_branches: Vec<DamagedBranch>,
+}
+
+/// A branch that disaster recovery cannot give back completely.
+#[derive(Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct DamagedBranch {
+    /// The branch name.
+    pub name: String,
+    /// Whether the branch is restored with its damage. Otherwise it is left out.
+    pub restored: bool,
+    /// The damaged objects and their faults.
+    pub reason: String,
 }
 
 /// A branch after disaster recovery.
@@ -114,11 +129,17 @@ impl DisasterRecovery {
             lsn: branch.end_lsn.to_string(),
             last_commit_time: branch.last_commit.map(|at| time(at.to_unix_us())),
         });
+        let damaged = summary.damaged.iter().map(|branch| DamagedBranch {
+            name: branch.name.clone(),
+            restored: branch.unreadable.is_some(),
+            reason: branch.reason.clone(),
+        });
         DisasterRecovery {
             done: was_run || summary.is_complete,
             recovery_time: time(summary.time.to_unix_us()),
             branches: branches.collect(),
             lost_branches: summary.lost_branches.iter().map(|branch| branch.0).collect(),
+            damaged_branches: damaged.collect(),
         }
     }
 }

@@ -136,7 +136,7 @@ impl Console {
 }
 
 /// Repairs the known damage of a branch from intact copies, and returns what remains. Page servers also do this automatically.
-/// With `main` it also repairs the objects that belong to no branch: identities, the log archive, and the catalog and descriptors of backups.
+/// With `main` it also repairs the deleted branches, and the objects that belong to no branch: identities, the log archive, and the catalog and descriptors of backups.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/branches/{branch}/damage:repair",
     params(("cluster" = String, Path), ("branch" = String, Path),
         ("scrub" = Option<u32>, Query, description = "1: read all objects first, to find undetected damage")),
@@ -150,7 +150,10 @@ pub(super) async fn repair_damage(
     let branch = console.branch(&headers, Scope::Operate, &path).await?;
     let scrubs = Parameters::parse(query.as_deref(), &["scrub"])?.number("scrub", 0..=1, 0)? == 1;
     let before = console.storage.damage().await?;
-    let left = console.storage.repair(&branch, scrubs).await?;
+    let mut left = console.storage.repair(&branch, scrubs).await?;
+    if branch == "main" {
+        left.extend(console.storage.repair_deleted(scrubs).await?);
+    }
     let is_repaired = |object: &DamagedObject| {
         object.branch == branch
             && object.damage.remedy.is_none()

@@ -88,14 +88,28 @@ impl Catalog {
     }
 
     fn is_protected(&self, id: u64) -> bool {
-        self.backups.last().is_some_and(|newest| newest.id == id) || self.held.contains(&id) || self.is_leased(id)
+        let is_newest = self.backups.last().is_some_and(|newest| newest.id == id);
+        is_newest || self.last_intact().contains(&id) || self.held.contains(&id) || self.is_leased(id)
     }
 
-    /// The backups beyond a retention of `period`, other than the newest one and the held ones.
+    /// Returns the backups that may have the only intact copy of a branch, and therefore do not expire. These are the newest backup
+    /// without any damage, and for each branch that is damaged now, the newest backup in which it was not.
+    fn last_intact(&self) -> Vec<u64> {
+        let newest_first = || self.backups.iter().rev();
+        let complete = newest_first().find(|record| record.damaged_branches.is_empty());
+        let damaged_now = self.backups.last().into_iter().flat_map(|newest| &newest.damaged_branches);
+        let with_branch =
+            damaged_now.filter_map(|name| newest_first().find(|record| !record.damaged_branches.contains(name)));
+        with_branch.chain(complete).map(|record| record.id).collect()
+    }
+
+    /// The backups beyond a retention of `period`, other than the newest one, the last intact ones and the held ones.
     pub(super) fn older_than(&self, period: Duration, clocks: TwoClocks) -> impl Iterator<Item = &BackupRecord> {
         let earlier = &self.backups[..self.backups.len().saturating_sub(1)];
+        let intact = self.last_intact();
         earlier
             .iter()
+            .filter(move |record| !intact.contains(&record.id))
             .filter(move |record| clocks.have_reached(record.created.after(period)) && !self.held.contains(&record.id))
     }
 

@@ -4,6 +4,7 @@
 //! A split that the point does not know is adopted. A shard without a manifest gets the one that a page server would give it.
 
 mod known;
+mod leave_out;
 mod shards;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,8 +24,11 @@ use uuid::Uuid;
 
 pub(crate) use self::known::KnownBranches;
 use self::known::{BranchState, StoredManifests};
+pub(crate) use self::leave_out::label_of;
+use self::leave_out::without_pages;
 use crate::error::BackupError;
 use crate::memory_metadata::MemoryMetadata;
+use crate::salvage::LostBranches;
 
 /// The maximum number of attempts to change a manifest while a page server is still changing it.
 const SWAPS: usize = 32;
@@ -36,6 +40,15 @@ pub(crate) struct Image {
     pub(crate) point: RecoveryPoint,
     /// The manifests, ordered by branch and shard.
     pub(crate) manifests: Vec<Manifest>,
+}
+
+/// The result of reading the manifests for a recovery point.
+pub(crate) struct Captured {
+    pub(crate) image: Image,
+    /// The LSN that the layers of a branch had reached, if that lies beyond the point.
+    pub(crate) ahead: BTreeMap<BranchId, Lsn>,
+    /// The branches whose manifests are unusable. They have no pages in the image, and the caller must leave them out or fail.
+    pub(crate) lost: LostBranches,
 }
 
 /// The log that shards need beyond their layers: for each stream, its consumers and their positions.
@@ -63,14 +76,12 @@ pub(crate) fn begin_of(record: &BranchRecord) -> Lsn {
 impl Image {
     /// Reads the manifests of `store` for `point`. `trusted`: for some streams, a position before the end beyond which layers are
     /// hidden, too. With `fence` each manifest is taken from its owner for that generation as it is read.
-    ///
-    /// Also returns, for the branches whose layers were ahead, the LSN that they reached.
     pub(crate) async fn capture(
         store: &ObjectStore,
         point: &RecoveryPoint,
         trusted: &BTreeMap<BranchId, Lsn>,
         fence: Option<Generation>,
-    ) -> Result<(Image, BTreeMap<BranchId, Lsn>), BackupError> {
+    ) -> Result<Captured, BackupError> {
         let reading = fence.map_or(Reading::Plan, Reading::Fence);
         Image::capture_as(store, point, trusted, reading, &mut KnownBranches::default()).await
     }
@@ -83,7 +94,7 @@ impl Image {
         trusted: &BTreeMap<BranchId, Lsn>,
         reading: Reading,
         known: &mut KnownBranches,
-    ) -> Result<(Image, BTreeMap<BranchId, Lsn>), BackupError> {
+    ) -> Result<Captured, BackupError> {
         let (metadata, directory) = MemoryMetadata::of(point.state.clone());
         let mut snapshot = directory.load().await?;
         if snapshot.branches.is_empty() {
@@ -99,6 +110,7 @@ impl Image {
         let mut layouts = BTreeMap::new();
         let mut manifests = Vec::new();
         let mut ahead = BTreeMap::new();
+        let mut lost = LostBranches::new();
         // Parents have lower numbers than their children.
         for (&branch, record) in snapshot.branches.iter() {
             // It has neither manifests nor log of its own. Its layers are named by its descendants.
@@ -129,40 +141,41 @@ impl Image {
                 continue;
             }
             let read = |shard| read_shard(store, &known.stored, branch, shard, point.lineage.timeline, reading);
-            let (layout, found) = shards::read_shards(least, read).await?;
-            layouts.insert(branch, layout);
-            for manifest in found {
-                let key = key_of(branch, manifest.shard);
-                if manifest.durable_lsn > lsn {
-                    let reached = ahead.entry(branch).or_insert(lsn);
-                    *reached = manifest.durable_lsn.max(*reached);
+            let rewind = async {
+                let (layout, found) = shards::read_shards(least, read).await?;
+                let rewound = rewind_branch(&scratch, &history, layout, &found, lsn).await?;
+                Ok((layout, found, rewound))
+            };
+            let layout = match rewind.await {
+                Ok((layout, found, rewound)) => {
+                    match found.iter().map(|manifest| manifest.durable_lsn).max().filter(|reached| *reached > lsn) {
+                        Some(reached) => drop(ahead.insert(branch, reached)),
+                        None => known.note(&history, state, &rewound),
+                    }
+                    known.stored.extend(found.into_iter().map(|manifest| ((branch, manifest.shard), manifest)));
+                    manifests.extend(rewound);
+                    layout
                 }
-                let rewound = manifest.rewound(lsn).ok_or_else(|| {
-                    let horizon = manifest.horizon;
-                    BackupError::Damaged(format!(
-                        "cannot recover to LSN {lsn}, where the remaining WAL ends: object {key:?} keeps \
-                         no history before {horizon}"
-                    ))
-                })?;
-                scratch.put(&key, Manifest { generation: Generation(0), ..rewound }.encode()).await?;
-                known.stored.insert((branch, manifest.shard), manifest);
-            }
-            let first = manifests.len();
-            for shard in layout.ids() {
-                let writer = WriterIdentity { id: Uuid::nil(), first_generation: Generation(0) };
-                let owner = ManifestOwner::attach(&scratch, None, &history, shard, layout, writer);
-                let owner = owner.await.map_err(|error| {
-                    BackupError::Damaged(format!("object {:?} is missing or invalid: {error}", key_of(branch, shard)))
-                })?;
-                manifests.push(owner.manifest().await);
-            }
-            if !ahead.contains_key(&branch) {
-                known.note(&history, state, &manifests[first..]);
-            }
+                Err(BackupError::Damaged(reason)) => {
+                    for shard in least.ids() {
+                        let empty = without_pages(Manifest::empty(branch, shard, least), lsn);
+                        // With this horizon, a child without manifests of its own is lost too, instead of being empty.
+                        scratch
+                            .put(&key_of(branch, shard), Manifest { horizon: Lsn::MAX, ..empty.clone() }.encode())
+                            .await?;
+                        manifests.push(empty);
+                    }
+                    lost.insert(branch, reason);
+                    least
+                }
+                Err(error) => return Err(error),
+            };
+            layouts.insert(branch, layout);
             directory.change_branch(branch, &|found| Ok(found.map(|found| unplaced(found, layout)))).await?;
         }
         protect_shared_layers(&mut manifests);
-        Ok((Image { point: RecoveryPoint { state: metadata.state(), ..point.clone() }, manifests }, ahead))
+        let image = Image { point: RecoveryPoint { state: metadata.state(), ..point.clone() }, manifests };
+        Ok(Captured { image, ahead, lost })
     }
 
     /// Returns the image's branch directory.
@@ -204,6 +217,37 @@ impl Image {
         };
         Ok(self.consumers().await?.into_iter().map(tail).collect())
     }
+}
+
+/// Returns a manifest as of `lsn` for each shard of a branch, of which the store has those in `found`. `scratch` has the manifests of
+/// the branch's ancestors, and gets those of the branch.
+async fn rewind_branch(
+    scratch: &ObjectStore,
+    history: &BranchHistory,
+    layout: ShardLayout,
+    found: &[Manifest],
+    lsn: Lsn,
+) -> Result<Vec<Manifest>, BackupError> {
+    let branch = history.branch();
+    for manifest in found {
+        let key = key_of(branch, manifest.shard);
+        let rewound = manifest.rewound(lsn).ok_or_else(|| {
+            let horizon = manifest.horizon;
+            BackupError::Damaged(format!(
+                "cannot recover to LSN {lsn}, where the remaining WAL ends: object {key:?} keeps no history before {horizon}"
+            ))
+        })?;
+        scratch.put(&key, Manifest { generation: Generation(0), ..rewound }.encode()).await?;
+    }
+    let mut manifests = Vec::new();
+    for shard in layout.ids() {
+        let writer = WriterIdentity { id: Uuid::nil(), first_generation: Generation(0) };
+        let owner = ManifestOwner::attach(scratch, None, history, shard, layout, writer).await.map_err(|error| {
+            BackupError::Damaged(format!("object {:?} is missing or invalid: {error}", key_of(branch, shard)))
+        })?;
+        manifests.push(owner.manifest().await);
+    }
+    Ok(manifests)
 }
 
 /// Returns the history of a branch that can still be served, or `None` if the branch's deletion is final.

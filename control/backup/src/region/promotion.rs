@@ -14,6 +14,7 @@ use crate::error::BackupError;
 use crate::install::Renewal;
 use crate::record::BackupKind;
 use crate::restore::{Restore, Source, Summary};
+use crate::salvage::Selection;
 use crate::writer::BackupWriter;
 
 /// The maximum number of attempts to fence a log that is still writing recovery points.
@@ -98,11 +99,22 @@ impl Fencing {
 pub struct Promotion {
     backups: BackupStore,
     restore: Restore,
+    salvages: bool,
+}
+
+async fn plan_restore(backups: &BackupStore, source: Source, salvages: bool) -> Result<Restore, BackupError> {
+    let selection = Selection { salvages, ..Selection::default() };
+    Restore::plan_selected(Stores::single(backups.objects().clone()), source, selection, &Progress::default()).await
 }
 
 impl Promotion {
     /// Checks the newest backup as a restore does, and changes nothing. `None` if the store has been promoted already.
     pub async fn plan(backups: &BackupStore) -> Result<Option<Promotion>, BackupError> {
+        Promotion::plan_with(backups, false).await
+    }
+
+    /// Plans like [`Promotion::plan`]. `salvages` has the meaning that it has in a [`Selection`].
+    pub async fn plan_with(backups: &BackupStore, salvages: bool) -> Result<Option<Promotion>, BackupError> {
         let stage = RecoveryObject::read(backups.objects()).await?.map(|(found, _)| found.stage);
         let none = || BackupError::NotFound("the store holds no backups".to_owned());
         let (catalog, _) = backups.read().await?.ok_or_else(none)?;
@@ -113,14 +125,14 @@ impl Promotion {
         }
         // By its number: a restore of `Source::Own` would fence a cluster that has begun in this store meanwhile.
         let source = Source::OwnBackup(catalog.backups.last().ok_or_else(none)?.id);
-        let mut attempt = Restore::plan(Stores::single(backups.objects().clone()), source).await;
+        let mut attempt = plan_restore(backups, source, salvages).await;
         for _ in 1..ATTEMPTS {
             // The next continuous backup has replaced it.
             let Err(BackupError::NotFound(_)) = attempt else { break };
             let source = Source::OwnBackup(backups.open(None, true).await?.0.id);
-            attempt = Restore::plan(Stores::single(backups.objects().clone()), source).await;
+            attempt = plan_restore(backups, source, salvages).await;
         }
-        Ok(Some(Promotion { backups: backups.clone(), restore: attempt? }))
+        Ok(Some(Promotion { backups: backups.clone(), restore: attempt?, salvages }))
     }
 
     /// The state that the plan found.
@@ -132,7 +144,7 @@ impl Promotion {
     /// one. The call is refused if one of its streams ends earlier than in `least`. After an error other than
     /// [`BackupError::Refused`], plan and run the promotion again.
     pub async fn run(self, least: &LogState, renewal: Renewal, progress: &Progress) -> Result<Summary, BackupError> {
-        let Promotion { backups, mut restore } = self;
+        let Promotion { backups, mut restore, salvages } = self;
         // From here on no backup is added, so none that a regional standby has shown is left out.
         backups.close().await?;
         let (newest, state) =
@@ -146,7 +158,7 @@ impl Promotion {
         }
         // A switchover records its handover after the plan, even if it had nothing more to back up.
         if restore.summary.backup != Some(newest) || !least.streams.is_empty() && !restore.summary.continues_flows {
-            restore = Restore::plan(Stores::single(backups.objects().clone()), Source::OwnBackup(newest)).await?;
+            restore = plan_restore(&backups, Source::OwnBackup(newest), salvages).await?;
         }
         restore.run(renewal, progress).await
     }

@@ -18,7 +18,7 @@ use alluvium_storage::{BranchId, Lsn};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::handover;
-use super::promotion::Fencing;
+use super::promotion::{Fencing, Promotion};
 use crate::catalog::BackupStore;
 use crate::copy::{Progress, SMALL_REQUESTS, concurrently};
 use crate::error::BackupError;
@@ -80,7 +80,12 @@ impl Switchover {
             let ends: BTreeMap<BranchId, Lsn> = live.into_iter().zip(ends).collect();
             wait_until_archived(&*self.log, &*self.metadata).await?;
             fencing.back_up(now, progress).await?;
-            let point = self.backups.open(None, true).await?.1.image.point;
+            let (_, newest) = self.backups.open(None, true).await?;
+            if !newest.record.damaged_branches.is_empty() {
+                // A promotion that refuses this backup must do so while the first region can still write again.
+                Promotion::plan(&self.backups).await?;
+            }
+            let point = newest.image.point;
             let lengths = self.log.stream_lengths().await?;
             let is_saved = |(branch, end): (&BranchId, &Lsn)| {
                 point.state.end(*branch).0 >= end.0.max(lengths.get(branch).copied().unwrap_or(0))

@@ -98,6 +98,15 @@ impl Service {
         if let Some(error) = backups.filter_map(|job| job.ended?.1.err()).next() {
             add(ProblemKind::BackupFailing, format!("the last backup has failed: {error}"));
         }
+        if let Some(newest) =
+            settings.store.last_seen().newest.filter(|newest| !newest.value.damaged_branches.is_empty())
+        {
+            let names = newest.value.damaged_branches.join(", ");
+            add(
+                ProblemKind::BackupFailing,
+                format!("the newest backup lacks parts of these damaged branches: {names}"),
+            );
+        }
         let max_lag = self.findings.lock().archive_max_lag + BACKUP_TAKES_AT_MOST;
         if let Some(lag) = readiness.lag.filter(|lag| *lag > max_lag) {
             add(ProblemKind::BackupLate, format!("the continuous backup is {} s behind the log", lag.as_secs()));

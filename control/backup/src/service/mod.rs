@@ -1,5 +1,6 @@
 //! Backups as jobs of a long-running process, for the admin API. Their state lies in the stores; only their progress is in memory.
 
+mod deadline;
 mod health;
 mod history_store;
 mod standbys;
@@ -18,12 +19,14 @@ use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_logstore::findings;
 use alluvium_logstore::time::WallTime;
 use alluvium_storage::object::Finding;
+use alluvium_storage::rotation::{Rotation, VERIFY_PERCENT, budget_bytes};
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use metrics::counter;
+use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::deadline::within_deadline;
 use self::health::Findings;
 use crate::Stores;
 use crate::catalog::{BackupStore, Listing, Retention, RetentionChange, Verification};
@@ -35,7 +38,7 @@ use crate::region::LagMeter;
 use crate::restore::{Restore, Source, Summary};
 use crate::scrub::{Scrubber, make_due, publish};
 use crate::status::{ArchiveStatus, archive_status, refuse_running_log, wait_until_archived};
-use crate::verify::verify_objects;
+use crate::verify::verify_due_objects;
 use crate::writer::BackupWriter;
 
 pub use self::health::Readiness;
@@ -49,6 +52,9 @@ const FOLLOW_EVERY: Duration = Duration::from_millis(250);
 const FOLLOW_IDLE_EVERY: Duration = Duration::from_secs(1);
 /// Pause of a continuous backup after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+const DAY_US: u64 = 24 * 3600 * 1_000_000;
+/// The number of times that a cycle of scheduled verifications reads the data: for its checksums, its pages and its rows.
+const READS_OF_ROTATION: u64 = 3;
 /// A listing of backups waits this long for the cluster's own store.
 const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(3);
 const PROMOTED: &str = "the backup store has been promoted, so another cluster may accept writes to this database: keep clients away \
@@ -57,8 +63,9 @@ const PROMOTED: &str = "the backup store has been promoted, so another cluster m
 /// The operations that backup jobs need from the rest of the program, such as starting a database from a backup.
 #[async_trait]
 pub trait Inspector: Send + Sync {
-    /// Starts a database from a backup without changing it, and checks its pages, tables and indexes.
-    async fn inspect(&self, id: u64) -> Result<(), BackupError>;
+    /// Starts a database from a backup without changing it, and checks the tables and indexes that are due. The work ends when the
+    /// future is dropped.
+    async fn inspect(&self, id: u64, rotation: Rotation) -> Result<(), BackupError>;
 
     /// Opens the key ring of the backup store with a key freshly read from its source, not with keys in memory. Unless
     /// `is_forced`, it may return a recent result while nothing is known to have changed.
@@ -248,7 +255,9 @@ impl Service {
         if kind == BackupKind::OnDemand {
             wait_until_archived(&*self.log, &*self.metadata).await?;
         }
-        let record = self.require()?.1.lock().await.run(kind, job.started, &job.progress).await?;
+        let mut writer = self.require()?.1.lock().await;
+        let record = within_deadline(&job.progress, writer.run(kind, job.started, &job.progress)).await?;
+        drop(writer);
         // The writer has the data keys in memory, so it succeeds even if the master key of the store is gone.
         if kind == BackupKind::OnDemand
             && let Err(BackupError::Refused(reason)) = self.check_key(true).await
@@ -286,6 +295,19 @@ impl Service {
         self.start_verifying(JobKind::Verify, id).await
     }
 
+    /// Returns the part of the unchanged data that a scheduled verification reads, and the backup up to which data counts as unchanged.
+    async fn due(&self, store: &BackupStore, id: u64) -> Result<(Rotation, u64), BackupError> {
+        let size_bytes = store.open(Some(id), false).await?.0.size_bytes;
+        let budget = budget_bytes(size_bytes, VERIFY_PERCENT);
+        gauge!("alluvium_backup_verification_budget_bytes").set(budget as f64);
+        let Some(last) = store.last_seen().verification.map(|last| last.value) else { return Ok((Rotation::ALL, 0)) };
+        // A wrong clock only changes which part is read. The last verification has had the turn of its own day.
+        let day = |time: WallTime| time.to_unix_us() / DAY_US;
+        let rotation = Rotation::within(READS_OF_ROTATION * size_bytes, budget, day(last.time) + 1, day(self.now()));
+        // After a failure, it is not known which objects have been read.
+        Ok(if last.failure.is_some() { (Rotation::ALL, 0) } else { (rotation, last.backup) })
+    }
+
     async fn start_verifying(self: &Arc<Service>, kind: JobKind, id: Option<u64>) -> Result<Job, BackupError> {
         let store = self.require()?.0.store.clone();
         let lease = store.lease(id).await?;
@@ -298,10 +320,14 @@ impl Service {
         let job = started.clone();
         tokio::spawn(actor::carry(async move {
             let verifying = async {
-                verify_objects(&store, Some(id), &job.progress).await?;
-                service.inspector.inspect(id).await.map(|()| id)
+                let (rotation, verified) = match kind {
+                    JobKind::ScheduledVerify => service.due(&store, id).await?,
+                    _ => (Rotation::ALL, 0),
+                };
+                verify_due_objects(&store, Some(id), rotation, verified, &job.progress).await?;
+                service.inspector.inspect(id, rotation).await.map(|()| id)
             };
-            let outcome = lease.during(verifying).await;
+            let outcome = lease.during(within_deadline(&job.progress, verifying)).await;
             let failure = outcome.as_ref().err().map(ToString::to_string);
             if let Err(error) =
                 store.record_verification(Verification { backup: id, time: service.now(), failure }).await

@@ -42,7 +42,7 @@ struct World {
 
 #[async_trait]
 impl Inspector for World {
-    async fn inspect(&self, _: u64) -> Result<(), BackupError> {
+    async fn inspect(&self, _: u64, _: crate::Rotation) -> Result<(), BackupError> {
         let mut answers = self.answers.lock();
         answers.inspections += 1;
         answers.inspection_failure.clone().map_or(Ok(()), Err)

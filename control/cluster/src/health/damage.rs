@@ -6,6 +6,7 @@ use std::time::Duration;
 use alluvium_logstore::client::{LogError, MetadataClient};
 use alluvium_logstore::findings;
 use alluvium_pageserver::client::PageError;
+use alluvium_pageserver::cluster::record::BranchRecord;
 use alluvium_pageserver::damage::{Damage, ShardCheck};
 use alluvium_storage::object::finding::Outcome;
 use alluvium_storage::{BranchId, PageNo, ShardId};
@@ -21,6 +22,8 @@ use crate::storage::{FOLLOWED_WITHIN, Storage, live};
 const REPAIRED: &str = "storage.repaired";
 /// The interval between requests to a shard that is being attached again.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// The number of deleted branches that are repaired at a time. Each may have to be attached first.
+const BRANCHES_AT_ONCE: usize = 8;
 /// The maximum number of relations that a message names.
 const MAX_NAMED: usize = 3;
 /// Bytes that a check on request reads in a second, for each shard.
@@ -171,7 +174,32 @@ impl Storage {
     /// shards read all their layers first.
     pub async fn repair(&self, branch: &str, scrubs: bool) -> Result<Vec<DamagedObject>, Refusal> {
         let found = self.directory.load().await?;
-        let record = live(&found, branch)?;
+        self.repair_branch(live(&found, branch)?, scrubs).await
+    }
+
+    /// Repairs like [`Storage::repair`] all branches that are deleted and not purged. Backups include them.
+    pub async fn repair_deleted(&self, scrubs: bool) -> Result<Vec<DamagedObject>, Refusal> {
+        let found = self.directory.load().await?;
+        // Without a scrub, only an attached shard can have damage to repair.
+        let branches = if scrubs { &found.branches } else { &found.active };
+        let deleted: Vec<_> = branches.values().filter(|record| record.is_served() && !record.is_live()).collect();
+        let mut objects = Vec::new();
+        for records in deleted.chunks(BRANCHES_AT_ONCE) {
+            let outcomes =
+                futures::future::join_all(records.iter().map(|record| self.repair_branch(record, scrubs))).await;
+            for (record, outcome) in records.iter().zip(outcomes) {
+                // The branch may have been purged meanwhile.
+                if outcome.is_ok()
+                    || self.directory.branch_record(record.branch).await?.is_some_and(|now| now.is_served())
+                {
+                    objects.extend(outcome?);
+                }
+            }
+        }
+        Ok(objects)
+    }
+
+    async fn repair_branch(&self, record: &BranchRecord, scrubs: bool) -> Result<Vec<DamagedObject>, Refusal> {
         let repairs = record.layout.ids().map(|shard| self.repair_shard(record.branch, shard, scrubs));
         let left: Result<Vec<_>, PageError> = futures::future::try_join_all(repairs).await;
         let mut objects = Vec::new();

@@ -6,25 +6,24 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_backup::{BackupStore, Progress, Restore, Source, Stores};
-use alluvium_base::error::SqlError;
+use alluvium_backup::{BackupStore, DamagedBranch, Progress, Restore, Rotation, Source, Stores};
+use alluvium_base::thread::Thread;
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_failover::{Branch, Clients};
 use alluvium_logstore::archive::begin_alone;
 use alluvium_logstore::{LogStore, LogStoreConfig};
-use alluvium_pageserver::PageServerConfig;
-use alluvium_pageserver::client::PageError;
+use alluvium_pageserver::client::{PageClient, PageError};
 use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::cluster::record::MAIN_BRANCH;
-use alluvium_planner::plan::OutputColumn;
+use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver::damage::scrub::ScrubReport;
+use alluvium_pageserver::{PageHost, PageServerConfig};
 use alluvium_process::shell::renewal;
 use alluvium_process::{CommandError, Context, command_error, local_pages, shell};
 use alluvium_services::{ServiceOptions, with_services};
-use alluvium_session::{ConnectionRequest, Format, RowSink, Server};
+use alluvium_session::{CheckedTrees, Server};
 use alluvium_storage::encryption::local;
 use alluvium_storage::object::ObjectStore;
-use alluvium_types::Datum;
-use alluvium_types::functions::EvalContext;
+use alluvium_storage::{Lsn, ShardId, TreeId};
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
@@ -38,9 +37,15 @@ const ATTACHED_WITHIN: Duration = Duration::from_secs(60);
 const ATTACH_TIME_PER_SHARD: Duration = Duration::from_secs(1);
 /// The maximum number of problems that an error lists.
 const MAX_PROBLEMS: usize = 20;
-/// A backup is intact even if the application has stored rows that violate a constraint.
-const CHECK: &str = "SET alluvium.check_constraints = off;
-    SELECT concat_ws(', ', database, relation, 'page ' || page, problem) FROM alluvium_check()";
+
+/// The part of a backup that an inspection checks.
+#[derive(Clone, Copy)]
+pub enum Extent {
+    /// All branches, for a user's command.
+    Complete,
+    /// The tables and branches that are due, for a parent process. The inspection ends this process when its input closes.
+    ForParent(Rotation),
+}
 
 /// The counts from a successful inspection of a backup.
 pub struct Inspection {
@@ -61,17 +66,31 @@ impl Drop for Scratch {
     }
 }
 
-/// Opens a backup below `temporary`, and checks every page, table and index of every branch.
-pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result<Inspection, CommandError> {
+/// Opens a backup below `temporary`, and checks the pages, tables and indexes of its branches. A branch is checked only where it
+/// differs from its parent.
+pub async fn inspect(
+    backups: &BackupStore,
+    id: u64,
+    temporary: &Path,
+    extent: Extent,
+) -> Result<Inspection, CommandError> {
     let renewal = renewal();
     let path = std::path::absolute(temporary.join(format!("alluvium-verify-{}", renewal.identity)))?;
     std::fs::create_dir_all(path.join("tmp"))
         .map_err(|error| command_error!("cannot create {}: {error}; see --temp-dir", path.display()))?;
     let scratch = Scratch(path);
+    let rotation = match extent {
+        Extent::Complete => Rotation::ALL,
+        Extent::ForParent(rotation) => end_with_parent(scratch.0.clone()).map(|()| rotation)?,
+    };
     let objects = ObjectStore::open(&format!("file://{}/objects", scratch.0.display()), shell::retry_policy());
     let objects = objects?.with_data_keys(local::new_keys()).with_fallback(backups.objects().clone());
     let restore = Restore::plan(Stores::single(objects.clone()), Source::View(backups.clone(), Some(id))).await;
-    restore?.run(renewal, &Progress::default()).await?;
+    let restore = restore?;
+    if let Some(DamagedBranch { name, reason, .. }) = restore.summary.damaged.first() {
+        return Err(command_error!("backup {id} failed verification: branch {name}: {reason}"));
+    }
+    restore.run(renewal, &Progress::default()).await?;
 
     let config = LogStoreConfig {
         peers: Vec::new(),
@@ -86,7 +105,7 @@ pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result
     let (pages, placing) = local_pages::start(config, &objects, &log).await?;
     let clients = Clients { log: log.client(), metadata: log.metadata(), pages: pages.clone() };
     let checked = tokio::select! {
-        checked = check_branches(&clients, &scratch.0) => checked,
+        checked = check_branches(clients, &pages, &scratch.0, rotation) => checked,
         // A shard whose log cannot be read would be waited for without end.
         problem = first_problem(&pages) => Err(CommandError::new(problem)),
     };
@@ -96,7 +115,7 @@ pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result
     checked.with_context(|| format!("backup {id} failed verification"))
 }
 
-async fn first_problem(pages: &alluvium_pageserver::PageHost) -> String {
+async fn first_problem(pages: &PageHost) -> String {
     loop {
         sleep(Duration::from_secs(1)).await;
         if let Some(problem) = pages.problems().into_iter().next() {
@@ -105,73 +124,127 @@ async fn first_problem(pages: &alluvium_pageserver::PageHost) -> String {
     }
 }
 
-async fn check_branches(clients: &Clients, scratch: &Path) -> Result<Inspection, CommandError> {
+/// Removes the scratch directory and ends this process as soon as its input closes.
+fn end_with_parent(scratch: PathBuf) -> std::io::Result<()> {
+    let watch = move || {
+        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+        // The tiers may still be writing, so a first attempt can find a directory that is not empty.
+        let _ = std::fs::remove_dir_all(&scratch).or_else(|_| std::fs::remove_dir_all(&scratch));
+        std::process::exit(1)
+    };
+    // UNSUPERVISED: the thread only waits for the end of the process.
+    Thread::spawn(std::thread::Builder::new().name("parent".to_owned()), watch).map(drop)
+}
+
+/// The tiers that serve the backup.
+struct Opened<'a> {
+    clients: Clients,
+    pages: &'a PageHost,
+    scratch: &'a Path,
+    /// The time within which a shard must be attached.
+    patience: Duration,
+}
+
+/// Checks the branches one after another. Damage in one does not keep the others from being checked.
+async fn check_branches(
+    clients: Clients,
+    pages: &PageHost,
+    scratch: &Path,
+    rotation: Rotation,
+) -> Result<Inspection, CommandError> {
     let snapshot = Directory::new(clients.metadata.clone()).load().await?;
-    let mut inspection = Inspection { branches: 0, pages: 0 };
     let shards: u32 = snapshot.branches.values().map(|record| record.layout.shards()).sum();
-    let patience = ATTACHED_WITHIN + ATTACH_TIME_PER_SHARD * shards;
+    let opened = Opened { clients, pages, scratch, patience: ATTACHED_WITHIN + ATTACH_TIME_PER_SHARD * shards };
+    let mut inspection = Inspection { branches: 0, pages: 0 };
+    let mut failures = Vec::new();
     for record in snapshot.branches.values().filter(|record| record.is_live()) {
-        let of_branch = format!("branch {}", record.name);
+        let parent = record.parent.and_then(|(parent, _)| snapshot.branches.get(&parent));
+        // The parent's check covers what the two share.
+        let is_sharing = record.name != MAIN_NAME && !record.spliced && parent.is_some_and(BranchRecord::is_live);
+        let checked = match is_sharing {
+            true if !rotation.includes(record.branch.0.to_le_bytes()) => continue,
+            true => opened.check_changes(record).await,
+            false => opened.check_whole(record, rotation).await,
+        };
+        match checked {
+            Ok(pages) => {
+                inspection.branches += 1;
+                inspection.pages += pages;
+            }
+            Err(error) => failures.push(format!("branch {}: {error}", record.name)),
+        }
+    }
+    if failures.is_empty() {
+        return Ok(inspection);
+    }
+    failures.truncate(MAX_PROBLEMS);
+    failures.extend((inspection.branches > 0).then(|| format!("{} other branch(es) are intact", inspection.branches)));
+    Err(CommandError::new(failures.join("; ")))
+}
+
+impl Opened<'_> {
+    /// Checks a branch by itself, and returns the number of stored pages that were compared.
+    async fn check_whole(&self, record: &BranchRecord, rotation: Rotation) -> Result<u64, CommandError> {
+        if !rotation.is_complete() {
+            let is_due = move |tree: TreeId| rotation.includes(tree.0.0.to_le_bytes());
+            // A probe waits until the shards are attached.
+            self.scrub(record, |shard| async move {
+                self.pages.probe(record.branch, shard).await.map(|_| ScrubReport::default())
+            })
+            .await?;
+            return self.check_tables(record, CheckedTrees::Chosen(Box::new(is_due))).await.map(|()| 0);
+        }
+        let report = self.scrub(record, |shard| self.pages.scrub(record.branch, shard, u64::MAX)).await?;
+        self.check_tables(record, CheckedTrees::All).await.map(|()| report.pages)
+    }
+
+    /// Checks the pages that a branch has changed, and the tables that have such pages. Returns the number of pages.
+    async fn check_changes(&self, record: &BranchRecord) -> Result<u64, CommandError> {
+        let log_bytes = self.clients.log.status(record.branch).await?.durable_lsn.0;
+        if log_bytes == 0 {
+            return Ok(0);
+        }
+        let end_lsn = record.parent.map_or(Lsn::ZERO, |(_, branch_point)| branch_point).advance(log_bytes);
+        let ScrubReport { pages, trees, .. } =
+            self.scrub(record, |shard| self.pages.scrub_changes(record.branch, shard, end_lsn)).await?;
+        self.check_tables(record, CheckedTrees::Chosen(Box::new(move |tree| trees.contains(&tree))))
+            .await
+            .map(|()| pages)
+    }
+
+    /// Runs a check on each shard of a branch, and fails if one finds damage.
+    async fn scrub<F>(&self, record: &BranchRecord, check: impl Fn(ShardId) -> F) -> Result<ScrubReport, CommandError>
+    where
+        F: Future<Output = Result<ScrubReport, PageError>>,
+    {
+        let mut all = ScrubReport::default();
         for shard in record.layout.ids() {
-            let deadline = Instant::now() + patience;
-            let report = loop {
-                match clients.pages.scrub(record.branch, shard, u64::MAX).await {
+            let deadline = Instant::now() + self.patience;
+            all.add(loop {
+                match check(shard).await {
                     // The shard has not been attached yet, or it has become dormant while other branches were checked.
                     Err(PageError::NotServed { .. } | PageError::Unavailable { .. }) if Instant::now() < deadline => {
                         sleep(Duration::from_millis(50)).await;
                     }
-                    report => break report.context(&of_branch)?,
+                    report => break report?,
                 }
-            };
-            if report.damages > 0 {
-                return Err(CommandError::caused(
-                    of_branch,
-                    report.damaged[..report.damaged.len().min(MAX_PROBLEMS)].join("; "),
-                ));
-            }
-            inspection.pages += report.pages;
-        }
-        let branch = Branch::find(&record.branch.to_string(), clients).await.context(&of_branch)?;
-        let config = ComputeConfig::new(branch.id, MEMORY_BYTES as usize);
-        let compute = Compute::start(config, branch.log.clone(), clients.pages.clone()).await;
-        let compute = compute.context(&of_branch)?;
-        let problems = block_in_place(|| check_tables(compute.clone(), scratch.join("tmp")));
-        compute.shutdown().await.context(&of_branch)?;
-        let problems = problems.context(&of_branch)?;
-        if !problems.is_empty() {
-            return Err(CommandError::caused(of_branch, problems.join("; ")));
-        }
-        inspection.branches += 1;
-    }
-    Ok(inspection)
-}
-
-struct Problems(Vec<String>);
-
-impl RowSink for Problems {
-    fn row(&mut self, row: &[Datum], _: &[OutputColumn], _: &[Format], _: &EvalContext) -> Result<bool, SqlError> {
-        if self.0.len() < MAX_PROBLEMS {
-            self.0.push(match row {
-                [Datum::Text(problem)] => problem.to_string(),
-                other => format!("{other:?}"),
             });
         }
-        Ok(true)
+        all.damaged.truncate(MAX_PROBLEMS);
+        if all.damages > 0 { Err(CommandError::new(all.damaged.join("; "))) } else { Ok(all) }
     }
-}
 
-/// The rows of `alluvium_check()`.
-fn check_tables(compute: Arc<Compute>, temporary: PathBuf) -> Result<Vec<String>, SqlError> {
-    let server = Server::open(compute, temporary, Arc::new(shell::clock))?;
-    let server = Arc::new(with_services(server, ServiceOptions::default()));
-    let user = "postgres".to_owned();
-    let database = "postgres".to_owned();
-    let mut session = server.connect(ConnectionRequest { user, database, ..ConnectionRequest::default() })?;
-    let mut problems = Problems(Vec::new());
-    for parsed in session.parse_script(CHECK)? {
-        session.run_statement(parsed)?;
-        session.fetch_simple(&mut problems)?;
+    async fn check_tables(&self, record: &BranchRecord, trees: CheckedTrees) -> Result<(), CommandError> {
+        let branch = Branch::find(&record.branch.to_string(), &self.clients).await?;
+        let config = ComputeConfig::new(branch.id, MEMORY_BYTES as usize);
+        let compute = Compute::start(config, branch.log.clone(), self.clients.pages.clone()).await?;
+        let problems = block_in_place(|| {
+            let server = Server::open(compute.clone(), self.scratch.join("tmp"), Arc::new(shell::clock))?;
+            Arc::new(with_services(server, ServiceOptions::default())).verify(trees)
+        });
+        compute.shutdown().await?;
+        let mut problems = problems?;
+        problems.truncate(MAX_PROBLEMS);
+        if problems.is_empty() { Ok(()) } else { Err(CommandError::new(problems.join("; "))) }
     }
-    session.end_statement_group()?;
-    Ok(problems.0)
 }

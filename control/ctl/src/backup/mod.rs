@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use alluvium_backup::region::LagMeter;
 use alluvium_backup::{
-    BackupKind, BackupRecord, BackupStore, BackupWriter, Progress, Verification, ignored_retention, verify_objects,
-    wait_until_archived,
+    BackupKind, BackupRecord, BackupStore, BackupWriter, Progress, Rotation, Verification, ignored_retention,
+    verify_objects, wait_until_archived,
 };
 use alluvium_control::admin::{
     BackupJob, BackupResource, BackupRetentionChange, BackupRetentionRequest, BackupsResource,
@@ -25,7 +25,7 @@ use bytesize::ByteSize;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use self::inspect::{Inspection, inspect};
+use self::inspect::{Extent, Inspection, inspect};
 use super::disaster_recovery::time;
 use crate::api::{Api, ApiArguments, Empty, short_time};
 use crate::output::{Consent, Output, cell, printable, row, show_progress, size, table, with_progress};
@@ -67,9 +67,10 @@ enum BackupCommand {
         /// Default: the system's temporary directory.
         #[arg(long)]
         temp_dir: Option<PathBuf>,
-        /// Only start the database. The parent process has compared the checksums, has the lease, and stores the outcome.
-        #[arg(long, hide = true, requires = "id")]
-        only_open: bool,
+        /// Only start the database, and check the tables of these turns of the rotation. The parent process has compared the checksums,
+        /// has the lease, and stores the outcome. The command ends when its input closes.
+        #[arg(long, hide = true, requires = "id", num_args = 3, value_names = ["CYCLE", "FIRST", "COUNT"])]
+        only_open: Vec<u64>,
     },
     /// Deletes a backup. It can be brought back for seven days, unless it is purged.
     Delete {
@@ -141,12 +142,15 @@ pub async fn run(arguments: BackupCommandArguments, api: &ApiArguments, output: 
             return create(&arguments, api, writable().await?, continuous, output).await;
         }
         BackupCommand::List => return list().await.map(|found| output.show(&found, print)),
-        BackupCommand::Verify { id, ref temp_dir, only_open } => {
+        BackupCommand::Verify { id, ref temp_dir, ref only_open } => {
             let backups = open_backups(&s3, url)?;
             let temporary = temp_dir.clone().unwrap_or_else(std::env::temp_dir);
-            return match id.filter(|_| only_open) {
-                Some(id) => open(&backups, id, &temporary, output).await,
-                None => verify(&backups, id, &temporary, output).await,
+            return match (id, &only_open[..]) {
+                (Some(id), &[cycle, first, count]) => {
+                    let rotation = Rotation { cycle: cycle.max(1), first, count };
+                    open(&backups, id, &temporary, Extent::ForParent(rotation), output).await
+                }
+                _ => verify(&backups, id, &temporary, output).await,
             };
         }
         BackupCommand::Retention { period: None, .. } => {
@@ -182,7 +186,7 @@ async fn verify(backups: &BackupStore, id: Option<u64>, temporary: &Path, output
         let record = with_progress("read", &progress, verify_objects(backups, Some(id), &progress)).await?;
         let BackupRecord { objects, size_bytes, .. } = record;
         output.note(format!("backup {id}: {objects} objects ({}) match their checksums", ByteSize(size_bytes)));
-        open(backups, id, temporary, output).await
+        open(backups, id, temporary, Extent::Complete, output).await
     };
     let outcome = lease.during(verifying).await;
     let verification =
@@ -194,8 +198,14 @@ async fn verify(backups: &BackupStore, id: Option<u64>, temporary: &Path, output
 }
 
 /// Starts a database from a backup, and checks it.
-async fn open(backups: &BackupStore, id: u64, temporary: &Path, output: Output) -> Result<(), CommandError> {
-    let Inspection { branches, pages } = inspect(backups, id, temporary).await?;
+async fn open(
+    backups: &BackupStore,
+    id: u64,
+    temporary: &Path,
+    extent: Extent,
+    output: Output,
+) -> Result<(), CommandError> {
+    let Inspection { branches, pages } = inspect(backups, id, temporary, extent).await?;
     output.show(&json!({ "backupId": id, "branches": branches, "pages": pages }), |_| {
         println!("backup {id} is intact: checked {branches} branch(es), {pages} stored pages, all tables and indexes");
     });
@@ -262,10 +272,15 @@ async fn back_up(
     output.show(&BackupResource::of("", &record), |_| {
         println!("backup {id} has the commits up to {until}: {size}, of which {copied} were copied");
     });
+    record.damaged_branches.iter().for_each(|name| output.note(lacks_parts(id, name)));
     for id in writer.expired() {
         output.note(format!("backup {id} has expired: `alluvium ctl backup undelete {id}` brings it back"));
     }
     Ok(record.position)
+}
+
+fn lacks_parts(id: u64, branch: &str) -> String {
+    format!("backup {id} lacks parts of the damaged branch {}: run `alluvium ctl repair --scrub`", printable(branch))
 }
 
 async fn through_api(command: &BackupCommand, api: &Api) -> Result<(), CommandError> {
@@ -276,6 +291,9 @@ async fn through_api(command: &BackupCommand, api: &Api) -> Result<(), CommandEr
             let started = api.call(Method::POST, "backups", &()).await?;
             let job = wait_for(api, &started, "copied").await?;
             api.output.show(&job, |job| println!("backup {} is complete", cell(&job.backup_id)));
+            for made in list_through(api).await?.backups.iter().filter(|backup| Some(backup.id) == job.backup_id) {
+                made.damaged_branches.iter().for_each(|name| api.output.note(lacks_parts(made.id, name)));
+            }
         }
         BackupCommand::List => api.output.show(&list_through(api).await?, print),
         BackupCommand::Verify { temp_dir: Some(_), .. } => return Err(command_error!("--temp-dir needs --backup-to")),
@@ -345,7 +363,11 @@ fn print(found: &BackupsResource) {
         ]
     };
     let listed = found.backups.iter().map(|backup| {
-        let marks = [backup.held.then_some("held"), backup.in_use.then_some("in use")];
+        let marks = [
+            backup.held.then_some("held"),
+            backup.in_use.then_some("in use"),
+            (!backup.damaged_branches.is_empty()).then_some("incomplete"),
+        ];
         row(backup, marks.into_iter().flatten().collect::<Vec<_>>().join(", "))
     });
     let deleted = found.deleted_backups.iter().map(|deleted| row(&deleted.backup, deleted.reason.to_lowercase()));
