@@ -25,16 +25,25 @@ const MAX_REMEMBERED: usize = 65_536;
 
 /// The inherited layers that the shards of a process have checked, with the times. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CheckedLayers(Arc<Mutex<HashMap<LayerId, Instant>>>);
+pub(crate) struct CheckedLayers {
+    times: Arc<Mutex<HashMap<LayerId, Instant>>>,
+    turn: Arc<tokio::sync::Mutex<()>>,
+}
 
 impl CheckedLayers {
     fn is_recent(&self, layer: LayerId, within: Duration) -> bool {
-        self.0.lock().get(&layer).is_some_and(|at| at.elapsed() < within)
+        self.times.lock().get(&layer).is_some_and(|at| at.elapsed() < within)
+    }
+
+    /// Waits until no other shard is checking an inherited layer. An expiry pass wakes all branches at once, and each of them would
+    /// otherwise read the same layer before the first has noted it.
+    pub(super) async fn take_turn(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.turn.lock().await
     }
 
     /// Records that a layer was found intact.
     pub(super) fn note(&self, layer: LayerId) {
-        let mut checked = self.0.lock();
+        let mut checked = self.times.lock();
         if checked.len() >= MAX_REMEMBERED {
             checked.clear();
         }

@@ -99,9 +99,15 @@ pub(crate) async fn check_shard(
         if !coverage.has_layer(shard, &layer) {
             continue;
         }
+        let is_inherited = layer.branch != shard.config.branch;
+        let turn = if is_inherited { Some(shard.checked_layers.take_turn().await) } else { None };
+        if is_inherited && !coverage.has_layer(shard, &layer) {
+            // Another branch has checked the layer during the wait.
+            continue;
+        }
         let in_use = shard.use_layers([layer.id()].into_iter(), false);
         match check_layer(shard, &layer).await {
-            Ok(()) if layer.branch != shard.config.branch => shard.checked_layers.note(layer.id()),
+            Ok(()) if is_inherited => shard.checked_layers.note(layer.id()),
             Ok(()) => {}
             // Replaced and deleted since the manifest was read.
             Err(LayerError::Object(ObjectError::NotFound { .. })) if !shard.names(layer.id()).await => {}
@@ -117,6 +123,7 @@ pub(crate) async fn check_shard(
             }
         }
         drop(in_use);
+        drop(turn);
         report.layers += 1;
         report.bytes += layer.size_bytes;
         reached(ScrubPosition::Layers(layer.key()));
