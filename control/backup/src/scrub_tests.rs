@@ -105,10 +105,13 @@ impl Database {
         let archiver = Archiver::start(&log, config);
         let epoch = client.acquire_epoch(MAIN_BRANCH).await.unwrap().epoch;
         let mut end = Lsn::ZERO;
-        for _ in 0..50 {
-            end = client.append(MAIN_BRANCH, epoch, end, vec![7; 6000].into()).await.unwrap();
+        // The archive gets at least two pieces, however slowly the archiver runs.
+        for _ in 0..2 {
+            for _ in 0..25 {
+                end = client.append(MAIN_BRANCH, epoch, end, vec![7; 6000].into()).await.unwrap();
+            }
+            wait_until_archived(&*client, &*metadata).await.unwrap();
         }
-        wait_until_archived(&*client, &*metadata).await.unwrap();
         let ticks = AtomicU64::new(0);
         let scrubber = Scrubber {
             log: client,

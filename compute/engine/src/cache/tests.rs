@@ -10,7 +10,9 @@ use alluvium_logstore::client::EpochGrant;
 use alluvium_pagecache::disk::DiskCacheConfig;
 use alluvium_pagecache::testing::MemoryDisk;
 use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority};
-use alluvium_storage::{BranchId, Epoch, Lsn, PageNo};
+use alluvium_storage::record::RedoOp;
+use alluvium_storage::record::redo::redo;
+use alluvium_storage::{BranchId, Epoch, Lsn, PageNo, TreeId};
 use tokio::runtime::Runtime;
 
 use super::eviction::{Collector, MAX_EXAMINED_PER_COPY, MIN_COPIES_TO_COLLECT};
@@ -358,7 +360,13 @@ fn only_a_read_that_waits_for_the_device_is_announced() {
             cache.make_room();
         }
     };
-    fetched(&cache, 40, 100).expect("sound");
+    let frame = cache.take_frame().expect("room");
+    // SAFETY: just taken.
+    let page = unsafe { cache.pool.page_mut(frame) };
+    // The disk cache returns only pages with a valid structure.
+    redo(page, &RedoOp::Format { level: 0, flags: 0, tree: TreeId(PAGE), prefix: &[] }).expect("a valid leaf");
+    page.set_lsn(Lsn(40));
+    cache.pool.unpin(cache.install(PAGE, frame, Lsn(40), Lsn(100)).expect("sound"));
     let interrupt = Arc::new(Interrupt::default());
     let announcements = Arc::new(AtomicUsize::new(0));
     let counted = announcements.clone();
