@@ -2,6 +2,7 @@
 
 use alluvium_backup::{BackupError, Inspector, Renewal};
 use alluvium_process::shell;
+use alluvium_storage::rotation::Rotation;
 use async_trait::async_trait;
 
 /// The inspector of a service that has no backups to inspect.
@@ -13,7 +14,7 @@ impl Inspector for NoInspector {
         unreachable!("only a service that knows the stores restores them")
     }
 
-    async fn inspect(&self, _: u64, _: alluvium_backup::Rotation) -> Result<(), BackupError> {
+    async fn inspect(&self, _: u64, _: Rotation) -> Result<(), BackupError> {
         unreachable!("only a service with a store of backups verifies")
     }
 

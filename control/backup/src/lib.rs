@@ -62,7 +62,6 @@ mod scrub_tests;
 mod tests;
 
 use alluvium_storage::object::ObjectStore;
-pub use alluvium_storage::rotation::Rotation;
 pub use catalog::{
     BackupStore, DeletedBackup, FIRST_RETENTION, Lease, Listing, RECOVERABLE_FOR, Removal, RetentionChange,
     Verification, describe_period, ignored_retention,

@@ -9,6 +9,7 @@ use alluvium_storage::layer::{LayerKind, LayerName, RunSettings, RunWriter};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::{Manifest, StoredManifest};
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::rotation::Rotation;
 use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
 use bytes::Bytes;
 

@@ -5,12 +5,13 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_backup::{BackupError, BackupStore, Backups, Inspector, Renewal, Rotation, Service, Stores};
+use alluvium_backup::{BackupError, BackupStore, Backups, Inspector, Renewal, Service, Stores};
 use alluvium_cluster::check_address;
 use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_process::cluster::Cluster;
 use alluvium_process::shell::renewal;
 use alluvium_process::{CommandError, command_error, http, size};
+use alluvium_storage::rotation::Rotation;
 use async_trait::async_trait;
 use clap::Args;
 

@@ -121,6 +121,7 @@ impl Directory {
     }
 }
 
-fn sharing_key((branch, shard): ShardKey) -> String {
+fn sharing_key(key: ShardKey) -> String {
+    let (branch, shard) = key;
     format!("{SHARING}{branch}/{shard}")
 }

@@ -9,6 +9,7 @@ use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, L
 use alluvium_logstore::time::WallTime;
 use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::rotation::Rotation;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -42,7 +43,7 @@ struct World {
 
 #[async_trait]
 impl Inspector for World {
-    async fn inspect(&self, _: u64, _: crate::Rotation) -> Result<(), BackupError> {
+    async fn inspect(&self, _: u64, _: Rotation) -> Result<(), BackupError> {
         let mut answers = self.answers.lock();
         answers.inspections += 1;
         answers.inspection_failure.clone().map_or(Ok(()), Err)

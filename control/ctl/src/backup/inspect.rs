@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_backup::{BackupStore, DamagedBranch, Progress, Restore, Rotation, Source, Stores};
+use alluvium_backup::{BackupStore, DamagedBranch, Progress, Restore, Source, Stores};
 use alluvium_base::thread::Thread;
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_failover::{Branch, Clients};
@@ -23,6 +23,7 @@ use alluvium_services::{ServiceOptions, with_services};
 use alluvium_session::{CheckedTrees, Server};
 use alluvium_storage::encryption::local;
 use alluvium_storage::object::ObjectStore;
+use alluvium_storage::rotation::Rotation;
 use alluvium_storage::{Lsn, ShardId, TreeId};
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use alluvium_backup::region::LagMeter;
 use alluvium_backup::{
-    BackupKind, BackupRecord, BackupStore, BackupWriter, Progress, Rotation, Verification, ignored_retention,
-    verify_objects, wait_until_archived,
+    BackupKind, BackupRecord, BackupStore, BackupWriter, Progress, Verification, ignored_retention, verify_objects,
+    wait_until_archived,
 };
 use alluvium_control::admin::{
     BackupJob, BackupResource, BackupRetentionChange, BackupRetentionRequest, BackupsResource,
@@ -20,6 +20,7 @@ use alluvium_options::archive::StoreOptions;
 use alluvium_options::backup::{BackupTarget, open_backups};
 use alluvium_process::shell::{now, renewal};
 use alluvium_process::{CommandError, Context, command_error};
+use alluvium_storage::rotation::Rotation;
 use axum::http::Method;
 use bytesize::ByteSize;
 use clap::{Args, Subcommand};

@@ -25,7 +25,7 @@ mod templates;
 mod temporary;
 mod timing;
 pub(crate) mod utility;
-pub(crate) mod verification;
+mod verification;
 
 use std::borrow::Cow;
 use std::sync::Arc;

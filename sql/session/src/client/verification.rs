@@ -8,12 +8,12 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::Interrupt;
 use alluvium_catalog::POSTGRES_DATABASE_OID;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_storage::TreeId;
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 
 use super::portal::RowSink;
+use crate::context::checked_trees::CheckedTrees;
 use crate::context::server::Server;
 use crate::format::Format;
 
@@ -21,14 +21,6 @@ use crate::format::Format;
 /// even a cast can be a function of a user.
 const CHECK: &str = "SET alluvium.check_constraints = off;
     SELECT database, relation, page, problem FROM pg_catalog.alluvium_check()";
-
-/// The extent of a verification's check.
-pub enum CheckedTrees {
-    /// All tables and indexes, and the accounting of all pages.
-    All,
-    /// The tables that have a tree for which the function returns true, with their indexes.
-    Chosen(Box<dyn Fn(TreeId) -> bool + Send + Sync>),
-}
 
 struct Problems(Vec<String>);
 

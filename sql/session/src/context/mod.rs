@@ -12,6 +12,7 @@
 mod answers;
 mod auto_traits;
 pub(crate) mod budget;
+pub(crate) mod checked_trees;
 pub(crate) mod connection;
 mod current_reads;
 mod environment;
@@ -46,6 +47,7 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
 use parking_lot::{Mutex, MutexGuard};
 
+use self::checked_trees::CheckedTrees;
 use self::connection::{Caches, ConnectionState};
 use self::server::Server;
 use self::service::SessionExtension;
@@ -68,7 +70,7 @@ pub struct SessionContext {
     /// The bits that make the OID of a relation the key of its lock: see [`alluvium_catalog::Database::lock_space`].
     pub lock_space: u64,
     /// The trees that `alluvium_check()` reads. It is set only in the session of [`Server::verify`].
-    pub(crate) verified_trees: std::sync::OnceLock<crate::client::verification::CheckedTrees>,
+    pub(crate) verified_trees: OnceLock<CheckedTrees>,
     /// Whether the compute is a replica. No session outlives a promotion.
     is_on_replica: bool,
     /// The state that outlasts transactions.
@@ -99,7 +101,7 @@ impl SessionContext {
         own: Weak<SessionContext>,
     ) -> Self {
         Self {
-            verified_trees: std::sync::OnceLock::new(),
+            verified_trees: OnceLock::new(),
             connection: ConnectionState::new(&server, &activity, settings, is_client),
             caches: Caches::new(database.oid),
             transaction: Mutex::default(),

@@ -8,8 +8,8 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::amcheck::Verification;
 
 use super::direct_read::{begin_read, lock_for_read, relation_of};
-use crate::client::verification::CheckedTrees;
 use crate::context::SessionContext;
+use crate::context::checked_trees::CheckedTrees;
 use crate::format::Severity;
 
 /// Checks one relation, or everything that the store holds, in a statement of its own: the
