@@ -19,6 +19,7 @@ use futures::future::BoxFuture;
 use crate::Stores;
 use crate::catalog::BackupStore;
 use crate::copy::{COPIES, Expected, Progress, SMALL_REQUESTS, concurrently};
+use crate::descriptor::Descriptor;
 use crate::error::BackupError;
 use crate::image::{Captured, Image, begin_of, key_of};
 use crate::install::{Renewal, install, superseded};
@@ -98,6 +99,15 @@ enum Steps {
     /// The restore imports the database's state from another source.
     Import(Box<Import>),
     Nothing,
+}
+
+/// The backup that a plan reads, and how it was chosen.
+struct Choice {
+    id: u64,
+    /// Whether the backup was chosen as the newest one, and not by its number.
+    is_newest: bool,
+    /// Whether layers are copied. It is `None` if the target is the backup store itself.
+    copies: Option<bool>,
 }
 
 struct Import {
@@ -247,7 +257,30 @@ impl Restore {
         selection: Selection,
         progress: &Progress,
     ) -> Result<Restore, BackupError> {
-        let (record, mut descriptor) = backups.open(id, copies.is_none()).await?;
+        let (record, descriptor) = backups.open(id, copies.is_none()).await?;
+        let choice = Choice { id: record.id, is_newest: id.is_none(), copies };
+        let planned = Restore::of_descriptor(target, found, backups, descriptor, choice, selection, progress).await;
+        let has_found_damage = match &planned {
+            Ok(restore) => !restore.summary.damaged.is_empty(),
+            Err(error) => matches!(error, BackupError::Damaged(_)),
+        };
+        if has_found_damage {
+            // Objects are also missing if a newer backup has replaced this one meanwhile. That must not cost a branch.
+            backups.confirm_kept(record.id).await?;
+        }
+        planned
+    }
+
+    async fn of_descriptor(
+        target: Stores,
+        found: Option<(RecoveryObject, Versioned)>,
+        backups: &BackupStore,
+        mut descriptor: Descriptor,
+        choice: Choice,
+        selection: Selection,
+        progress: &Progress,
+    ) -> Result<Restore, BackupError> {
+        let Choice { id, is_newest, copies } = choice;
         // The restored database gets the present retention, which may be longer than that of an old backup.
         if let Some(retention) = backups.last_seen().retention {
             retention.put_into(&mut descriptor.image.point.state)?;
@@ -274,7 +307,7 @@ impl Restore {
         if let Some(lost) = summary.damaged.first().filter(|_| copies.is_none() && !selection.salvages) {
             return Err(needs_salvage(lost));
         }
-        let summary = Summary { backup: Some(record.id), consumes_backups: copies.is_none(), ..summary };
+        let summary = Summary { backup: Some(id), consumes_backups: copies.is_none(), ..summary };
         let checksums = descriptor
             .objects
             .into_iter()
@@ -282,7 +315,7 @@ impl Restore {
             .map(|object| (object.key, object.crc))
             .collect();
         let layers = (copies == Some(true)).then(|| backups.objects().clone());
-        let import = Import { image, log, layers, checksums, damaged, is_newest: id.is_none(), found };
+        let import = Import { image, log, layers, checksums, damaged, is_newest, found };
         Restore::import(target, import, backups.objects(), selection, summary).await
     }
 

@@ -216,7 +216,9 @@ fn schema_changes_keep_every_write() {
 /// Each of these seeds has once found a fault, and lies beyond the seeds of the tests above.
 #[test]
 fn seeds_that_have_failed_hold() {
-    for (scenario, seeds) in [("--restore", ["471", "846", "860"]), ("--sql", ["203", "206", "296"])] {
+    for (scenario, seeds) in
+        [("--restore", &["471", "846", "860", "310040000052"][..]), ("--sql", &["203", "206", "296"])]
+    {
         for seed in seeds {
             let (holds, report, failures) = simulate(&[scenario, "--seed", seed, "--limit-s", "300"]);
             assert!(holds, "{scenario} {seed}: {report}\n{failures}");

@@ -386,6 +386,12 @@ impl BackupStore {
         Ok((record.clone(), self.descriptor(&catalog, record).await?.0))
     }
 
+    /// Fails with [`BackupError::NotFound`] unless a backup is still listed or leased, so that its objects are kept.
+    pub(crate) async fn confirm_kept(&self, id: u64) -> Result<(), BackupError> {
+        let (catalog, _) = self.require().await?;
+        catalog.find(Some(id)).map(drop)
+    }
+
     /// A backup's descriptor, and the keys of its chunks.
     pub(crate) async fn descriptor(
         &self,
