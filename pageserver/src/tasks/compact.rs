@@ -82,7 +82,7 @@ async fn plan(shard: &Shard, compactor: Compactor) -> Result<Option<(Job, Layers
         shard.measure().await;
     }
     if kept_of_late(shard).is_some_and(|kept| kept.is_deleted) {
-        // Nobody reads a deleted branch, so a rewrite would only take space.
+        // A deleted branch serves no reads, so rewritten layers would only take more space.
         return Ok(None);
     }
     if compactor == Compactor::Images {

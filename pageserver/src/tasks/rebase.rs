@@ -140,7 +140,7 @@ async fn rebase(shard: &Arc<Shard>, parent: &Parent) -> Result<Attempt, Failure>
     Ok(if matches!(offered?, Offer::Outdated) || is_overtaken { Attempt::Repeat } else { done })
 }
 
-/// What a parent has for a branch whose rebase has begun.
+/// The result of reading the parent's manifest during a rebase.
 enum Offer {
     /// The parent's manifest. No ancestor deletes one of its layers before the rebase has ended.
     Layers(Box<Manifest>),
