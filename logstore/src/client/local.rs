@@ -19,6 +19,7 @@ use crate::client::{
     MetadataValue, StatusCaller, StreamLengths, SwapOutcome,
 };
 use crate::history::MAX_RUNS;
+use crate::liveness::group::Group;
 use crate::liveness::leases::Leases;
 use crate::liveness::participants::Participants;
 use crate::node::Read;
@@ -249,6 +250,7 @@ impl LogClient for LocalClient {
         let term_id = self.applied().map(|position| position.term_id);
         status.predecessor_silence = self.leases.predecessor_silence(branch, status.epoch, term_id);
         if self.archive.get().is_some()
+            && !Group::has_number(branch)
             && let Some(range) = self.archived(branch).await?
             && range.end >= status.first_lsn
         {

@@ -1,4 +1,6 @@
 //! Linearizable reads (ReadIndex): each waits until a quorum confirms the leader and the commit index is applied.
+//!
+//! Reads that arrive together share one confirmation. The heartbeats of a [`Group`] need none while the last one is recent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,10 +12,15 @@ use crate::archive::LogState;
 use crate::client::{
     BranchStatus, LogError, MetadataChanges, MetadataSnapshot, MetadataValue, NAMES_KEY, StreamLengths,
 };
+use crate::liveness::group::Group;
+
+/// The number of ticks after a ReadIndex request for which its confirmation also serves the heartbeats of groups. A leader that is
+/// cut off then stops answering them, so their senders look for the new leader long before they count as gone.
+const HEARTBEATS_CONFIRMED_FOR_TICKS: u64 = 5;
 
 /// A read, linearizable unless it says otherwise, and where its answer goes.
 pub enum Read {
-    /// State of a branch.
+    /// State of a branch. It is not linearizable for the number of a [`Group`].
     Status(BranchId, oneshot::Sender<Result<BranchStatus, LogError>>),
     /// The lengths of all streams.
     Lengths(oneshot::Sender<Result<StreamLengths, LogError>>),
@@ -78,8 +85,10 @@ pub(super) struct Reads {
     waiting: BTreeMap<u64, Waiting>,
     /// The ids of the reads that have no ReadIndex request yet.
     unasked: Vec<u64>,
-    /// The confirmed reads, each as the index that must be applied first and the read's id.
+    /// The confirmations, each as the index that must be applied first and an id. The reads up to that id are confirmed.
     confirmed: Vec<(u64, u64)>,
+    /// The tick of the newest ReadIndex request that a quorum has confirmed.
+    confirmed_tick: Option<u64>,
     next: u64,
     ticks: u64,
 }
@@ -91,17 +100,20 @@ impl Reads {
         }
         self.unasked.clear();
         self.confirmed.clear();
+        self.confirmed_tick = None;
     }
 }
 
-/// Builds the context that Raft returns with a confirmed read. Each ReadIndex request for a read has its own context. A
-/// response to any of them is valid, because all were made after the read arrived.
+/// Builds the context that Raft returns with a confirmed ReadIndex request. `id` is that of the newest read for which the request is
+/// made. The response is valid for all reads up to that one, because they had arrived before the request.
 fn context(id: u64, tick: u64) -> Vec<u8> {
     [id.to_le_bytes(), tick.to_le_bytes()].concat()
 }
 
-fn read_of(context: &[u8]) -> Option<u64> {
-    context.first_chunk().map(|id| u64::from_le_bytes(*id))
+/// Returns the id and the tick from which a [`context`] was built.
+fn parts_of(context: &[u8]) -> Option<(u64, u64)> {
+    let (id, tick) = context.split_first_chunk()?;
+    Some((u64::from_le_bytes(*id), u64::from_le_bytes(*tick.first_chunk()?)))
 }
 
 impl Node {
@@ -127,24 +139,36 @@ impl Node {
         if !self.core.is_leader() {
             return read.fail(self.not_leader());
         }
+        let is_confirmed =
+            self.reads.confirmed_tick.is_some_and(|tick| self.reads.ticks < tick + HEARTBEATS_CONFIRMED_FOR_TICKS);
+        let read = match read {
+            Read::Status(branch, reply) if is_confirmed && Group::has_number(branch) => {
+                return drop(reply.send(Ok(self.status(branch))));
+            }
+            read => read,
+        };
         let id = self.reads.next;
         self.reads.next += 1;
         self.reads.waiting.insert(id, Waiting { read, asked: None });
         self.reads.unasked.push(id);
     }
 
-    /// Makes ReadIndex requests for the reads that have none in flight. Raft silently drops such requests until the
+    /// Makes one ReadIndex request for the reads that have none in flight. Raft silently drops such requests until the
     /// leader has committed an entry in its term.
     pub(super) fn ask_for_reads(&mut self) {
         if self.reads.unasked.is_empty() || !self.core.has_committed_in_term() {
             return;
         }
         let tick = self.reads.ticks;
+        let mut newest = None;
         for id in std::mem::take(&mut self.reads.unasked) {
             if let Some(waiting) = self.reads.waiting.get_mut(&id) {
                 waiting.asked = Some(tick);
-                self.core.read_index(context(id, tick));
+                newest = newest.max(Some(id));
             }
+        }
+        if let Some(id) = newest {
+            self.core.read_index(context(id, tick));
         }
     }
 
@@ -158,7 +182,7 @@ impl Node {
         let long_ago = reads.ticks.saturating_sub(self.config.core.election_ticks as u64);
         reads.waiting.retain(|_, waiting| !waiting.read.is_abandoned());
         for (&id, waiting) in &mut reads.waiting {
-            let is_confirmed = || reads.confirmed.iter().any(|(_, confirmed)| *confirmed == id);
+            let is_confirmed = || reads.confirmed.iter().any(|(_, confirmed)| *confirmed >= id);
             if waiting.asked.is_some_and(|asked| asked <= long_ago) && !is_confirmed() {
                 waiting.asked = None;
                 reads.unasked.push(id);
@@ -168,29 +192,35 @@ impl Node {
 
     /// Handles the linearizable reads for which a quorum has confirmed that this node was the leader.
     pub(super) fn reads_confirmed(&mut self, confirmed: Vec<(Vec<u8>, u64)>) {
-        let ids = confirmed.into_iter().filter_map(|(context, index)| Some((index, read_of(&context)?)));
-        self.reads.confirmed.extend(ids);
+        for (context, index) in confirmed {
+            if let Some((id, tick)) = parts_of(&context) {
+                self.reads.confirmed.push((index, id));
+                self.reads.confirmed_tick = self.reads.confirmed_tick.max(Some(tick));
+            }
+        }
     }
 
     pub(super) fn answer_reads(&mut self) {
         let applied = self.machine.applied_index();
-        let ready: Vec<u64> =
-            self.reads.confirmed.extract_if(.., |(index, _)| *index <= applied).map(|(_, id)| id).collect();
-        for id in ready {
-            match self.reads.waiting.remove(&id).map(|waiting| waiting.read) {
-                Some(Read::Status(branch, reply)) => drop(reply.send(Ok(self.status(branch)))),
-                Some(Read::Lengths(reply)) => {
+        let ready = self.reads.confirmed.extract_if(.., |(index, _)| *index <= applied);
+        let Some(newest) = ready.map(|(_, id)| id).max() else { return };
+        let later = self.reads.waiting.split_off(&(newest + 1));
+        for waiting in std::mem::replace(&mut self.reads.waiting, later).into_values() {
+            match waiting.read {
+                Read::Status(branch, reply) => drop(reply.send(Ok(self.status(branch)))),
+                Read::Lengths(reply) => {
                     let lengths = self.machine.branches().map(|(branch, state)| (branch, state.end_lsn.0));
                     drop(reply.send(Ok(lengths.collect())));
                 }
-                Some(Read::Get(key, reply)) => drop(reply.send(Ok(self.machine.metadata(&key).cloned()))),
-                Some(Read::List(prefix, reply)) => {
+                Read::Get(key, reply) => drop(reply.send(Ok(self.machine.metadata(&key).cloned()))),
+                Read::List(prefix, reply) => {
                     let found = self.list(&prefix);
                     drop(reply.send(Ok(found)));
                 }
-                Some(Read::Changes(prefix, since, reply)) => drop(reply.send(Ok(self.changes(&prefix, since)))),
-                // Answered by an earlier question.
-                Some(Read::View(_) | Read::Snapshot(..) | Read::Consumers(..) | Read::State(..)) | None => {}
+                Read::Changes(prefix, since, reply) => drop(reply.send(Ok(self.changes(&prefix, since)))),
+                Read::View(_) | Read::Snapshot(..) | Read::Consumers(..) | Read::State(..) => {
+                    unreachable!("reads that are not linearizable never wait")
+                }
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use alluvium_storage::LogPosition;
+use alluvium_storage::{BranchId, LogPosition};
 use raft::eraftpb::{Message, MessageType};
 use tokio::sync::oneshot;
 
@@ -99,6 +99,32 @@ fn reads_are_answered_however_long_messages_take() {
     for delay_ticks in [0, 1, 2, 4] {
         check(delay_ticks);
     }
+}
+
+#[test]
+fn reads_share_a_confirmation_and_heartbeats_use_a_recent_one() {
+    let mut slow = Slow { cluster: Cluster::new(), delay_ticks: 0, now: 0, under_way: VecDeque::new() };
+    let leader = slow.leader();
+    let first = slow.read(leader);
+    slow.ticks_until(first);
+    let ask = |slow: &mut Slow, branch| {
+        let (reply, answer) = oneshot::channel();
+        slow.cluster.nodes.get_mut(&leader).unwrap().read(Read::Status(branch, reply));
+        answer
+    };
+    let group = BranchId(0);
+    assert!(ask(&mut slow, group).try_recv().is_ok(), "a heartbeat is answered from memory");
+
+    let mut several: Vec<_> = (0..3).map(|_| ask(&mut slow, BRANCH)).collect();
+    let Cluster { nodes, wire, .. } = &mut slow.cluster;
+    let node = nodes.get_mut(&leader).unwrap();
+    node.run(wire).unwrap();
+    assert_eq!(wire.queue.len(), 2, "each follower is asked once");
+    assert!(several.iter_mut().all(|answer| answer.try_recv().is_err()), "no read is answered unconfirmed");
+
+    // The followers are not heard from any more.
+    (0..5).for_each(|_| node.tick().unwrap());
+    assert!(ask(&mut slow, group).try_recv().is_err(), "a leader that may be cut off answers no heartbeat");
 }
 
 #[tokio::test]
