@@ -195,10 +195,11 @@ async fn serve(arguments: PageServerArguments) -> Result<(), CommandError> {
     if identity.id.is_empty() || identity.id.len() > MAX_TEXT_BYTES || address.len() > MAX_TEXT_BYTES {
         return Err(command_error!("--id and --advertise must have 1 to {MAX_TEXT_BYTES} bytes"));
     }
-    tokens::report(log.clone(), processes::PAGES, identity.id.clone(), cluster.secret.clone());
+    let has_old_process = tokens::report(log.clone(), processes::PAGES, identity.id.clone(), cluster.secret.clone());
     arguments.store.s3.encryption.publish(log.clone(), log.clone(), processes::PAGES, &identity.id)?;
     let pages = Arc::new(PageHost::new(config, store, log.clone()));
     let mut agent = Agent::new(identity, directory_of_servers, pages.clone())
+        .beside_old_processes(has_old_process)
         .after_store_check(store_check)
         .publishing_refusals_to(Directory::new(cluster.log()?));
     if !arguments.zone.name().is_empty() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_logstore::liveness::group::Group;
 use alluvium_logstore::time::{TwoClocks, WallTime};
 use alluvium_pageserver::client::{PageClient, PageError};
 use alluvium_pageserver::cluster::agent::DEAD_AFTER;
@@ -76,7 +77,7 @@ pub struct Storage {
     pub(crate) pages: Arc<dyn PageClient>,
     pub(crate) branches: Branches,
     pub(crate) clock: WallClock,
-    /// The last heartbeat of each page server, and the time at which that heartbeat was first seen.
+    /// The last stored heartbeat of each page server, and the time at which that heartbeat was first seen.
     beats: Mutex<HashMap<String, (u64, Instant)>>,
     /// The page server runs in this process, and sends no heartbeats.
     pub(crate) is_one_process: bool,
@@ -169,11 +170,12 @@ impl Storage {
         let found = self.directory.load().await?;
         let expiries = self.expiries().await?;
         let listed = found.branches.values().filter(|record| is_listed(record));
-        Ok((listed.map(|record| shown(&found, &expiries, record)).collect(), self.page_servers(&found)))
+        Ok((listed.map(|record| shown(&found, &expiries, record)).collect(), self.page_servers(&found).await?))
     }
 
     /// The page servers of a directory, by id.
-    pub(crate) fn page_servers(&self, found: &Snapshot) -> Vec<PageServerStatus> {
+    pub(crate) async fn page_servers(&self, found: &Snapshot) -> Result<Vec<PageServerStatus>, Refusal> {
+        let heard: Vec<String> = Group::PageServers.members(&*self.log).await?.heard_within(DEAD_AFTER).collect();
         let mut owners = Vec::new();
         for record in found.active.values().filter(|record| !record.retired) {
             let attached = record.shards().filter(|(shard, _)| found.dormancy((record.branch, *shard)).is_none());
@@ -185,12 +187,15 @@ impl Storage {
             shards: owners.iter().filter(|owner| **owner == id).count(),
             zone: found.zone_of(id).map(|record| record.zone.clone()).unwrap_or_default(),
             secondary_shards: found.zone_of(id).map_or(0, |record| record.secondaries.len()),
-            is_present: self.is_one_process || self.is_present(id, server.beat),
+            is_present: self.has_stored_heartbeat(id, server.beat)
+                || heard.contains(&server.incarnation.to_string())
+                || self.is_one_process,
         });
-        servers.collect()
+        Ok(servers.collect())
     }
 
-    fn is_present(&self, id: &str, beat: u64) -> bool {
+    /// Returns whether the counter in a server's record has advanced recently, or is seen for the first time.
+    fn has_stored_heartbeat(&self, id: &str, beat: u64) -> bool {
         let now = Instant::now();
         let mut beats = self.beats.lock();
         let seen = beats.entry(id.to_owned()).or_insert((beat, now));

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use alluvium_cluster::health::clocks::{ClockWatch, MAX_OFFSET_SECONDS};
@@ -109,10 +110,12 @@ pub fn of_gateways(path: &Path) -> Result<Secret, CommandError> {
 }
 
 /// Lists this process in `alluvium ctl processes` and compares its clock with the log's, for as long as it runs. Events that it causes
-/// have this name.
-pub fn report(log: Arc<RemoteLog>, tier: &'static str, name: String, secret: Secret) {
+/// have this name. The result is set while a process of version 0.4.0 is in that list.
+pub fn report(log: Arc<RemoteLog>, tier: &'static str, name: String, secret: Secret) -> Arc<AtomicBool> {
     actor::name_process(format!("{tier} {name}"));
     let watch = ClockWatch::new(WallClock::default());
+    let has_old_process = Arc::<AtomicBool>::default();
+    let noted = has_old_process.clone();
     tokio::spawn(async move {
         let describe = || {
             let offset_s = watch.offset_seconds();
@@ -120,14 +123,16 @@ pub fn report(log: Arc<RemoteLog>, tier: &'static str, name: String, secret: Sec
             let clock_offset_s = if offset_s.abs() > MAX_OFFSET_SECONDS { offset_s } else { 0 };
             Process { clock_offset_s, ..described(tier, &name, &secret) }
         };
-        tokio::join!(watch.run(&*log), processes::report(&*log, describe));
+        tokio::join!(watch.run(&*log), processes::report(&*log, describe, &noted));
     });
+    has_old_process
 }
 
 /// Lists `alluvium dev` in `alluvium ctl processes`, like `report`. Its log has no separate clock to compare with.
 pub fn report_dev(log: Arc<dyn LogClient>) {
     actor::name_process("dev".to_owned());
-    tokio::spawn(async move { processes::report(&*log, || described("dev", "dev", &Secret::default())).await });
+    let describe = || described("dev", "dev", &Secret::default());
+    tokio::spawn(async move { processes::report(&*log, describe, &AtomicBool::new(false)).await });
 }
 
 fn described(tier: &str, name: &str, secret: &Secret) -> Process {

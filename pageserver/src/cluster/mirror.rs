@@ -1,6 +1,6 @@
 //! [`Mirror`]: a decoded copy of the directory, which is brought up to date with the keys that have changed.
 //!
-//! Most reads find only new heartbeats. They cost the same with any number of branches.
+//! Most reads find no change, or only new heartbeats. They cost the same with any number of branches.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

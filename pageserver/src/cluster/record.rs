@@ -78,7 +78,7 @@ pub const MAX_TEXT_BYTES: usize = 255;
 pub struct ServerRecord {
     /// The id of the server's process. It changes when a server restarts under the same name.
     pub incarnation: Uuid,
-    /// The heartbeat counter, which increases while the server runs.
+    /// The counter of stored heartbeats. A running server advances it only while the cluster is unsettled.
     pub beat: u64,
     /// The address (`host:port`) at which the server serves computes.
     pub address: String,

@@ -72,9 +72,13 @@ impl Snapshot {
         let has_history = self.horizons.get(&(branch, shard)).is_none_or(|horizon| horizon.lsn <= branch_point);
         let serial = self.sharing.get(&(branch, shard)).map_or(0, |record| record.serial);
         let is_sound = self.damage.get(&(branch, shard)).is_none_or(|text| ShardCheck::decode(text).damage.is_empty());
-        let allows_rebase =
-            is_sound && self.servers.iter().all(|(id, server)| server.knows_rebases() || self.has_server_vanished(id));
+        let allows_rebase = is_sound && !self.has_old_server();
         Some(Parent { branch, shard, branch_point, version: has_history.then_some(serial), allows_rebase })
+    }
+
+    /// Returns whether a page server of version 0.4.0 may be running.
+    pub(super) fn has_old_server(&self) -> bool {
+        self.servers.iter().any(|(id, server)| !server.knows_rebases() && !self.has_server_vanished(id))
     }
 
     /// Returns whether a server has long been silent and owns no active shard. The record of a killed server stays in the directory.

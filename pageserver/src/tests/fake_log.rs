@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use alluvium_logstore::client::filter::{Filtering, Pieces, StreamFilter, StreamPiece, filtered};
-use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
+use alluvium_logstore::client::{
+    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, ReplicaReport, ReplicaStatus, StatusCaller,
+};
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -14,6 +16,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::ingest::stream_filter::PageFiltering;
 
@@ -42,6 +45,10 @@ pub struct FakeLog {
     pub requests: AtomicUsize,
     /// Sent to subscribers that wanted only some of it.
     pub filtered_bytes: Arc<AtomicUsize>,
+    /// The last heartbeat of each page server.
+    heartbeats: Mutex<HashMap<String, Instant>>,
+    /// The time of the first heartbeat. Clearing it simulates a new leader.
+    pub leads_since: Mutex<Option<Instant>>,
 }
 
 fn end_of(chunk: &LogChunk) -> Lsn {
@@ -51,6 +58,17 @@ fn end_of(chunk: &LogChunk) -> Lsn {
 impl FakeLog {
     pub fn new() -> FakeLog {
         FakeLog::default()
+    }
+
+    /// Returns a status that lists the page servers which have sent heartbeats.
+    fn members(&self) -> BranchStatus {
+        let member = |(name, at): (&String, &Instant)| ReplicaStatus {
+            report: ReplicaReport { name: name.clone(), applied_lsn: Lsn::ZERO, lag: Duration::ZERO },
+            silence: at.elapsed(),
+        };
+        let replicas = self.heartbeats.lock().iter().map(member).collect();
+        let predecessor_silence = self.leads_since.lock().get_or_insert_with(Instant::now).elapsed();
+        BranchStatus { replicas, predecessor_silence, ..BranchStatus::default() }
     }
 
     fn stream(&self, branch: BranchId) -> Arc<Stream> {
@@ -156,7 +174,13 @@ impl LogClient for FakeLog {
         let first_lsn = *stream.first.lock();
         let durable_lsn = *stream.end.borrow();
         let consumers = stream.reported.lock().iter().map(|(name, lsn)| (name.clone(), *lsn)).collect();
-        Ok(BranchStatus { epoch: Epoch(1), first_lsn, durable_lsn, consumers, ..BranchStatus::default() })
+        Ok(BranchStatus { epoch: Epoch(1), first_lsn, durable_lsn, consumers, ..self.members() })
+    }
+
+    async fn status_for(&self, branch: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
+        let StatusCaller::Replica(report) = asker else { return self.status(branch).await };
+        self.heartbeats.lock().insert(report.name.clone(), Instant::now());
+        Ok(self.members())
     }
 
     async fn report_consumer(&self, branch: BranchId, consumer: &str, durable_lsn: Lsn) -> Result<(), LogError> {

@@ -1,18 +1,14 @@
 //! The place of each branch's replication slots in the metadata map. Computes define the value
 //! (`sql/decoding/src/slots/table.rs`).
 
-use std::time::Duration;
-
-use alluvium_logstore::client::{LogClient, LogError, ReplicaReport, StatusCaller};
-use alluvium_storage::{BranchId, Lsn};
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_logstore::liveness::group::Group;
+use alluvium_storage::BranchId;
 use serde_json::{Value, json};
 
 use crate::instances::presence::GONE_AFTER;
 use crate::metadata::{change, decode};
 use crate::{Refusal, Storage};
-
-/// The pseudo-branch ID under which the holders of replication slots send heartbeats. No real branch has this ID.
-const HOLDERS: BranchId = BranchId(u64::MAX - 1);
 
 /// The key of a branch's slots.
 pub fn key(branch: BranchId) -> String {
@@ -21,9 +17,8 @@ pub fn key(branch: BranchId) -> String {
 
 /// Sends a compute's heartbeat, and returns the computes that have sent one recently.
 pub async fn heartbeat(log: &dyn LogClient, compute: u64) -> Result<Vec<u64>, LogError> {
-    let report = ReplicaReport { name: compute.to_string(), applied_lsn: Lsn::ZERO, lag: Duration::ZERO };
-    let heard = log.status_for(HOLDERS, &StatusCaller::Replica(report)).await?.replicas.into_iter();
-    Ok(heard.filter(|other| other.silence < GONE_AFTER).filter_map(|other| other.report.name.parse().ok()).collect())
+    let heard = Group::SlotHolders.show(log, &compute.to_string()).await?.heard_within(GONE_AFTER);
+    Ok(heard.filter_map(|name| name.parse().ok()).collect())
 }
 
 impl Storage {

@@ -126,12 +126,15 @@ impl Monitor {
             let computes = &self.computes;
             let storage = &self.storage;
             let damage = reported_problems(&*self.metadata);
-            let directory = async { Ok(storage.directory.load().await?) };
+            let directory = async {
+                let directory = storage.directory.load().await?;
+                Ok((storage.page_servers(&directory).await?, directory))
+            };
             tokio::try_join!(computes.instances(), directory, storage.processes(), self.state(), damage)
         };
         let (loaded, of_shards) = tokio::join!(in_time(loaded), timeout(LOG_TIMEOUT, self.probes.round(&self.storage)));
         match loaded {
-            Ok(((instances, mut unassigned), directory, reports, (state, _), damage)) => {
+            Ok(((instances, mut unassigned), (servers, directory), reports, (state, _), damage)) => {
                 health.problems.extend(damage);
                 // The log has just answered. If it fails now, the next inspection reports that.
                 health
@@ -151,7 +154,6 @@ impl Monitor {
                 unassigned.retain(|node| !self.is_one_process || node.node.state != NodeState::Idle);
                 health.add_computes(&instances, &unassigned);
                 if !self.is_one_process {
-                    let servers = self.storage.page_servers(&directory);
                     // An outage of the log service is a problem of its own.
                     health.problems.extend(in_time(self.storage.ignored_options(&servers)).await.into_iter().flatten());
                     health.problems.extend(clocks::problem(&reports));

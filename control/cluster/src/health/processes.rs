@@ -5,10 +5,11 @@
 //! writes, and vanish with their process.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogClient, ReplicaReport, StatusCaller};
-use alluvium_storage::{BranchId, Lsn};
+use alluvium_logstore::client::LogClient;
+use alluvium_logstore::liveness::group::{Group, Members};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -21,8 +22,8 @@ use crate::storage::Storage;
 pub const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// A process that has not reported for so long has ended.
 const GONE_AFTER: Duration = Duration::from_millis(2_500);
-/// The pseudo-branch ID under which process reports are kept. No real branch has this ID.
-const REPORTS: BranchId = BranchId(u64::MAX);
+/// The prefix of the versions that read only those heartbeats of page servers that are stored in the directory.
+const OLD_VERSIONS: &str = "0.4.";
 /// A report has 256 bytes at most, so longer names are cut.
 const MAX_NAME_BYTES: usize = 100;
 
@@ -61,22 +62,28 @@ pub(crate) fn reported_name(name: &str) -> &str {
 
 /// Returns the processes that have reported recently.
 pub async fn reported(log: &dyn LogClient) -> Result<Vec<Process>, Refusal> {
-    let reports = log.status(REPORTS).await?.replicas.into_iter().filter(|found| found.silence < GONE_AFTER);
-    Ok(reports.filter_map(|found| serde_json::from_str(&found.report.name).ok()).collect())
+    Ok(described_by(Group::Processes.members(log).await?).collect())
 }
 
-/// Periodically publishes the process description that `describe` returns. Never returns.
-pub async fn report(log: &dyn LogClient, describe: impl Fn() -> Process) {
+fn described_by(members: Members) -> impl Iterator<Item = Process> {
+    members.heard_within(GONE_AFTER).filter_map(|name| serde_json::from_str(&name).ok())
+}
+
+/// Periodically publishes the process description that `describe` returns, and notes in `has_old_process` whether a process of
+/// version 0.4.0 does so too. Never returns.
+pub async fn report(log: &dyn LogClient, describe: impl Fn() -> Process, has_old_process: &AtomicBool) {
     let mut last: Option<String> = None;
     loop {
         let mut process = describe();
         process.name.truncate(process.name.floor_char_boundary(MAX_NAME_BYTES));
         let name = serde_json::to_string(&process).expect("texts are JSON");
-        let report = ReplicaReport { name: name.clone(), applied_lsn: Lsn::ZERO, lag: Duration::ZERO };
         // Other callers report an outage of the log service. A report that is not withdrawn expires.
-        let _ = log.status_for(REPORTS, &StatusCaller::Replica(report)).await;
+        if let Ok(members) = Group::Processes.show(log, &name).await {
+            let is_found = described_by(members).any(|process| process.version.starts_with(OLD_VERSIONS));
+            has_old_process.store(is_found, Ordering::Relaxed);
+        }
         if let Some(outdated) = last.replace(name.clone()).filter(|last| *last != name) {
-            let _ = log.status_for(REPORTS, &StatusCaller::ReplicaLeaving(outdated)).await;
+            let _ = Group::Processes.leave(log, &outdated).await;
         }
         sleep(REPORT_EVERY).await;
     }
@@ -88,10 +95,10 @@ impl Storage {
     pub async fn processes(&self) -> Result<Vec<Process>, Refusal> {
         let mut found: BTreeSet<Process> = reported(&*self.log).await?.into_iter().collect();
         if !self.is_one_process {
-            let nodes = presence::present(&*self.log, &StatusCaller::Other).await?.into_iter();
+            let nodes = presence::present(&*self.log).await?.into_iter();
             let computes = nodes.filter(|name| !name.starts_with(CACHE_HEARTBEAT)).map(|name| (COMPUTE, name));
-            let servers =
-                self.page_servers(&self.directory.load().await?).into_iter().filter(|server| server.shards > 0);
+            let servers = self.page_servers(&self.directory.load().await?).await?;
+            let servers = servers.into_iter().filter(|server| server.shards > 0);
             for (tier, mut name) in computes.chain(servers.map(|server| (PAGES, server.id))) {
                 name.truncate(name.floor_char_boundary(MAX_NAME_BYTES));
                 if !found.iter().any(|process| process.tier == tier && process.name == name) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogClient, LogError, MetadataClient, MetadataSnapshot, StatusCaller};
+use alluvium_logstore::client::{LogClient, LogError, MetadataClient, MetadataSnapshot};
 use alluvium_pageserver::config::WallClock;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -112,7 +112,7 @@ impl Agent {
         loop {
             let known = metadata.get(&key).await?.map(|value| decode::<Node>(&key, &value)).transpose()?;
             let Some(other) = known.filter(|other| other.address != address) else { return Ok(()) };
-            if !presence::present(log, &StatusCaller::Other).await?.contains(name) {
+            if !presence::present(log).await?.contains(name) {
                 return Ok(());
             }
             if begun.elapsed() > 2 * GONE_AFTER {

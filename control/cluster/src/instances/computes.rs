@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_logstore::client::change_signal::ChangeSignal;
-use alluvium_logstore::client::{LogClient, MetadataClient, StatusCaller, SwapOutcome};
+use alluvium_logstore::client::{LogClient, MetadataClient, SwapOutcome};
 use alluvium_pageserver::cluster::directory::{Directory, Snapshot as BranchDirectory};
 use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::config::WallClock;
@@ -78,7 +78,7 @@ impl Computes {
 
     async fn load(&self) -> Result<View, Refusal> {
         let (found, operations) = read_all(&self.metadata.list(ALL).await?)?;
-        let present = presence::present(&*self.log, &StatusCaller::Other).await?;
+        let present = presence::present(&*self.log).await?;
         let known = found.nodes.keys().chain(found.slots.values().flatten());
         let gone = known.filter(|name| !present.contains(*name)).chain(found.replaced_primaries()).cloned().collect();
         Ok(View { found, gone, operations })

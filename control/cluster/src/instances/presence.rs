@@ -4,8 +4,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogClient, LogError, ReplicaReport, StatusCaller};
-use alluvium_storage::{BranchId, Lsn};
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_logstore::liveness::group::Group;
 use tokio::time::Instant;
 
 /// The interval between a node's heartbeats.
@@ -13,8 +13,6 @@ pub const SHOW_EVERY: Duration = Duration::from_millis(500);
 /// The time without a heartbeat after which a node counts as gone, and another node takes its slot. Standbys replace a
 /// primary much sooner, based on its silence at the log.
 pub const GONE_AFTER: Duration = Duration::from_secs(2);
-/// The stream under which nodes send their heartbeats. No branch has this number.
-const NODES: BranchId = BranchId(0);
 
 /// The heartbeats that one node has observed.
 #[derive(Default)]
@@ -33,8 +31,7 @@ impl Presence {
         me: &str,
         known: impl Iterator<Item = &'a String>,
     ) -> Result<BTreeSet<String>, LogError> {
-        let report = ReplicaReport { name: me.to_owned(), applied_lsn: Lsn::ZERO, lag: Duration::ZERO };
-        let present = present(log, &StatusCaller::Replica(report)).await?;
+        let present: BTreeSet<String> = Group::Nodes.show(log, me).await?.heard_within(GONE_AFTER).collect();
         let now = Instant::now();
         // A node that has not looked for a while has missed heartbeats, and a new leader of the log has none yet. So an absence
         // counts from the moment when it is first observed.
@@ -56,12 +53,11 @@ impl Presence {
 
 /// Returns the nodes that have sent a heartbeat recently. The result is briefly empty after a log node has become the
 /// leader.
-pub(crate) async fn present(log: &dyn LogClient, asker: &StatusCaller) -> Result<BTreeSet<String>, LogError> {
-    let nodes = log.status_for(NODES, asker).await?.replicas.into_iter();
-    Ok(nodes.filter(|node| node.silence < GONE_AFTER).map(|node| node.report.name).collect())
+pub(crate) async fn present(log: &dyn LogClient) -> Result<BTreeSet<String>, LogError> {
+    Ok(Group::Nodes.members(log).await?.heard_within(GONE_AFTER).collect())
 }
 
 /// Reports that a node is shutting down.
 pub(crate) async fn leave(log: &dyn LogClient, me: &str) -> Result<(), LogError> {
-    log.status_for(NODES, &StatusCaller::ReplicaLeaving(me.to_owned())).await.map(drop)
+    Group::Nodes.leave(log, me).await
 }

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alluvium_logstore::client::StatusCaller;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -56,7 +55,7 @@ impl MemoryDirectory {
         let mut loans = Vec::new();
         let mut absent = BTreeMap::new();
         if !stored.is_empty() {
-            let present = presence::present(&*self.log, &StatusCaller::Other).await?;
+            let present = presence::present(&*self.log).await?;
             for (key, value) in &stored {
                 let name = &key[LOANS.len()..];
                 if !present.contains(name) {

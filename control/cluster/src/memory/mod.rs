@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_logstore::client::change_signal::ChangeSignal;
-use alluvium_logstore::client::{LogClient, MetadataClient, ReplicaReport, StatusCaller};
-use alluvium_storage::Lsn;
+use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_logstore::liveness::group::Group;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -101,7 +101,7 @@ impl MemoryDirectory {
         if records.is_empty() {
             return Ok(Vec::new());
         }
-        let present = presence::present(&*self.log, &StatusCaller::Other).await?;
+        let present = presence::present(&*self.log).await?;
         let mut nodes = Vec::with_capacity(records.len());
         for (key, value) in &records {
             let name = key[CACHES.len()..].to_owned();
@@ -127,8 +127,7 @@ impl MemoryDirectory {
 
     /// Sends a cache node's heartbeat.
     pub async fn show_cache_node(&self, name: &str) -> Result<(), Refusal> {
-        let report = ReplicaReport { name: heartbeat_name(name), applied_lsn: Lsn::ZERO, lag: Duration::ZERO };
-        presence::present(&*self.log, &StatusCaller::Replica(report)).await?;
+        Group::Nodes.show(&*self.log, &heartbeat_name(name)).await?;
         Ok(())
     }
 

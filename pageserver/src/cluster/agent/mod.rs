@@ -1,16 +1,18 @@
 //! A server's part in the cluster: it sends heartbeats, reads those of others, and serves the shards assigned to it.
 
 mod alone;
+mod heartbeats;
 pub(super) mod idle;
 mod outage;
 mod retire;
 mod takeover;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogError, SwapOutcome};
+use alluvium_logstore::client::LogError;
 use alluvium_logstore::history::run_id;
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, Lsn};
@@ -18,8 +20,8 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use uuid::Uuid;
 
+use self::heartbeats::Heartbeats;
 use self::idle::{Idleness, dormant_of_active};
 pub use self::outage::StoreCheck;
 use self::retire::Retirements;
@@ -51,8 +53,7 @@ pub struct Agent {
     host: Arc<PageHost>,
     /// The agent's zone state. `None` if the server has no zone.
     zoning: Option<Zoning>,
-    /// Each server's last heartbeat, and when it was seen.
-    seen: HashMap<String, ((Uuid, u64), Instant)>,
+    heartbeats: Arc<Heartbeats>,
     /// Shards that move here, and how far they must have read the log before they are taken over.
     targets: BTreeMap<ShardKey, Lsn>,
     /// Branches that are being deleted, and since when that was seen.
@@ -68,11 +69,6 @@ pub struct Agent {
     store_check: parking_lot::Mutex<Option<StoreCheck>>,
 }
 
-/// Returns the error for a server whose name another process has taken.
-fn usurped(id: &str) -> DirectoryError {
-    DirectoryError::Refused(format!("another process has registered as page server {id:?}; each needs a unique --id"))
-}
-
 fn failed(error: &DirectoryError) {
     metrics::counter!(names::BACKGROUND_FAILURES, "work" => "cluster").increment(1);
     tracing::warn!(%error, "this page server cannot access the cluster metadata; retrying");
@@ -82,50 +78,6 @@ fn rounds() -> tokio::time::Interval {
     let mut rounds = tokio::time::interval(BEAT);
     rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     rounds
-}
-
-/// Sends heartbeats until another process takes the server's name.
-async fn beat(identity: Identity, directory: Directory) -> DirectoryError {
-    let mut rounds = rounds();
-    let mut version = None;
-    for beat in 1.. {
-        rounds.tick().await;
-        match send_beat(&identity, &directory, beat, version.take()).await {
-            Ok(written) => version = written,
-            Err(error @ DirectoryError::Refused(_)) => return error,
-            Err(error) => failed(&error),
-        }
-    }
-    unreachable!("half a second is long enough for 2^64 of them")
-}
-
-/// Writes one heartbeat. `version` is that of this process's last one, which saves a read. Returns the version of the new one.
-async fn send_beat(
-    identity: &Identity,
-    directory: &Directory,
-    beat: u64,
-    version: Option<u64>,
-) -> Result<Option<u64>, DirectoryError> {
-    let record = identity.record(beat);
-    // A swap keeps waiting for a leader that hangs, whereas the read below finds the next leader.
-    if version.is_some()
-        && let Ok(Ok(SwapOutcome::Swapped { version })) =
-            tokio::time::timeout(BEAT, directory.swap_server(&identity.id, version, &record)).await
-    {
-        return Ok(version);
-    }
-    let change = |found: Option<ServerRecord>| match found {
-        Some(found) if found.incarnation != identity.incarnation => Err(usurped(&identity.id)),
-        // Removed by an operator or server that took this one for dead. It is alive.
-        _ => Ok(Some(record.clone())),
-    };
-    directory.change_server(&identity.id, &change).await?;
-    let snapshot = directory.load().await?;
-    Ok(snapshot
-        .heartbeat_versions
-        .get(&identity.id)
-        .copied()
-        .filter(|_| snapshot.servers.get(&identity.id) == Some(&record)))
 }
 
 /// Returns the error in `outcome` if it shows that the log and the object store do not belong together. Other errors
@@ -165,12 +117,12 @@ impl Agent {
     /// Creates the agent of a server that is about to start.
     pub fn new(identity: Identity, directory: Directory, host: Arc<PageHost>) -> Agent {
         Agent {
+            heartbeats: Heartbeats::new(identity.clone(), directory.clone(), host.log().clone(), Arc::default()),
             identity,
             refusals: directory.clone(),
             directory,
             host,
             zoning: None,
-            seen: HashMap::new(),
             targets: BTreeMap::new(),
             deleting: HashMap::new(),
             retirements: Retirements::default(),
@@ -187,6 +139,15 @@ impl Agent {
     #[must_use]
     pub fn publishing_refusals_to(self, refusals: Directory) -> Agent {
         Agent { refusals, ..self }
+    }
+
+    /// Makes the server store its heartbeats in the directory while `has_old_process` is set. Processes of version 0.4.0 look for
+    /// them there.
+    #[must_use]
+    pub fn beside_old_processes(self, has_old_process: Arc<AtomicBool>) -> Agent {
+        let log = self.host.log().clone();
+        let heartbeats = Heartbeats::new(self.identity.clone(), self.directory.clone(), log, has_old_process);
+        Agent { heartbeats, ..self }
     }
 
     /// Places the server in a zone. With `takes_secondaries` it keeps secondaries of shards that are owned in other zones.
@@ -245,7 +206,7 @@ impl Agent {
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         };
         // Apart from the work: a server that waits for a slow object store lives.
-        let beating = beat(self.identity.clone(), self.directory.clone());
+        let beating = self.heartbeats.clone().send();
         let witnessing = witness(self.directory.clone(), self.host.clone());
         let has_runs = self.host.log().position().is_some();
         let serving_locally = self.serve_through_outages();
@@ -339,7 +300,7 @@ impl Agent {
         }
         let snapshot = self.wake_used(snapshot).await?;
         self.hold_requests(&snapshot);
-        let alive = self.alive(&snapshot);
+        let alive = self.heartbeats.alive(&snapshot).await?;
         let attached = self.host.attached();
         let secondaries = &snapshot.live_secondaries(&alive);
         let sight = PlacementView {
@@ -561,24 +522,6 @@ impl Agent {
                 Ok(())
             }
         }
-    }
-
-    /// Returns the servers that have sent a heartbeat recently. This depends on when this process last saw their
-    /// counters change, not on wall clocks.
-    fn alive(&mut self, snapshot: &Snapshot) -> BTreeSet<String> {
-        let now = Instant::now();
-        self.seen.retain(|id, _| snapshot.servers.contains_key(id));
-        for (id, record) in &snapshot.servers {
-            let told = (record.incarnation, record.beat);
-            let seen = self.seen.entry(id.clone()).or_insert((told, now));
-            if seen.0 != told {
-                *seen = (told, now);
-            }
-        }
-        let lives = |(id, (_, at)): &(&String, &((Uuid, u64), Instant))| {
-            **id == self.identity.id || now.duration_since(*at) < DEAD_AFTER
-        };
-        self.seen.iter().filter(lives).map(|(id, _)| id.clone()).collect()
     }
 
     async fn change(&self, key: ShardKey, change: impl Fn(&mut Placement) + Send + Sync) -> Result<(), DirectoryError> {

@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::takeover::{is_orphan, placed_shards};
-use super::{Agent, BEAT, beat};
+use super::{Agent, BEAT};
 use crate::cluster::directory::{DirectoryError, Snapshot};
 use crate::cluster::plan::ShardKey;
 use crate::shard::branch_history::BranchHistory;
@@ -99,7 +99,8 @@ impl LocalService {
     /// Creates the service for an agent's server. Returns `None` if the server has no disk cache.
     fn of(agent: &Agent) -> Option<LocalService> {
         let local = agent.host.caches().manifests.clone()?;
-        let agent = Agent::new(agent.identity.clone(), agent.directory.clone(), agent.host.clone());
+        let second = Agent::new(agent.identity.clone(), agent.directory.clone(), agent.host.clone());
+        let agent = Agent { heartbeats: agent.heartbeats.clone(), ..second };
         Some(LocalService { agent, local, has_tried_ring: false })
     }
 
@@ -126,6 +127,7 @@ impl LocalService {
             }
             sleep(BEAT).await;
         }
+        let beating = self.agent.heartbeats.clone().send();
         let serving = async {
             loop {
                 self.round_and_pause().await;
@@ -133,7 +135,7 @@ impl LocalService {
         };
         tokio::select! {
             biased;
-            usurped = beat(identity, directory) => usurped,
+            usurped = beating => usurped,
             never = serving => never,
         }
     }
@@ -172,7 +174,7 @@ impl LocalService {
         if !std::mem::replace(&mut self.has_tried_ring, true) {
             self.local.load_ring(database).await?;
         }
-        let alive = self.agent.alive(&snapshot);
+        let alive = self.agent.heartbeats.alive(&snapshot).await?;
         // The shards that this server may serve, and whether each is its own.
         let mut wanted = BTreeMap::new();
         for (key, placement) in placed_shards(&snapshot) {

@@ -107,7 +107,7 @@ impl Agent {
             tokio::select! {
                 biased;
                 outcomes = join_all(claims) => outcomes,
-                () = self.next_heartbeat(&owners, snapshot) => Vec::new(),
+                () = self.next_heartbeat(&owners) => Vec::new(),
             }
         };
         let (mut outcomes, claimed) = join(join_all(attaches), claiming).await;
@@ -115,13 +115,13 @@ impl Agent {
         outcomes
     }
 
-    /// Resolves when one of some servers has sent a heartbeat since `snapshot`.
-    async fn next_heartbeat(&self, servers: &BTreeSet<String>, snapshot: &Snapshot) {
+    /// Resolves when one of some servers, which seemed dead, sends heartbeats again.
+    async fn next_heartbeat(&self, servers: &BTreeSet<String>) {
         loop {
             sleep(BEAT).await;
             // Without the log no claim can be recorded either.
             let Ok(now) = self.directory.load().await else { continue };
-            if now.servers.iter().any(|(id, record)| servers.contains(id) && snapshot.servers.get(id) != Some(record)) {
+            if self.heartbeats.alive(&now).await.is_ok_and(|alive| !alive.is_disjoint(servers)) {
                 return;
             }
         }

@@ -3,6 +3,7 @@
 mod branching;
 mod dormancy;
 mod golden;
+mod heartbeats;
 mod leases;
 mod outage;
 mod policy;

@@ -185,6 +185,14 @@ async fn no_branch_is_rebased_beside_a_server_of_an_earlier_version() {
     let old = ServerRecord { incarnation: uuid::Uuid::nil(), beat: 9, address: "old".to_owned() };
     cluster.directory.change_server("old", &|_| Ok(Some(old.clone()))).await.expect("room");
     assert!(!allows_rebase().await);
+
+    let mut snapshot = cluster.directory.load().await.expect("readable");
+    snapshot.heartbeat_versions.insert("a".to_owned(), 1 << 40);
+    assert!(!snapshot.has_old_server(), "the old server has long been silent");
+    let mut active = (*snapshot.active).clone();
+    active.get_mut(&BRANCH).expect("it is active").placements[0].owner = "old".to_owned();
+    snapshot.active = active.into();
+    assert!(snapshot.has_old_server(), "a silent server that owns a shard may only be paused");
 }
 
 #[tokio::test(start_paused = true)]
