@@ -12,6 +12,10 @@ use crate::engine::Engine;
 
 /// The interval between two reports to the log.
 pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(100);
+/// The interval between two reports while the log does not grow, unless readers set `alluvium.max_lag`.
+const IDLE_REPORT_EVERY: Duration = Duration::from_millis(250);
+/// The time without new log after which reports slow down.
+const IDLE_AFTER: Duration = Duration::from_secs(5);
 /// The interval at which a lagging replica checks whether it has caught up.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// The timeout of a report to the log.
@@ -33,11 +37,16 @@ impl Reporting {
         Self(tokio::spawn(async move {
             // An end of the log that is not applied yet, when it was the end, and its age then.
             let mut ahead: Option<(Instant, Lsn, Duration)> = None;
+            // The position of the last report, and the time of the first report with that position.
+            let mut unchanged = (Lsn::ZERO, Instant::now());
             while let Some(engine) = engine.upgrade() {
                 let Some(standby) = &engine.standby else { return };
                 let asked = Instant::now();
                 let name = engine.config.name.clone();
                 let applied_lsn = engine.positions.durable();
+                if unchanged.0 != applied_lsn {
+                    unchanged = (applied_lsn, asked);
+                }
                 let lag = standby.lag.delay(ahead.map(|(since, ..)| since));
                 let report = StatusCaller::Replica(ReplicaReport { name, applied_lsn, lag });
                 let backup_age = log.backup_age(engine.config.branch).unwrap_or_default();
@@ -57,8 +66,10 @@ impl Reporting {
                         break;
                     }
                 }
+                let is_idle = ahead.is_none() && unchanged.1.elapsed() >= IDLE_AFTER && !standby.lag.is_limited();
+                let interval = if is_idle { IDLE_REPORT_EVERY } else { REPORT_EVERY };
                 drop(engine);
-                tokio::time::sleep(REPORT_EVERY.saturating_sub(asked.elapsed())).await;
+                tokio::time::sleep(interval.saturating_sub(asked.elapsed())).await;
             }
         }))
     }

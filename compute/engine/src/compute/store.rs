@@ -230,7 +230,7 @@ impl ReplicationStatus for Compute {
     }
 
     fn lag(&self) -> Duration {
-        self.engine.standby.as_ref().map_or(Duration::ZERO, |standby| standby.lag.age())
+        self.engine.standby.as_ref().map_or(Duration::ZERO, |standby| standby.lag.limited_age())
     }
 
     fn wait_current(&self, limit: Duration) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {

@@ -77,6 +77,10 @@ pub use usage::{BranchStorage, ClusterStorage, ShardStorage};
 
 /// Interval of the monitor's rounds.
 const MONITOR_EVERY: Duration = Duration::from_secs(2);
+/// The interval of the monitor's rounds while the cluster has long had no problem.
+const CALM_MONITOR_EVERY: Duration = Duration::from_secs(5);
+/// The time without a problem after which the monitor slows down.
+const CALM_AFTER: Duration = Duration::from_secs(60);
 /// How long the intervals of computes are kept. Beyond it, query insights and charts use summaries.
 const HISTORY_SECONDS: u64 = 6 * 3600;
 /// The memory limit for the history of the computes' intervals. Beyond it, the oldest part is dropped early.
@@ -207,13 +211,18 @@ impl Console {
     pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let monitoring = async {
+                let mut troubled_at = Instant::now();
                 loop {
                     let health = self.inspect().await;
+                    if !health.problems.is_empty() {
+                        troubled_at = Instant::now();
+                    }
                     *self.health.lock() = Some((Instant::now(), health.clone()));
                     health::publish_metrics(&health);
                     self.monitor.note(&health).await;
                     self.record_repairs().await;
-                    tokio::time::sleep(MONITOR_EVERY).await;
+                    let is_calm = troubled_at.elapsed() >= CALM_AFTER;
+                    tokio::time::sleep(if is_calm { CALM_MONITOR_EVERY } else { MONITOR_EVERY }).await;
                 }
             };
             let expiring = async {
