@@ -5,12 +5,15 @@ use alluvium_cluster::branches::deleted::Kind;
 use alluvium_pageserver::cluster::branches::BranchPoint;
 use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_storage::BranchId;
+use tokio::time::Instant;
 
 use super::database::Database;
-use super::{Run, now_us};
+use super::{PATIENCE_MS, RUSH_COMMITS, Run, now_us, sleep};
 
 /// The size of the headers and indexes of a branch's layers, and of its commit times.
 const OVERHEAD_BYTES: u64 = 3_000;
+/// The size of one commit's time. A branch keeps the times of the commits that its parent had not flushed.
+const COMMIT_TIME_BYTES: u64 = 4;
 /// The days after which a branch is purged, unless the policy has done that before.
 const KEPT_DAYS: u64 = 3;
 
@@ -48,19 +51,34 @@ impl Run {
         self.trials.push(Trial { name, branch: model.branch, state, log_bytes, first_day: day });
     }
 
-    /// Checks the rows and the stored bytes of the deleted branches that have not been purged.
-    pub(super) async fn check_trials(&mut self, day: u64) {
-        let objects = self.site.bucket.objects().await;
-        for trial in std::mem::take(&mut self.trials) {
-            let Ok(deleted) = self.cluster.storage.find_deleted(Kind::Branch, &trial.name).await else { continue };
-            let prefix = format!("branches/{}/", trial.branch);
+    /// Waits until a branch stores little more than its own log. A night is short, and a move of the shard can delay a deletion.
+    async fn check_stored_bytes(&self, trial: &Trial) {
+        let prefix = format!("branches/{}/", trial.branch);
+        let times_bytes = if trial.first_day == 0 { RUSH_COMMITS as u64 * COMMIT_TIME_BYTES } else { 0 };
+        // A kill can leave the layers of a flush behind, which is then repeated.
+        let limit_bytes = 2 * (trial.log_bytes + OVERHEAD_BYTES + times_bytes);
+        let begun = Instant::now();
+        loop {
+            let objects = self.site.bucket.objects().await;
             let own = objects.iter().filter(|(key, _)| key.starts_with(&prefix) && is_layer(key));
             let own_bytes: u64 = own.map(|(_, bytes)| bytes).sum();
-            // A kill can leave the layers of a flush behind, which is then repeated.
-            let limit_bytes = 2 * (trial.log_bytes + OVERHEAD_BYTES);
+            if own_bytes <= limit_bytes {
+                return;
+            }
+            let has_time = begun.elapsed().as_millis() < PATIENCE_MS.into();
+            assert!(has_time, "{} stores {own_bytes} bytes for {} of log", trial.name, trial.log_bytes);
+            sleep(1_000).await;
+        }
+    }
+
+    /// Checks the rows and the stored bytes of the deleted branches that have not been purged.
+    pub(super) async fn check_trials(&mut self, day: u64) {
+        for trial in std::mem::take(&mut self.trials) {
+            let Ok(deleted) = self.cluster.storage.find_deleted(Kind::Branch, &trial.name).await else { continue };
             // On its first day, the branch may still have a copy of the records that its parent had not flushed.
-            let is_within = own_bytes <= limit_bytes || day < trial.first_day + 2;
-            assert!(is_within, "{} stores {own_bytes} bytes for {} of log", trial.name, trial.log_bytes);
+            if day >= trial.first_day + 2 {
+                self.check_stored_bytes(&trial).await;
+            }
             self.check_rows(trial.branch, &trial.state).await;
             self.report.trials_checked += 1;
             if day < trial.first_day + KEPT_DAYS {
