@@ -6,27 +6,34 @@ use std::sync::Arc;
 use super::run::entry_at;
 use super::{Run, SpillError};
 
+/// A block of a run that has been read and checked.
+#[derive(Debug, Default)]
+pub(super) struct LoadedBlock {
+    pub(super) payload: Vec<u8>,
+    /// Where each entry of the block begins.
+    starts: Vec<u32>,
+}
+
 /// A cursor over a sorted run, which may be unpositioned. It holds one block in memory.
 #[derive(Debug)]
 pub struct RunCursor {
     run: Arc<Run>,
     block: usize,
-    payload: Vec<u8>,
-    /// Where each entry of the block begins.
-    starts: Vec<u32>,
-    /// The index of the current entry in `starts`. `None` if the cursor is unpositioned.
+    /// The contents of that block. The run and its other cursors may share them.
+    loaded: Arc<LoadedBlock>,
+    /// The index of the current entry in the block. `None` if the cursor is unpositioned.
     at: Option<usize>,
 }
 
 impl RunCursor {
     pub(super) fn new(run: Arc<Run>) -> Self {
-        Self { run, block: usize::MAX, payload: Vec::new(), starts: Vec::new(), at: None }
+        Self { run, block: usize::MAX, loaded: Arc::default(), at: None }
     }
 
     /// Returns the key and value of the current entry. The value is `None` if the key is deleted.
     pub fn entry(&self) -> Option<(&[u8], Option<&[u8]>)> {
-        let start = self.starts[self.at?] as usize;
-        let entry = entry_at(&self.payload, start).expect("checked when the block was read");
+        let start = self.loaded.starts[self.at?] as usize;
+        let entry = entry_at(&self.loaded.payload, start).expect("checked when the block was read");
         Some((entry.key, entry.value))
     }
 
@@ -41,22 +48,43 @@ impl RunCursor {
         }
         self.at = None;
         self.block = usize::MAX;
-        self.run.read_block(block, &mut self.payload)?;
-        self.starts.clear();
-        let mut start = 0;
-        while start < self.payload.len() {
-            self.starts.push(u32::try_from(start).map_err(|_| SpillError::Damaged)?);
-            start = entry_at(&self.payload, start)?.end;
+        if Arc::strong_count(&self.loaded) > 1 {
+            self.loaded = Arc::default();
         }
-        if self.starts.is_empty() {
+        let LoadedBlock { payload, starts } = Arc::get_mut(&mut self.loaded).expect("the block is not shared");
+        self.run.read_block(block, payload)?;
+        starts.clear();
+        let mut start = 0;
+        while start < payload.len() {
+            starts.push(u32::try_from(start).map_err(|_| SpillError::Damaged)?);
+            start = entry_at(payload, start)?.end;
+        }
+        if starts.is_empty() {
             return Err(SpillError::Damaged);
         }
         self.block = block;
         Ok(())
     }
 
+    /// Loads the block at which a search for `bound` begins. Searches for nearby keys, such as those of a list, each have a
+    /// cursor of their own, so they share the block through the run.
+    fn load_sought(&mut self, block: usize, bound: Bound<&[u8]>) -> Result<(), SpillError> {
+        if self.block == block || bound == Bound::Unbounded {
+            return self.load(block);
+        }
+        if let Some(loaded) = self.run.sought_block(block) {
+            self.loaded = loaded;
+            self.block = block;
+        } else {
+            self.load(block)?;
+            self.run.keep_sought_block(block, &self.loaded);
+        }
+        Ok(())
+    }
+
     fn key_at(&self, position: usize) -> &[u8] {
-        entry_at(&self.payload, self.starts[position] as usize).expect("checked when the block was read").key
+        let start = self.loaded.starts[position] as usize;
+        entry_at(&self.loaded.payload, start).expect("checked when the block was read").key
     }
 
     /// Moves to the first entry that satisfies a lower bound.
@@ -69,13 +97,13 @@ impl RunCursor {
             Bound::Included(key) | Bound::Excluded(key) => self.run.block_of(key).unwrap_or(0),
             Bound::Unbounded => 0,
         };
-        self.load(block)?;
+        self.load_sought(block, lower)?;
         let below = |position: usize| match lower {
             Bound::Included(key) => self.key_at(position) < key,
             Bound::Excluded(key) => self.key_at(position) <= key,
             Bound::Unbounded => false,
         };
-        let first = partition_point(self.starts.len(), below);
+        let first = partition_point(self.loaded.starts.len(), below);
         self.at = Some(first.saturating_sub(1));
         if first == 0 { Ok(()) } else { self.forward() }
     }
@@ -91,13 +119,13 @@ impl RunCursor {
             },
             Bound::Unbounded => last,
         };
-        self.load(block)?;
+        self.load_sought(block, upper)?;
         let within = |position: usize| match upper {
             Bound::Included(key) => self.key_at(position) <= key,
             Bound::Excluded(key) => self.key_at(position) < key,
             Bound::Unbounded => true,
         };
-        match partition_point(self.starts.len(), within) {
+        match partition_point(self.loaded.starts.len(), within) {
             0 => {
                 self.at = Some(0);
                 self.backward()
@@ -112,7 +140,7 @@ impl RunCursor {
     /// Moves to the next entry. The cursor becomes unpositioned if there is none.
     pub fn forward(&mut self) -> Result<(), SpillError> {
         let Some(at) = self.at else { return Ok(()) };
-        if at + 1 < self.starts.len() {
+        if at + 1 < self.loaded.starts.len() {
             self.at = Some(at + 1);
             return Ok(());
         }
@@ -135,7 +163,7 @@ impl RunCursor {
         self.at = None;
         if let Some(before) = self.block.checked_sub(1) {
             self.load(before)?;
-            self.at = Some(self.starts.len() - 1);
+            self.at = Some(self.loaded.starts.len() - 1);
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::bloom::Bloom;
+use super::cursor::LoadedBlock;
 use super::{BLOCK_BYTES, BlockFile, BlockPlace, RunCursor, SpillError, SpillSpace};
 
 /// The value length that marks a deleted key.
@@ -32,6 +33,8 @@ pub struct Run {
     entries: u64,
     /// The block that a lookup read last: the next one often falls into it.
     recent: Mutex<Option<(usize, Vec<u8>)>>,
+    /// The block at which a cursor's search began last. The next search often begins there too.
+    sought: Mutex<Option<(usize, Arc<LoadedBlock>)>>,
 }
 
 impl Run {
@@ -50,7 +53,7 @@ impl Run {
         self.blocks.len() * size_of::<Block>()
             + self.first_keys.len()
             + self.bloom.as_ref().map_or(0, Bloom::bytes)
-            + BLOCK_BYTES
+            + 2 * BLOCK_BYTES
     }
 
     pub(super) fn block_count(&self) -> usize {
@@ -80,6 +83,18 @@ impl Run {
     /// Replaces `payload` by a block's entries.
     pub(super) fn read_block(&self, block: usize, payload: &mut Vec<u8>) -> Result<(), SpillError> {
         self.file.read(self.blocks[block].place, payload)
+    }
+
+    /// Returns a block, if the last search has left it in memory.
+    pub(super) fn sought_block(&self, block: usize) -> Option<Arc<LoadedBlock>> {
+        self.sought.lock().as_ref().filter(|(kept, _)| *kept == block).map(|(_, loaded)| Arc::clone(loaded))
+    }
+
+    /// Keeps a block for the next search, unless it holds a very long value.
+    pub(super) fn keep_sought_block(&self, block: usize, loaded: &Arc<LoadedBlock>) {
+        if loaded.payload.capacity() <= 2 * BLOCK_BYTES {
+            *self.sought.lock() = Some((block, Arc::clone(loaded)));
+        }
     }
 
     fn is_filtered_out(&self, key: &[u8]) -> bool {
@@ -244,6 +259,7 @@ impl RunWriter {
             bloom: self.bloom,
             entries: self.entries,
             recent: Mutex::new(None),
+            sought: Mutex::new(None),
         })
     }
 }

@@ -117,6 +117,26 @@ proptest! {
 }
 
 #[test]
+fn searches_for_nearby_keys_share_a_block() {
+    let (_directory, space) = space();
+    let map: Map = (0..10_000u32).map(|number| (number.to_be_bytes().to_vec(), None)).collect();
+    let run = run_of(&space, &map);
+    let seek = |number: u32| {
+        let mut cursor = run.cursor();
+        cursor.seek_from(Bound::Included(&number.to_be_bytes()[..])).unwrap();
+        cursor
+    };
+    let mut first = seek(1);
+    let kept = run.sought_block(0).unwrap();
+    let second = seek(2);
+    assert!(Arc::ptr_eq(&kept, &run.sought_block(0).unwrap()));
+    // A cursor that moves on leaves the shared block as it is.
+    (1..9_999).for_each(|_| first.forward().unwrap());
+    assert_eq!(first.key(), Some(&9_999u32.to_be_bytes()[..]));
+    assert_eq!(second.key(), Some(&2u32.to_be_bytes()[..]));
+}
+
+#[test]
 fn a_full_space_refuses_and_is_given_back() {
     let directory = tempfile::tempdir().unwrap();
     let space = SpillSpace::new(directory.path(), 100_000);
