@@ -42,6 +42,25 @@ pub(super) fn check(setup: &[&str], cases: &[(&str, &[&str])]) {
     }
 }
 
+#[test]
+fn a_long_list_searches_a_partial_index_of_a_table_without_statistics() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let mut session = connect(&server(empty_store(), temporary.path()));
+    for statement in [
+        "begin",
+        "create table jobs (id int primary key, message int, queued bool)",
+        "create index on jobs (message) where queued",
+        "insert into jobs select g, g, true from generate_series(1, 20000) g",
+    ] {
+        run(&mut session, statement);
+    }
+    let list = (1..=200).map(|number| number.to_string()).collect::<Vec<_>>().join(", ");
+    for condition in [format!("message in ({list})"), format!("message = any ('{{{list}}}')")] {
+        let plan = run(&mut session, &format!("explain select count(*) from jobs where queued and {condition}"));
+        assert!(plan.contains("Index Cond"), "{plan}");
+    }
+}
+
 /// The search alone gives the rows and their order.
 const EXACT: &[&str] = &["Index Cond", "!Filter", "!Sort"];
 

@@ -31,11 +31,23 @@ pub struct RowKeys {
     /// A buffer for the smallest key after the current key.
     successor: Vec<u8>,
     meter: Option<Box<Meter>>,
+    /// An upper bound on the number of keys, if they have been collected in advance.
+    max_count: Option<usize>,
 }
 
 impl RowKeys {
     fn new(source: Source) -> Self {
-        Self { source, key: Vec::new(), successor: Vec::new(), meter: None }
+        Self { source, key: Vec::new(), successor: Vec::new(), meter: None, max_count: None }
+    }
+
+    /// Notes that there are at most `count` keys.
+    pub fn with_max_count(self, count: usize) -> Self {
+        Self { max_count: Some(count), ..self }
+    }
+
+    /// Returns whether there are known to be fewer than `count` keys.
+    pub fn are_fewer_than(&self, count: usize) -> bool {
+        self.max_count.is_some_and(|max| max < count)
     }
 
     /// Counts the keys and pages that are read from now on in the statistics of an index.

@@ -23,6 +23,9 @@ pub(super) const NEVER: f64 = 1e-9;
 /// The maximum number of list values that are looked up in the statistics. The remaining values are assumed to be
 /// similar.
 const MAX_LISTED: usize = 100;
+/// The largest share of the rows that a list is taken to match in a column without statistics. The number of such a column's
+/// values is a guess, and a long list is a sign that it has more. A larger share would make a scan look cheaper than any search.
+const MAX_GUESSED_LIST_SHARE: f64 = 1.0 / 3.0;
 
 /// The location of a column or indexed expression in its table's statistics.
 #[derive(Clone, Copy, Debug)]
@@ -149,14 +152,14 @@ impl Variable {
         };
         match predicate {
             Scalar::InList { list, negated, .. } => {
-                Some(negated_if(*negated, sum_of(list, |value| self.equal_to(value, known))))
+                Some(negated_if(*negated, self.list_share(sum_of(list, |value| self.equal_to(value, known)))))
             }
             Scalar::Quantified { expr, operator, array, all } => {
                 let is_list = operator.intrinsic()? == if *all { Intrinsic::NOT_EQUAL } else { Intrinsic::EQUAL };
                 let share = match side {
                     0 if !is_list && operator.comparison().is_some() => return self.enclosed_share(predicate, known),
                     _ if !is_list => return None,
-                    0 => self.among(array, known),
+                    0 => self.list_share(self.among(array, known)),
                     _ if self.is_protected => return None,
                     _ => self.with_element(expr, known)?,
                 };
@@ -193,6 +196,12 @@ impl Variable {
             .with_common_values()
             .and_then(|statistics| Some(self.share_of(statistics, &known.of(value)?, value.data_type(), known.eval)));
         found.unwrap_or_else(|| self.equal_to_unknown())
+    }
+
+    /// Returns the share of the rows that match a list, given the sum of the shares of its values.
+    fn list_share(&self, sum: f64) -> f64 {
+        let is_guess = !self.is_derived && self.statistics().is_none() && self.distinct < self.rows;
+        if is_guess { sum.min(MAX_GUESSED_LIST_SHARE) } else { sum }
     }
 
     fn among(&self, array: &Scalar, known: KnownValues<'_>) -> f64 {

@@ -21,6 +21,10 @@ use crate::{CompiledExpr, Context};
 /// fixed length.
 const SHORT_PREFIX_BYTES: usize = 256;
 
+/// The minimum number of keys in the first part of an intersection for which the other parts are searched. Fewer rows are fetched
+/// directly, and the filter of the scan removes those that the other parts lack.
+const MIN_INTERSECTED_KEYS: usize = 32;
+
 /// A compiled [`alluvium_planner::plan::RowSearch`].
 pub(crate) enum RowSearchCode {
     Range(Box<Searched>),
@@ -46,9 +50,12 @@ impl RowSearchCode {
             Self::Tids(tids) => keys_of_tids(&sorted_tids(tids, cx)?, output.access.table(), cx).map(Some),
             Self::TidRange(_) | Self::Sample(_) => Ok(None),
             Self::All { parts, most_keys } => {
-                let limits = std::iter::once(limit).chain(std::iter::repeat(*most_keys));
-                let parts = parts.iter().zip(limits).map(|(part, limit)| part.open(output, limit, cx));
-                Ok(RowKeys::all(parts.collect::<Result<_>>()?))
+                let first = parts[0].open(output, limit, cx)?;
+                if first.as_ref().is_some_and(|keys| keys.are_fewer_than(MIN_INTERSECTED_KEYS)) {
+                    return Ok(first);
+                }
+                let others = parts[1..].iter().map(|part| part.open(output, *most_keys, cx));
+                Ok(RowKeys::all(std::iter::once(Ok(first)).chain(others).collect::<Result<_>>()?))
             }
             Self::Any(parts) => {
                 Ok(RowKeys::at_least(1, parts.iter().map(|part| part.open(output, limit, cx)).collect::<Result<_>>()?))
@@ -142,7 +149,7 @@ fn keys_in_ranges(searched: &Searched, output: &RowOutput, limit: usize, cx: &Co
         count += 1;
         Ok(count > limit)
     })?;
-    if has_too_many { Ok(None) } else { in_order(sorter, cx).map(Some) }
+    if has_too_many { Ok(None) } else { Ok(Some(in_order(sorter, cx)?.with_max_count(count))) }
 }
 
 /// The union of one search for each distinct value. They run in turn, so that only one holds memory.
@@ -172,7 +179,7 @@ fn keys_of_list(
             }
         }
     }
-    in_order(sorter, cx).map(Some)
+    Ok(Some(in_order(sorter, cx)?.with_max_count(count)))
 }
 
 /// The values of a search by `ctid`, ascending.
