@@ -93,6 +93,9 @@ fn tools_that_connect_again_stay_in_the_branch() {
     run("pg_restore", &["--create", "--dbname=template1", &dump]);
     run("createdb", &["test_shop"]);
     assert_eq!(at(&parts.with("dbname=shop"), "TABLE orders"), "2");
+    assert_eq!(at(&ctl.run("branch connection-string trial --database shop"), "TABLE orders"), "2");
+    at(&main, "CREATE DATABASE \"a/b?\"");
+    assert_eq!(at(&ctl.run("branch create second --database a/b?"), WHERE), "second|postgres|a/b?");
     assert_eq!(at(&parts.with("dbname=test_shop"), WHERE), "trial|postgres|test_shop");
     assert_eq!(at(&format!("{main}?dbname=shop"), "TABLE orders"), "1");
     refused(&format!("{main}?dbname=test_shop"), "database \"test_shop\" does not exist");

@@ -167,6 +167,7 @@ async fn dev_has_branches_at_its_one_address() {
     ctl.run("branch protect expired");
     ctl.refuses("branch delete expired --purge", "is protected");
     let events = ctl.run("events");
+    assert!(!events.contains("0 of 0 nodes"), "{events}");
     let names = |kind: &str, actor: &str| events.lines().any(|line| line.contains(kind) && line.contains(actor));
     assert!(
         names("branch.expired", "dev (expiry)") && names("branch.undeleted", "127.0.0.1 without a token"),

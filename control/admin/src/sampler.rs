@@ -226,11 +226,16 @@ impl Sampled {
     fn take_load(&mut self) -> Vec<Load> {
         let mut entries: Vec<_> = std::mem::take(&mut self.load).into_iter().collect();
         entries.sort_by(|(_, one), (_, other)| other.total_cmp(one));
-        let mut others = HashMap::<String, f64>::new();
-        for ((_, _, wait), seconds) in entries.split_off(entries.len().min(MAX_ENTRIES)) {
-            *others.entry(wait).or_default() += seconds;
+        // The smaller entries lose their statement. They keep their database while there is room for its sum.
+        let mut others = HashMap::<(String, String, String), f64>::new();
+        for ((database, _, wait), seconds) in entries.split_off(entries.len().min(MAX_ENTRIES)) {
+            let mut key = (database, String::new(), wait);
+            if others.len() >= MAX_ENTRIES && !others.contains_key(&key) {
+                key.0.clear();
+            }
+            *others.entry(key).or_default() += seconds;
         }
-        entries.extend(others.into_iter().map(|(wait, seconds)| ((String::new(), String::new(), wait), seconds)));
+        entries.extend(others);
         let load = entries.iter().map(|((database, statement, wait), seconds)| Load {
             database: database.as_str().into(),
             statement: statement.as_str().into(),
@@ -299,6 +304,14 @@ impl Sampled {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn smaller_statements_keep_their_database_within_a_limit() {
+        let entry = |rank: u32| ((rank.to_string(), "SELECT".to_owned(), "CPU".to_owned()), f64::from(rank));
+        let load = Sampled { load: (1..=35).map(entry).collect(), ..Sampled::default() }.take_load();
+        let others: Vec<_> = load.iter().filter(|load| load.database.is_empty()).map(|load| load.seconds).collect();
+        assert_eq!((load.len(), others), (2 * MAX_ENTRIES + 1, vec![6.0]));
+    }
 
     #[test]
     fn an_interval_names_the_largest_shares_of_each_dimension() {

@@ -19,7 +19,7 @@ function nodeChoice() {
   return { element, parameters: () => (element.firstChild?.value ? { node: element.firstChild.value } : {}) };
 }
 
-const SPLITS = [["statements", "By statement"], ["roles", "By role"], ["applications", "By application"], ["addresses", "By client address"]];
+const SPLITS = [["statements", "By statement"], ["databases", "By database"], ["roles", "By role"], ["applications", "By application"], ["addresses", "By client address"]];
 /** Changes of plans that the page lists. */
 const MAX_CHANGES = 10;
 
@@ -72,7 +72,7 @@ export function insights() {
   const refresh = async () => {
     await charts.refresh();
     const found = await call(ofBranch("insights", { seconds: range(), ...node.parameters() }));
-    refill(clients, shares(found, "roles", "Role"), shares(found, "applications", "Application"), shares(found, "addresses", "Client address"));
+    refill(clients, shares(found, "roles", "Role"), shares(found, "applications", "Application"), shares(found, "addresses", "Client address"), shares(found, "databases", "Database"));
     const isShown = plan => Date.now() - new Date(plan.firstUseTime) < range() * 1000 && (node.parameters().node ?? plan.node) === plan.node;
     let changes = [];
     try {

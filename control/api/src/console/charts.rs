@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::drawing::{self, Chart, Frame, Series, Unit};
-use super::insights::{CACHE_TIERS, hit_rate, page_reads, shares, summarize, ticks};
+use super::insights::{CACHE_TIERS, database_shares, hit_rate, page_reads, shares, summarize, ticks};
 use super::parameters::Parameters;
 use super::{
     Answer, Dimension, History, INTERVAL_SECONDS, Interval, Load, Share, Shared, StatementCost, invalid, time_text,
@@ -22,7 +22,7 @@ const TOP_STATEMENTS: usize = 6;
 /// Colours that are distinct on a light and on a dark background. The seventh is for "other".
 const COLORS: [u32; 9] = [0x14a88b, 0xe5604d, 0x4c8dee, 0xe9a23b, 0xa472e6, 0xd96aa7, 0x8b95a3, 0xa8763e, 0x3fb8d4];
 const WAITS: [&str; 9] = ["CPU", "Lock", "PageRead", "Log", "Backpressure", "Client", "Sleep", "Budget", "ReadPool"];
-const NAMES: [&str; 17] = [
+const NAMES: [&str; 18] = [
     "load",
     "statements",
     "transactions",
@@ -33,6 +33,7 @@ const NAMES: [&str; 17] = [
     "hitRate",
     "pageReads",
     "workingSet",
+    "databases",
     "roles",
     "applications",
     "addresses",
@@ -94,6 +95,13 @@ fn by_statement(steps: &Steps<'_>, intervals: &[&Interval]) -> Vec<Series> {
     let rank =
         |load: &Load| top.iter().position(|one| *one.statement == *load.statement && *one.database == *load.database);
     let own = top.iter().enumerate().map(|(at, one)| steps.load(&one.statement, at, |load| rank(load) == Some(at)));
+    own.chain([steps.load("other", TOP_STATEMENTS, |load| rank(load).is_none())]).collect()
+}
+
+fn by_database(steps: &Steps<'_>, intervals: &[&Interval]) -> Vec<Series> {
+    let top: Vec<_> = database_shares(intervals).into_iter().filter_map(|one| one.name).take(TOP_STATEMENTS).collect();
+    let rank = |load: &Load| top.iter().position(|name| **name == *load.database);
+    let own = top.iter().enumerate().map(|(at, name)| steps.load(name, at, |load| rank(load) == Some(at)));
     own.chain([steps.load("other", TOP_STATEMENTS, |load| rank(load).is_none())]).collect()
 }
 
@@ -193,6 +201,7 @@ fn chart(name: &str, steps: &Steps<'_>, intervals: &[&Interval], parameters: &Pa
             let cache = steps.maximum("cache in memory", 6, |interval| Some(interval.cache_bytes as f64));
             ("Working set", Unit::Bytes, false, vec![used, cache])
         }
+        "databases" => ("Active sessions by database", Unit::Count, true, by_database(steps, intervals)),
         "roles" => ("Active sessions by role", Unit::Count, true, by_share(steps, intervals, Dimension::Role)),
         "applications" => {
             ("Active sessions by application", Unit::Count, true, by_share(steps, intervals, Dimension::Application))
@@ -233,7 +242,7 @@ fn chart(name: &str, steps: &Steps<'_>, intervals: &[&Interval], parameters: &Pa
 /// Returns the metrics history of a branch as time series, and optionally as SVG drawings.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/charts",
     params(("cluster" = String, Path), ("branch" = String, Path),
-        ("charts" = Option<String>, Query, description = "Comma-separated names: load, statements, transactions, latency, sessions, log, lag, hitRate, pageReads, workingSet, roles, applications, addresses, cpu, memory, budgetCpu, budgetWaits; by default all of these. statementTime and statementCalls show one statement"),
+        ("charts" = Option<String>, Query, description = "Comma-separated names: load, statements, transactions, latency, sessions, log, lag, hitRate, pageReads, workingSet, databases, roles, applications, addresses, cpu, memory, budgetCpu, budgetWaits; by default all of these. statementTime and statementCalls show one statement"),
         ("database" = Option<String>, Query, description = "The database of that statement"),
         ("statement" = Option<String>, Query, description = "That statement, as the insights give it"),
         ("seconds" = Option<u32>, Query, description = "The time range in seconds, 60 to 2592000; by default 3600"),

@@ -293,7 +293,9 @@ fn event_of(operation: &Operation) -> Event {
         Verb::InjectFault => ("inject_fault", "fault injection into"),
     };
     let kind = format!("instance.{verb}");
-    match (&operation.error, operation.nodes.filter(|_| operation.wanted.is_some())) {
+    // An empty read pool wants no nodes, and a count of them would read like a failure.
+    let nodes = operation.nodes.filter(|(_, wanted)| operation.wanted.is_some() && *wanted > 0);
+    match (&operation.error, nodes) {
         (Some(error), _) => Event::error(&kind, id, format!("{action} instance {id} failed: {error}")),
         (None, Some((ready, wanted))) => {
             Event::info(&kind, id, format!("{action} instance {id} is done: {ready} of {wanted} nodes ready"))

@@ -15,6 +15,7 @@ use alluvium_control::console::{FlowKind, Flows};
 use alluvium_process::{CommandError, Context, size};
 use alluvium_storage::Lsn;
 use axum::http::Method;
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 
@@ -37,6 +38,26 @@ impl OfBranch {
     /// The path of a resource below the branch.
     pub fn path(&self, below: &str) -> String {
         format!("{}{below}", path(&self.branch))
+    }
+}
+
+/// The option `--database` of the commands that print a connection string.
+#[derive(Args)]
+pub struct InDatabase {
+    /// Database that the connection string names. Default: postgres.
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    database: Option<String>,
+}
+
+impl InDatabase {
+    /// Puts the database into the branch's connection string, whose last part is the name of a database.
+    fn applied_to(&self, mut branch: Branch) -> Branch {
+        if let Some(database) = &self.database
+            && let Some((server, _)) = branch.connection_string.as_deref().and_then(|uri| uri.rsplit_once('/'))
+        {
+            branch.connection_string = Some(format!("{server}/{}", percent_encoded(database)));
+        }
+        branch
     }
 }
 
@@ -95,6 +116,8 @@ pub enum BranchCommand {
         masking: Box<MaskArguments>,
         #[command(flatten)]
         limits: Box<LimitArguments>,
+        #[command(flatten)]
+        database: InDatabase,
     },
     /// Lists the branches, and the earliest time to which each can be restored.
     List,
@@ -102,6 +125,8 @@ pub enum BranchCommand {
     ConnectionString {
         /// Branch name or number.
         name: String,
+        #[command(flatten)]
+        database: InDatabase,
     },
     /// Restores a branch in place. It keeps its address, its sessions end, and its former state is saved as another branch.
     Restore {
@@ -236,7 +261,7 @@ async fn create(name: &str, body: &Branch, masking: MaskArguments, api: &Api) ->
 pub async fn run(command: BranchCommand, api: &Api) -> Result<(), CommandError> {
     let lease_path = |of: &OfBranch, name: &str| of.path(&format!("/leases/{}", percent_encoded(name)));
     match command {
-        BranchCommand::Create { name, parent, point, restore_point, expires_in, masking, limits } => {
+        BranchCommand::Create { name, parent, point, restore_point, expires_in, masking, limits, database } => {
             let body = Branch {
                 parent,
                 lsn: point.lsn(),
@@ -246,15 +271,15 @@ pub async fn run(command: BranchCommand, api: &Api) -> Result<(), CommandError> 
                 limits: Some(limits.applied_to(BranchLimits::default())).filter(|all| *all != BranchLimits::default()),
                 ..Branch::default()
             };
-            let made = create(&name, &body, *masking, api).await?;
+            let made = database.applied_to(create(&name, &body, *masking, api).await?);
             api.output.show(&made, |made| match made.connection_string.as_deref() {
                 Some(uri) => println!("{uri}"),
                 None => eprintln!("main has no primary instance: open the branch with `alluvium compute --branch`"),
             });
         }
         BranchCommand::List => return api.show("branches", print_branches).await,
-        BranchCommand::ConnectionString { name } => {
-            let found: Branch = api.get(&path(&name)).await?;
+        BranchCommand::ConnectionString { name, database } => {
+            let found = database.applied_to(api.get(&path(&name)).await?);
             let unknown = "no address is known: the branch is being deleted, or main has no primary and --write-address is not set";
             let uri = found.connection_string.as_deref().context(unknown)?;
             api.output.show(&found, |_| println!("{uri}"));

@@ -160,7 +160,7 @@ pub enum ConsoleCommand {
     Roles(OfBranch),
     /// Shows how the schema of a branch differs from that of another.
     SchemaDiff(DiffArguments),
-    /// Shows load by statement, wait event, role and client, and cache hit rates.
+    /// Shows load by statement, wait event, database, role and client, and cache hit rates.
     Insights(OfHistory),
     /// Lists the recent changes of plans, or shows the plans of one statement.
     Plans {

@@ -190,9 +190,12 @@ pub fn insights(found: &Insights) {
     let statements = found.statements.iter().take(TOP_STATEMENTS);
     table(&["load", "waits", "calls", "mean ms", "database", "statement"], statements.map(row));
     println!();
-    for (heading, shares) in
-        [("role", &found.roles), ("application", &found.applications), ("address", &found.addresses)]
-    {
+    for (heading, shares) in [
+        ("database", &found.databases),
+        ("role", &found.roles),
+        ("application", &found.applications),
+        ("address", &found.addresses),
+    ] {
         let row = |one: &LoadShare| {
             let name = one.name.as_deref().unwrap_or("(others)");
             row![active(one.load_seconds), waits(&one.waits, one.load_seconds), name]

@@ -68,8 +68,9 @@ pub struct Interval {
 /// Time that sessions spent in one statement with one wait event.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Load {
+    /// The database. It is empty in the entry that sums up the other statements of all other databases.
     pub database: Arc<str>,
-    /// The statement, normalized by [`statement_text`]. It is empty in the entry that sums up all other statements.
+    /// The statement, normalized by [`statement_text`]. It is empty in an entry that sums up other statements.
     pub statement: Arc<str>,
     /// `CPU`, `Lock`, `PageRead`, `Log`, `Backpressure`, `Client`, `Sleep`, `Budget` or `ReadPool`.
     pub wait: Arc<str>,

@@ -9,8 +9,8 @@ use super::{Dimension, Interval, Load, Share, StatementCost};
 pub(in crate::console) const SUMMARY_SECONDS: u64 = 300;
 /// The maximum number of statements that a summary names. The load of the others is added up without a statement.
 const MAX_STATEMENTS: usize = 8;
-/// The maximum number of roles, of applications and of addresses that a summary names. The load of the others is added
-/// up without a name.
+/// The maximum number of databases, of roles, of applications and of addresses that a summary names. The load of the
+/// others is added up without a name.
 const MAX_NAMES: usize = 4;
 
 /// Returns the summaries of some intervals. A summary whose period is not over has a lower [`Interval::summed`].
@@ -70,12 +70,15 @@ fn by_statement(group: &[&Interval]) -> (Vec<Load>, Vec<StatementCost>) {
     let sampled = loads().map(|load| ((&load.database, &load.statement), load.seconds));
     let measured = costs().map(|cost| ((&cost.database, &cost.statement), cost.total_ms / 1e3));
     let named = heaviest(sampled.chain(measured).filter(|((_, statement), _)| !statement.is_empty()), MAX_STATEMENTS);
+    let of_databases = loads().filter(|load| !load.database.is_empty()).map(|load| (&load.database, load.seconds));
+    let databases = heaviest(of_databases, MAX_NAMES);
 
     let unnamed = Arc::<str>::from("");
     let mut seconds = BTreeMap::<_, f64>::new();
     for load in loads() {
         let statement = (&load.database, &load.statement);
-        let statement = if named.contains(&statement) { statement } else { (&unnamed, &unnamed) };
+        let database = if databases.contains(&&load.database) { &load.database } else { &unnamed };
+        let statement = if named.contains(&statement) { statement } else { (database, &unnamed) };
         *seconds.entry((statement, &load.wait)).or_default() += load.seconds;
     }
     let load = seconds.into_iter().map(|(((database, statement), wait), seconds)| Load {
@@ -131,5 +134,6 @@ mod tests {
         assert_eq!(first.load.iter().map(|load| load.seconds as u64).sum::<u64>(), (1..=60).sum::<u64>());
         assert_eq!(first.load.len(), MAX_STATEMENTS + 1);
         assert!(first.load.iter().any(|load| &*load.statement == "SELECT 53"));
+        assert!(first.load.iter().all(|load| &*load.database == "d"));
     }
 }

@@ -1,4 +1,4 @@
-//! Query insights: the load of a branch by statement, wait event, role and client, and its reads by cache tier.
+//! Query insights: the load of a branch by statement, wait event, database, role and client, and its reads by cache tier.
 
 pub(super) mod plans;
 
@@ -13,7 +13,7 @@ use super::parameters::Parameters;
 use super::{Answer, Dimension, INTERVAL_SECONDS, Interval, Shared};
 use crate::admin::{Failures, Scope, json};
 
-/// The maximum number of roles, applications or addresses in a response.
+/// The maximum number of databases, roles, applications or addresses in a response.
 const MAX_SHARES: usize = 20;
 /// The maximum number of statements in a response.
 const MAX_STATEMENTS: usize = 50;
@@ -40,7 +40,7 @@ pub struct StatementInsight {
     pub total_ms: f64,
 }
 
-/// The share of one role, application or client address in the load.
+/// The share of one database, role, application or client address in the load.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LoadShare {
@@ -84,6 +84,9 @@ pub struct Insights {
     pub applications: Vec<LoadShare>,
     /// The same by client address, without the port.
     pub addresses: Vec<LoadShare>,
+    /// The same by database.
+    #[serde(default)]
+    pub databases: Vec<LoadShare>,
     /// Reads of pages, from the fastest tier to the slowest.
     pub cache_tiers: Vec<CacheTier>,
     /// Distinct pages that were used in the last five minutes, on the compute that used the most.
@@ -109,13 +112,24 @@ pub(super) fn ticks(intervals: &[&Interval]) -> u64 {
     intervals.chunk_by(|one, other| one.time == other.time).map(of_time).sum()
 }
 
-/// The largest shares in descending order, and then the sum of the rest.
+/// The largest shares of a dimension in descending order, and then the sum of the rest.
 pub(super) fn shares(intervals: &[&Interval], dimension: Dimension) -> Vec<LoadShare> {
-    let all = || intervals.iter().flat_map(|interval| &interval.shares).filter(|share| share.dimension == dimension);
+    let all = intervals.iter().flat_map(|interval| &interval.shares).filter(|share| share.dimension == dimension);
+    largest_shares(all.map(|share| (share.name.as_deref(), &*share.wait, share.seconds)))
+}
+
+/// The largest shares of databases in descending order, and then the sum of the rest.
+pub(super) fn database_shares(intervals: &[&Interval]) -> Vec<LoadShare> {
+    let all = intervals.iter().flat_map(|interval| &interval.load);
+    largest_shares(all.map(|load| (Some(&*load.database).filter(|name| !name.is_empty()), &*load.wait, load.seconds)))
+}
+
+/// Adds up entries of a name, a wait event and seconds. Entries without a name count towards the rest.
+fn largest_shares<'a>(entries: impl Iterator<Item = (Option<&'a str>, &'a str, f64)> + Clone) -> Vec<LoadShare> {
     let mut totals = HashMap::<&str, f64>::new();
-    for share in all() {
-        if let Some(name) = &share.name {
-            *totals.entry(name).or_default() += share.seconds;
+    for (name, _, seconds) in entries.clone() {
+        if let Some(name) = name {
+            *totals.entry(name).or_default() += seconds;
         }
     }
     let mut ranked: Vec<_> = totals.into_iter().collect();
@@ -123,11 +137,11 @@ pub(super) fn shares(intervals: &[&Interval], dimension: Dimension) -> Vec<LoadS
     ranked.truncate(MAX_SHARES);
     let names = ranked.iter().map(|(name, _)| Some((*name).to_owned())).chain([None]);
     let mut shares: Vec<_> = names.map(|name| LoadShare { name, ..LoadShare::default() }).collect();
-    for share in all() {
-        let rank = ranked.iter().position(|(name, _)| share.name.as_deref() == Some(*name));
+    for (name, wait, seconds) in entries {
+        let rank = ranked.iter().position(|(known, _)| name == Some(*known));
         let sum = &mut shares[rank.unwrap_or(ranked.len())];
-        sum.load_seconds += share.seconds;
-        *sum.waits.entry(share.wait.to_string()).or_default() += share.seconds;
+        sum.load_seconds += seconds;
+        *sum.waits.entry(wait.to_owned()).or_default() += seconds;
     }
     shares.retain(|share| !share.waits.is_empty());
     shares
@@ -182,13 +196,14 @@ pub(super) fn summarize(intervals: &[&Interval]) -> Insights {
         roles: shares(intervals, Dimension::Role),
         applications: shares(intervals, Dimension::Application),
         addresses: shares(intervals, Dimension::Address),
+        databases: database_shares(intervals),
         cache_tiers: cache_tiers.collect(),
         working_set_bytes: largest.map_or(0, |interval| interval.working_set_bytes),
         cache_bytes: largest.map_or(0, |interval| interval.cache_bytes),
     }
 }
 
-/// Returns the load of a branch by statement, wait event, role and client, its hit rates by cache tier, and its working set.
+/// Returns the load of a branch by statement, wait event, database, role and client, its cache hit rates, and its working set.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/insights",
     params(("cluster" = String, Path), ("branch" = String, Path),
         ("seconds" = Option<u32>, Query, description = "The time range in seconds, 60 to 2592000; by default 3600"),
