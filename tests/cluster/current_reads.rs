@@ -1,4 +1,4 @@
-//! Current reads: a statement on a replica sees every acknowledged commit, or fails.
+//! Current reads: a statement on a replica sees every acknowledged commit, or fails. Its transaction IDs agree with what it sees.
 //!
 //! Most tests hold back the log's messages to the replica, so that a statement which does not wait is certain to be stale.
 
@@ -343,4 +343,35 @@ async fn a_cancel_request_finds_its_session_among_replicas_that_share_a_port() {
         token.cancel_query(NoTls).await.unwrap();
         assert_eq!(sleeping.await.unwrap().unwrap_err().code().unwrap().code(), "57014");
     }
+}
+
+#[test]
+fn transaction_ids_on_a_replica_follow_its_snapshot() {
+    let mut scene = Scene::start();
+    let write = "UPDATE t SET n = n + 1 RETURNING pg_current_xact_id()";
+    let states = |number: &str| {
+        format!(
+            "SELECT concat_ws(' ', n, pg_xact_status('{number}'), pg_visible_in_snapshot('{number}', pg_current_snapshot()),
+                 pg_snapshot_xmin(pg_current_snapshot()) > '{number}') FROM t"
+        )
+    };
+    scene.writer.text("BEGIN");
+    let first = scene.writer.text(write);
+    assert_eq!(scene.reader.text(&states(&first)), "0 in progress f f");
+    scene.writer.text("ROLLBACK");
+    assert_eq!(scene.reader.text(&states(&first)), "0 aborted t t");
+
+    scene.replica.deafen();
+    let second = scene.writer.text(write);
+    assert_eq!(scene.observer.text(&states(&second)), "0 in progress f f");
+    scene.replica.wires.mend();
+    assert_eq!(scene.reader.text(&states(&second)), "1 committed t t");
+    assert_eq!(scene.reader.text("SELECT age(xmin) FROM t"), "1");
+
+    drop(scene.primary);
+    assert_eq!(scene.observer.run("SELECT pg_current_snapshot()").state(), Some("55000"));
+    let _successor = scene.storage.compute("");
+    let snapshot = format!("SELECT pg_snapshot_xmin(pg_current_snapshot()) > '{second}'");
+    wait_for("the new primary's answer", || scene.observer.run(&snapshot).state().is_none());
+    assert_eq!(scene.observer.text(&snapshot), "t");
 }

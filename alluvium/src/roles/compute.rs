@@ -218,12 +218,14 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     };
     let served = watch::Sender::new(Served::new(MAIN_BRANCH, log.clone()));
     let known_lineage = Arc::new(std::sync::OnceLock::new());
+    let observatory = Observatory::new();
     let peer_address = fragments::listen(
         arguments.peer_listen,
         address.ip(),
         &remote.secret,
         known_lineage.clone(),
         served.subscribe(),
+        observatory.clone(),
     )
     .await?;
     let advertised = |address: SocketAddr| match &arguments.advertise_host {
@@ -253,7 +255,6 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     let peer_address = record.peer_address.clone();
     let record = watch::Sender::new(record);
     settings.access.publish_certificate(&record);
-    let observatory = Observatory::new();
     let access = alluvium_admin::tier_access(&remote.secret, admin_address);
     let admin_port = alluvium_admin::Port::of_tier(admin_listener, &remote.secret);
     let api = alluvium_admin::api(CLUSTER, log.clone(), log.clone(), pages.clone(), access.clone());

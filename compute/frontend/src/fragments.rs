@@ -1,16 +1,21 @@
 //! The port for the other computes of the branch. It runs fragments of their large queries, and the queries that the primary forwards.
+//! On a primary, it also tells replicas about transactions.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
+use alluvium_admin::Observatory;
 use alluvium_admin::status::Served;
 use alluvium_base::error::SqlError;
 use alluvium_base::handoff::Delegation;
 use alluvium_logstore::archive::Lineage;
 use alluvium_process::{CommandError, command_error, shell};
 use alluvium_proto::analytics::analytics_service_server::{AnalyticsService, AnalyticsServiceServer};
-use alluvium_proto::analytics::{RunFragmentRequest, RunFragmentResponse, RunStatementRequest};
+use alluvium_proto::analytics::{
+    ReportTransactionsRequest, ReportTransactionsResponse, RunFragmentRequest, RunFragmentResponse, RunStatementRequest,
+};
 use alluvium_session::MAX_FORWARDED_REQUEST_BYTES;
+use alluvium_storage::BranchId;
 use alluvium_transport::listener::{incoming_calls, serve_calls};
 use alluvium_transport::secret::Secret;
 use bytes::Bytes;
@@ -24,7 +29,8 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
-use crate::forwarding::serve::{ForwardedQueries, Parts};
+use crate::forwarding::serve::{ForwardedQueries, Parts, has_same_history};
+use crate::primary_link;
 
 /// The maximum number of batches that are buffered until they are sent.
 const READY_BATCHES: usize = 2;
@@ -39,6 +45,7 @@ pub fn listen(
     secret: &Secret,
     lineage: Arc<OnceLock<Lineage>>,
     served: watch::Receiver<Served>,
+    observatory: Arc<Observatory>,
 ) -> BoxFuture<'_, Result<SocketAddr, CommandError>> {
     Box::pin(async move {
         let ip = if secret.is_empty() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { ip };
@@ -48,7 +55,8 @@ pub fn listen(
                 "--peer-listen {address} is not a loopback address: it needs --cluster-token-file"
             ));
         }
-        let service = AnalyticsServiceServer::new(Fragments { served, forwarded: ForwardedQueries::new(lineage) });
+        let forwarded = ForwardedQueries::new(lineage.clone());
+        let service = AnalyticsServiceServer::new(Fragments { served, forwarded, lineage, observatory });
         let service = secret.asked_by(service.max_decoding_message_size(MAX_MESSAGE_BYTES));
         let serving = serve_calls(Server::builder(), Routes::new(service), incoming_calls(listener, secret));
         // UNSUPERVISED: the task is the listener.
@@ -65,6 +73,9 @@ pub fn listen(
 struct Fragments {
     served: watch::Receiver<Served>,
     forwarded: ForwardedQueries,
+    lineage: Arc<OnceLock<Lineage>>,
+    /// The computes of the process, among them the primaries of other branches than the node's own.
+    observatory: Arc<Observatory>,
 }
 
 impl Fragments {
@@ -94,6 +105,17 @@ impl AnalyticsService for Fragments {
         let call = request.into_inner();
         let server = self.server_of(call.branch)?;
         self.forwarded.start(server, call).await.map(Response::new)
+    }
+
+    async fn report_transactions(
+        &self,
+        request: Request<ReportTransactionsRequest>,
+    ) -> Result<Response<ReportTransactionsResponse>, Status> {
+        let call = request.into_inner();
+        let is_related = self.lineage.get().is_some_and(|own| has_same_history(own, call.log, call.timeline));
+        let server = self.observatory.primary_of(BranchId(call.branch)).filter(|_| is_related);
+        let server = server.ok_or_else(|| Status::unavailable("the branch's primary is not running"))?;
+        primary_link::answer(server, call).await.map(Response::new)
     }
 
     async fn run_fragment(

@@ -20,6 +20,7 @@ mod limits;
 pub mod local_primary;
 pub mod local_replicas;
 mod peers;
+mod primary_link;
 mod probe;
 mod process;
 pub mod resizer;

@@ -119,8 +119,10 @@ impl ReplicaSettings {
         let served = watch::Sender::new(Served::new(MAIN_BRANCH, self.process.node.clients.log.clone()));
         let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let lineage = Arc::new(OnceLock::from(*self.process.node.timeline.lineage()));
-        let peer_address =
-            fragments::listen(None, loopback, &self.process.secret, lineage, served.subscribe()).await?.to_string();
+        let observatory = self.process.observatory.clone();
+        let listening =
+            fragments::listen(None, loopback, &self.process.secret, lineage, served.subscribe(), observatory);
+        let peer_address = listening.await?.to_string();
         let record =
             Node { peer_address: peer_address.clone(), ..Node::new(shell::reachable(address), NodeState::Idle) };
         let branches = BranchSettings {

@@ -18,7 +18,8 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 /// The maximum size of a batch of groups or rows, in bytes.
 const LARGEST_BATCH: usize = 256 << 20;
 
-type Client = AnalyticsServiceClient<InterceptedService<Channel, SecretSender>>;
+/// A connection to the port that another compute has for its peers.
+pub(crate) type Client = AnalyticsServiceClient<InterceptedService<Channel, SecretSender>>;
 
 /// The read replicas of a branch, except for this compute.
 pub struct Peers {

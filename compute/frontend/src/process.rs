@@ -20,6 +20,7 @@ use tokio::runtime::Handle;
 use crate::environment::System;
 use crate::forwarding::pool::Pool;
 use crate::peers::Peers;
+use crate::primary_link::Link;
 use crate::{ColumnarLimits, FrontSettings};
 
 /// A process that serves PostgreSQL clients. It cannot be made before the process has joined the log's timeline.
@@ -93,7 +94,9 @@ impl ComputeProcess {
         });
         #[cfg(feature = "columnar")]
         let server = crate::columnar::add_engine(server, self, settings, peers.clone())?;
-        let server = server.with_read_pool(Arc::new(Pool::new(peers, *self.node.timeline.lineage())));
+        let lineage = *self.node.timeline.lineage();
+        let server = server.with_primary(Arc::new(Link::new(peers.clone(), self.observatory.clone(), lineage)));
+        let server = server.with_read_pool(Arc::new(Pool::new(peers, lineage)));
         if self.settings.gateways.is_some() {
             server.serve_gateways();
         }

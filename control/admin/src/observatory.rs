@@ -5,6 +5,7 @@ use std::sync::{Arc, Once};
 use alluvium_compute::Compute;
 use alluvium_control::console::History;
 use alluvium_session::Server;
+use alluvium_storage::BranchId;
 use alluvium_wire::OtherBranches;
 use parking_lot::Mutex;
 
@@ -70,6 +71,13 @@ impl Observatory {
     /// Passes a cancel request to all computes. Only the session that has both the process number and the secret reacts.
     pub fn cancel(&self, process: u32, secret: &[u8]) {
         self.computes().iter().for_each(|observed| observed.server.activity.cancel(process, secret));
+    }
+
+    /// Returns the server of a branch's newest primary, if one runs in this process.
+    pub fn primary_of(&self, branch: BranchId) -> Option<Arc<Server>> {
+        let computes = self.computes.lock();
+        let mut primaries = computes.iter().filter(|observed| !observed.compute.is_replica());
+        primaries.rfind(|observed| observed.compute.branch() == branch).map(|observed| observed.server.clone())
     }
 
     /// Returns the computes that are registered now.

@@ -209,7 +209,7 @@ impl CatalogManager {
             oids: CatalogOids::default(),
             large_object_oids: LargeObjectOids::default(),
             sequences: Sequences::new(),
-            transactions: TransactionNumbers::default(),
+            transactions: TransactionNumbers::new(store.visible_lsn()),
             schema_changes: SchemaChanges::default(),
             analyses: Analyses::default(),
             sequence_states: Mutex::default(),

@@ -362,6 +362,11 @@ impl Compute {
         &self.engine.config.name
     }
 
+    /// The branch that the compute serves.
+    pub fn branch(&self) -> alluvium_storage::BranchId {
+        self.engine.config.branch
+    }
+
     /// Whether commits are refused until the log has room again.
     pub fn log_is_full(&self) -> bool {
         self.engine.shipper.log_is_full()

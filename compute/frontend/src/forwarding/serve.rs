@@ -52,7 +52,9 @@ impl ForwardedQueries {
 
     /// Starts a query on the server of its branch, once that has applied the snapshot.
     pub(crate) async fn start(&self, server: Arc<Server>, call: RunStatementRequest) -> Result<Parts, Status> {
-        if !self.lineage.get().is_some_and(|own| has_same_history(own, &call)) || !server.store.is_standby() {
+        if !self.lineage.get().is_some_and(|own| has_same_history(own, call.log, call.timeline))
+            || !server.store.is_standby()
+        {
             return Err(Status::failed_precondition("this compute node is not a replica of the caller"));
         }
         let slot = self.slots.clone().try_acquire_owned();
@@ -89,8 +91,8 @@ async fn has_applied(server: &Server, snapshot: Lsn, within: Duration) -> bool {
 }
 
 /// Returns whether a durable LSN of the caller means the same here. A node that started before its log had an identity knows it as 0.
-fn has_same_history(own: &Lineage, call: &RunStatementRequest) -> bool {
-    own.timeline == call.timeline && (own.log == call.log || own.log == 0 || call.log == 0)
+pub(crate) fn has_same_history(own: &Lineage, log: u64, timeline: u32) -> bool {
+    own.timeline == timeline && (own.log == log || own.log == 0 || log == 0)
 }
 
 #[cfg(test)]
@@ -101,8 +103,7 @@ mod tests {
     fn a_restored_or_foreign_log_has_another_history() {
         let own = Lineage { log: 7, timeline: 1, ..Lineage::default() };
         for (log, timeline, expected) in [(7, 1, true), (0, 1, true), (8, 1, false), (7, 0, false), (0, 2, false)] {
-            let call = RunStatementRequest { log, timeline, ..RunStatementRequest::default() };
-            assert_eq!(has_same_history(&own, &call), expected, "{log} {timeline}");
+            assert_eq!(has_same_history(&own, log, timeline), expected, "{log} {timeline}");
         }
     }
 }

@@ -351,6 +351,14 @@ impl Computes {
         Ok(serving.map(|node| (node.name, node.node.peer_address)).collect())
     }
 
+    /// The peer addresses of the nodes that run a primary. Such a node may also host the primaries of other branches than its own.
+    pub async fn primary_peers(&self) -> Result<Vec<String>, Refusal> {
+        let (instances, fixed) = self.instances().await?;
+        let nodes = instances.into_iter().flat_map(|instance| instance.nodes).chain(fixed);
+        let primaries = nodes.filter(|node| node.is_present && node.node.state == NodeState::Primary);
+        Ok(primaries.map(|node| node.node.peer_address).filter(|address| !address.is_empty()).collect())
+    }
+
     /// Resizes the autoscaled read pools as `scaler` decides, and returns whether there is such a pool. One process in
     /// a cluster is enough for this. If several do it, the first makes the change.
     async fn scale_pools(&self, scaler: &mut Scaler) -> Result<bool, Refusal> {

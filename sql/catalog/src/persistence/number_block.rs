@@ -61,7 +61,8 @@ impl<A: Atomic> NumberBlock<A> {
         None
     }
 
-    /// Replaces a range that is used up by a higher one, and returns whether there is a gap between them. Calls must not overlap.
+    /// Replaces the range by a higher one, and returns whether there is a gap between them. Calls must not overlap. Unless the range
+    /// is used up, no number may be taken during the call.
     pub(super) fn refill(&self, numbers: Range<u64>) -> bool {
         let has_gap = self.next.replace(numbers.start, Ordering::AcqRel) != numbers.start;
         self.end.replace(numbers.end, Ordering::Release);

@@ -28,6 +28,8 @@ const BLOCK: u64 = 4096;
 const OUTCOMES: usize = 1 << 16;
 /// The number of transaction outcomes that a lock stripe passes to the shared state at a time.
 const BATCH: usize = 64;
+/// The greatest transaction ID that [`TransactionNumbers::advance`] accepts. All later IDs still fit into a `bigint`.
+const MAX_ADVANCE: u64 = 1 << 62;
 
 /// The transaction numbers of one primary.
 #[derive(Default)]
@@ -73,7 +75,7 @@ struct States {
     spare: Option<(u64, Lsn)>,
     /// The latest commits, in the order in which they were recorded.
     commits: VecDeque<Commit>,
-    /// The LSN of the newest commit that has been evicted from `commits`.
+    /// The LSN of the newest commit that has been evicted from `commits`, or that an earlier primary may have made.
     forgotten: u64,
     /// The greatest transaction number among the commits evicted from `commits`.
     forgotten_number: u64,
@@ -138,7 +140,6 @@ impl Census<'_> {
     /// are no longer known.
     fn translate(&self, at: Lsn) -> Result<(u64, BTreeSet<u64>)> {
         if self.states.forgotten > at.0 {
-            let too_old = || SqlError::new(SqlState::new("72000"), "snapshot too old");
             return self.states.preserved.get(&at).cloned().ok_or_else(too_old);
         }
         // `xmax` follows the last transaction that has ended. So the own one is not visible until a later one has.
@@ -148,6 +149,28 @@ impl Census<'_> {
             xmax -= 1;
         }
         Ok((xmax, unseen))
+    }
+
+    fn snapshot(&self, at: Lsn, own: Option<u64>) -> Result<Vec<u64>> {
+        let (xmax, unseen) = self.translate(at)?;
+        let bounds = [unseen.first().copied().unwrap_or(xmax), xmax];
+        Ok(bounds.into_iter().chain(unseen.into_iter().filter(|number| Some(*number) != own)).collect())
+    }
+
+    /// Returns the status of a transaction for a reader that sees the commits up to `visible`.
+    fn status(&self, number: u64, visible: Lsn) -> Result<Option<&'static str>> {
+        let Census { next, running, states } = self;
+        if number >= *next {
+            let message = format!("transaction ID {number} is in the future");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        Ok(match running.iter().find(|(other, _)| *other == number) {
+            Some((_, commit)) if commit.get().is_some_and(|lsn| *lsn <= visible) => Some("committed"),
+            Some(_) => Some("in progress"),
+            None if states.aborted.contains(&number) => Some("aborted"),
+            None if states.committed_after(visible).any(|other| other == number) => Some("in progress"),
+            None => (number >= states.known_from || (1..FIRST).contains(&number)).then_some("committed"),
+        })
     }
 
     /// Translates a snapshot like [`Census::translate`], but with a low `xmax`, so that only the transactions that were
@@ -176,7 +199,78 @@ impl Census<'_> {
     }
 }
 
+/// The states of transactions as a replica must show them. Only the primary can make this report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransactionReport {
+    /// The replica's snapshot, in the form of [`TransactionNumbers::snapshot`].
+    pub snapshot: Vec<u64>,
+    /// The ID that the next transaction will get.
+    pub next: u64,
+    /// The answer of `pg_xact_status` for the transaction that the replica has named, if its outcome is known.
+    pub status: Option<String>,
+}
+
+fn too_old() -> SqlError {
+    SqlError::new(SqlState::new("72000"), "snapshot too old")
+        .with_detail("The primary does not know which transactions were running when the snapshot was taken.")
+}
+
+/// Reads the first transaction ID that is not reserved yet. The caller must hold the lock of the counter's key.
+fn first_unreserved(store: &dyn Store, counters: TreeId) -> Result<u64> {
+    let damaged = |_| SqlError::new(SqlState::DATA_CORRUPTED, "transaction counter is damaged");
+    match store.get_newest(counters, KEY)? {
+        None => Ok(FIRST),
+        Some(value) => Ok(u64::from_be_bytes(value[..].try_into().map_err(damaged)?)),
+    }
+}
+
+/// Reserves the block that begins at `first`, and returns the LSN from which the reservation is durable. The caller must hold the lock
+/// of the counter's key.
+#[expect(clippy::disallowed_methods, reason = "a repeated request only leaves a gap")]
+fn reserve_block(store: &dyn Store, counters: TreeId, first: u64) -> Result<Lsn> {
+    store.put_immediate(counters, KEY, Bytes::copy_from_slice(&(first + BLOCK).to_be_bytes()))
+}
+
 impl TransactionNumbers {
+    /// Creates the state of a primary that knows nothing of the commits up to `opened_at`.
+    pub fn new(opened_at: Lsn) -> Self {
+        Self { states: Mutex::new(States { forgotten: opened_at.0, ..States::default() }), ..Self::default() }
+    }
+
+    /// Makes all later transaction IDs greater than `last`, and returns the next one. The change is durable, and no rollback undoes it.
+    /// Fails with 22023 if `last` is above 2^62.
+    pub fn advance(&self, last: u64, source: NumberSource<'_>) -> Result<u64> {
+        if last > MAX_ADVANCE {
+            let message = format!("transaction ID {last} is out of range");
+            let detail = format!("Transaction IDs can be advanced up to {MAX_ADVANCE}.");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).with_detail(detail));
+        }
+        self.fill(source)?;
+        let counters = (source.counters)()?;
+        let mut advance = || -> Result<bool> {
+            source.transaction.lock_key(counters, KEY)?;
+            if self.block.remaining().start > last {
+                return Ok(false);
+            }
+            // Rows store the low 32 bits of their writer's ID. Those bits must not go back, or new rows would repeat a recent `xmin`.
+            let unreserved = first_unreserved(source.store, counters)?;
+            let wanted = unreserved.max(last + 1);
+            let low_bits = u64::from(u32::MAX);
+            let first = wanted.max((wanted & !low_bits) | (unreserved & low_bits));
+            let lsn = reserve_block(source.store, counters, first)?;
+            source.store.block_until_durable(lsn)?;
+            // No number is taken while all stripes are locked, so the block may be replaced before it is used up.
+            let _stripes: Vec<_> = self.stripes.lock_each().collect();
+            let mut states = self.states.lock();
+            states.spare = None;
+            states.known_from = first;
+            self.block.refill(first..first + BLOCK);
+            Ok(false)
+        };
+        source.transaction.keep_locks_if(ProbedLocks::Rows, &mut advance)?;
+        self.next_number(source)
+    }
+
     /// Reserves the next block and preserves old snapshots. This runs once per block. An early reservation is durable
     /// by the time that it is needed, so writers do not wait for it.
     #[cold]
@@ -190,18 +284,13 @@ impl TransactionNumbers {
     /// Reserves the next block of transaction IDs, unless it is already reserved. The lock of the counter's key admits
     /// one transaction at a time.
     #[cold]
-    #[expect(clippy::disallowed_methods, reason = "a repeated request only leaves a gap")]
     fn reserve(&self, NumberSource { transaction, store, counters }: NumberSource<'_>) -> Result<()> {
         let counters = counters()?;
         let mut reserve = || -> Result<bool> {
             transaction.lock_key(counters, KEY)?;
             if self.states.lock().spare.is_none() {
-                let damaged = |_| SqlError::new(SqlState::DATA_CORRUPTED, "transaction counter is damaged");
-                let first = match store.get_newest(counters, KEY)? {
-                    None => FIRST,
-                    Some(value) => u64::from_be_bytes(value[..].try_into().map_err(damaged)?),
-                };
-                let lsn = store.put_immediate(counters, KEY, Bytes::copy_from_slice(&(first + BLOCK).to_be_bytes()))?;
+                let first = first_unreserved(store, counters)?;
+                let lsn = reserve_block(store, counters, first)?;
                 self.states.lock().spare = Some((first, lsn));
             }
             Ok(false)
@@ -271,9 +360,7 @@ impl TransactionNumbers {
 
     /// `xmin`, `xmax`, and the transactions other than `own` whose writes a snapshot at an LSN may yet lack.
     pub fn snapshot(&self, at: Lsn, own: Option<u64>, source: NumberSource<'_>) -> Result<Vec<u64>> {
-        let (xmax, unseen) = self.census(source)?.translate(at)?;
-        let bounds = [unseen.first().copied().unwrap_or(xmax), xmax];
-        Ok(bounds.into_iter().chain(unseen.into_iter().filter(|number| Some(*number) != own)).collect())
+        self.census(source)?.snapshot(at, own)
     }
 
     /// Returns the transaction ID that the next transaction will get.
@@ -283,21 +370,23 @@ impl TransactionNumbers {
 
     /// The answer of `pg_xact_status`; `None` if the outcome is no longer known.
     pub fn status(&self, number: u64, source: NumberSource<'_>) -> Result<Option<&'static str>> {
-        let Census { next, running, states } = self.census(source)?;
-        if number >= next {
-            return Err(SqlError::new(
-                SqlState::INVALID_PARAMETER_VALUE,
-                format!("transaction ID {number} is in the future"),
-            ));
-        }
+        let census = self.census(source)?;
         // A synchronous commit counts only when it is durable.
-        let visible = source.store.visible_lsn();
-        Ok(match running.iter().find(|(other, _)| *other == number) {
-            Some((_, commit)) if commit.get().is_some_and(|lsn| *lsn <= visible) => Some("committed"),
-            Some(_) => Some("in progress"),
-            None if states.aborted.contains(&number) => Some("aborted"),
-            None if states.committed_after(visible).any(|other| other == number) => Some("in progress"),
-            None => (number >= states.known_from || (1..FIRST).contains(&number)).then_some("committed"),
+        census.status(number, source.store.visible_lsn())
+    }
+
+    /// Describes the transactions for a replica that reads at the durable LSN `at`, with the status of `number` if one is given. Fails
+    /// with 72000 if the commits after `at` are not all known.
+    pub fn report(&self, at: Lsn, number: Option<u64>, source: NumberSource<'_>) -> Result<TransactionReport> {
+        let census = self.census(source)?;
+        if census.states.forgotten > at.0 {
+            return Err(too_old());
+        }
+        let status = number.map(|number| census.status(number, at)).transpose()?.flatten();
+        Ok(TransactionReport {
+            snapshot: census.snapshot(at, None)?,
+            next: census.next,
+            status: status.map(str::to_owned),
         })
     }
 }
@@ -341,6 +430,44 @@ mod tests {
         numbers.end(2, early, Some(Lsn(10)));
         numbers.end(1, late, Some(Lsn(20)));
         assert_eq!(numbers.snapshot(Lsn(15), None, source)?, [running, early + 1, running, late]);
+        Ok(())
+    }
+
+    #[test]
+    fn numbers_advance_durably_and_never_go_back() -> Result<()> {
+        let store = empty_store();
+        let transaction = store.begin(TransactionOptions::default(), Arc::default())?;
+        let counters = transaction.create_tree()?;
+        let source = NumberSource { transaction: &*transaction, store: &*store, counters: &|| Ok(counters) };
+        let numbers = TransactionNumbers::default();
+        let running = numbers.allocate(1, source)?;
+        assert_eq!(numbers.advance(running, source)?, running + 1);
+        assert_eq!(numbers.advance(1_000_000, source)?, 1_000_001);
+        // The low bits go on from the end of the reserved block.
+        let next = (1 << 32) + 1_000_001 + BLOCK;
+        assert_eq!(numbers.advance(1 << 32, source)?, next);
+        assert_eq!(numbers.allocate(2, source)?, next);
+        assert_eq!(numbers.snapshot(store.durable_lsn(), None, source)?, [running, next, running]);
+        assert_eq!(numbers.status(1_000_000, source)?, None);
+        assert_eq!(numbers.advance(MAX_ADVANCE + 1, source).unwrap_err().code(), "22023");
+        assert!(TransactionNumbers::default().allocate(1, source)? > next);
+        Ok(())
+    }
+
+    #[test]
+    fn a_report_hides_the_commits_that_a_replica_lacks() -> Result<()> {
+        let store = empty_store();
+        let transaction = store.begin(TransactionOptions::default(), Arc::default())?;
+        let counters = transaction.create_tree()?;
+        let source = NumberSource { transaction: &*transaction, store: &*store, counters: &|| Ok(counters) };
+        let numbers = TransactionNumbers::new(Lsn(10));
+        let number = numbers.allocate(1, source)?;
+        numbers.end(1, number, Some(Lsn(20)));
+        for (at, xmin, status) in [(10, number, "in progress"), (20, number + 1, "committed")] {
+            let report = numbers.report(Lsn(at), Some(number), source)?;
+            assert_eq!((report.snapshot[0], report.status.as_deref()), (xmin, Some(status)));
+        }
+        assert_eq!(numbers.report(Lsn(9), None, source).unwrap_err().code(), "72000");
         Ok(())
     }
 

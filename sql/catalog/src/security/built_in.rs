@@ -23,6 +23,7 @@ use crate::{Catalog, Grant, Oid, Privilege, SystemView, class, system};
 
 /// The functions that PUBLIC may not execute in a new database.
 const ADMINISTRATIVE_FUNCTIONS: &[&str] = &[
+    "alluvium_advance_transaction_ids",
     "alluvium_check",
     "alluvium_hold",
     "alluvium_release",

@@ -36,7 +36,7 @@ use crate::functions::locked_rows::locked_rows;
 use crate::functions::locks::{blockers_of, call_advisory_function, is_blocked};
 use crate::functions::sequences::{nextval, require_on_sequence, sequence, setval};
 use crate::functions::signals::{signal, sleep, terminate, vacate};
-use crate::functions::transaction_numbers::transaction_information;
+use crate::functions::transaction_numbers::{advance_transaction_ids, transaction_information};
 use crate::routines::{call_function, check_function, open_function, open_text};
 use crate::runner::Runner;
 use crate::runner::triggers::event::rewrite_of_event;
@@ -185,6 +185,7 @@ impl SessionFunctions for SessionContext {
                 context.formats.change(formats_of(settings.typed()));
                 settings.show(name).map(Datum::text)
             }
+            (F::AlluviumAdvanceTransactionIds, [last]) => advance_transaction_ids(self, last),
             (F::TxidCurrent | F::PgCurrentXactId | F::TxidCurrentIfAssigned | F::PgCurrentXactIdIfAssigned, [])
             | (F::TxidCurrentSnapshot | F::PgCurrentSnapshot | F::TxidStatus | F::PgXactStatus | F::Age, _) => {
                 transaction_information(self, function, args, context)

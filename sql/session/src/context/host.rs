@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_catalog::persistence::transaction_number::TransactionReport;
 use alluvium_monitoring::audit::AuditLog;
 use alluvium_storage::Lsn;
 use alluvium_storage::object::ObjectStore;
@@ -22,6 +23,7 @@ pub(crate) struct Host {
     pub access_file: Option<Arc<dyn AccessFile>>,
     pub audit_log: Option<Arc<dyn AuditLog>>,
     pub read_pool: Option<Arc<dyn ReadPool>>,
+    pub primary: Option<Arc<dyn PrimaryLink>>,
 }
 
 impl Default for Host {
@@ -34,6 +36,7 @@ impl Default for Host {
             access_file: None,
             audit_log: None,
             read_pool: None,
+            primary: None,
         }
     }
 }
@@ -65,6 +68,12 @@ pub trait AccessFile: Send + Sync {
 
     /// Puts the file's rules in force. After an error, the earlier rules remain.
     fn reload(&self) -> Result<()>;
+}
+
+/// The way from a replica to the primary of its branch. Calls may block, and end when the thread's statement is interrupted.
+pub trait PrimaryLink: Send + Sync {
+    /// Returns the answer of the primary's `Server::report_transactions`. Fails with 55000 if no primary answers.
+    fn report_transactions(&self, at: Lsn, number: Option<u64>) -> Result<TransactionReport>;
 }
 
 /// The read replicas to which a primary forwards queries. Calls may block, and end when the thread's statement is interrupted.

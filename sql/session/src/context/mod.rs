@@ -30,6 +30,7 @@ pub(crate) mod server;
 pub(crate) mod service;
 mod statement;
 mod transaction;
+mod transaction_reports;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};

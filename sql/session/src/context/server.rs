@@ -19,7 +19,7 @@ use alluvium_notifications::Channels;
 use alluvium_storage::spill::{FreeBytes, SpillSpace};
 use alluvium_types::functions::system::information::EngineTable;
 
-use super::host::{AccessFile, History, Host, NamedStores, ReadPool};
+use super::host::{AccessFile, History, Host, NamedStores, PrimaryLink, ReadPool};
 use super::service::{Service, Services};
 use crate::features::exported_snapshots::{ExportedSnapshots, SnapshotExports};
 use crate::plans::cache::PlanCache;
@@ -187,6 +187,11 @@ impl Server {
     /// Sets the replicas to which the server may forward queries.
     pub fn with_read_pool(self, read_pool: Arc<dyn ReadPool>) -> Self {
         Self { host: Host { read_pool: Some(read_pool), ..self.host }, ..self }
+    }
+
+    /// Sets the way by which a replica asks its primary about transactions.
+    pub fn with_primary(self, primary: Arc<dyn PrimaryLink>) -> Self {
+        Self { host: Host { primary: Some(primary), ..self.host }, ..self }
     }
 
     /// Sets the audit log of the server.

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use super::forwarding::Forwarded;
 use super::frames::Frames;
+use super::transaction_reports::KeptReport;
 
 /// The state of the running statements. Statements nest, and open queries overlap, so no single moment ends this state. Instead each
 /// value belongs to the call or the guard that has set it, and ends with that.
@@ -31,6 +32,8 @@ pub(crate) struct StatementState {
     pub unfilled_tables: Mutex<Vec<Oid>>,
     /// Whether the replica has caught up with the log for the client's statement.
     pub(super) has_caught_up: AtomicBool,
+    /// The last report that a statement on a replica has got from the primary.
+    pub(super) transaction_report: Mutex<Option<KeptReport>>,
     /// Whether work is running whose notices the client does not get.
     pub(super) discards_notices: AtomicBool,
     /// The number of notices that have been raised, whether or not they were sent.

@@ -35,6 +35,7 @@ pub static XID8: ExtensionType = ExtensionType {
         &[
             scalar("xid", &[T::XID8], T::XID, |_, args| narrow(&args[0])),
             session(F::PgXactStatus, &[T::XID8], T::TEXT).volatile(),
+            session(F::AlluviumAdvanceTransactionIds, &[T::XID8], T::XID8).volatile(),
             session(F::TxidStatus, &[T::INT8], T::TEXT).volatile(),
         ],
     ],

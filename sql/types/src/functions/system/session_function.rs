@@ -24,6 +24,7 @@ macro_rules! session_functions {
 session_functions! {
     Acldefault "acldefault",
     Age "age",
+    AlluviumAdvanceTransactionIds "alluvium_advance_transaction_ids",
     AlluviumForgetFile "alluvium_forget_file",
     AlluviumHome "alluvium_home",
     AlluviumInvoker "alluvium_invoker",
