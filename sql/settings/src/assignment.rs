@@ -67,19 +67,16 @@ pub(super) fn require_changeable(definition: &Definition, scope: Scope) -> Resul
     Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message))
 }
 
-/// Returns the setting that ALTER SYSTEM names. Fails with 42704 if it is unknown, 55P02 if it describes the server or
-/// belongs to one session, and 0A000 if it would have no effect or belongs to an application.
-pub fn system_definition(name: &str) -> Result<&'static Definition> {
+/// Returns the setting that ALTER SYSTEM names, or `None` for a custom one. Fails with 42704 if it is unknown, and with
+/// 55P02 if it describes the server or belongs to one session.
+pub fn system_definition(name: &str) -> Result<Option<&'static Definition>> {
     let Some(definition) = Definition::find(name) else {
-        check_custom_name(name)?;
-        let error = SqlError::unsupported(format!("ALTER SYSTEM of the custom parameter \"{name}\""));
-        return Err(error.with_hint("Use ALTER DATABASE or ALTER ROLE."));
+        return check_custom_name(name).map(|()| None);
     };
     if definition.context == Context::Role {
         return Err(budget::not_settable(definition));
     }
-    // A running client would go on in its old encoding.
-    let of_session = [AS_OF, "alluvium.read_after", "client_encoding", "role", "session_authorization"];
+    let of_session = [AS_OF, "alluvium.read_after", "role", "session_authorization"];
     if definition.context == Context::Internal
         || definition.effect == Effect::Fixed
         || definition.is_transaction_mode()
@@ -88,11 +85,20 @@ pub fn system_definition(name: &str) -> Result<&'static Definition> {
         let message = format!("parameter \"{}\" cannot be changed", definition.name);
         return Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message));
     }
-    if definition.effect == Effect::None {
-        let error = SqlError::unsupported(format!("ALTER SYSTEM of \"{}\"", definition.name));
-        return Err(error.with_detail("The parameter has no effect here."));
+    Ok(Some(definition))
+}
+
+/// Returns the normalised text of a value of ALTER SYSTEM. Fails as [`system_definition`] and [`normalise`] do, and with
+/// 0A000 for a client encoding other than the default.
+pub fn system_value(name: &str, value: &str) -> Result<String> {
+    let Some(definition) = system_definition(name)? else { return Ok(value.to_owned()) };
+    let text = normalise(definition, value)?;
+    // A running client would go on in its old encoding.
+    if definition.kind == Kind::Encoding && text != definition.default {
+        let error = SqlError::unsupported(format!("ALTER SYSTEM with {} = {text}", definition.name));
+        return Err(error.with_hint("Use ALTER ROLE ALL SET, which applies only to new sessions."));
     }
-    Ok(definition)
+    Ok(text)
 }
 
 /// Checks the name of a custom (application-defined) setting. A misspelt setting of the server must not pass for one.

@@ -100,7 +100,11 @@ impl Settings {
         /// The memory of a custom setting besides its name and its value.
         const ENTRY_BYTES: usize = 96;
         let defined = self.current.texts.changed().map(|(_, text)| text.len());
-        let custom = self.current.custom.iter().map(|(name, text)| ENTRY_BYTES + name.len() + text.len());
+        let custom = self
+            .current
+            .custom
+            .iter()
+            .map(|(name, text)| ENTRY_BYTES + name.len() + text.as_deref().map_or(0, str::len));
         defined.chain(custom).sum()
     }
 

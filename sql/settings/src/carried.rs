@@ -81,9 +81,13 @@ impl Settings {
         for name in current.custom.keys() {
             let plain = |text| CarriedValue { text, role: None };
             let lasting = custom_after_transaction.get(name).filter(|_| is_committed).or_else(|| custom.get(name));
-            let value = plain(lasting.cloned().unwrap_or_default());
-            let reset = custom_reset.get(name).map(|text| (Source::Client, plain(text.clone())));
-            carried.push(CarriedSetting { name: name.clone(), value, is_assigned: true, reset });
+            let own = lasting.cloned().flatten();
+            let is_assigned = own.is_some();
+            // A server of version 0.4.0 learns a name without a value only from its reset value.
+            let reset = if is_assigned { custom_reset.get(name).cloned() } else { Some(Arc::default()) };
+            let reset = reset.map(|text| (Source::Client, plain(text)));
+            let value = plain(own.unwrap_or_default());
+            carried.push(CarriedSetting { name: name.clone(), value, is_assigned, reset });
         }
         carried
     }
@@ -94,6 +98,10 @@ impl Settings {
     /// Afterwards, the changed reports name the settings whose default on this server differs from what the client was told.
     pub fn take_over(&mut self, carried: &[CarriedSetting]) -> Result<()> {
         for CarriedSetting { name, value, is_assigned, reset } in carried {
+            if !*is_assigned && name.contains('.') && definitions::position(name).is_none() {
+                self.set_custom(name, None, Scope::Session)?;
+                continue;
+            }
             if let Some((source, reset)) = reset {
                 self.set(name, &reset.text, Scope::Startup)?;
                 self.note_source(name, *source);

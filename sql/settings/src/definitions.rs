@@ -51,9 +51,23 @@ fn versions() -> [Definition; 2] {
     ]
 }
 
+/// Defines the setting [`TRUSTED_EXTENSIONS`]. It cannot name `pg_cron`, whose owner could drop the jobs of all roles.
+fn trusted_extensions() -> Definition {
+    static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
+        let names = extensions::EXTENSIONS.iter().map(|extension| extension.name);
+        names.filter(|name| *name != extensions::cron::PG_CRON).collect()
+    });
+    superuser(user(
+        TRUSTED_EXTENSIONS,
+        Kind::Words(NAMES.as_slice()),
+        "",
+        "A list of built-in extensions that a role with CREATE on the database may create, besides the trusted ones.",
+    ))
+}
+
 /// All settings, sorted by name (compared without case).
 pub static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
-    let mut all = [OWN, SERVER, LIMITED, ACCEPTED, &BUDGET, &versions()].concat();
+    let mut all = [OWN, SERVER, LIMITED, ACCEPTED, &BUDGET, &versions(), &[trusted_extensions()]].concat();
     all.extend(extensions::settings().map(|(setting, _)| of_extension(setting)));
     all.sort_by_cached_key(|definition| definition.name.to_ascii_lowercase());
     all
@@ -94,6 +108,9 @@ pub const DDL_OWNER: &str = "alluvium.ddl_owner";
 
 /// The setting that identifies the time zone rules of the compute.
 pub const TIME_ZONE_RULES: &str = "alluvium.time_zone_rules";
+
+/// The name of the setting by which a superuser lets other roles create further built-in extensions.
+pub const TRUSTED_EXTENSIONS: &str = "alluvium.trusted_extensions";
 
 /// The fully implemented settings, sorted by name.
 const OWN: &[Definition] = &[
@@ -466,6 +483,7 @@ const UNREAD_BY_PLANNING: &[&str] = &[
     "alluvium.online_ddl",
     "alluvium.online_ddl_min_rows",
     "alluvium.replica_reads",
+    TRUSTED_EXTENSIONS,
     "application_name",
     "client_min_messages",
     "deadlock_timeout",

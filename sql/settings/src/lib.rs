@@ -21,6 +21,7 @@ pub mod definitions;
 mod entries;
 mod limited;
 mod logging;
+pub mod meaning;
 mod mirrored;
 mod numbers;
 mod postgres;
@@ -44,7 +45,7 @@ use alluvium_types::datetime::{DateFormat, IntervalStyle};
 use alluvium_types::functions::DateOrder;
 use alluvium_types::text::encoding::Encoding;
 pub use carried::{CarriedSetting, CarriedValue};
-pub use definitions::{AS_OF, CHECK_CONSTRAINTS, DDL_OWNER, DEFINITIONS, TIME_ZONE_RULES};
+pub use definitions::{AS_OF, CHECK_CONSTRAINTS, DDL_OWNER, DEFINITIONS, TIME_ZONE_RULES, TRUSTED_EXTENSIONS};
 use hashbrown::HashMap;
 pub use logging::{LogSettings, LoginSteps, StatementClass};
 pub use mirrored::MirroredSettings;
@@ -63,7 +64,7 @@ pub struct Settings {
     /// setting's index in the table of definitions.
     after_transaction: HashMap<usize, Arc<str>>,
     /// The values to restore after the transaction, for extension and application settings that SET LOCAL has changed.
-    custom_after_transaction: HashMap<String, Arc<str>>,
+    custom_after_transaction: HashMap<String, Option<Arc<str>>>,
     /// Values to restore on rollback; set by the first change in a transaction or group of statements.
     at_begin: Option<Box<Values>>,
     /// The values for `RESET`: defaults and those of the startup packet.
@@ -97,8 +98,9 @@ struct Values {
     typed: Typed,
     /// The positions of the settings to which SET has given a session-level value.
     assigned: Arc<Vec<usize>>,
-    /// The values of extension and application settings, whose names contain a dot.
-    custom: HashMap<String, Arc<str>>,
+    /// The values of extension and application settings, whose names contain a dot. `None` stands for a name that
+    /// the session knows and has given no value: it shows the value of ALTER SYSTEM, or else the empty text.
+    custom: HashMap<String, Option<Arc<str>>>,
 }
 
 /// Settings that the engine reads, decoded.
@@ -263,7 +265,7 @@ impl Settings {
     pub fn set(&mut self, name: &str, value: &str, scope: Scope) -> Result<()> {
         self.lasting_revision += u64::from(scope == Scope::Startup);
         let Some(position) = definitions::position(name) else {
-            return self.set_custom(name, value, scope);
+            return self.set_custom(name, Some(Arc::from(value)), scope);
         };
         let definition = &DEFINITIONS[position];
         assignment::require_changeable(definition, scope)?;
@@ -295,12 +297,13 @@ impl Settings {
         Ok(())
     }
 
-    /// Sets an extension or application setting, whose name contains a dot. Any text is accepted.
-    fn set_custom(&mut self, name: &str, value: &str, scope: Scope) -> Result<()> {
+    /// Sets an extension or application setting, whose name contains a dot. Any text is accepted. `None` takes the
+    /// session's own value away.
+    fn set_custom(&mut self, name: &str, value: Option<Arc<str>>, scope: Scope) -> Result<()> {
         assignment::check_custom_name(name)?;
         let name = name.to_ascii_lowercase();
         if scope == Scope::Startup {
-            self.custom_reset.insert(name.clone(), Arc::from(value));
+            self.custom_reset.extend(value.clone().map(|text| (name.clone(), text)));
         } else {
             self.remember();
         }
@@ -310,9 +313,23 @@ impl Settings {
         } else {
             self.custom_after_transaction.remove(&name);
         }
-        let is_new = self.current.custom.insert(name, Arc::from(value)).is_none();
+        let is_new = self.current.custom.insert(name, value).is_none();
         self.lasting_revision += u64::from(is_new);
         Ok(())
+    }
+
+    /// Returns the present value of an extension or application setting, by its name in lower case. `None` if it is unknown.
+    fn custom_value(&self, name: &str) -> Option<&str> {
+        match self.current.custom.get(name) {
+            Some(Some(text)) => Some(&**text),
+            known => self.origins.custom_of_system.get(name).map(|text| &**text).or(known.map(|_| "")),
+        }
+    }
+
+    /// Returns the names and the present values of all extension and application settings.
+    fn custom_values(&self) -> impl Iterator<Item = (&String, &str)> {
+        let inherited = self.origins.custom_of_system.keys().filter(|name| !self.current.custom.contains_key(*name));
+        self.current.custom.keys().chain(inherited).filter_map(|name| Some((name, self.custom_value(name)?)))
     }
 
     fn remember(&mut self) {
@@ -382,7 +399,11 @@ impl Settings {
     pub fn reset_value(&self, name: &str) -> Arc<str> {
         match definitions::position(name) {
             Some(at) => self.reset.get(&at).cloned().unwrap_or_else(|| Arc::from(DEFINITIONS[at].default)),
-            None => self.custom_reset.get(&name.to_ascii_lowercase()).cloned().unwrap_or_default(),
+            None => {
+                let name = name.to_ascii_lowercase();
+                let value = self.custom_reset.get(&name).or_else(|| self.origins.custom_of_system.get(&name));
+                value.cloned().unwrap_or_default()
+            }
         }
     }
 
@@ -391,10 +412,12 @@ impl Settings {
         if name.eq_ignore_ascii_case("session_authorization") {
             self.reset("role", scope)?;
         }
+        let Some(position) = definitions::position(name) else {
+            let at_login = self.custom_reset.get(&name.to_ascii_lowercase()).cloned();
+            return self.set_custom(name, at_login, scope);
+        };
         self.set(name, &self.reset_value(name), scope)?;
-        if let Some(position) = definitions::position(name) {
-            self.note_assigned(position, scope, false);
-        }
+        self.note_assigned(position, scope, false);
         Ok(())
     }
 
@@ -410,8 +433,8 @@ impl Settings {
         self.remember();
         self.after_transaction.clear();
         self.custom_after_transaction.clear();
-        self.current.custom.values_mut().for_each(|value| *value = Arc::default());
-        self.current.custom.extend(self.custom_reset.clone());
+        self.current.custom.values_mut().for_each(|value| *value = None);
+        self.current.custom.extend(self.custom_reset.iter().map(|(name, text)| (name.clone(), Some(text.clone()))));
         for (position, definition) in DEFINITIONS.iter().enumerate() {
             // Those of the current transaction are no session state.
             let kept = definition.is_transaction_mode() || matches!(definition.name, "role" | "session_authorization");
@@ -429,10 +452,7 @@ impl Settings {
     pub fn show(&self, name: &str) -> Result<String> {
         match definitions::position(name) {
             Some(position) => Ok(values::display(&DEFINITIONS[position], self.current.texts.get(position))),
-            None => {
-                let value = self.current.custom.get(&name.to_ascii_lowercase()).ok_or_else(|| unrecognized(name))?;
-                Ok(value.to_string())
-            }
+            None => self.custom_value(&name.to_ascii_lowercase()).map(str::to_owned).ok_or_else(|| unrecognized(name)),
         }
     }
 
@@ -543,7 +563,7 @@ impl Settings {
         });
         let own = own.map(|(definition, text)| (definition.name.to_owned(), text.to_owned()));
         let mut all: Vec<_> =
-            own.chain(self.current.custom.iter().map(|(name, text)| (name.clone(), text.to_string()))).collect();
+            own.chain(self.custom_values().map(|(name, text)| (name.clone(), text.to_owned()))).collect();
         all.sort();
         all
     }

@@ -21,9 +21,9 @@ pub struct MirroredSettings {
 impl Settings {
     /// Returns the present values.
     pub fn mirrored(&self) -> MirroredSettings {
-        let Values { texts, typed, custom, assigned: _ } = &self.current;
+        let Values { texts, typed, custom: _, assigned: _ } = &self.current;
         let defined = texts.changed().map(|(definition, text)| (definition.name.to_owned(), Arc::from(text)));
-        let texts = defined.chain(custom.iter().map(|(name, text)| (name.clone(), text.clone()))).collect();
+        let texts = defined.chain(self.custom_values().map(|(name, text)| (name.clone(), Arc::from(text)))).collect();
         MirroredSettings { session_role: typed.session_role, role: typed.role, texts }
     }
 
@@ -41,7 +41,7 @@ impl Settings {
         find("role").into_iter().for_each(|name| settings.know_role(&name, mirrored.role));
         for (name, text) in &mirrored.texts {
             let Some(position) = definitions::position(name) else {
-                settings.current.custom.insert(name.clone(), text.clone());
+                settings.current.custom.insert(name.clone(), Some(text.clone()));
                 continue;
             };
             let definition = &DEFINITIONS[position];

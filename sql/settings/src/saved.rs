@@ -6,45 +6,42 @@ use super::{Settings, definitions};
 
 /// The saved state of a setting, which is used to undo a SET LOCAL.
 pub struct SavedSetting {
-    key: SettingKey,
-    text: Arc<str>,
+    value: SavedValue,
     /// Whether an earlier SET LOCAL was in effect.
     was_local: bool,
 }
 
-/// The identity of a setting.
-enum SettingKey {
-    /// The position of the setting's definition.
-    Defined(usize),
-    /// The lowercase name of a setting that has no definition.
-    Custom(String),
+/// The identity of a setting, with its text.
+enum SavedValue {
+    /// A setting by the position of its definition.
+    Defined(usize, Arc<str>),
+    /// A setting that has no definition, by its lowercase name. It has no text if the session had given it no value.
+    Custom(String, Option<Arc<str>>),
 }
 
 impl Settings {
     /// Saves the state of a setting that is about to be changed with [`super::Scope::Local`].
     pub fn save(&self, name: &str) -> SavedSetting {
-        let key = definitions::position(name)
-            .map_or_else(|| SettingKey::Custom(name.to_ascii_lowercase()), SettingKey::Defined);
-        let (text, was_local) = match &key {
-            SettingKey::Defined(at) => (self.current.texts.shared(*at), self.after_transaction.contains_key(at)),
-            SettingKey::Custom(name) => (
-                self.current.custom.get(name).cloned().unwrap_or_default(),
-                self.custom_after_transaction.contains_key(name),
-            ),
-        };
-        SavedSetting { key, text, was_local }
+        if let Some(at) = definitions::position(name) {
+            let value = SavedValue::Defined(at, self.current.texts.shared(at));
+            return SavedSetting { value, was_local: self.after_transaction.contains_key(&at) };
+        }
+        let name = name.to_ascii_lowercase();
+        let was_local = self.custom_after_transaction.contains_key(&name);
+        let text = self.current.custom.get(&name).cloned().flatten();
+        SavedSetting { value: SavedValue::Custom(name, text), was_local }
     }
 
     /// Restores a setting to its saved state. A SET without LOCAL that ran in the meantime stays in effect.
-    pub fn restore_saved(&mut self, SavedSetting { key, text, was_local }: SavedSetting) {
-        match key {
-            SettingKey::Defined(at) if self.after_transaction.contains_key(&at) => {
+    pub fn restore_saved(&mut self, SavedSetting { value, was_local }: SavedSetting) {
+        match value {
+            SavedValue::Defined(at, text) if self.after_transaction.contains_key(&at) => {
                 if !was_local {
                     self.after_transaction.remove(&at);
                 }
                 self.assign_checked(at, text);
             }
-            SettingKey::Custom(name) if self.custom_after_transaction.contains_key(&name) => {
+            SavedValue::Custom(name, text) if self.custom_after_transaction.contains_key(&name) => {
                 if !was_local {
                     self.custom_after_transaction.remove(&name);
                 }

@@ -56,6 +56,8 @@ pub(super) struct Origins {
     sources: HashMap<usize, Source>,
     /// The values of the server's options, which apply again after ALTER SYSTEM RESET.
     server: HashMap<usize, Arc<str>>,
+    /// The values of ALTER SYSTEM for settings without a definition, by their names in lower case.
+    pub(super) custom_of_system: HashMap<String, Arc<str>>,
 }
 
 impl Origins {
@@ -98,12 +100,15 @@ impl Settings {
         let before = self.origins.sources.iter().filter(|(_, source)| **source == Source::System);
         let mut values: HashMap<usize, Option<Arc<str>>> = before.map(|(position, _)| (*position, None)).collect();
         let mut errors = Vec::new();
+        let mut custom: HashMap<String, Arc<str>> = HashMap::new();
         for (name, value) in stored {
-            match assignment::system_definition(name).and_then(|definition| assignment::normalise(definition, value)) {
-                Ok(text) => values.extend(definitions::position(name).map(|position| (position, Some(text.into())))),
-                Err(error) => errors.push(error),
+            match (assignment::system_value(name, value), definitions::position(name)) {
+                (Ok(text), Some(position)) => _ = values.insert(position, Some(text.into())),
+                (Ok(text), None) => _ = custom.insert(name.to_ascii_lowercase(), text.into()),
+                (Err(error), _) => errors.push(error),
             }
         }
+        self.replace_custom_of_system(custom);
         for (position, value) in values {
             let source = self.origins.sources.get(&position).copied();
             let is_same = source == Some(Source::System) && self.reset.get(&position) == value.as_ref();
@@ -112,6 +117,18 @@ impl Settings {
             }
         }
         errors
+    }
+
+    fn replace_custom_of_system(&mut self, values: HashMap<String, Arc<str>>) {
+        if values == self.origins.custom_of_system {
+            return;
+        }
+        let before = std::mem::replace(&mut Arc::make_mut(&mut self.origins).custom_of_system, values);
+        // As in PostgreSQL, a running session still knows a name after ALTER SYSTEM RESET.
+        for name in before.into_keys().filter(|name| !self.origins.custom_of_system.contains_key(name)) {
+            self.current.custom.entry(name).or_default();
+        }
+        self.lasting_revision += 1;
     }
 
     /// Sets a setting's RESET value to the ALTER SYSTEM value, or else to the server's option or the default. The value

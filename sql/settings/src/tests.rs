@@ -1,6 +1,6 @@
 //! Settings: values, scopes, reports to the client. Expected texts are PostgreSQL 15's.
 
-use super::{Scope, Settings};
+use super::{AS_OF, Context, DEFINITIONS, Effect, Scope, Settings, Source};
 
 fn show(settings: &Settings, name: &str) -> String {
     settings.show(name).expect("the setting exists")
@@ -106,6 +106,72 @@ fn names_with_a_dot_follow_the_transaction() {
     settings.set("app.tenant", "3", Scope::Session).unwrap();
     settings.end_transaction(false);
     assert_eq!(show(&settings, "app.tenant"), "1");
+}
+
+#[test]
+fn alter_system_accepts_the_settings_that_set_accepts_and_those_without_effect() {
+    let mut refused = Vec::new();
+    for definition in DEFINITIONS.iter() {
+        let is_settable = matches!(definition.context, Context::User | Context::Superuser);
+        if !is_settable && definition.effect != Effect::None {
+            continue;
+        }
+        let mut settings = Settings::default();
+        if settings.follow_system(&[(definition.name.to_owned(), definition.default.to_owned())]).is_empty() {
+            assert_eq!(settings.source(definition.name), Source::System, "{}", definition.name);
+        } else {
+            refused.push(definition.name);
+        }
+    }
+    let of_one_session = [
+        AS_OF,
+        "alluvium.read_after",
+        "role",
+        "session_authorization",
+        "transaction_deferrable",
+        "transaction_isolation",
+        "transaction_read_only",
+    ];
+    assert_eq!(refused, of_one_session);
+}
+
+#[test]
+fn a_custom_setting_follows_alter_system_while_the_session_has_no_value() {
+    let follow = |settings: &mut Settings, value: &str| {
+        assert!(settings.follow_system(&[("App.Tenant".to_owned(), value.to_owned())]).is_empty());
+    };
+    let mut settings = Settings::default();
+    let saved = settings.save("app.tenant");
+    settings.set("app.tenant", "routine", Scope::Local).unwrap();
+    settings.restore_saved(saved);
+    settings.set("app.tenant", "local", Scope::Local).unwrap();
+    settings.end_transaction(true);
+    follow(&mut settings, "first");
+    assert_eq!(show(&settings, "app.tenant"), "first");
+    settings.set("app.tenant", "", Scope::Session).unwrap();
+    settings.end_transaction(true);
+    follow(&mut settings, "second");
+    assert_eq!(show(&settings, "app.tenant"), "");
+    settings.reset("app.tenant", Scope::Session).unwrap();
+    settings.end_transaction(true);
+    assert_eq!(show(&settings, "app.tenant"), "second");
+
+    let mut moved = Settings::default();
+    moved.take_over(&settings.carried(true)).unwrap();
+    assert_eq!(show(&moved, "app.tenant"), "");
+    follow(&mut moved, "third");
+    assert_eq!(show(&moved, "app.tenant"), "third");
+
+    let mut fresh = Settings::default();
+    follow(&mut fresh, "fourth");
+    assert_eq!(show(&Settings::from_mirrored(&fresh.mirrored()).unwrap(), "app.tenant"), "fourth");
+    assert!(fresh.follow_system(&[]).is_empty());
+    assert_eq!(show(&fresh, "app.tenant"), "");
+    fresh.set("app.tenant", "login", Scope::Startup).unwrap();
+    fresh.reset_all();
+    fresh.end_transaction(true);
+    follow(&mut fresh, "fifth");
+    assert_eq!(show(&fresh, "app.tenant"), "login");
 }
 
 #[test]

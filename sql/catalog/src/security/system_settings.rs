@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SystemSettings {
     /// The values of ALTER SYSTEM: names as their definitions spell them, each once, and values as they were written.
+    /// The name of a custom setting is as it was written, and is compared without case.
     pub values: Vec<(String, String)>,
     /// The time of the last ALTER SYSTEM, microseconds since 2000-01-01 UTC; `None` before the first.
     pub changed_us: Option<i64>,

@@ -7,9 +7,11 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{StatementMode, TableLockMode};
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::{Extension, Oid, PG_CATALOG_OID, Privilege, class};
+use alluvium_settings::TRUSTED_EXTENSIONS;
 use alluvium_syntax::ast::{AlterExtension, CreateExtension, Ddl, ExtensionAction};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::{AvailableExtension, Script};
+use alluvium_types::text::split_identifiers;
 use alluvium_types::text_search::objects::TextSearchObject;
 
 use super::extension_schema::{move_members, not_relocatable};
@@ -109,7 +111,8 @@ fn install(work: &mut DdlTransaction<'_>, creation: &Creation<'_>, version: Opti
     let may_create =
         database.is_some_and(|found| work.catalog.has_database_privilege(work.context.role, found, Privilege::Create));
     let refusal = format!("permission denied to create extension \"{name}\"");
-    work.require_superuser_or(|_| may_create && available.trusted, &refusal)?;
+    let is_trusted = available.trusted || (!work.current_role()?.superuser && is_named_as_trusted(work, available)?);
+    work.require_superuser_or(|_| may_create && is_trusted, &refusal)?;
     let schema = match &creation.statement.schema {
         Some(schema) => work.schema(&schema.name)?,
         None if !available.relocatable => PG_CATALOG_OID,
@@ -130,6 +133,14 @@ fn install(work: &mut DdlTransaction<'_>, creation: &Creation<'_>, version: Opti
     }
     work.put(Object::Comment { class: class::EXTENSION, object: oid, sub: 0, text: available.comment.to_owned() })?;
     work.put(Object::Extension(extension))
+}
+
+/// Returns whether `alluvium.trusted_extensions` names an extension. The creator gains no privilege by that: built-in
+/// functions belong to the bootstrap role, and the scripts of the extensions that can be named run as the creator.
+fn is_named_as_trusted(work: &DdlTransaction<'_>, available: &AvailableExtension) -> Result<bool> {
+    let list = work.context.eval.session.system_information()?.setting(TRUSTED_EXTENSIONS)?;
+    let names = split_identifiers(&list, ',').unwrap_or_default();
+    Ok(names.iter().any(|name| name.eq_ignore_ascii_case(available.name)))
 }
 
 /// Runs one statement of an extension's script as a separate storage-level statement.

@@ -69,6 +69,11 @@ pub(crate) fn change_with_budget(
         Some(entry) => *entry = (name, value),
         None => stored.push((name, value)),
     }
+    check_size(stored)
+}
+
+/// Fails with 54000 if a list of stored settings is too large.
+pub(super) fn check_size(stored: &[(String, String)]) -> Result<()> {
     if stored.len() > MAX_ENTRIES
         || stored.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > MAX_BYTES
     {

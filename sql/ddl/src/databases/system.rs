@@ -30,22 +30,24 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, clause: &SettingClause) -> Re
     match clause {
         SettingClause::ResetAll => values.clear(),
         SettingClause::Reset(name) | SettingClause::Set { name, value: SettingValue::Default } => {
-            let definition = assignment::system_definition(name)?;
-            values.retain(|(known, _)| known != definition.name);
+            assignment::system_definition(name)?;
+            values.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
         }
         SettingClause::Set { value: SettingValue::Current, .. } => {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"FROM\""));
         }
         SettingClause::Set { name, value: SettingValue::List(arguments) } => {
             let definition = assignment::system_definition(name)?;
+            assignment::check_extension_prefix(name, |owner| Ok(work.catalog.extension_schema(owner).is_some()))?;
             let value = assignment::join_arguments(name, &arguments.iter().map(OptionValue::text).collect::<Vec<_>>())?;
             if value.len() > MAX_VALUE_BYTES {
                 let message = format!("a value of ALTER SYSTEM exceeds the limit of {MAX_VALUE_BYTES} bytes");
                 return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
             }
-            assignment::normalise(definition, &value)?;
-            values.retain(|(known, _)| known != definition.name);
-            values.push((definition.name.to_owned(), value));
+            assignment::system_value(name, &value)?;
+            values.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
+            values.push((definition.map_or(name.as_str(), |definition| definition.name).to_owned(), value));
+            super::stored_settings::check_size(&values)?;
         }
     }
     let changed_us = Some(work.context.eval.statement_timestamp_us);

@@ -55,6 +55,25 @@ async fn values_have_their_effect_and_can_be_undone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn custom_settings_and_those_without_effect_reach_all_sessions() {
+    const SHOWN: &str = "SELECT current_setting('random_page_cost') || '/' || current_setting('app.tenant', true)";
+    let (server, mut admin, _temporary) = start().await;
+    let mut running = Client::connect(&server).await;
+    admin.check("CREATE ROLE plain; GRANT ALTER SYSTEM ON PARAMETER app.tenant TO plain", "GRANT").await;
+    admin.check("ALTER SYSTEM SET random_page_cost = 1.1", "ALTER SYSTEM").await;
+    admin.check("SET ROLE plain", "SET").await;
+    admin.check("ALTER SYSTEM SET app.tenant = 'acme'", "ALTER SYSTEM").await;
+    for client in [&mut admin, &mut running, &mut Client::connect(&server).await] {
+        client.check(SHOWN, "1.1/acme SELECT 1").await;
+    }
+    running.check(&format!("SET app.tenant = 'own'; {SHOWN}"), "1.1/own SELECT 1").await;
+    running.check(&format!("RESET ALL; {SHOWN}"), "1.1/acme SELECT 1").await;
+    admin.check("ALTER SYSTEM RESET \"App\".tenant", "ALTER SYSTEM").await;
+    running.check(SHOWN, "1.1/ SELECT 1").await;
+    Client::connect(&server).await.check("SHOW app.tenant", "42704").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_change_that_would_not_apply_is_refused() {
     let (_server, mut admin, _temporary) = start().await;
     let long = format!("application_name = '{}'", "x".repeat(8193));
@@ -65,10 +84,11 @@ async fn a_change_that_would_not_apply_is_refused() {
         ("max_connections = 5", "55P02"),
         ("role = postgres", "55P02"),
         ("transaction_read_only = on", "55P02"),
-        ("client_encoding = 'LATIN1'", "55P02"),
-        ("random_page_cost = 1", "0A000"),
+        ("client_encoding = 'LATIN1'", "0A000"),
+        ("random_page_cost = -1", "22023"),
         ("track_counts = off", "0A000"),
-        ("app.tenant = 1", "0A000"),
+        ("alluvium.tenant = 1", "42602"),
+        ("app.tenant = 1, 2", "22023"),
         (&long, "54000"),
     ] {
         admin.check(&format!("ALTER SYSTEM SET {assignment}"), expected).await;
@@ -78,6 +98,7 @@ async fn a_change_that_would_not_apply_is_refused() {
     admin.check("ROLLBACK; CREATE ROLE plain; SET ROLE plain", "SET").await;
     for statement in [
         "ALTER SYSTEM SET work_mem = 100",
+        "ALTER SYSTEM SET app.tenant = 1",
         "ALTER SYSTEM RESET ALL",
         "SELECT pg_reload_conf()",
         "TABLE pg_file_settings",
