@@ -40,23 +40,38 @@ pub struct TransferArguments {
     /// Treatment of tables without a primary key or another replica identity: `full` or `copy`.
     #[arg(long)]
     unkeyed: Option<UnkeyedArgument>,
-    /// Leave out the objects that the check lists as unsupported. A routine with an unsupported statement is imported as it is.
+    /// Leave out the objects that the check lists as unsupported, but never rows, policies or constraints. A routine with an unsupported statement is imported as it is.
     #[arg(long)]
     skip_unsupported: bool,
+    /// Object to leave out, by its label in the check, such as "TABLE public.scratch". It can be repeated.
+    #[arg(long, value_name = "LABEL")]
+    skip: Vec<String>,
+    /// Schema to leave out, with all that it contains. It can be repeated.
+    #[arg(long, value_name = "NAME")]
+    skip_schema: Vec<String>,
     /// Continue after the changes of the source's schema have been repeated at the target.
     #[arg(long, conflicts_with = "check")]
     accept_schema: bool,
     /// Keywords in which Alluvium's connection to the source differs from --from, such as "host=10.0.0.5 port=5432".
     #[arg(long)]
     source_route: Option<String>,
-    /// Role whose code may run for the rows of other roles' tables, with the rights of those roles. It can be repeated.
+    /// Role whose code may run for the rows of other roles' tables, with the rights of those roles, and that may become a superuser at the target. It can be repeated.
     #[arg(long)]
     trust_role: Vec<String>,
 }
 
 /// The options that have no meaning for a subcommand.
-const START_OPTIONS: [&str; 7] =
-    ["check", "jobs", "unkeyed", "skip_unsupported", "accept_schema", "source_route", "trust_role"];
+const START_OPTIONS: [&str; 9] = [
+    "check",
+    "jobs",
+    "unkeyed",
+    "skip_unsupported",
+    "skip",
+    "skip_schema",
+    "accept_schema",
+    "source_route",
+    "trust_role",
+];
 
 impl TransferArguments {
     /// Checks the options, and returns the two servers with an interrupt that signals raise.
@@ -82,6 +97,8 @@ impl TransferArguments {
             jobs: self.jobs,
             unkeyed: self.unkeyed.map(Into::into),
             skips_unsupported: self.skip_unsupported,
+            skipped: self.skip.clone(),
+            skipped_schemas: self.skip_schema.clone(),
             sample: Sample::Rows(0),
             carries_not_valid: false,
             accepts_schema: self.accept_schema,
@@ -127,11 +144,14 @@ pub(super) struct SwitchArguments {
     /// Move the writes although the verification is missing, has failed or is outdated. The application may then find wrong rows.
     #[arg(long)]
     risk_wrong_rows: bool,
+    /// Difference between the sessions of the two sides that does not stop a cutover, by its label, such as "LOGIN of app". It can be repeated.
+    #[arg(long, value_name = "LABEL")]
+    accept: Vec<String>,
 }
 
 impl From<SwitchArguments> for SwitchOptions {
-    fn from(SwitchArguments { timeout, then, risk_wrong_rows }: SwitchArguments) -> Self {
-        Self { timeout, then, risks_wrong_rows: risk_wrong_rows }
+    fn from(SwitchArguments { timeout, then, risk_wrong_rows, accept }: SwitchArguments) -> Self {
+        Self { timeout, then, risks_wrong_rows: risk_wrong_rows, accepted: accept.into_iter().collect() }
     }
 }
 

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use alluvium_base::error::Result;
-use postgres_protocol::escape::escape_literal;
+use postgres_protocol::escape::{escape_identifier, escape_literal};
 use sha2::{Digest, Sha256};
 
+use crate::state::Plan;
 use crate::{Address, failure, fence};
 
 /// The statements that define one object.
@@ -32,6 +33,13 @@ impl Definition {
         format!("SET alluvium.ddl_owner = {};\n{sql};\nRESET alluvium.ddl_owner", escape_literal(owner))
     }
 
+    /// Returns the unquoted name of the object, with its schema and without the arguments of a routine.
+    pub(crate) fn name(&self) -> &str {
+        let name = self.label.split_once(&format!("{} ", self.kind)).map_or("", |(_, name)| name);
+        let is_routine = ["FUNCTION", "PROCEDURE", "AGGREGATE"].contains(&self.kind.as_str());
+        name.split_once('(').filter(|_| is_routine).map_or(name, |(name, _)| name)
+    }
+
     fn is_about_schema(&self) -> bool {
         self.kind == "SCHEMA" || self.label.starts_with("ACL SCHEMA ")
     }
@@ -50,8 +58,9 @@ impl Definition {
     }
 }
 
-/// Runs `pg_dump` for a source of a major version. The objects of the import itself are left out.
-pub(crate) fn read(source: &Address, version: u32, follows_ddl: bool) -> Result<Vec<Definition>> {
+/// Runs `pg_dump` for a source of a major version. The objects of the import itself are left out, and so are the schemas and
+/// relations that the plan skips. `follows_ddl` says whether the source has the objects that capture its DDL.
+pub(crate) fn read(source: &Address, version: u32, plan: &Plan, follows_ddl: bool) -> Result<Vec<Definition>> {
     let options = format!("{} -c standard_conforming_strings=on", source.get("options").unwrap_or_default());
     let mut command = Command::new("pg_dump");
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
@@ -60,6 +69,9 @@ pub(crate) fn read(source: &Address, version: u32, follows_ddl: bool) -> Result<
     command
         .args(["--schema-only", "--no-tablespaces", "--no-publications", "--no-subscriptions", "--no-password"])
         .args(follows_ddl.then_some("--exclude-schema=alluvium"))
+        // In double quotes, no character of a pattern is special.
+        .args(plan.skipped_schemas.iter().map(|schema| format!("--exclude-schema={}", escape_identifier(schema))))
+        .args(plan.skipped_relations.iter().map(|relation| format!("--exclude-table={relation}")))
         .args(["--encoding=UTF8", "--lock-wait-timeout=60000", "--exclude-schema=alluvium_import", "--dbname"])
         .arg(source.with("password", "").with("options", &options).for_libpq())
         .env("PGPASSWORD", source.get("password").unwrap_or_default());

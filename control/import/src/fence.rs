@@ -21,6 +21,10 @@ const FUNCTION: &str = "alluvium_import.fence()";
 /// The time that writers get to commit before their sessions are ended.
 const GRACE: Duration = Duration::from_millis(100);
 
+/// The condition under which the session's role can lock a table of `relations` against writers.
+const LOCKABLE: &str = "relkind <> 'S' AND has_schema_privilege(relnamespace, 'USAGE')
+    AND (pg_has_role(relowner, 'USAGE') OR has_table_privilege(oid, 'UPDATE, DELETE, TRUNCATE'))";
+
 const REFUSAL: &str = "
     IF pg_catalog.current_setting('alluvium_import.bypass', true) IS DISTINCT FROM 'on'
         AND (TG_OP <> 'TRUNCATE' OR pg_catalog.current_setting('session_replication_role') <> 'replica') THEN
@@ -65,29 +69,59 @@ pub(crate) fn exists(server: &mut Server, name: &str) -> Result<bool> {
     ))
 }
 
-/// Returns the tables whose write-blocking trigger is missing or disabled.
+/// Returns the tables whose write-blocking trigger is missing or disabled, among those that the role can give one.
 pub(crate) fn gaps(server: &mut Server) -> Result<BTreeSet<String>> {
     server.names(&with_relations(&format!(
-        "SELECT name FROM relations
-         WHERE relkind <> 'S' AND oid NOT IN (SELECT tgrelid FROM pg_trigger WHERE tgname = '{TRIGGER}' AND tgenabled = 'A')"
+        "SELECT name FROM relations r
+         WHERE {LOCKABLE} AND (pg_has_role(relowner, 'USAGE') OR has_table_privilege(oid, 'TRIGGER')) AND oid NOT IN (
+             SELECT tgrelid FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid
+             WHERE tgname = '{TRIGGER}' AND (tgenabled = 'A' OR tgenabled = 'O' AND NOT pg_has_role(c.relowner, 'USAGE')))"
     )))
+}
+
+/// Returns the tables that belong to a role that the session's role does not inherit, among those that it can lock.
+fn foreign_tables(server: &mut Server) -> Result<BTreeSet<String>> {
+    server.names(&with_relations(&format!(
+        "SELECT name FROM relations WHERE {LOCKABLE} AND NOT pg_has_role(relowner, 'USAGE')"
+    )))
+}
+
+/// Keeps writers out of the imported tables of other owners, until the returned session is dropped. Such a table may lack the trigger,
+/// and the sessions of its owner cannot be ended.
+pub(crate) fn lock_foreign_tables(server: &mut Server, left_out: &BTreeSet<String>) -> Result<Option<Server>> {
+    let tables = Vec::from_iter(foreign_tables(server)?.difference(left_out).map(|table| format!("ONLY {table}")));
+    if tables.is_empty() {
+        return Ok(None);
+    }
+    let mut holder = server.sibling()?;
+    holder.deadline = server.deadline;
+    holder.run(&format!("BEGIN; LOCK TABLE {} IN SHARE MODE", tables.join(", ")))?;
+    Ok(Some(holder))
 }
 
 /// Adds the write fence's trigger to every table. Each table gets its own transaction, which cannot deadlock with the
 /// application.
 pub(crate) fn add_triggers(server: &mut Server) -> Result<()> {
+    let foreign = foreign_tables(server)?;
     for table in gaps(server)? {
-        let ddl = format!(
-            "CREATE OR REPLACE TRIGGER {TRIGGER} BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON {table} EXECUTE FUNCTION {FUNCTION};
-             ALTER TABLE ONLY {table} ENABLE ALWAYS TRIGGER {TRIGGER}"
+        let mut ddl = format!(
+            "CREATE OR REPLACE TRIGGER {TRIGGER} BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON {table} EXECUTE FUNCTION {FUNCTION}"
         );
+        // Only the owner can change when a trigger fires.
+        if !foreign.contains(&table) {
+            ddl += &format!("; ALTER TABLE ONLY {table} ENABLE ALWAYS TRIGGER {TRIGGER}");
+        }
         server.alter_busy_table(&table, &ddl)?;
     }
     Ok(())
 }
 
+/// Drops the triggers of the role's own tables. Those of other tables go with their function, in [`remove`].
 pub(crate) fn drop_triggers(server: &mut Server) -> Result<()> {
-    for table in server.names(&format!("SELECT tgrelid::regclass FROM pg_trigger WHERE tgname = '{TRIGGER}'"))? {
+    for table in server.names(&format!(
+        "SELECT c.oid::regclass FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid
+         WHERE tgname = '{TRIGGER}' AND pg_has_role(relowner, 'USAGE')"
+    ))? {
         server.alter_busy_table(&table, &format!("DROP TRIGGER {TRIGGER} ON {table}"))?;
     }
     Ok(())
@@ -149,7 +183,7 @@ pub(crate) fn end_sessions(server: &mut Server) -> Result<()> {
 pub(crate) fn wait_for_writers(server: &mut Server) -> Result<()> {
     let holders = with_relations(
         "SELECT virtualtransaction FROM pg_locks
-         WHERE mode IN ('RowExclusiveLock', 'AccessExclusiveLock') AND relation IN (SELECT oid FROM relations)
+         WHERE mode IN ('RowExclusiveLock', 'AccessExclusiveLock') AND relation IN (SELECT oid FROM relations UNION ALL SELECT oid FROM pg_class WHERE relname = 'pg_largeobject')
              AND database = (SELECT oid FROM pg_database WHERE datname = current_database())",
     );
     let mut writers = server.names(&holders)?;

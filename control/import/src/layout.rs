@@ -39,6 +39,11 @@ impl Relation {
         chosen.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
     }
 
+    /// The number of columns that are not generated.
+    pub fn stored_width(&self) -> usize {
+        self.columns.values().filter(|column| !column.is_generated).count()
+    }
+
     /// A list in SQL with an entry for the name and the type of each column that is not generated.
     pub fn list_stored(&self, entry: impl Fn(&str, &str) -> String) -> String {
         let stored = self.columns.iter().filter(|(_, column)| !column.is_generated);
@@ -120,9 +125,15 @@ pub(crate) struct SourceTable {
     /// Whether a foreign key of a logged table refers to this table.
     pub is_referenced: bool,
     pub estimated_rows: u64,
+    pub bytes: u64,
 }
 
 impl SourceTable {
+    /// Returns whether the table's changes can be streamed, once it has its replica identity.
+    pub fn is_streamed(&self) -> bool {
+        self.obstacle.is_none() && self.missing_identity.is_none()
+    }
+
     pub fn read(source: &mut Server) -> Result<Vec<Self>> {
         let table = |row: &Row| {
             Ok(Self {
@@ -131,6 +142,7 @@ impl SourceTable {
                 missing_identity: row.optional(2)?.map(|setting| setting == "DEFAULT"),
                 is_referenced: row.text(3)? == "t",
                 estimated_rows: row.parse(4)?,
+                bytes: row.parse(5)?,
             })
         };
         source.rows(&with_relations(include_str!("sql/tables.sql")))?.iter().map(table).collect()

@@ -14,6 +14,9 @@
 //!   every commit of the other (`control/import/src/commands/switch.rs`).
 //! - Writes move only if each streamed table has been found equal, and nothing outside the stream has changed it since
 //!   (`control/import/src/evidence.rs`). The user can waive this.
+//! - Writes move only if each role gets the same session at the target, or the user has accepted the difference
+//!   (`control/import/src/session/mod.rs`).
+//! - Rows, policies and constraints are left out only by name (`control/import/src/fates.rs`).
 //! - A step is stored before it changes anything, and can be repeated from its beginning (`control/import/src/state.rs`).
 //! - A command that changes something holds the import's lock, and first ends the sessions that earlier commands have left behind.
 //! - An import creates each definition as its owner, in a security-restricted operation (`control/import/src/dump.rs`).
@@ -27,14 +30,17 @@ mod commands;
 mod ddl;
 mod dump;
 mod evidence;
+mod fates;
 mod fence;
 mod jobs;
+mod large_objects;
 mod layout;
 mod progress;
 mod reading;
 mod roles;
 mod schema;
 mod server;
+mod session;
 mod snapshots;
 mod state;
 mod stream;

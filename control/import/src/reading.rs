@@ -86,6 +86,11 @@ impl Queries {
         Ok(queries)
     }
 
+    /// Returns whether the expressions of a query on this table run with no more rights than its owner has.
+    pub fn runs_as_owner(&self, name: &str) -> bool {
+        self.tables.get(name).is_some_and(|table| table.access != Access::Locked)
+    }
+
     /// Runs a query with `width` columns on the tables `names`. An owner's code can write nothing, and its settings are undone.
     /// 42501 if there is no safe way.
     pub fn rows(&self, server: &mut Server, names: &[&str], query: &str, width: usize) -> Result<Vec<Row>> {

@@ -13,14 +13,23 @@ use postgres_protocol::password::scram_sha_256;
 use serde::{Deserialize, Serialize};
 
 use crate::dump::{self, Definition};
-use crate::server::Server;
-use crate::state::State;
+use crate::server::{Server, text_array};
+use crate::session::powers::{self, REPLICATES, Reach};
+use crate::session::settings::{Settings, is_same, search_path};
+use crate::state::{Plan, State};
 use crate::{Address, Context, Finding, Level, failure, schema};
 
-const ATTRIBUTES: &str = "(SELECT string_agg(CASE WHEN is_set THEN word ELSE 'NO' || word END, ' ')
-    FROM (VALUES (rolsuper, 'SUPERUSER'), (rolinherit, 'INHERIT'), (rolcreaterole, 'CREATEROLE'), (rolcreatedb, 'CREATEDB'),
-        (rolcanlogin, 'LOGIN'), (rolreplication, 'REPLICATION'), (rolbypassrls, 'BYPASSRLS')) a (is_set, word))
-    || ' CONNECTION LIMIT ' || rolconnlimit";
+/// Returns the expression for the attributes of the role `r`, as options of ALTER ROLE. If the importing role is no superuser, the
+/// source's superusers belong to its provider, and lose LOGIN.
+fn attributes() -> String {
+    format!(
+        "(SELECT string_agg(CASE WHEN is_set THEN word ELSE 'NO' || word END, ' ')
+         FROM (VALUES (rolsuper, 'SUPERUSER'), (rolinherit, 'INHERIT'), (rolcreaterole, 'CREATEROLE'), (rolcreatedb, 'CREATEDB'),
+             (rolcanlogin AND (NOT rolsuper OR current_setting('is_superuser') = 'on'), 'LOGIN'), ({REPLICATES}, 'REPLICATION'),
+             (rolbypassrls, 'BYPASSRLS')) a (is_set, word))
+         || ' CONNECTION LIMIT ' || rolconnlimit"
+    )
+}
 
 /// The first version in which a membership has the options INHERIT and SET, and CREATEROLE needs the ADMIN option.
 const MEMBERSHIP_OPTIONS_VERSION: u32 = 16;
@@ -51,24 +60,51 @@ pub(crate) struct Globals {
 }
 
 impl Globals {
+    /// Reads all that the target of a move gets from its source: the result of [`Globals::read`], and the meaningful settings of the
+    /// source's configuration, which become settings of the database.
+    pub fn for_target(context: &Context, source: &mut Server, target: &mut Server, plan: &Plan) -> Result<Self> {
+        let mut globals = Self::read(source, target, &context.source, plan)?;
+        let wanted = Settings::read(source)?;
+        let present = Settings::read(target)?;
+        let subject: String =
+            source.value(&format!("SELECT format('DATABASE %I', {})", escape_literal(target.database())))?;
+        for (name, value) in wanted.configured() {
+            let label = format!("SETTING {name} of {subject}");
+            // The target shows an applied value, so that one must not be taken for its own.
+            if !plan.globals.contains_key(&label)
+                && present.effective(name, None).is_some_and(|present| is_same(name, value, present))
+            {
+                continue;
+            }
+            let parts = if name == "search_path" { search_path(value) } else { vec![value.clone()] };
+            let list = Vec::from_iter(parts.iter().map(|part| escape_literal(part))).join(", ");
+            let name = escape_identifier(name);
+            globals.add(
+                label,
+                &[],
+                format!("ALTER {subject} SET {name} TO {list}"),
+                format!("ALTER {subject} RESET {name}"),
+            );
+        }
+        Ok(globals)
+    }
+
     /// Reads the source's roles and database properties, as definitions for the database of `target`. `address` is the
-    /// source's address. `applied` holds the previously applied definitions by label.
-    pub fn read(
-        source: &mut Server,
-        target: &mut Server,
-        address: &Address,
-        applied: &BTreeMap<String, Applied>,
-    ) -> Result<Self> {
+    /// source's address.
+    fn read(source: &mut Server, target: &mut Server, address: &Address, plan: &Plan) -> Result<Self> {
+        let applied = &plan.globals;
         let existing = target.names("SELECT rolname FROM pg_roles")?;
         let is_foreign = |name: &str| existing.contains(name) && !applied.contains_key(&format!("ROLE {name}"));
         let superusers = "SELECT rolname FROM pg_roles WHERE rolsuper";
-        let promoted = &target.names(superusers)? - &source.names(superusers)?;
+        let source_superusers = source.names(superusers)?;
+        let promoted = &target.names(superusers)? - &source_superusers;
         let has_passwords = source.exists("SELECT 1 WHERE has_table_privilege('pg_authid', 'SELECT')")?;
         let catalog = if has_passwords { "pg_authid" } else { "pg_roles" };
         let mut globals = Self::default();
         for row in source.rows(&format!(
-            "SELECT rolname, {ATTRIBUTES}, rolpassword, rolcanlogin, rolvaliduntil, rolcreaterole AND NOT rolsuper
-             FROM {catalog} WHERE rolname !~ '^(pg|alluvium_import)_'"
+            "SELECT rolname, {}, rolpassword, rolvaliduntil, rolcreaterole AND NOT rolsuper
+             FROM {catalog} r WHERE rolname !~ '^(pg|alluvium_import)_'",
+            attributes()
         ))? {
             let name = row.text(0)?;
             let stored = row.optional(2)?;
@@ -79,13 +115,13 @@ impl Globals {
                 if promoted.contains(name) {
                     globals.warn(
                         &label,
-                        "is a superuser only at the target, which its members, views and definer functions gain",
+                        "is a superuser only at the target, which its sessions, views and definer functions gain",
                     );
                 }
                 continue;
             }
             let needs_admin = target.version >= MEMBERSHIP_OPTIONS_VERSION;
-            if row.text(5)? == "t" && needs_admin != (source.version >= MEMBERSHIP_OPTIONS_VERSION) {
+            if row.text(4)? == "t" && needs_admin != (source.version >= MEMBERSHIP_OPTIONS_VERSION) {
                 let managed = if needs_admin { "only the roles on which it has ADMIN" } else { "all ordinary roles" };
                 globals.warn(&label, &format!("has CREATEROLE, with which it manages {managed} at the target"));
             }
@@ -99,15 +135,10 @@ impl Globals {
                     own.map_or_else(|| "NULL".to_owned(), |own| escape_literal(&scram_sha_256(own.as_bytes())));
                 let sql = format!("CREATE ROLE {} PASSWORD {password}", escape_identifier(name));
                 globals.definitions.push(Definition { label: label.clone(), sql, ..Definition::default() });
-                if verifier.or(own).is_none() && row.text(3)? == "t" {
-                    let problem =
-                        stored.map_or("has no password", |_| "has a password that the importing role cannot read");
-                    globals.warn(&label, &format!("{problem}; set one at the target"));
-                }
             }
             // DROP ROLE could fail for the objects of other databases.
             globals.add(label, &[name], format!("{alter} {}", row.text(1)?), format!("{alter} NOLOGIN"));
-            if let Some(time) = row.optional(4)? {
+            if let Some(time) = row.optional(3)? {
                 let sql = format!("{alter} VALID UNTIL {}", escape_literal(time));
                 globals.add(format!("VALIDITY of {name}"), &[name], sql, format!("{alter} VALID UNTIL 'infinity'"));
             }
@@ -133,13 +164,28 @@ impl Globals {
         let database = escape_literal(target.database());
         let query = include_str!("sql/globals.sql");
         let has_options = target.version >= MEMBERSHIP_OPTIONS_VERSION;
+        let foreign = text_array(existing.iter().filter(|name| is_foreign(name)));
+        let reserved = target.names("SELECT lower(name) FROM pg_settings WHERE context <> 'user'")?;
+        let trusted = powers::trusted_roles(source, plan)?;
         for row in source.rows(&format!(
-            "WITH target (name, has_options) AS (VALUES ({database}, {has_options})) SELECT * FROM ({query}) globals"
+            "WITH target (name, has_options, foreign_roles) AS (VALUES ({database}, {has_options}, {foreign}))
+             SELECT * FROM ({query}) globals"
         ))? {
-            if !row.optional(3)?.is_some_and(is_foreign) {
-                let roles: Vec<&str> = row.optional(4)?.into_iter().chain(row.optional(5)?).collect();
-                globals.add(row.parse(0)?, &roles, row.parse(1)?, row.parse(2)?);
+            let label: String = row.parse(0)?;
+            let roles: Vec<&str> = row.optional(4)?.into_iter().chain(row.optional(5)?).collect();
+            if let Some((key, role)) = row.optional(3)?.zip(row.optional(4)?).filter(|(_, role)| is_foreign(role)) {
+                // A search path, for example, would let a role of the source choose the code that the target's superuser runs.
+                let is_safe = source_superusers.contains(role)
+                    || !reserved.contains(&key.to_lowercase()) && (trusted.contains(role) || !promoted.contains(role));
+                if !is_safe {
+                    globals.warn(
+                        &label,
+                        "is not set, because a role of the source must not choose it for one of the target",
+                    );
+                    continue;
+                }
             }
+            globals.add(label, &roles, row.parse(1)?, row.parse(2)?);
         }
         if source.version >= PARAMETER_PRIVILEGES_VERSION {
             globals.add_parameter_privileges(source, &is_foreign)?;
@@ -191,19 +237,11 @@ pub(crate) fn synchronize(
     target: &mut Server,
 ) -> Result<()> {
     let old = state.plan.globals.clone();
-    let Globals { definitions, findings, records } = Globals::read(source, target, &context.source, &old)?;
+    let Globals { definitions, findings, records } = Globals::for_target(context, source, target, &state.plan)?;
     let differs = |label: &&String| old.get(*label) != records.get(*label) && !state.plan.refused.contains(*label);
     let changed: BTreeSet<String> = old.keys().chain(records.keys()).filter(differs).cloned().collect();
     if changed.is_empty() {
         return Ok(());
-    }
-    // The check has warned of the first ones.
-    if !old.is_empty() {
-        for label in changed.iter().filter(|label| label.starts_with("MEMBERSHIP ") && !old.contains_key(*label)) {
-            if let [member, role] = &records[label].roles[..] {
-                require_no_promotion(source, target, member, role)?;
-            }
-        }
     }
     // After a kill, the roles that this transaction creates must not be taken for the target's own.
     for label in &changed {
@@ -213,7 +251,17 @@ pub(crate) fn synchronize(
     if !target.is_alluvium {
         target.stop_logging()?;
     }
+    target.run("BEGIN")?;
+    let reach = Reach::read(target)?;
     apply(context, target, &changed, &old, &definitions)?;
+    // A role with CREATEROLE can take any free name at the source, such as that of a superuser of the target.
+    if let Some(promotion) = powers::promotions(source, target, &reach, &state.plan)?.first() {
+        target.run("ROLLBACK")?;
+        state.plan.globals = old;
+        state.enter(state.step)?;
+        return Err(failure(format!("{}: {}", promotion.object, promotion.message)));
+    }
+    target.run("COMMIT")?;
     // The check has reported on the first ones.
     if !old.is_empty() {
         changed.iter().for_each(|label| context.say(format!("  {label} has changed at the source")));
@@ -226,23 +274,7 @@ pub(crate) fn synchronize(
     state.enter(state.step)
 }
 
-/// Fails if a new membership gives a superuser's rights only at the target. A role with CREATEROLE can take any free name at the source.
-fn require_no_promotion(source: &mut Server, target: &mut Server, member: &str, role: &str) -> Result<()> {
-    let is_superuser = |server: &mut Server, name: &str| {
-        server.exists(&format!(
-            "SELECT 1 FROM pg_roles r, pg_roles s WHERE r.rolname = {} AND s.rolsuper AND pg_has_role(r.oid, s.oid, 'MEMBER')",
-            escape_literal(name)
-        ))
-    };
-    if is_superuser(target, role)? && !is_superuser(source, member)? && !is_superuser(target, member)? {
-        return Err(failure(format!(
-            "{member} has joined {role}, which is a superuser only at the target; revoke this at the source, or grant it at the target"
-        )));
-    }
-    Ok(())
-}
-
-/// Replaces the `old` definitions whose labels are in `changed`, in one transaction. A definition stays if its
+/// Replaces the `old` definitions whose labels are in `changed`, in the open transaction. A definition stays if its
 /// replacement is refused.
 fn apply(
     context: &Context,
@@ -261,13 +293,12 @@ fn apply(
         let undo = undone.remove(label).filter(|_| !is_complete).unwrap_or_default();
         statements.push((label, format!("{undo};{sql}")));
     }
-    server.run("BEGIN")?;
     for (label, sql) in undone.into_iter().chain(statements).filter(|(label, _)| changed.contains(*label)) {
         if let Err(error) = schema::attempt(server, &sql)? {
             context.say(Finding::new(Level::Warning, label, error.message()).to_string());
         }
     }
-    server.run("COMMIT")
+    Ok(())
 }
 
 /// Stores the target's definitions, for [`carry_back`] to compare with.
@@ -277,7 +308,7 @@ pub(crate) fn remember_target(
     source: &mut Server,
     target: &mut Server,
 ) -> Result<()> {
-    state.plan.target_globals = Globals::read(target, source, &context.target, &state.plan.globals)?.records;
+    state.plan.target_globals = Globals::read(target, source, &context.target, &state.plan)?.records;
     state.enter(state.step)
 }
 
@@ -287,7 +318,7 @@ pub(crate) fn remember_target(
 /// roles stay at the target.
 pub(crate) fn carry_back(context: &Context, state: &mut State, source: &mut Server, target: &mut Server) -> Result<()> {
     let old = state.plan.target_globals.clone();
-    let Globals { definitions, records, .. } = Globals::read(target, source, &context.target, &state.plan.globals)?;
+    let Globals { definitions, records, .. } = Globals::read(target, source, &context.target, &state.plan)?;
     let mut roles = target.names("SELECT rolname FROM pg_roles")?;
     roles.retain(|name| state.plan.globals.contains_key(&format!("ROLE {name}")));
     let missing = missing_roles(source, target, &roles)?;
@@ -318,7 +349,9 @@ pub(crate) fn carry_back(context: &Context, state: &mut State, source: &mut Serv
     state.plan.globals.extend(missing.iter().map(|name| (format!("ROLE {name}"), Applied::default())));
     state.enter(state.step)?;
     source.stop_logging()?;
-    apply(context, source, &changed, &old, &definitions)
+    source.run("BEGIN")?;
+    apply(context, source, &changed, &old, &definitions)?;
+    source.run("COMMIT")
 }
 
 /// Returns the ordinary roles that exist only at the target and are needed. A role is needed if it uses the database,

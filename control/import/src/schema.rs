@@ -7,6 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use postgres_protocol::escape::escape_literal;
 
 use crate::dump::Definition;
+use crate::fates::Fates;
 use crate::server::Server;
 use crate::state::Plan;
 use crate::{Context, Finding, Level, versions};
@@ -82,11 +83,19 @@ pub(crate) fn check_authors(source: &mut Server, target: &mut Server, trusted: &
 }
 
 /// Tries all definitions in an open transaction. Records in the plan which of them are refused, and which are created
-/// after the copy.
-pub(crate) fn try_all(scratch: &mut Server, definitions: &[Definition], plan: &mut Plan) -> Result<Vec<Finding>> {
+/// after the copy. `fates` judges the refusals, and the result has the warnings about the other definitions.
+pub(crate) fn try_all(
+    scratch: &mut Server,
+    definitions: &[Definition],
+    fates: &mut Fates,
+    plan: &mut Plan,
+) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
+    let (skipped, definitions): (Vec<_>, Vec<_>) =
+        definitions.iter().partition(|definition| fates.leaves_out(definition));
+    plan.refused.extend(skipped.iter().map(|definition| definition.label.clone()));
     for is_late in [false, true] {
-        for definition in definitions {
+        for definition in &definitions {
             let label = &definition.label;
             if definition.follows_copy() {
                 plan.late.insert(label.clone());
@@ -105,14 +114,12 @@ pub(crate) fn try_all(scratch: &mut Server, definitions: &[Definition], plan: &m
                     plan.late.insert(label.clone());
                 }
                 Err(error) => {
-                    // Managed services give their own roles settings and memberships that no application needs.
-                    let level = if definition.kind.is_empty() { Level::Warning } else { Level::Unsupported };
                     let reason = if error.state() == SqlState::SYNTAX_ERROR && !scratch.is_alluvium {
                         format!("uses a feature that PostgreSQL {version} lacks")
                     } else {
                         "is not imported".to_owned()
                     };
-                    findings.push(Finding::new(level, label, &format!("{reason}; {}", error.message())));
+                    fates.refuse(definition, &error, &reason);
                     plan.late.remove(label);
                     plan.refused.insert(label.clone());
                 }

@@ -16,7 +16,8 @@ const SETTINGS: &str = "SET search_path = ''; SET default_transaction_read_only 
     SET idle_in_transaction_session_timeout = 0; SET idle_session_timeout = 0; SET row_security = off;
     SET check_function_bodies = off; SET standard_conforming_strings = on; SET client_min_messages = notice;
     SET DateStyle = ISO; SET IntervalStyle = postgres; SET extra_float_digits = 3; SET bytea_output = hex;
-    SET synchronous_commit = on; SET alluvium_import.bypass = on";
+    SET array_nulls = on; SET xmloption = content; SET transform_null_equals = off; SET quote_all_identifiers = off;
+    SET exit_on_error = off; SET synchronous_commit = on; SET alluvium_import.bypass = on";
 
 /// Settings that keep a statement with a password out of PostgreSQL's log and statistics.
 const UNLOGGED: [&str; 6] = [
@@ -55,6 +56,12 @@ impl Side {
         let parts = [Some(error.message()), fields.detail.as_deref(), fields.hint.as_deref()];
         SqlError::new(error.state(), format!("{self}: {}", parts.into_iter().flatten().collect::<Vec<_>>().join("; ")))
     }
+}
+
+/// Returns an SQL expression for an array of texts.
+pub(crate) fn text_array(texts: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let literals = Vec::from_iter(texts.into_iter().map(|text| escape_literal(text.as_ref())));
+    format!("ARRAY[{}]::pg_catalog.text[]", literals.join(", "))
 }
 
 /// A session at the source or the target, with settings that no default of a role or database can disturb.
@@ -124,6 +131,29 @@ impl Server {
     /// Opens another session of the same kind.
     pub fn sibling(&self) -> Result<Self> {
         Self::connect(self.side, &self.address, &self.interrupt)
+    }
+
+    /// Runs a query in a new session, which has the settings that the application would have with this role.
+    pub fn fresh_rows(&self, sql: &str) -> Result<Vec<Row>> {
+        let rows = Client::connect(&self.address.for_client()?, &[], &self.interrupt).and_then(|mut client| {
+            client.set_timeout(Some(PATIENCE));
+            client.query(sql)
+        });
+        rows.map_err(|error| self.side.explain(&error))
+    }
+
+    /// Returns whether the server answers a login of `role` by saying that `password` is wrong.
+    pub fn refuses_password(&self, role: &str, password: &str) -> bool {
+        let address = self.address.with_role(role).with("password", password);
+        let login = address.for_client().and_then(|string| Client::connect(&string, &[], &self.interrupt));
+        login.is_err_and(|error| {
+            error.state() == SqlState::INVALID_PASSWORD || error.message().contains("password authentication failed")
+        })
+    }
+
+    /// The keyword `options` of the connection string.
+    pub fn startup_options(&self) -> &str {
+        self.address.get("options").unwrap_or_default()
     }
 
     /// Opens a session that also takes replication commands.

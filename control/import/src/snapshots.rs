@@ -81,6 +81,14 @@ impl Snapshots {
         if stream.to.is_alluvium { stream.release() } else { Ok(()) }
     }
 
+    /// Holds Alluvium's subscription at a snapshot of the publisher, and returns the session that has this snapshot. The caller
+    /// releases the subscription.
+    pub fn hold(stream: &mut Stream<'_>) -> Result<Server> {
+        let mut sessions = Self::under_writes(stream)?;
+        sessions.hold_at_snapshot(stream)?;
+        Ok(sessions.from)
+    }
+
     /// Takes a snapshot of the publisher, and leaves the subscription held at its position.
     fn hold_at_snapshot(&mut self, stream: &mut Stream<'_>) -> Result<()> {
         stream.context.say("taking snapshots, which waits for the source's open transactions");

@@ -65,7 +65,22 @@ pub(crate) struct Plan {
     pub refused: BTreeSet<String>,
     /// The tables and sequences that are not imported.
     pub left_out: BTreeSet<String>,
-    /// Whether the loss of large objects has been accepted.
+    /// The labels that the user has named with `--skip`.
+    #[serde(default)]
+    pub skipped_labels: BTreeSet<String>,
+    /// The schemas that the user has left out.
+    #[serde(default)]
+    pub skipped_schemas: BTreeSet<String>,
+    /// The tables and sequences of other schemas that the user has left out. They are also in `left_out`.
+    #[serde(default)]
+    pub skipped_relations: BTreeSet<String>,
+    /// The roles that have been seen connected to the source.
+    #[serde(default)]
+    pub connected_roles: BTreeSet<String>,
+    /// The roles of the source that may get more rights at the target.
+    #[serde(default)]
+    pub trusted_at_start: BTreeSet<String>,
+    /// Whether the user has left out the large objects.
     pub skips_large_objects: bool,
     /// The tables that get the replica identity FULL at the source, and whether theirs was DEFAULT rather than NOTHING.
     pub identities: BTreeMap<String, bool>,

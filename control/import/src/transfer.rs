@@ -6,9 +6,9 @@ use alluvium_base::error::Result;
 use alluvium_replication::client::Client;
 use postgres_protocol::escape::escape_literal;
 
-use crate::assessment::constraints;
-use crate::layout::{Layout, Relation};
-use crate::server::Server;
+use crate::assessment::{self, constraints};
+use crate::layout::{Layout, Relation, with_relations};
+use crate::server::{Server, text_array};
 use crate::stream::Stream;
 use crate::{failure, reading};
 
@@ -35,40 +35,134 @@ pub(crate) fn copy_sequences(stream: &mut Stream<'_>, layout: &Layout) -> Result
     Ok(())
 }
 
-/// Fails if [`copy_tables`] would fire triggers and referential actions on a server.
-pub(crate) fn require_replica_role(server: &Server, layout: &Layout, streamed: &BTreeSet<String>) -> Result<()> {
-    match layout.tables().find(|(name, _)| !streamed.contains(*name)) {
-        Some((name, _)) if !server.is_replica => Err(failure(format!(
-            "{name} is not streamed, and copying it back needs the right to set session_replication_role at the {}",
-            server.side
-        ))),
-        _ => Ok(()),
-    }
+/// Makes Alluvium's transaction IDs continue above those of `from`. Applications store such IDs, also in plain numbers, and compare them.
+pub(crate) fn continue_transaction_ids(stream: &mut Stream<'_>) -> Result<()> {
+    let last: u64 = stream.from.value("SELECT pg_current_xact_id()")?;
+    stream.to.run(&format!("SELECT alluvium_advance_transaction_ids('{last}')"))
 }
 
-/// Replaces the rows of the tables that are not `streamed`.
-pub(crate) fn copy_tables(stream: &mut Stream<'_>, layout: &Layout, streamed: &BTreeSet<String>) -> Result<()> {
+/// Returns the labels of the columns that hold transaction IDs.
+pub(crate) fn stored_ids(server: &mut Server) -> Result<BTreeSet<String>> {
+    server.names(&with_relations(include_str!("sql/stored_ids.sql")))
+}
+
+/// Fails unless [`copy_tables`] can write to a server, without firing triggers and referential actions.
+pub(crate) fn require_writable(
+    server: &mut Server,
+    layout: &Layout,
+    streamed: &BTreeSet<String>,
+    trusted: &BTreeSet<String>,
+) -> Result<()> {
+    for (name, _) in layout.tables().filter(|(name, _)| !streamed.contains(*name)) {
+        let row = server.row(&format!(
+            "SELECT rolname, rolsuper OR pg_has_role(relowner, 'USAGE'),
+                 has_table_privilege(c.oid, 'INSERT') AND has_table_privilege(c.oid, 'DELETE')
+             FROM pg_class c JOIN pg_roles r ON r.oid = relowner WHERE c.oid = {}::regclass",
+            escape_literal(name)
+        ))?;
+        let owner = row.text(0)?;
+        let need = if !server.is_replica {
+            "the right to set session_replication_role".to_owned()
+        } else if row.text(2)? != "t" {
+            "the privileges INSERT and DELETE".to_owned()
+        } else if row.text(1)? != "t" && !trusted.contains(owner) {
+            format!("--trust-role {owner}, because code of that owner would run as the importing role")
+        } else {
+            require_stable_name(server, name)?;
+            continue;
+        };
+        return Err(failure(format!(
+            "{name} is not streamed, and copying it back to the {} needs {need}",
+            server.side
+        )));
+    }
+    Ok(())
+}
+
+/// Replaces the rows of the tables that are not `streamed`. `trusted` is as in [`replace_rows`].
+pub(crate) fn copy_tables(
+    stream: &mut Stream<'_>,
+    layout: &Layout,
+    streamed: &BTreeSet<String>,
+    trusted: &BTreeSet<String>,
+) -> Result<()> {
     for (name, table) in layout.tables().filter(|(name, _)| !streamed.contains(*name)) {
         stream.to.run("BEGIN")?;
-        replace_rows(Some(&mut *stream.from), stream.to, name, table)?;
+        replace_rows(Some(&mut *stream.from), stream.to, name, table, trusted)?;
         stream.to.run("COMMIT")?;
     }
     Ok(())
 }
 
+/// Returns the WHERE clause with which an extension tells the user's rows of a table from those of its script. It is empty for
+/// other tables.
+fn extension_condition(server: &mut Server, table: &str) -> Result<String> {
+    let conditions = server.names(&format!(
+        "SELECT condition FROM pg_extension, unnest(extconfig, extcondition) c (relation, condition) WHERE relation = {}::regclass",
+        escape_literal(table)
+    ))?;
+    Ok(conditions.into_iter().next().unwrap_or_default())
+}
+
+/// Sends the rows of a table to a COPY that `to` has begun.
+fn send_rows(from: &mut Server, to: &mut Server, name: &str, table: &Relation) -> Result<()> {
+    let columns = table.list(|column| !column.is_generated);
+    let condition = extension_condition(from, name)?;
+    if condition.is_empty() {
+        let columns = if columns.is_empty() { columns } else { format!("({columns})") };
+        return relay(from, to, &format!("COPY {name} {columns} TO STDOUT"));
+    }
+    let query = format!("SELECT {columns} FROM ONLY {name} {condition}\n");
+    if from.is_alluvium {
+        return relay(from, to, &format!("COPY ({query}) TO STDOUT"));
+    }
+    // The condition is code of the extension, which may belong to an ordinary role.
+    let (mut reader, queries) = assessment::reader(from, &[])?;
+    reader.deadline = from.deadline;
+    if !queries.runs_as_owner(name) {
+        return Err(failure(format!(
+            "{name} has a condition of its extension, which cannot be run as the table's owner"
+        )));
+    }
+    let query = queries.begin(&mut reader, &[name], &query, table.stored_width())?;
+    relay(&mut reader, to, &format!("COPY ({query}) TO STDOUT"))
+}
+
+fn relay(from: &mut Server, to: &mut Server, copy: &str) -> Result<()> {
+    from.call(|client| client.begin_copy_out(copy))?;
+    let mut buffer = Vec::<u8>::new();
+    while let Some(data) = from.call(Client::read_copy)? {
+        buffer.extend_from_slice(&data);
+        if buffer.len() >= COPY_BYTES {
+            to.call(|client| client.write_copy(&buffer))?;
+            buffer.clear();
+        }
+    }
+    to.call(|client| client.write_copy(&buffer))
+}
+
 /// Replaces the rows of a table by those of `from`, or by none. The caller begins and commits a transaction for each table.
 ///
 /// Checks, domains and index expressions run code of a table's owner, which must not get the rights of the importing role. So the rows
-/// of another role's table arrive as text in a temporary table, and are inserted as that role.
-pub(crate) fn replace_rows(from: Option<&mut Server>, to: &mut Server, name: &str, table: &Relation) -> Result<()> {
+/// of another role's table arrive as text in a temporary table, and are inserted as that role. If the importing role cannot act as that
+/// role, the owner must be `trusted`.
+pub(crate) fn replace_rows(
+    from: Option<&mut Server>,
+    to: &mut Server,
+    name: &str,
+    table: &Relation,
+    trusted: &BTreeSet<String>,
+) -> Result<()> {
     let columns = table.list(|column| !column.is_generated);
     let columns = if columns.is_empty() { columns } else { format!("({columns})") };
-    // TRUNCATE would refuse a table that a foreign key refers to.
-    let delete = format!("DELETE FROM ONLY {name}");
     let target = format!("{}::regclass", escape_literal(name));
     pin_name(to, name)?;
+    // TRUNCATE would refuse a table that a foreign key refers to. The condition is this side's own, so the other side cannot choose it.
+    let delete = format!("DELETE FROM ONLY {name} {}\n", extension_condition(to, name)?);
     let is_trusted = to.exists(&format!(
-            "SELECT 1 FROM pg_class c JOIN pg_roles r ON r.oid = relowner WHERE c.oid = {target} AND (rolsuper OR rolname = current_user)"
+        "SELECT 1 FROM pg_class c JOIN pg_roles r ON r.oid = relowner WHERE c.oid = {target}
+             AND (rolsuper OR rolname = current_user OR rolname::text = ANY ({}) AND NOT pg_has_role(relowner, 'USAGE'))",
+        text_array(trusted)
         ))?;
     let (before, receiver, after) = if is_trusted {
         (delete, name, String::new())
@@ -88,25 +182,14 @@ pub(crate) fn replace_rows(from: Option<&mut Server>, to: &mut Server, name: &st
     to.run(&before)?;
     if let Some(from) = from {
         to.call(|client| client.begin_copy_in(&format!("COPY {receiver} {columns} FROM STDIN")))?;
-        from.call(|client| client.begin_copy_out(&format!("COPY {name} {columns} TO STDOUT")))?;
-        let mut buffer = Vec::<u8>::new();
-        while let Some(data) = from.call(Client::read_copy)? {
-            buffer.extend_from_slice(&data);
-            if buffer.len() >= COPY_BYTES {
-                to.call(|client| client.write_copy(&buffer))?;
-                buffer.clear();
-            }
-        }
-        to.call(|client| client.write_copy(&buffer))?;
+        send_rows(from, to, name, table)?;
         to.call(Client::finish_copy_in)?;
     }
     to.run(&after)
 }
 
-/// Keeps a table's name from passing to another role's table until the transaction ends. A table lock does not prevent
-/// a rename of the schema, but a change of the schema's privileges does. The schema's owner is therefore granted a
-/// privilege that owners have by default.
-fn pin_name(server: &mut Server, table: &str) -> Result<()> {
+/// Fails if [`pin_name`] cannot keep a role from renaming a table's schema.
+fn require_stable_name(server: &mut Server, table: &str) -> Result<()> {
     // GRANT only warns if the importing role lacks the rights of the schema's owner.
     let renamers = server.names(&format!(
         "SELECT nspowner::regrole FROM pg_namespace, pg_roles r
@@ -119,6 +202,14 @@ fn pin_name(server: &mut Server, table: &str) -> Result<()> {
             "role {owner} owns the schema of {table} and could replace that table during its copy; grant it to the importing role"
         )));
     }
+    Ok(())
+}
+
+/// Keeps a table's name from passing to another role's table until the transaction ends. A table lock does not prevent
+/// a rename of the schema, but a change of the schema's privileges does. The schema's owner is therefore granted a
+/// privilege that owners have by default.
+fn pin_name(server: &mut Server, table: &str) -> Result<()> {
+    require_stable_name(server, table)?;
     let grant: String = server.value(&format!(
         "SELECT format('GRANT USAGE ON SCHEMA %I TO %s', nspname, nspowner::regrole) FROM pg_namespace
          WHERE nspname = (parse_ident({}))[1]",

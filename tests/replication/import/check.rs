@@ -34,7 +34,7 @@ fn the_check_lists_every_obstacle_and_changes_nothing() {
         "error: route to the source",
         "unsupported: TABLE public.places",
         "unsupported: INDEX public.spatial",
-        "unsupported: large objects",
+        "warning: large objects",
         r#"warning: "public"."recent": is unlogged"#,
         r#"warning: "public"."derived": would have a generated column"#,
         r#"warning: "public"."tagged": has primary keys that may be too long"#,
@@ -63,8 +63,9 @@ fn verify_names_rows_and_abort_leaves_nothing() {
     let import = Move::new("postgres", "app");
     run(import.source, "CREATE TABLE places (spot regcollation); INSERT INTO places VALUES ('ucs_basic')");
     let before = import.source_definitions();
-    import.fails(&START, &["--skip-unsupported"]);
-    import.ctl(&["--unkeyed", "full", "--skip-unsupported"]);
+    import.fails(&["--unkeyed", "full", "--skip-unsupported"], &["add --skip 'TABLE public.places'"]);
+    import.fails(&["--unkeyed", "full", "--skip", "TABLE public.palaces"], &["no object has this label"]);
+    import.ctl(&["--unkeyed", "full", "--skip", "TABLE public.places"]);
     assert!(import.ctl(&["verify"]).contains("All 3005 rows of 5 tables are equal"));
     let state = run(import.target, "\\connect alluvium_import\nTABLE imports");
     assert!(state.contains("|following|") && !state.contains(PASSWORD) && !state.contains("SCRAM"), "{state}");

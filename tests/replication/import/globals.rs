@@ -22,7 +22,7 @@ fn the_cutover_has_the_latest_roles() {
     );
     import.at_target(&format!("{BYPASS} CREATE ROLE namesake SUPERUSER"));
     run(import.source, "CREATE ROLE namesake ROLE shop");
-    import.fails(&["cutover"], &["shop has joined namesake"]);
+    import.fails(&["cutover"], &["ROLE shop: is a member of a role that is a superuser only at the target"]);
     run(import.source, "DROP ROLE namesake");
     import.ctl(&["cutover"]);
     let roles = "SELECT rolname, a.rolpassword, a.rolbypassrls, rolconfig, pg_has_role(rolname, 'readers', 'MEMBER'),

@@ -6,6 +6,7 @@ mod ddl;
 mod export;
 mod globals;
 mod load;
+mod managed;
 mod migrations;
 mod moves;
 mod parts;

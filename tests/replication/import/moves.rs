@@ -142,7 +142,7 @@ fn a_failed_cutover_leaves_the_source_writable_also_without_a_superuser() {
     import.ctl(&["verify"]);
     import.fails(&CUTOVER, &["session_replication_role"]);
     run(import.source, "SELECT lo_create(7)");
-    import.fails(&["cutover"], &["large objects"]);
+    import.fails(&["cutover"], &["permission denied for large object 7"]);
     run(import.source, "SELECT lo_unlink(7)");
 
     let blocker = open_transaction(&runtime, &config(import.target), "LOCK recent IN SHARE MODE");

@@ -5,11 +5,17 @@ use postgres_protocol::escape::escape_literal;
 use serde::Serialize;
 
 use super::switch::{applies_as_importer, risk_of_owners};
-use super::{LARGE_OBJECTS, SOURCE_IDENTITY, way_back};
+use super::{SOURCE_IDENTITY, way_back};
+use crate::dump::Definition;
+use crate::fates::Fates;
 use crate::layout::{SourceTable, with_relations};
-use crate::server::{Server, Side};
+use crate::server::{Server, Side, text_array};
+use crate::session::powers::{self, Reach};
 use crate::state::{Plan, Registry};
-use crate::{Context, Direction, StartOptions, Unkeyed, assessment, ddl, dump, failure, jobs, roles, schema};
+use crate::{
+    Context, Direction, StartOptions, Unkeyed, assessment, ddl, dump, failure, jobs, large_objects, progress, roles,
+    schema, session, transfer,
+};
 
 /// The query that returns the current database's locale as options of CREATE DATABASE. The catalog columns differ
 /// between PostgreSQL versions.
@@ -47,11 +53,19 @@ pub struct Finding {
     pub object: String,
     /// The problem, and its remedy if there is one.
     pub message: String,
+    /// Whether the object is left out only if `--skip` names it.
+    pub needs_name: bool,
 }
 
 impl Finding {
     pub(crate) fn new(level: Level, object: &str, message: &str) -> Self {
-        Self { level, object: object.to_owned(), message: message.to_owned() }
+        Self { level, object: object.to_owned(), message: message.to_owned(), needs_name: false }
+    }
+
+    /// Creates the finding for an unsupported object that `--skip-unsupported` does not leave out.
+    pub(crate) fn to_be_named(label: &str, message: &str) -> Self {
+        let message = format!("{message}; to go on without it, add --skip '{label}'");
+        Self { needs_name: true, ..Self::new(Level::Unsupported, label, &message) }
     }
 }
 
@@ -86,14 +100,14 @@ impl<'a> Check<'a> {
         context.say("checking the source, and trying its schema");
         let mut source = Server::connect(Side::Source, &context.source, &context.interrupt)?;
         let source_identity = source.value(SOURCE_IDENTITY)?;
-        let skips_large_objects = source.exists(LARGE_OBJECTS)?;
-        let plan = Plan { source_identity, skips_large_objects, follows_ddl: options.follows_ddl, ..Plan::default() };
+        let trusted_at_start = options.trusted_roles.iter().cloned().collect();
+        let mut plan = Plan { source_identity, trusted_at_start, follows_ddl: options.follows_ddl, ..Plan::default() };
+        session::note_connected_roles(&mut source, &mut plan)?;
         let mut check = Self { context, options, source, findings: Vec::new(), plan, estimated_rows: 0 };
         context.require_kind(&check.source)?;
         if context.direction == Direction::Export {
             return check.of_export(&mut registry);
         }
-        check.catalogs()?;
         check.operator_classes()?;
         check.replication()?;
         check.long_keys()?;
@@ -103,6 +117,7 @@ impl<'a> Check<'a> {
         registry.server.run(&drop_scratch)?;
         let tried = check.create_scratch(&mut registry.server, &scratch, &locale).and_then(|()| check.schema(&scratch));
         tried.and(registry.server.run(&drop_scratch))?;
+        check.catalogs()?;
         check.tables()?;
         for table in &way_back::tables_without_equality(&mut check.source)? - &check.plan.left_out {
             let message =
@@ -126,7 +141,12 @@ impl<'a> Check<'a> {
     }
 
     fn catalogs(&mut self) -> Result<()> {
-        for row in self.source.rows(&with_relations(include_str!("../sql/findings.sql")))? {
+        let query = format!(
+            ", imported AS (SELECT * FROM relations WHERE name <> ALL ({}))\n{}",
+            text_array(&self.plan.left_out),
+            include_str!("../sql/findings.sql")
+        );
+        for row in self.source.rows(&with_relations(&query))? {
             let level = match row.text(0)? {
                 "warning" => Level::Warning,
                 "unsupported" => Level::Unsupported,
@@ -246,9 +266,7 @@ impl<'a> Check<'a> {
     fn schema(&mut self, database: &str) -> Result<()> {
         let context = self.context;
         let mut scratch = Server::connect(Side::Target, &context.target.with("dbname", database), &context.interrupt)?;
-        let roles::Globals { mut definitions, findings, .. } =
-            roles::Globals::read(&mut self.source, &mut scratch, &context.source, &self.plan.globals)?;
-        self.findings.extend(findings);
+        let fates = Fates::read(&mut self.source, self.options, &mut self.plan)?;
         scratch.run("BEGIN")?;
         let subscribe = format!(
             "CREATE SUBSCRIPTION {database} CONNECTION {} PUBLICATION {database}
@@ -258,16 +276,15 @@ impl<'a> Check<'a> {
         if let Err(error) = schema::attempt(&mut scratch, &subscribe)? {
             self.add(Level::Error, "route to the source", &format!("{}; see --source-route", error.message()));
         }
-        match dump::read(&context.source, self.source.version, false) {
-            Ok(dumped) => {
+        match dump::read(&context.source, self.source.version, &self.plan, false) {
+            Ok(mut dumped) => {
                 let refusals = schema::check_owners(&mut self.source, &mut scratch, &dumped)?;
                 if !refusals.is_empty() {
                     self.findings.extend(refusals);
                     return scratch.run("ROLLBACK");
                 }
-                definitions.extend(dumped);
-                definitions.extend(jobs::read(&mut self.source)?);
-                self.findings.extend(schema::try_all(&mut scratch, &definitions, &mut self.plan)?);
+                dumped.extend(jobs::read(&mut self.source)?);
+                self.try_definitions(&mut scratch, dumped, fates)?;
                 let trusted = &self.options.trusted_roles;
                 let authors = schema::check_authors(&mut self.source, &mut scratch, trusted)?;
                 self.findings.extend(assessment::routines::check(&mut self.source, &mut scratch)?);
@@ -281,12 +298,29 @@ impl<'a> Check<'a> {
                     )?);
                 }
                 self.findings.extend(authors);
-                let names = with_relations("SELECT name FROM relations");
-                self.plan.left_out = &self.source.names(&names)? - &scratch.names(&names)?;
             }
-            Err(error) => self.add(Level::Error, "schema", error.message()),
+            Err(error) => {
+                self.findings.extend(fates.into_findings());
+                self.add(Level::Error, "schema", error.message());
+            }
         }
         scratch.run("ROLLBACK")
+    }
+
+    /// Creates the roles, the settings and the `dumped` definitions in the open transaction of the scratch database, and compares the
+    /// sessions that roles would get there.
+    pub fn try_definitions(&mut self, scratch: &mut Server, dumped: Vec<Definition>, mut fates: Fates) -> Result<()> {
+        let Self { context, source, plan, findings, .. } = self;
+        let mut globals = roles::Globals::for_target(context, source, scratch, plan)?;
+        findings.append(&mut globals.findings);
+        globals.definitions.extend(dumped);
+        let reach = Reach::read(scratch)?;
+        findings.extend(schema::try_all(scratch, &globals.definitions, &mut fates, plan)?);
+        findings.extend(fates.conclude(source, scratch, plan)?);
+        findings.extend(powers::promotions(source, scratch, &reach, plan)?);
+        findings.extend(session::compare(context, source, scratch, plan)?.iter().map(session::Mismatch::finding));
+        findings.extend(session::settings::left_behind(source)?);
+        Ok(())
     }
 
     fn following_ddl(&mut self) -> Result<()> {
@@ -319,10 +353,8 @@ impl<'a> Check<'a> {
     }
 
     pub fn tables(&mut self) -> Result<()> {
-        // This also reports a table that was created after the dump.
-        for name in self.plan.left_out.clone() {
-            self.add(Level::Unsupported, &name, "was not created on trial, so its data is not imported");
-        }
+        let is_export = self.context.direction == Direction::Export;
+        let mut paused_bytes = 0;
         let mut tables = SourceTable::read(&mut self.source)?;
         tables.retain(|table| !self.plan.left_out.contains(&table.name));
         for table in tables {
@@ -349,7 +381,8 @@ impl<'a> Check<'a> {
             };
             match obstacle {
                 None => self.estimated_rows += table.estimated_rows,
-                Some(obstacle) if table.is_referenced => {
+                // An export creates the foreign keys before any copy of such a table.
+                Some(obstacle) if table.is_referenced && is_export => {
                     self.add(
                         Level::Error,
                         name,
@@ -358,6 +391,7 @@ impl<'a> Check<'a> {
                 }
                 Some(obstacle) => {
                     let rows = table.estimated_rows;
+                    paused_bytes += table.bytes;
                     self.add(
                         Level::Warning,
                         name,
@@ -365,6 +399,23 @@ impl<'a> Check<'a> {
                     );
                 }
             }
+        }
+        if paused_bytes > 0 {
+            self.add(Level::Warning, "pause", &format!("copies {} of tables", progress::size(paused_bytes)));
+        }
+        if !self.plan.skips_large_objects {
+            self.findings.extend(large_objects::check(&mut self.source)?);
+        }
+        let message = match is_export {
+            true => {
+                "holds transaction IDs, and PostgreSQL will not continue from Alluvium's; advance its counter with pg_resetwal"
+            }
+            false => {
+                "holds transaction IDs; Alluvium continues from the source's, but after a rollback the source's are behind"
+            }
+        };
+        for column in transfer::stored_ids(&mut self.source)? {
+            self.add(Level::Warning, &column, message);
         }
         Ok(())
     }

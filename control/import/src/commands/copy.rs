@@ -63,7 +63,7 @@ impl Import<'_> {
         for (name, table) in layout.tables().filter(|(name, _)| tables.contains(*name)) {
             self.context.say(format!("copying {name} again from the {publisher}"));
             Snapshots::write(&mut self.stream(publisher), name, |from, to| {
-                transfer::replace_rows(Some(from), to, name, table)
+                transfer::replace_rows(Some(from), to, name, table, &BTreeSet::new())
             })?;
         }
         match self.compare(publisher, tables)?.differences.first() {
@@ -98,7 +98,7 @@ impl Import<'_> {
         for (name, table) in layout.tables().filter(|(name, _)| tables.contains(*name)) {
             self.context.say(format!("emptying {name} at the target"));
             self.target.run("BEGIN")?;
-            transfer::replace_rows(None, &mut self.target, name, table)?;
+            transfer::replace_rows(None, &mut self.target, name, table, &BTreeSet::new())?;
             self.target.run("COMMIT")?;
         }
         Ok(())

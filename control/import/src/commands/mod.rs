@@ -11,6 +11,8 @@ pub mod switch;
 pub mod verify;
 pub mod way_back;
 
+use std::time::Duration;
+
 use alluvium_base::error::Result;
 
 use crate::dump::{self, Definition};
@@ -18,11 +20,10 @@ use crate::layout::Layout;
 use crate::server::{Server, Side};
 use crate::state::{Registry, State};
 use crate::stream::Stream;
-use crate::{Context, Step, failure, roles};
+use crate::{Context, Step, failure, fates, large_objects, roles, session};
 
 const SOURCE_IDENTITY: &str =
     "SELECT system_identifier || '/' || oid FROM pg_control_system(), pg_database WHERE datname = current_database()";
-const LARGE_OBJECTS: &str = "SELECT 1 FROM pg_largeobject_metadata LIMIT 1";
 
 /// An import whose lock is held, with a session on each side.
 struct Import<'a> {
@@ -34,7 +35,9 @@ struct Import<'a> {
 
 impl<'a> Import<'a> {
     fn connect(context: &'a Context, state: &'a mut State) -> Result<Self> {
-        let source = claim_source(context, state)?;
+        let mut source = claim_source(context, state)?;
+        fates::follow_skipped_schemas(&mut source, &mut state.plan)?;
+        session::note_connected_roles(&mut source, &mut state.plan)?;
         if !state.beside_target(context, Registry::has_database)? {
             return Err(failure(format!("{} does not exist", context.target.location())));
         }
@@ -68,8 +71,22 @@ impl<'a> Import<'a> {
         roles::synchronize(self.context, self.state, &mut self.source, &mut self.target)
     }
 
+    /// Copies the large objects of `publisher` that the other side lacks, unless the user has left them out. Returns the time that
+    /// their comparison has taken.
+    fn copy_large_objects(&mut self, publisher: Side) -> Result<Duration> {
+        if self.state.plan.skips_large_objects {
+            return Ok(Duration::ZERO);
+        }
+        let stream = self.stream(publisher);
+        let copied = large_objects::copy(stream.from, stream.to)?;
+        if copied.objects > 0 {
+            self.context.say(format!("  copied or removed {} large objects", copied.objects));
+        }
+        Ok(copied.comparison)
+    }
+
     fn dump(&self) -> Result<Vec<Definition>> {
-        dump::read(&self.context.source, self.source.version, self.state.plan.follows_ddl)
+        dump::read(&self.context.source, self.source.version, &self.state.plan, self.state.plan.follows_ddl)
     }
 
     /// Fails if the source's schema has changes that the target lacks.

@@ -1,5 +1,7 @@
 //! The steps from the check until the target follows the source.
 
+use std::collections::BTreeSet;
+
 use alluvium_base::error::Result;
 use postgres_protocol::escape::escape_identifier;
 
@@ -9,6 +11,7 @@ use crate::assessment::{Sample, constraints};
 use crate::dump::{self, Definition};
 use crate::layout::{Layout, SourceTable};
 use crate::server::Side;
+use crate::snapshots::Snapshots;
 use crate::state::Registry;
 use crate::{Context, Direction, Finding, Level, Step, ddl, failure, fence, schema, transfer};
 
@@ -27,8 +30,12 @@ pub struct StartOptions {
     pub jobs: u8,
     /// The treatment of tables without a replica identity. With `None`, such a table is an error.
     pub unkeyed: Option<Unkeyed>,
-    /// Whether objects that the target refuses are left out.
+    /// Whether objects that the target refuses are left out, unless they hold or protect rows.
     pub skips_unsupported: bool,
+    /// The labels of the objects that are left out.
+    pub skipped: Vec<String>,
+    /// The schemas that are left out.
+    pub skipped_schemas: Vec<String>,
     /// The rows of each table that the check tries.
     pub sample: Sample,
     /// Whether a constraint that old rows break becomes NOT VALID.
@@ -48,6 +55,9 @@ impl StartOptions {
     pub fn accept(&self, findings: &[Finding]) -> Result<()> {
         match findings.iter().map(|finding| finding.level).min() {
             Some(Level::Error) => Err(failure("the check has found errors; nothing was changed")),
+            _ if findings.iter().any(|finding| finding.needs_name) => Err(failure(
+                "the check has found unsupported objects that hold or protect rows; remove them, or name each with --skip",
+            )),
             Some(Level::Unsupported) if !self.skips_unsupported => Err(failure(
                 "the check has found unsupported objects; remove them, or go on without them with --skip-unsupported",
             )),
@@ -79,6 +89,13 @@ pub fn start(context: &Context, options: &StartOptions) -> Result<()> {
         if options.follows_ddl && !state.plan.follows_ddl {
             return Err(failure("this import has begun without --follow-ddl"));
         }
+        let plan = &mut state.plan;
+        let is_new = |label: &&String| !plan.skipped_labels.contains(*label);
+        let new_schema = options.skipped_schemas.iter().find(|schema| !plan.skipped_schemas.contains(*schema));
+        if let Some(name) = options.skipped.iter().find(is_new).or(new_schema) {
+            return Err(failure(format!("this {} has begun without skipping {name}", context.direction)));
+        }
+        plan.trusted_at_start.extend(options.trusted_roles.iter().cloned());
         if state.step == Step::Schema
             && let Some(locale) = state.plan.database_options.clone()
             && !state.beside_target(context, Registry::has_database)?
@@ -131,6 +148,7 @@ impl Import<'_> {
         fence::add_triggers(&mut self.target)?;
         if self.state.step == Step::Indexing {
             self.complete_schema(options)?;
+            self.copy_large_objects(Side::Source)?;
             self.state.enter(Step::Following)?;
         }
         self.context.say("catching up");
@@ -180,9 +198,7 @@ impl Import<'_> {
     fn subscribe(&mut self, options: &StartOptions) -> Result<()> {
         let mut tables = SourceTable::read(&mut self.source)?;
         let left_out = &self.state.plan.left_out;
-        tables.retain(|table| {
-            table.obstacle.is_none() && table.missing_identity.is_none() && !left_out.contains(&table.name)
-        });
+        tables.retain(|table| table.is_streamed() && !left_out.contains(&table.name));
         let connection = options.connection(self.context)?;
         let mut parameters = format!("check_constraints = false, copy_jobs = {}", options.jobs);
         if self.state.plan.follows_ddl {
@@ -203,6 +219,8 @@ impl Import<'_> {
         dump::require_unchanged(&self.state.plan.definitions, &late)?;
         late.retain(|definition| self.state.plan.late.contains(&definition.label));
         let layout = Layout::shared(&mut self.source, &mut self.target, &self.state.plan.left_out)?;
+        let tables = SourceTable::read(&mut self.source)?.into_iter();
+        let referenced: BTreeSet<String> = tables.filter(|table| table.is_referenced).map(|table| table.name).collect();
         let mut stream = self.stream(Side::Source);
 
         context.say("building indexes");
@@ -217,7 +235,18 @@ impl Import<'_> {
         stream.drain()?;
 
         context.say("creating foreign keys and triggers");
-        stream.hold(None)?;
+        let unstreamed = &referenced - &stream.tables()?;
+        if unstreamed.is_empty() {
+            stream.hold(None)?;
+        } else {
+            // The foreign keys hold only if these tables are copied at the position at which the stream waits.
+            let mut snapshot = Snapshots::hold(&mut stream)?;
+            for (name, table) in layout.tables().filter(|(name, _)| unstreamed.contains(*name)) {
+                stream.to.run("BEGIN")?;
+                transfer::replace_rows(Some(&mut snapshot), stream.to, name, table, &BTreeSet::new())?;
+                stream.to.run("COMMIT")?;
+            }
+        }
         for definition in late.iter().filter(|definition| !built.contains(&definition.label)) {
             constraints::create_late(context, stream.to, definition, options)?;
         }

@@ -8,7 +8,7 @@ use crate::layout::Layout;
 use crate::server::{Server, Side};
 use crate::state::{Registry, State};
 use crate::stream::{self, ERROR_TEXT, Stream};
-use crate::{Address, Context, STATE_DATABASE, Step, fence};
+use crate::{Address, Context, STATE_DATABASE, Step, fates, fence, session};
 
 /// The answer of [`status`]. A value is missing if it has no meaning in the step, or cannot be read.
 #[derive(Default, Serialize)]
@@ -39,7 +39,9 @@ pub struct Status {
     pub verified_at: Option<String>,
     /// The tables whose rows are not known to be equal, each with the reason.
     pub marked: Vec<String>,
-    /// Everything that needs attention.
+    /// The ways in which sessions at the target would differ from those at the source.
+    pub sessions: Vec<String>,
+    /// Everything else that needs attention.
     pub problems: Vec<String>,
 }
 
@@ -57,14 +59,14 @@ pub fn status(context: &Context) -> Result<Status> {
         problems: row.optional(2)?.map(str::to_owned).into_iter().collect(),
         ..Status::default()
     };
-    if let Err(error) = status.observe(context, &state) {
+    if let Err(error) = status.observe(context, &mut state) {
         status.problems.push(error.message().to_owned());
     }
     Ok(status)
 }
 
 impl Status {
-    fn observe(&mut self, context: &Context, state: &State) -> Result<()> {
+    fn observe(&mut self, context: &Context, state: &mut State) -> Result<()> {
         // A cutover leaves sessions of this name alone.
         let connect = |side, address: &Address| {
             Server::connect(side, &address.with("application_name", STATE_DATABASE), &context.interrupt)
@@ -74,6 +76,13 @@ impl Status {
         self.observe_subscription(&mut target, &state.name)?;
         let mut source = connect(Side::Source, &context.source)?;
         self.observe_fence(&mut source, state.step)?;
+        fates::follow_skipped_schemas(&mut source, &mut state.plan)?;
+        if state.step == Step::Following {
+            session::note_connected_roles(&mut source, &mut state.plan)?;
+            let findings = session::compare(context, &mut source, &mut target, &state.plan)?;
+            let findings = findings.iter().map(session::Mismatch::finding);
+            self.sessions = findings.map(|finding| format!("{}: {}", finding.object, finding.message)).collect();
+        }
         let (from, to) = match state.step {
             Step::Copying | Step::Indexing | Step::Following => (&mut source, &mut target),
             Step::CutOver if state.plan.has_way_back => (&mut target, &mut source),

@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError};
 
-use super::{Import, LARGE_OBJECTS};
+use super::Import;
 use crate::layout::{Layout, with_relations};
 use crate::server::{Server, Side};
 use crate::state::Registry;
-use crate::{Context, Step, ddl, failure, fence, jobs, now, roles, stream, transfer};
+use crate::{Context, Step, ddl, failure, fence, jobs, now, roles, session, stream, transfer};
 
 /// The options of [`cut_over`] and [`roll_back`].
 pub struct SwitchOptions {
@@ -29,6 +29,8 @@ pub struct SwitchOptions {
     pub then: Option<String>,
     /// Whether the writes move even if the rows of the two sides are not known to be equal.
     pub risks_wrong_rows: bool,
+    /// The labels of the differences between the sessions of the two sides that do not stop a cutover.
+    pub accepted: BTreeSet<String>,
 }
 
 /// Moves the writes to the target. Returns their pause, unless an earlier command has moved them.
@@ -167,13 +169,20 @@ impl Import<'_> {
             // Replicated DDL may be waiting for a new role.
             self.synchronize_roles()?;
             self.require_unchanged_schema()?;
+            let mismatches = self.compare_sessions()?;
+            session::require_matched(&mismatches, &options.accepted)?;
+            let warnings = session::require_accepted(&mismatches, &options.accepted)?;
+            warnings.iter().for_each(|warning| context.say(warning.to_string()));
         } else {
+            for column in transfer::stored_ids(&mut self.target)? {
+                context.say(format!("warning: {column}: holds transaction IDs that the source has not reached"));
+            }
             roles::carry_back(context, self.state, &mut self.source, &mut self.target)?;
             if self.state.plan.follows_ddl {
                 self.stream(old).catch_up()?;
             }
         }
-        self.require_no_other_data(old)?;
+        self.require_no_subscriber(old)?;
         let mut stream = self.stream(old);
         // A copy of the server has the same identity, but not the slot.
         if stream::slot_lag(stream.from, &stream.name)?.is_none() {
@@ -184,7 +193,7 @@ impl Import<'_> {
         // The rows of a table or partition that the old side has dropped would return.
         Layout::shared(stream.to, stream.from, &left_out)?;
         if self.state.plan.has_way_back {
-            transfer::require_replica_role(&self.source, &layout, &streamed)?;
+            transfer::require_writable(&mut self.source, &layout, &streamed, &self.state.plan.trusted_roles)?;
         }
         if options.risks_wrong_rows {
             context.say("warning: --risk-wrong-rows is given, so the two sides may have different rows");
@@ -201,6 +210,12 @@ impl Import<'_> {
             // The steps above may have waited for the locks of a migration.
             self.require_unchanged_schema()?;
         }
+        let comparison = self.copy_large_objects(old)?;
+        if comparison > options.timeout {
+            return Err(failure(format!(
+                "comparing the large objects takes {comparison:.1?}, which is more than --timeout"
+            )));
+        }
         let mut stream = self.stream(old);
         transfer::copy_sequences(&mut stream, &layout)?;
         let lag = stream.catch_up_closely()?;
@@ -211,7 +226,9 @@ impl Import<'_> {
             )));
         }
         if old == Side::Source {
+            // The comparison of the rows may have taken hours.
             self.synchronize_roles()?;
+            session::require_accepted(&self.compare_sessions()?, &options.accepted)?;
         }
         if old == Side::Source && self.target.is_alluvium {
             jobs::copy(&mut self.source, &mut self.target, &self.state.plan)?;
@@ -222,11 +239,13 @@ impl Import<'_> {
         Ok(Prepared { layout, streamed })
     }
 
-    /// Fails if the database `old` has data that would not be migrated, or a writer that cannot be blocked.
-    fn require_no_other_data(&mut self, old: Side) -> Result<()> {
-        if old == Side::Source && !self.state.plan.skips_large_objects && self.source.exists(LARGE_OBJECTS)? {
-            return Err(failure("the source now has large objects, which would be lost"));
-        }
+    fn compare_sessions(&mut self) -> Result<Vec<session::Mismatch>> {
+        session::note_connected_roles(&mut self.source, &mut self.state.plan)?;
+        session::compare(self.context, &mut self.source, &mut self.target, &self.state.plan)
+    }
+
+    /// Fails if the database `old` has a writer that cannot be blocked.
+    fn require_no_subscriber(&mut self, old: Side) -> Result<()> {
         let subscriptions = self.stream(old).from.names(
             "SELECT subname FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE subenabled AND datname = current_database()",
         )?;
@@ -263,6 +282,7 @@ impl Import<'_> {
     /// Stops writes to the database `old`, and transfers all remaining changes to the other database.
     fn hand_over(&mut self, old: Side, prepared: &Prepared, token: &str, options: &SwitchOptions) -> Result<()> {
         let left_out = self.state.plan.left_out.clone();
+        let trusted = self.state.plan.trusted_roles.clone();
         let mut stream = self.stream(old);
         fence::close(stream.from, token)?;
         fence::wait_for_writers(stream.from)?;
@@ -270,10 +290,17 @@ impl Import<'_> {
         if !fence::gaps(stream.from)?.is_empty() || Layout::read(stream.from, &left_out)? != prepared.layout {
             return Err(failure(format!("the schema of the {old} has just changed")));
         }
+        let locks = fence::lock_foreign_tables(stream.from, &left_out)?;
         stream.drain()?;
-        transfer::copy_tables(&mut stream, &prepared.layout, &prepared.streamed)?;
+        transfer::copy_tables(&mut stream, &prepared.layout, &prepared.streamed, &trusted)?;
         transfer::copy_sequences(&mut stream, &prepared.layout)?;
-        self.require_no_other_data(old)?;
+        // The proof below takes locks that conflict with these.
+        drop(locks);
+        if stream.to.is_alluvium {
+            transfer::continue_transaction_ids(&mut stream)?;
+        }
+        self.copy_large_objects(old)?;
+        self.require_no_subscriber(old)?;
         // The slot begins after the last change that came from the source, so none is sent back.
         if old == Side::Source && self.state.plan.has_way_back {
             let slot = self.state.stream_name(Side::Target);

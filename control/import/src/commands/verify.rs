@@ -18,12 +18,14 @@ use crate::server::{Server, Side};
 use crate::snapshots::Snapshots;
 use crate::state::Registry;
 use crate::stream::Stream;
-use crate::{Context, Step, failure, now};
+use crate::{Context, Step, failure, large_objects, now};
 
 /// The maximum number of differing rows that are reported for one table.
 const MAX_DIFFERENCES: usize = 10;
 /// The maximum number of attempts to compare a table that keeps being truncated or altered.
 const MAX_ATTEMPTS: usize = 3;
+
+const LARGE_OBJECTS: &str = "SELECT 1 FROM pg_largeobject_metadata LIMIT 1";
 
 /// A row that is not the same on both sides.
 #[derive(Serialize)]
@@ -77,6 +79,9 @@ pub fn verify(context: &Context) -> Result<Verification> {
         let mut verification = import.compare(publisher, &streamed)?;
         verification.unstreamed =
             layout.tables().map(|(name, _)| name.clone()).filter(|name| !streamed.contains(name)).collect();
+        if !import.state.plan.skips_large_objects && import.stream(publisher).from.exists(LARGE_OBJECTS)? {
+            verification.unstreamed.push(large_objects::LABEL.to_owned());
+        }
         import.state.update(match verification.differences.is_empty() {
             true => "verified_at = now()",
             false => "verified_at = NULL, error = 'the verification has found differences'",

@@ -1,4 +1,5 @@
--- The findings that the source's catalogs give: level, object and message.
+-- The findings that the source's catalogs give: level, object and message. The caller defines `imported`, as the
+-- part of `relations` that is not left out.
 SELECT 'error', 'wal_level', 'must be logical; changing it needs a restart' WHERE current_setting('wal_level') <> 'logical'
 UNION ALL SELECT 'error', 'source', 'is a standby; name its primary' WHERE pg_is_in_recovery()
 UNION ALL SELECT 'error', 'source', 'has the schema alluvium_import of another import; abort that one first'
@@ -10,14 +11,20 @@ UNION ALL SELECT 'error', 'DATABASE ' || current_database(), 'must grant TEMPORA
 UNION ALL SELECT 'error', 'default_transaction_read_only', 'is set for the database, and the cutover would overwrite it; reset it'
     FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting
     WHERE datname = current_database() AND setrole = 0 AND setting ~ '^default_transaction_read_only='
-UNION ALL SELECT 'error', name, 'must be readable and owned by the importing role, or by a role that it inherits' FROM relations
-    WHERE NOT (pg_has_role(relowner, 'USAGE') AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT'))
+UNION ALL SELECT 'error', name, format('must be readable by the importing role%s; grant that, or leave it out with --skip %L',
+        CASE WHEN r.relkind <> 'S' THEN ', which also needs UPDATE to lock it' END,
+        CASE r.relkind WHEN 'S' THEN 'SEQUENCE ' ELSE 'TABLE ' END || nspname || '.' || relname)
+    FROM imported r JOIN pg_class c ON c.oid = r.oid JOIN pg_namespace n ON n.oid = r.relnamespace
+    WHERE NOT (has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(r.oid, 'SELECT')
+        AND (r.relkind = 'S' OR has_table_privilege(r.oid, 'UPDATE, DELETE, TRUNCATE')))
+UNION ALL SELECT 'warning', name, 'cannot be given a trigger by the importing role, so its owner can still write to it after the cutover'
+    FROM imported WHERE relkind <> 'S' AND NOT has_table_privilege(oid, 'TRIGGER')
 UNION ALL SELECT 'error', name, 'has policies that may hide rows; give the importing role BYPASSRLS'
-    FROM relations WHERE row_security_active(oid)
+    FROM imported WHERE row_security_active(oid)
 UNION ALL SELECT 'error', format('TRIGGER %s %s', tgrelid::regclass, tgname),
         'is enabled as ALWAYS or REPLICA, and would fire for replicated rows; use ENABLE TRIGGER or DISABLE TRIGGER'
     FROM pg_trigger WHERE tgenabled IN ('A', 'R') AND tgname <> 'alluvium_fence'
-UNION ALL SELECT 'unsupported', 'large objects', 'are not in the stream' WHERE EXISTS (SELECT FROM pg_largeobject_metadata)
+        AND tgrelid NOT IN (SELECT oid FROM relations EXCEPT SELECT oid FROM imported)
 UNION ALL SELECT 'warning', 'prepared transaction ' || gid, 'delays the copy and prevents a cutover until it ends'
     FROM pg_prepared_xacts
 UNION ALL SELECT 'warning', 'max_prepared_transactions', 'is set, but Alluvium has no PREPARE TRANSACTION'
@@ -37,8 +44,6 @@ UNION ALL SELECT 'warning', 'SUBSCRIPTION ' || subname, 'is not imported, and mu
 UNION ALL SELECT 'warning', 'slot ' || slot_name, 'is not imported' FROM pg_replication_slots WHERE database = current_database()
 UNION ALL SELECT 'warning', 'MATERIALIZED VIEW ' || oid::regclass, 'is computed once after the copy; refresh it after the cutover'
     FROM pg_class WHERE relkind = 'm' AND relispopulated
-UNION ALL SELECT 'unsupported', configuration::regclass::text, 'belongs to an extension, and its rows are not imported'
-    FROM pg_extension, unnest(extconfig) configuration WHERE extname <> 'pg_cron'
 UNION ALL SELECT 'unsupported', 'cron.job', 'cannot be read in full; give the importing role BYPASSRLS, and USAGE on the schema'
     FROM pg_extension, pg_class c WHERE extname = 'pg_cron' AND c.oid = ANY (extconfig) AND relname = 'job'
         AND (row_security_active(c.oid) OR NOT has_schema_privilege(relnamespace, 'USAGE'))
@@ -56,8 +61,18 @@ UNION ALL SELECT 'warning', 'FUNCTION ' || p.oid::regprocedure,
 UNION ALL SELECT 'warning', 'DOMAIN ' || contypid::regtype,
         'has a NOT VALID constraint; while the way back exists, an update that keeps a value that breaks it is refused'
     FROM pg_constraint WHERE contypid <> 0 AND NOT convalidated
-UNION ALL SELECT 'warning', 'TimeZone', format('is %s in the configuration; use ALTER DATABASE ... SET to keep it', reset_val)
-    FROM pg_settings WHERE name = 'TimeZone' AND source = 'configuration file' AND reset_val !~ '(UTC|GMT)$'
+UNION ALL SELECT 'warning', 'locale', format(
+        '%s of the C library becomes the locale of ICU, which sorts spaces and punctuation before letters instead of ignoring them', datcollate)
+    FROM pg_database d WHERE datname = current_database() AND coalesce(to_jsonb(d) ->> 'datlocprovider', 'c') = 'c'
+        AND datcollate !~* '^(C|POSIX)(\.|$)'
+UNION ALL SELECT 'warning', name, format(
+        'stores text search vectors in %I; a few words have other stems in Alluvium, so compute them anew after the cutover', attname)
+    FROM imported JOIN pg_attribute ON attrelid = oid WHERE atttypid = 'tsvector'::regtype AND NOT attisdropped AND attinhcount = 0
+UNION ALL SELECT 'warning', label, 'relies on the order of ctid, which in Alluvium is not the order in which rows were written'
+    FROM (SELECT 'FUNCTION ' || oid::regprocedure, prosrc FROM pg_proc WHERE oid >= 16384 AND prosrc ~* 'ctid'
+        UNION ALL SELECT 'VIEW ' || oid::regclass, pg_get_viewdef(oid) FROM pg_class WHERE relkind IN ('v', 'm')
+            AND oid IN (SELECT ev_class FROM pg_rewrite r JOIN pg_depend ON objid = r.oid WHERE refobjsubid = -1)) code (label, text)
+    WHERE text ~* '\m(min|max)\s*\([\w."\s]*\mctid\M|\mctid\s*([<>](?!>)|between\M)|\morder\s+by\s[\w.",\s]*\mctid\M'
 UNION ALL SELECT 'warning', 'way back', 'needs a role that may create a subscription at the source'
     WHERE current_setting('is_superuser') = 'off'
         AND NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'pg_create_subscription' AND pg_has_role(oid, 'USAGE'))

@@ -1,7 +1,7 @@
--- Memberships, and the properties of the database: label, statement, the statement that undoes it, the role that must be an imported
--- one for it to apply, and up to two roles that it is about. The caller defines `target`, with the name of the new database,
--- and whether the memberships of its server have grantors and the options INHERIT and SET.
-WITH RECURSIVE db AS (SELECT d.*, target.name FROM pg_database d, target WHERE datname = current_database()),
+-- Memberships, and the properties of the database: label, statement, the statement that undoes it, the name of a setting,
+-- and up to two roles that it is about. The caller defines `target`, with the name of the new database, whether the memberships of
+-- its server have grantors and the options INHERIT and SET, and the roles that its server had before the import.
+WITH RECURSIVE db AS (SELECT d.*, target.name, target.foreign_roles FROM pg_database d, target WHERE datname = current_database()),
 -- Without the role of the way back.
 grants AS (SELECT a.* FROM db, aclexplode(datacl) a WHERE grantee::regrole::text !~ '^alluvium_import_'),
 -- The last two options are NULL before version 16.
@@ -32,7 +32,7 @@ settings AS (
         CASE WHEN is_admin THEN 'ADMIN OPTION' WHEN has_options THEN 'ADMIN false' END,
         CASE WHEN has_options OR is_inherited <> rolinherit THEN 'INHERIT ' || is_inherited END,
         CASE WHEN has_options OR NOT may_set THEN 'SET ' || may_set END), ''), granted_by),
-    format('REVOKE %s FROM %s%s CASCADE', roleid::regrole, member::regrole, granted_by), NULL::name, rolname, pg_get_userbyid(roleid)
+    format('REVOKE %s FROM %s%s CASCADE', roleid::regrole, member::regrole, granted_by), NULL::text, rolname, pg_get_userbyid(roleid)
     FROM memberships, target ORDER BY depth NULLS FIRST)
 UNION ALL SELECT 'OWNER of the database', format('ALTER DATABASE %I OWNER TO %s', name, datdba::regrole), '',
     NULL, pg_get_userbyid(datdba), NULL FROM db
@@ -50,13 +50,14 @@ UNION ALL SELECT 'ACL of the database', concat(format('REVOKE ALL ON DATABASE %I
 -- This was the default up to version 14, whose pg_dump omits it.
 UNION ALL SELECT 'ACL of the schema public', 'GRANT CREATE ON SCHEMA public TO PUBLIC', 'REVOKE CREATE ON SCHEMA public FROM PUBLIC',
     NULL, NULL, NULL FROM pg_namespace WHERE nspname = 'public' AND has_schema_privilege('public', oid, 'CREATE')
-UNION ALL (SELECT format('SETTING %s of %s', key, subject),
+UNION ALL (SELECT format('SETTING %s of %s', lower(key), subject),
         format('ALTER %s SET %I TO %s', subject, key,
             -- A single literal would be taken for the name of one schema.
             CASE key WHEN 'search_path' THEN (
                 SELECT coalesce(string_agg(quote_literal(coalesce(replace(part[1], '""', '"'), lower(part[2]))), ', '), '''''')
                 FROM regexp_matches(value, '"((?:[^"]|"")*)"|([^", ]+)', 'g') part) ELSE quote_literal(value) END),
-        format('ALTER %s RESET %I', subject, key), CASE setdatabase WHEN 0 THEN rolname END, rolname, NULL
+        format('ALTER %s RESET %I', subject, key), key, rolname, NULL
     FROM settings, db, LATERAL (SELECT CASE WHEN rolname IS NULL THEN format('DATABASE %I', name)
-        WHEN setdatabase = 0 THEN format('ROLE %I', rolname) ELSE format('ROLE %I IN DATABASE %I', rolname, name) END) s (subject)
+        -- A role that the target had before may serve other databases there.
+        WHEN setdatabase = 0 AND rolname::text <> ALL (foreign_roles) THEN format('ROLE %I', rolname) ELSE format('ROLE %I IN DATABASE %I', rolname, name) END) s (subject)
     ORDER BY setdatabase)

@@ -4,11 +4,10 @@ use alluvium_base::error::Result;
 
 use super::trusted_definitions;
 use crate::commands::check::Check;
-use crate::layout::with_relations;
-use crate::roles::Globals;
+use crate::fates::Fates;
 use crate::server::{Server, Side};
 use crate::state::Registry;
-use crate::{Level, dump, failure, schema};
+use crate::{Level, dump, failure};
 
 /// The oldest PostgreSQL version that an export supports. The check lists the definitions that a target is too old for.
 const MIN_VERSION: u32 = 15;
@@ -45,7 +44,8 @@ impl Check<'_> {
     /// Creates the roles and the schema as a test. The test is rolled back, because roles are shared by all databases.
     fn try_export(&mut self, database: &str) -> Result<()> {
         let context = self.context;
-        let dumped = match trusted_definitions(context, self.options, &mut self.source) {
+        let fates = Fates::read(&mut self.source, self.options, &mut self.plan)?;
+        let dumped = match trusted_definitions(context, self.options, &self.plan, &mut self.source) {
             Ok(dumped) => dumped,
             Err(error) => {
                 self.add(Level::Error, "schema", error.message());
@@ -54,14 +54,8 @@ impl Check<'_> {
         };
         let mut scratch = Server::connect(Side::Target, &context.target.with("dbname", database), &context.interrupt)?;
         scratch.stop_logging()?;
-        let Globals { mut definitions, findings, .. } =
-            Globals::read(&mut self.source, &mut scratch, &context.source, &self.plan.globals)?;
-        self.findings.extend(findings);
-        definitions.extend(dumped);
         scratch.run("BEGIN")?;
-        self.findings.extend(schema::try_all(&mut scratch, &definitions, &mut self.plan)?);
-        let names = with_relations("SELECT name FROM relations");
-        self.plan.left_out = &self.source.names(&names)? - &scratch.names(&names)?;
+        self.try_definitions(&mut scratch, dumped, fates)?;
         scratch.run("ROLLBACK")
     }
 }

@@ -12,11 +12,17 @@ use alluvium_base::error::Result;
 use super::switch::untrusted_owners;
 use crate::dump::{self, Definition};
 use crate::server::Server;
+use crate::state::Plan;
 use crate::{Context, StartOptions, failure};
 
 /// The source's definitions in the form for PostgreSQL. Fails unless all their authors are trusted.
-fn trusted_definitions(context: &Context, options: &StartOptions, source: &mut Server) -> Result<Vec<Definition>> {
-    let mut definitions = dump::read(&context.source, source.version, false)?;
+fn trusted_definitions(
+    context: &Context,
+    options: &StartOptions,
+    plan: &Plan,
+    source: &mut Server,
+) -> Result<Vec<Definition>> {
+    let mut definitions = dump::read(&context.source, source.version, plan, false)?;
     let mut authors = untrusted_owners(source)?;
     let administrators = source.names(
         "SELECT rolname FROM pg_roles WHERE rolname = 'pg_database_owner' OR pg_has_role(oid, current_user, 'MEMBER')",

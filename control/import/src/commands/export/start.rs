@@ -47,6 +47,7 @@ impl Import<'_> {
         fence::add_triggers(&mut self.target)?;
         if self.state.step == Step::Indexing {
             self.export_late_definitions(options)?;
+            self.copy_large_objects(Side::Source)?;
             self.state.enter(Step::Following)?;
         }
         self.context.say("catching up");
@@ -57,7 +58,7 @@ impl Import<'_> {
     /// Creates the objects that must exist before the rows are copied, in one transaction with the target's write
     /// fence.
     fn export_tables(&mut self, options: &StartOptions) -> Result<()> {
-        let dumped = trusted_definitions(self.context, options, &mut self.source)?;
+        let dumped = trusted_definitions(self.context, options, &self.state.plan, &mut self.source)?;
         self.state.plan.definitions = dump::hashes(&dumped);
         self.state.enter(Step::Schema)?;
         let plan = &self.state.plan;
@@ -76,9 +77,7 @@ impl Import<'_> {
         let context = self.context;
         let mut tables = SourceTable::read(&mut self.source)?;
         let left_out = &self.state.plan.left_out;
-        tables.retain(|table| {
-            table.obstacle.is_none() && table.missing_identity.is_none() && !left_out.contains(&table.name)
-        });
+        tables.retain(|table| table.is_streamed() && !left_out.contains(&table.name));
         let mut stream = self.stream(Side::Source);
         if stream::has_subscription(stream.to, &stream.name)? {
             return Ok(());
@@ -134,7 +133,7 @@ impl Import<'_> {
     /// because its locks could deadlock with those of DDL.
     fn export_late_definitions(&mut self, options: &StartOptions) -> Result<()> {
         let context = self.context;
-        let mut late = trusted_definitions(context, options, &mut self.source)?;
+        let mut late = trusted_definitions(context, options, &self.state.plan, &mut self.source)?;
         dump::require_unchanged(&self.state.plan.definitions, &late)?;
         late.retain(|definition| self.state.plan.late.contains(&definition.label));
         let layout = self.shared_layout(Side::Source)?;

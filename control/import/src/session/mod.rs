@@ -1,0 +1,91 @@
+//! The proof that each role gets the same session at the target: it can log in, and has the same powers and settings.
+//!
+//! The check, `status` and the cutover all use [`compare`]. The cutover refuses a difference before it pauses writes, unless the user
+//! accepts it by its label.
+
+mod logins;
+pub mod powers;
+pub mod settings;
+
+use std::collections::BTreeSet;
+
+use alluvium_base::error::Result;
+
+use self::settings::Settings;
+use crate::server::Server;
+use crate::state::Plan;
+use crate::{Context, Finding, Level, failure};
+
+/// The roles that can log in to the database. The superusers of a managed service do not count, because the customer cannot be one.
+const ROLES: &str = "SELECT rolname FROM pg_roles
+    WHERE rolcanlogin AND has_database_privilege(oid, current_database(), 'CONNECT') AND rolname !~ '^(pg|alluvium_import)_'
+        AND (rolvaliduntil IS NULL OR rolvaliduntil > now()) AND (NOT rolsuper OR current_setting('is_superuser') = 'on')";
+
+/// The roles that have a session in the database, other than those of an import.
+const CONNECTED: &str = "SELECT usename FROM pg_stat_activity
+    WHERE datname = current_database() AND usename IS NOT NULL AND pid <> pg_backend_pid()
+        AND coalesce(backend_type, 'client backend') = 'client backend' AND application_name !~ '^(alluvium|pg_dump$)'
+        AND pid NOT IN (SELECT active_pid FROM pg_replication_slots WHERE active_pid IS NOT NULL)";
+
+/// A way in which a session at the target differs from one at the source.
+pub(crate) struct Mismatch {
+    /// The label that `--accept` names.
+    label: String,
+    message: String,
+    /// Whether the cutover refuses the mismatch. It only warns of the others.
+    stops_cutover: bool,
+}
+
+impl Mismatch {
+    pub fn finding(&self) -> Finding {
+        let remedy = format!("; otherwise the cutover needs --accept '{}'", self.label);
+        let message = format!("{}{}", self.message, if self.stops_cutover { &remedy } else { "" });
+        Finding::new(Level::Warning, &self.label, &message)
+    }
+}
+
+/// Adds the roles that are connected to the source to those that have been seen there.
+pub(crate) fn note_connected_roles(source: &mut Server, plan: &mut Plan) -> Result<()> {
+    plan.connected_roles.extend(source.names(CONNECTED)?);
+    Ok(())
+}
+
+/// Compares the sessions of all roles that can log in at the source.
+pub(crate) fn compare(
+    context: &Context,
+    source: &mut Server,
+    target: &mut Server,
+    plan: &Plan,
+) -> Result<Vec<Mismatch>> {
+    let roles = source.names(ROLES)?;
+    let mut mismatches = logins::compare(context, source, target, &roles, &plan.connected_roles)?;
+    let trusted = powers::trusted_roles(source, plan)?;
+    mismatches.extend(powers::compare(source, target, &(&roles - &trusted))?);
+    mismatches.extend(Settings::read(source)?.compare(&Settings::read(target)?, &roles));
+    Ok(mismatches)
+}
+
+/// Fails if a mismatch stops the cutover and is not `accepted`. Returns the findings of the other mismatches.
+pub(crate) fn require_accepted(mismatches: &[Mismatch], accepted: &BTreeSet<String>) -> Result<Vec<Finding>> {
+    let (refused, others): (Vec<_>, Vec<_>) =
+        mismatches.iter().partition(|mismatch| mismatch.stops_cutover && !accepted.contains(&mismatch.label));
+    if refused.is_empty() {
+        let warning = |mismatch: &Mismatch| Finding::new(Level::Warning, &mismatch.label, &mismatch.message);
+        return Ok(others.into_iter().map(warning).collect());
+    }
+    let lines = Vec::from_iter(refused.iter().map(|mismatch| format!("{}: {}", mismatch.label, mismatch.message)));
+    let options = Vec::from_iter(refused.iter().map(|mismatch| format!("--accept '{}'", mismatch.label)));
+    Err(failure(format!(
+        "sessions at the target would differ from those at the source:\n  {}\nCorrect this, or add {}.",
+        lines.join("\n  "),
+        options.join(" ")
+    )))
+}
+
+/// Fails if a label of `--accept` belongs to no mismatch.
+pub(crate) fn require_matched(mismatches: &[Mismatch], accepted: &BTreeSet<String>) -> Result<()> {
+    match accepted.iter().find(|label| !mismatches.iter().any(|mismatch| mismatch.label == **label)) {
+        Some(label) => Err(failure(format!("--accept names {label:?}, but no difference has this label"))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,95 @@
+//! The powers of roles: their attributes, and whether they can act as a superuser.
+//!
+//! A role that is ordinary at the source may have the name of a superuser at the target, as `postgres` often has. Its members would
+//! become superusers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use alluvium_base::error::Result;
+
+use super::Mismatch;
+use crate::server::Server;
+use crate::state::Plan;
+use crate::{Finding, Level};
+
+/// The condition under which the role `r` may replicate. On RDS and Aurora, a membership replaces the attribute.
+pub(crate) const REPLICATES: &str = "(rolreplication OR rolcanlogin AND NOT rolsuper AND EXISTS (
+    SELECT FROM pg_roles marker WHERE marker.rolname = 'rds_replication' AND pg_has_role(r.oid, marker.oid, 'MEMBER')))";
+
+/// The ways in which each role reaches a superuser, as pairs of the role and a privilege of `pg_has_role`.
+#[derive(Default)]
+pub(crate) struct Reach(BTreeSet<(String, String)>);
+
+impl Reach {
+    pub fn read(server: &mut Server) -> Result<Self> {
+        // Before version 16, every member can use SET ROLE.
+        let to_set = if server.version < 16 { "MEMBER" } else { "SET" };
+        let rows = server.rows(&format!(
+            "SELECT DISTINCT r.rolname, way FROM pg_roles r, pg_roles s,
+                 (VALUES ('MEMBER', 'MEMBER'), ('USAGE', '{to_set}'), ('USAGE', 'USAGE')) ways (way, privilege)
+             WHERE s.rolsuper AND pg_has_role(r.oid, s.oid, privilege)"
+        ))?;
+        rows.iter().map(|row| Ok((row.parse(0)?, row.parse(1)?))).collect::<Result<_>>().map(Self)
+    }
+
+    /// Returns the roles that reach a superuser in a way that neither `source` nor `before` has.
+    fn beyond(&self, source: &Reach, before: &Reach) -> BTreeSet<String> {
+        let gained = self.0.iter().filter(|way| !source.0.contains(*way) && !before.0.contains(*way));
+        gained.map(|(role, _)| role.clone()).collect()
+    }
+}
+
+/// Returns the roles of the source that may get any rights at the target. The user of the command has those of the importing role.
+pub(crate) fn trusted_roles(source: &mut Server, plan: &Plan) -> Result<BTreeSet<String>> {
+    Ok(&source.names("SELECT rolname FROM pg_roles WHERE rolsuper OR rolname = current_user")? | &plan.trusted_at_start)
+}
+
+/// Returns an error for each role that the target's open transaction has let reach a superuser, unless that role reaches one at the
+/// source or is trusted. `before` was read when the transaction began.
+pub(crate) fn promotions(
+    source: &mut Server,
+    target: &mut Server,
+    before: &Reach,
+    plan: &Plan,
+) -> Result<Vec<Finding>> {
+    let promoted = Reach::read(target)?.beyond(&Reach::read(source)?, before);
+    let error = |role: &String| {
+        let message = format!(
+            "is a member of a role that is a superuser only at the target, and would become one; \
+             revoke this at the source, or accept it with --trust-role {role}"
+        );
+        Finding::new(Level::Error, &format!("ROLE {role}"), &message)
+    };
+    Ok(promoted.difference(&trusted_roles(source, plan)?).map(error).collect())
+}
+
+fn attributes(server: &mut Server) -> Result<BTreeMap<String, String>> {
+    let rows = server.rows(&format!(
+        "SELECT rolname, CASE WHEN rolsuper THEN 'SUPERUSER' ELSE coalesce((SELECT string_agg(word, ' ' ORDER BY word)
+             FROM (VALUES (rolcreaterole, 'CREATEROLE'), (rolcreatedb, 'CREATEDB'), ({REPLICATES}, 'REPLICATION'),
+                 (rolbypassrls, 'BYPASSRLS')) a (is_set, word) WHERE is_set), 'no attribute') END
+         FROM pg_roles r"
+    ))?;
+    rows.iter().map(|row| Ok((row.parse(0)?, row.parse(1)?))).collect()
+}
+
+/// Finds those of `roles` whose powers differ at the target.
+pub(super) fn compare(source: &mut Server, target: &mut Server, roles: &BTreeSet<String>) -> Result<Vec<Mismatch>> {
+    let wanted = attributes(source)?;
+    let present = attributes(target)?;
+    let promoted = Reach::read(target)?.beyond(&Reach::read(source)?, &Reach::default());
+    let mut mismatches = Vec::new();
+    for role in roles {
+        // A missing role is reported as one that cannot log in.
+        let Some((wanted, present)) = wanted.get(role).zip(present.get(role)) else { continue };
+        let message = if wanted != present {
+            format!("the role has {wanted} at the source, but {present} at the target; give it the same")
+        } else if promoted.contains(role) {
+            "the role can act as a superuser only at the target; revoke that membership".to_owned()
+        } else {
+            continue;
+        };
+        mismatches.push(Mismatch { label: format!("POWERS of {role}"), message, stops_cutover: true });
+    }
+    Ok(mismatches)
+}
