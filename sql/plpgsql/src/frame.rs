@@ -1,8 +1,13 @@
-//! The positions of running calls, for the context of errors and for GET DIAGNOSTICS.
+//! The positions of running calls, for the context of errors and notices, and for GET DIAGNOSTICS.
+//!
+//! An error collects its lines as it passes each caller. A notice and GET DIAGNOSTICS read the same lines from the
+//! [`CallStack`]. No line is formatted until it is read.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use alluvium_catalog::Function;
 use alluvium_syntax::ast::{PlPlace, PlQuery, PlQueryId};
 use parking_lot::Mutex;
 
@@ -26,6 +31,8 @@ const PHASES: [&str; 4] = [
 ];
 
 const NONE: usize = usize::MAX;
+/// The value of `Frame::query` while the statement of an EXECUTE is running.
+const DYNAMIC: usize = usize::MAX - 1;
 
 /// The current execution position of one PL/pgSQL call. Only the session's own thread uses it.
 pub(crate) struct Frame {
@@ -34,11 +41,13 @@ pub(crate) struct Frame {
     phase: AtomicUsize,
     /// The SQL that is running.
     query: AtomicUsize,
+    /// The text of the latest EXECUTE.
+    dynamic_text: Mutex<Option<Arc<str>>>,
 }
 
 impl Frame {
     pub fn new(instance: Arc<Instance>) -> Self {
-        Self { instance, place: NONE.into(), phase: NONE.into(), query: NONE.into() }
+        Self { instance, place: NONE.into(), phase: NONE.into(), query: NONE.into(), dynamic_text: Mutex::default() }
     }
 
     #[inline]
@@ -54,6 +63,23 @@ impl Frame {
 
     pub fn set_query(&self, query: Option<PlQueryId>) {
         self.query.store(query.unwrap_or(NONE), Ordering::Relaxed);
+    }
+
+    /// Notes that the statement of an EXECUTE is running, until the next call of [`Frame::set_query`].
+    pub fn set_dynamic_query(&self, text: &Arc<str>) {
+        let mut known = self.dynamic_text.lock();
+        if !known.as_ref().is_some_and(|known| Arc::ptr_eq(known, text)) {
+            *known = Some(Arc::clone(text));
+        }
+        self.query.store(DYNAMIC, Ordering::Relaxed);
+    }
+
+    /// Returns the line of the SQL that the call is running, if there is any.
+    fn describe_running_query(&self) -> Option<String> {
+        match self.query.load(Ordering::Relaxed) {
+            DYNAMIC => self.dynamic_text.lock().clone().map(|text| CallSite::Statement(text).to_string()),
+            id => self.instance.program.tree.queries.get(id).map(describe_query),
+        }
     }
 
     /// Returns the call's line for the context of an error.
@@ -74,27 +100,95 @@ pub(crate) fn describe_query(query: &PlQuery) -> String {
     format!("{} \"{}\"", query.noun, query.parsed.text)
 }
 
+/// A place outside the body of a PL/pgSQL routine from which other code runs. It is displayed as a line of a context.
+#[derive(Clone)]
+pub enum CallSite {
+    /// A statement in the body of a routine in SQL.
+    SqlFunction {
+        /// The routine.
+        function: Arc<Function>,
+        /// The position of the statement in the body, from 1.
+        number: usize,
+    },
+    /// A statement with this text, such as that of a referential action.
+    Statement(Arc<str>),
+    /// A place in the script of an extension.
+    ExtensionScript {
+        /// The name of the file.
+        file: Arc<str>,
+        /// The line in the file, from 1.
+        line: usize,
+    },
+}
+
+impl fmt::Display for CallSite {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::SqlFunction { function, number } => {
+                write!(f, "SQL function \"{}\" statement {number}", function.name)
+            }
+            Self::Statement(text) => write!(f, "SQL statement \"{text}\""),
+            Self::ExtensionScript { file, line } => write!(f, "extension script file \"{file}\", near line {line}"),
+        }
+    }
+}
+
+enum Entry {
+    Procedural(Arc<Frame>),
+    Site(CallSite),
+}
+
 /// The running calls of a session, innermost last.
 #[derive(Default)]
-pub struct CallStack(Mutex<Vec<Arc<Frame>>>);
+pub struct CallStack(Mutex<Vec<Entry>>);
 
 impl CallStack {
     pub(crate) fn push(&self, frame: Arc<Frame>) {
-        self.0.lock().push(frame);
+        self.0.lock().push(Entry::Procedural(frame));
     }
 
     pub(crate) fn pop(&self) {
         self.0.lock().pop();
     }
 
-    /// Returns the error context lines of the running calls, innermost first, omitting the `skipped` innermost calls.
-    pub(crate) fn lines(&self, skipped: usize) -> Vec<String> {
+    /// Puts a call site on the stack until the guard is dropped. The caller adds the site to the context of its errors.
+    pub fn enter(&self, site: CallSite) -> CallSiteGuard<'_> {
+        self.0.lock().push(Entry::Site(site));
+        CallSiteGuard(self)
+    }
+
+    /// Returns the context lines of the running calls, innermost first, omitting the `skipped` innermost calls.
+    pub fn lines(&self, skipped: usize) -> Vec<String> {
         let mut lines = Vec::new();
-        for frame in self.0.lock().iter().rev().skip(skipped) {
-            let query = frame.instance.program.tree.queries.get(frame.query.load(Ordering::Relaxed));
-            lines.extend(query.map(describe_query));
-            lines.push(frame.describe());
+        for entry in self.0.lock().iter().rev().skip(skipped) {
+            match entry {
+                Entry::Procedural(frame) => {
+                    lines.extend(frame.describe_running_query());
+                    lines.push(frame.describe());
+                }
+                Entry::Site(site) => lines.push(site.to_string()),
+            }
         }
         lines
+    }
+}
+
+/// A guard that takes a [`CallSite`] off the stack when it is dropped.
+#[must_use = "the call site leaves the stack when the guard is dropped"]
+pub struct CallSiteGuard<'a>(&'a CallStack);
+
+impl CallSiteGuard<'_> {
+    /// Replaces the call site. The calls that were made from it must have ended.
+    pub fn move_to(&self, site: CallSite) {
+        let Self(CallStack(entries)) = self;
+        if let Some(entry) = entries.lock().last_mut() {
+            *entry = Entry::Site(site);
+        }
+    }
+}
+
+impl Drop for CallSiteGuard<'_> {
+    fn drop(&mut self) {
+        self.0.pop();
     }
 }

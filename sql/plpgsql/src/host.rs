@@ -92,6 +92,6 @@ pub trait Host {
     fn end_transaction(&mut self, commit: bool, chain: bool) -> Result<()>;
     /// Whether the client or the log takes messages of a level.
     fn is_reported(&self, level: RaiseLevel) -> bool;
-    /// Sends a message below the level of an error.
+    /// Sends a message below the level of an error, with the running calls as its context.
     fn notify(&self, level: RaiseLevel, message: SqlError);
 }

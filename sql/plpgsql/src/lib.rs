@@ -38,7 +38,7 @@ mod trigger;
 
 pub use check::{Problem, undecided};
 pub use convert::convert;
-pub use frame::CallStack;
+pub use frame::{CallSite, CallSiteGuard, CallStack};
 pub use host::{Handle, Host, Rows};
 pub use instance::{Instance, Types};
 pub use interpreter::{Call, Emit};

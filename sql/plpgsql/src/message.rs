@@ -28,7 +28,7 @@ impl Interpreter<'_> {
             return Err(message);
         }
         if self.host.is_reported(level) {
-            self.host.notify(level, self.host.call_stack().lines(0).into_iter().fold(message, SqlError::add_context));
+            self.host.notify(level, message);
         }
         Ok(())
     }

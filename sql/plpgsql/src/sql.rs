@@ -12,7 +12,7 @@ use alluvium_types::{Datum, Row};
 
 use crate::expression::in_query;
 use crate::interpreter::{Interpreter, Typed};
-use crate::{Handle, Host, Rows};
+use crate::{CallSite, Handle, Host, Rows};
 
 /// The text that a statement comes from, for errors.
 pub(crate) enum Origin {
@@ -54,15 +54,16 @@ impl Interpreter<'_> {
     /// Runs `work` for an SQL statement, and names that statement in any error.
     #[inline]
     pub(crate) fn guard<T>(&mut self, origin: &Origin, work: impl FnOnce(&mut dyn Host) -> Result<T>) -> Result<T> {
-        if let Origin::Static(id) = origin {
-            self.frame.set_query(Some(*id));
+        match origin {
+            Origin::Static(id) => self.frame.set_query(Some(*id)),
+            Origin::Dynamic(text) => self.frame.set_dynamic_query(text),
         }
         let result = work(self.host);
         self.frame.set_query(None);
         result.map_err(|error| match (origin, error.fields().position) {
             (Origin::Static(id), _) => in_query(error, &self.tree.queries[*id]),
             (Origin::Dynamic(text), Some(position)) => error.in_query(text, position),
-            (Origin::Dynamic(text), None) => error.add_context(format!("SQL statement \"{text}\"")),
+            (Origin::Dynamic(text), None) => error.add_context(CallSite::Statement(Arc::clone(text)).to_string()),
         })
     }
 

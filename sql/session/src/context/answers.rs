@@ -59,7 +59,7 @@ impl SessionContext {
         level >= self.settings().typed().client_min_messages
     }
 
-    /// Sends a notice to the client, if its severity is asked for.
+    /// Sends a notice to the client, if its severity is asked for. The running calls are added to its context.
     pub fn notify(&self, severity: Severity, notice: SqlError) {
         self.statement.raised_notices.fetch_add(1, Ordering::Relaxed);
         if !self.is_sent(severity) {
@@ -69,6 +69,7 @@ impl SessionContext {
             self.decline("the query raises a notice");
             // The exception for the next holder of a lock does not cover notices.
             self.interrupt.dependencies.require_all();
+            let notice = self.statement.call_stack.lines(0).into_iter().fold(notice, SqlError::add_context);
             self.connection.notices.push(severity, &notice);
             // The connection then sends what it has for the client, this notice included.
             self.interrupt.announce_output();

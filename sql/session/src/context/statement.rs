@@ -20,7 +20,7 @@ pub(crate) struct StatementState {
     pub frames: Frames,
     /// The query for which the session exists, if the primary has forwarded one.
     pub forwarded: OnceLock<Box<Forwarded>>,
-    /// The running calls of PL/pgSQL.
+    /// The running calls, as the context of a notice and GET DIAGNOSTICS name them.
     pub call_stack: alluvium_plpgsql::CallStack,
     /// The portals that `pg_cursors` shows. Each statement that reads them replaces them when it starts.
     pub portals: Mutex<Vec<CursorEntry>>,

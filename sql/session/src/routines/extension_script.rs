@@ -5,6 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_executor::ExtensionScript;
 use alluvium_planner::binder::Variables;
+use alluvium_plpgsql::CallSite;
 use alluvium_syntax::ast::{ParsedStatement, Statement};
 use alluvium_types::Row;
 
@@ -39,12 +40,23 @@ fn run_statements(runner: &Runner, script: &ExtensionScript<'_>) -> Result<()> {
     ];
     let _frame = enter_routine(context, None, &settings.map(|(name, value)| (name.to_owned(), value.to_owned())))?;
     let mut nested = Nested::new(runner.clone(), &context.eval_context(), Snapshot::PerStatement);
+    let file = Arc::<str>::from(script.file);
     let mut end = 0;
+    let mut line = 1;
     for parsed in alluvium_syntax::parse(script.text).map_err(|error| in_script(error, script, 0))? {
         context.interrupt.check()?;
         let start = script.text[end..].find(&parsed.text).map(|offset| end + offset);
+        let before = start.unwrap_or(end);
+        line += script.text[end..before].matches('\n').count();
         end = start.map_or(end, |start| start + parsed.text.len());
-        run_statement(&mut nested, parsed).map_err(|error| in_script(error, script, start.unwrap_or(end)))?;
+        let site = CallSite::Statement(parsed.text.as_str().into());
+        let _script = context.statement.call_stack.enter(CallSite::ExtensionScript { file: Arc::clone(&file), line });
+        let _statement = context.statement.call_stack.enter(site.clone());
+        run_statement(&mut nested, parsed).map_err(|error| match error.fields().position {
+            Some(_) => in_script(error, script, before),
+            None => in_script(error.add_context(site.to_string()), script, before),
+        })?;
+        line += script.text[before..end].matches('\n').count();
     }
     Ok(())
 }
@@ -68,5 +80,5 @@ fn in_script(error: SqlError, script: &ExtensionScript<'_>, start: usize) -> Sql
     let position = error.fields().position.and_then(|at| script.text.char_indices().take(at as usize).last());
     let before = &script.text[..position.map_or(start, |(offset, _)| offset)];
     let line = before.matches('\n').count() + 1;
-    error.without_position().add_context(format!("extension script file \"{}\", near line {line}", script.file))
+    error.without_position().add_context(CallSite::ExtensionScript { file: script.file.into(), line }.to_string())
 }

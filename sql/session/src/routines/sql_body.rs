@@ -7,7 +7,7 @@ use alluvium_catalog::stored::Deparser;
 use alluvium_catalog::{Catalog, Function};
 use alluvium_planner::WantedRows;
 use alluvium_planner::binder::Variables;
-use alluvium_plpgsql::Problem;
+use alluvium_plpgsql::{CallSite, CallSiteGuard, Problem};
 use alluvium_syntax::ast::{ParsedStatement, Statement};
 use alluvium_types::functions::{EvalContext, Routine};
 use alluvium_types::{DataType, Datum, Row};
@@ -115,7 +115,9 @@ pub(super) fn problems(nested: &mut Nested<'_>, function: &Function) -> Result<V
 /// Runs an SQL routine's body.
 pub(super) fn call(nested: &mut Nested<'_>, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
     let Invocation { function, call, .. } = *invocation;
-    let Some(mut last) = start(nested, invocation)? else { return Ok(Datum::Null) };
+    let context = Arc::clone(&nested.runner.context);
+    let site = context.statement.call_stack.enter(site_of(function, 1));
+    let Some(mut last) = start(nested, invocation, &site)? else { return Ok(Datum::Null) };
     while let Some(value) = last.next(function, call)? {
         if !function.returns_set {
             return Ok(value);
@@ -131,12 +133,12 @@ pub(super) struct LastStatement {
     form: ResultForm,
     eval: Arc<EvalContext>,
     /// The statement's position in the body, from 1.
-    number: usize,
+    pub number: usize,
 }
 
 impl LastStatement {
-    /// Returns the function value for the statement's next row.
-    pub fn next(&mut self, function: &Function, call: &Routine) -> Result<Option<Datum>> {
+    /// Returns the function value for the statement's next row. The statement must be on the call stack.
+    pub fn next(&mut self, function: &Arc<Function>, call: &Routine) -> Result<Option<Datum>> {
         let mut row = Row::new();
         let found = self.rows.next(&mut row);
         let value = found.and_then(|found| found.then(|| self.form.value(row, call, &self.eval)).transpose());
@@ -144,8 +146,13 @@ impl LastStatement {
     }
 }
 
-/// Runs the statements of a body. If the last statement produces the result, it is only started.
-pub(super) fn start(nested: &mut Nested<'_>, invocation: &Invocation<'_>) -> Result<Option<LastStatement>> {
+/// Runs the statements of a body. If the last statement produces the result, it is only started. `site` must name
+/// the first statement, and is moved to each further one.
+pub(super) fn start(
+    nested: &mut Nested<'_>,
+    invocation: &Invocation<'_>,
+    site: &CallSiteGuard<'_>,
+) -> Result<Option<LastStatement>> {
     let Invocation { function, call, args, .. } = *invocation;
     let starting = |error| in_function(error, function, " during startup");
     let statements = statements(nested, function, call).map_err(starting)?;
@@ -154,6 +161,9 @@ pub(super) fn start(nested: &mut Nested<'_>, invocation: &Invocation<'_>) -> Res
     }
     let values = Arc::<[Datum]>::from(args);
     for (statement, number) in statements.iter().zip(1..) {
+        if number > 1 {
+            site.move_to(site_of(function, number));
+        }
         let located = |error| in_statement(error, function, number);
         // A procedure that this one calls cannot end the transaction.
         let rows = match statement.parsed.ast {
@@ -171,6 +181,11 @@ pub(super) fn start(nested: &mut Nested<'_>, invocation: &Invocation<'_>) -> Res
     Ok(None)
 }
 
-fn in_statement(error: SqlError, function: &Function, number: usize) -> SqlError {
-    in_function(error, function, &format!(" statement {number}"))
+/// Returns the call site of the statement with this position in a body, from 1.
+pub(super) fn site_of(function: &Arc<Function>, number: usize) -> CallSite {
+    CallSite::SqlFunction { function: Arc::clone(function), number }
+}
+
+fn in_statement(error: SqlError, function: &Arc<Function>, number: usize) -> SqlError {
+    error.without_position().add_context(site_of(function, number).to_string())
 }

@@ -36,7 +36,8 @@ impl SqlSet {
         let invocation = Invocation { function: &function, call, args, eval };
         let runner = Runner::for_routine(Arc::clone(&context))?;
         let last = in_routine(&context, &function, || {
-            sql_body::start(&mut Nested::new(runner, eval, invocation.snapshot()), &invocation)
+            let site = context.statement.call_stack.enter(sql_body::site_of(&function, 1));
+            sql_body::start(&mut Nested::new(runner, eval, invocation.snapshot()), &invocation, &site)
         })?;
         Ok(Self { context, function, call: call.clone(), last })
     }
@@ -45,7 +46,10 @@ impl SqlSet {
     /// and settings.
     fn fetch(&self, last: &mut LastStatement) -> Result<Option<Row>> {
         Runner::for_routine(Arc::clone(&self.context))?;
-        let value = in_routine(&self.context, &self.function, || last.next(&self.function, &self.call))?;
+        let value = in_routine(&self.context, &self.function, || {
+            let _site = self.context.statement.call_stack.enter(sql_body::site_of(&self.function, last.number));
+            last.next(&self.function, &self.call)
+        })?;
         value.map(|value| row_of(value, &self.call)).transpose()
     }
 }

@@ -29,6 +29,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{Statement, StatementMode, Transaction};
 use alluvium_catalog::Oid;
 use alluvium_executor::{ExecContext, Execution, Source};
+use alluvium_plpgsql::CallSite;
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 
@@ -45,12 +46,12 @@ pub struct Runner {
 }
 
 /// The environment in which statements run inside another statement.
-pub(crate) struct Frame<'a> {
+pub(crate) struct Frame {
     /// The role that the statements run as, or `None` for the caller's role. With a role, they run as a
     /// security-restricted operation whose changes to settings are undone.
     pub role: Option<Oid>,
-    /// The line that is added to the context of an error.
-    pub context: &'a dyn Fn() -> String,
+    /// The place that the context of an error or a notice names.
+    pub site: CallSite,
 }
 
 impl Runner {
@@ -126,14 +127,15 @@ impl Runner {
     }
 
     /// Runs nested statements. Fails with 54001 when they nest too deeply.
-    pub(crate) fn in_frame<T>(&self, frame: Frame<'_>, run: impl FnOnce() -> Result<T>) -> Result<T> {
+    pub(crate) fn in_frame<T>(&self, frame: Frame, run: impl FnOnce() -> Result<T>) -> Result<T> {
         alluvium_base::stack::check()?;
         self.context.interrupt.check()?;
+        let _site = self.context.statement.call_stack.enter(frame.site.clone());
         let result = match frame.role.filter(|role| *role != self.context.role()) {
             Some(role) => self.context.with_restriction(role, false, run),
             None => run(),
         };
-        result.map_err(|error| error.add_context((frame.context)()))
+        result.map_err(|error| error.add_context(frame.site.to_string()))
     }
 
     /// Returns the statement runner for a routine that an expression calls.

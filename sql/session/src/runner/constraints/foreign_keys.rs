@@ -15,6 +15,7 @@ use alluvium_catalog::{Catalog, ForeignKeyAction, Oid};
 use alluvium_executor::Execution;
 use alluvium_executor::events::{StatementEvents, TakenKey, action_statement, wanted_values};
 use alluvium_executor::table::{KeyPlace, RunContext};
+use alluvium_plpgsql::CallSite;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::range::Ranges;
 use alluvium_types::{DataType, Datum, Row};
@@ -147,7 +148,7 @@ impl Runner {
             }
         } else {
             // The table's defaults and checks run with the rights of its owner.
-            let frame = Frame { role: Some(child.owner), context: &|| format!("SQL statement \"{text}\"") };
+            let frame = Frame { role: Some(child.owner), site: CallSite::Statement(text.into()) };
             execution.continue_events(state.events.take().expect("an action that writes is not deferred"));
             let run = || self.as_internal_trigger(child.oid, || self.in_frame(frame, || execution.run()));
             let rows = NestedTiming::measure(&mut timing, run)?;
