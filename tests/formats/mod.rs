@@ -99,7 +99,11 @@ impl Stored {
 
     /// Asserts that the answers are those of the version itself, and that the database is sound.
     fn assert_as_written(&self, server: &impl Server) {
-        let given = self.run(server, "questions.sql");
+        let mut given = self.run(server, "questions.sql");
+        // Version 0.4.0 listed these functions with the argument `refcursor` instead of `text`. They could not be called.
+        for corrected in ["f|47 textout 1790\n", "f|2415 textsend 1790\n"] {
+            given = given.replace(corrected, "");
+        }
         let expected = read(&self.folder.join("answers.txt"));
         for (number, (given, expected)) in given.lines().zip(expected.lines()).enumerate() {
             assert_eq!(given, expected, "line {} of answers.txt in {}", number + 1, self.folder.display());

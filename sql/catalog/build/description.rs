@@ -6,10 +6,11 @@
 //!
 //! ```text
 //! table|view SCHEMA.NAME OID public|monitors|private [shared]
-//!     COLUMN TYPE [not null]
+//!     COLUMN TYPE [not null [key]]
 //! ```
 //!
 //! The fourth word names the readers in a new database: every role, the members of `pg_read_all_stats`, or the owner.
+//! The columns with `key` form the primary key.
 //!
 //! `differences.txt` has notes on those relations. A name that ends in `*` stands for all names with that beginning.
 //!
@@ -43,6 +44,8 @@ pub struct Column {
     /// The type's `typname`. For an array, it is that of the elements, followed by `[]`.
     pub type_name: &'static str,
     pub not_null: bool,
+    /// Whether the column is a part of the primary key.
+    pub is_key: bool,
     pub content: Content,
 }
 
@@ -89,8 +92,11 @@ fn parse_relations(text: &'static str) -> Vec<Relation> {
     for line in lines(text) {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
-            [name, type_name] | [name, type_name, "not", "null"] if line.starts_with(' ') => {
-                let column = Column { name, type_name, not_null: words.len() > 2, content: Content::Computed };
+            [name, type_name] | [name, type_name, "not", "null"] | [name, type_name, "not", "null", "key"]
+                if line.starts_with(' ') =>
+            {
+                let not_null = words.len() > 2;
+                let column = Column { name, type_name, not_null, is_key: words.len() > 4, content: Content::Computed };
                 relations.last_mut().expect("a column follows its relation").columns.push(column);
             }
             ["table" | "view", name, oid, readers] | ["table", name, oid, readers, "shared"] => {
@@ -118,7 +124,8 @@ fn apply_note(line: &'static str, relations: &mut [&mut Relation]) {
         ["empty"] => relations.iter_mut().for_each(|relation| relation.is_empty = true),
         ["add", name, type_name] => {
             for relation in relations {
-                relation.columns.push(Column { name, type_name, not_null: false, content: Content::Computed });
+                let column = Column { name, type_name, not_null: false, is_key: false, content: Content::Computed };
+                relation.columns.push(column);
             }
         }
         ["type", theirs, ours] => {

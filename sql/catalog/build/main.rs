@@ -20,12 +20,13 @@ fn system_view(relation: &Relation) -> String {
     let columns = list(|column| format!("({:?}, {})", column.name, data_type(column.type_name)));
     let not_null = list(|column| column.not_null.to_string());
     let defaults_to_zero = list(|column| (column.not_null || column.content == Content::Zero).to_string());
+    let key: Vec<usize> = (0..relation.columns.len()).filter(|at| relation.columns[*at].is_key).collect();
     let readers = camel_case(relation.readers);
     let producer = if relation.is_empty { "None".to_owned() } else { format!("Some(Producers::{name})") };
     format!(
         "SystemView {{ oid: {oid}, schema: {schema:?}, name: {name:?}, columns: &[{columns}], not_null: &[{not_null}], \
          defaults_to_zero: &[{defaults_to_zero}], is_table: {is_table}, is_shared: {is_shared}, \
-         readers: Readers::{readers}, producer: {producer} }}"
+         primary_key: &{key:?}, readers: Readers::{readers}, producer: {producer} }}"
     )
 }
 

@@ -69,7 +69,7 @@ pub use descriptor::derived::Derived;
 pub use descriptor::{
     BuildStage, Check, Column, Database, Deferral, Extension, FIRST_USER_OID, ForeignKey, ForeignKeyAction, Grant,
     INFORMATION_SCHEMA_OID, Identity, Index, IndexColumn, IndexExpression, IndexMethod, Materialized, NotNull, Oid,
-    PG_CATALOG_OID, PUBLIC_SCHEMA_OID, PrimaryKey, Privilege, Schema, Sequence, Table, View,
+    PG_CATALOG_OID, PG_TOAST_OID, PUBLIC_SCHEMA_OID, PrimaryKey, Privilege, Schema, Sequence, Table, View,
 };
 pub use extension::ExtensionMember;
 pub use functions::definition::Constraint;

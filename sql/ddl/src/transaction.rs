@@ -10,8 +10,8 @@ use alluvium_catalog::security::acl::Securable;
 use alluvium_catalog::temporary::{AdmittedRow, is_temporary_oid};
 use alluvium_catalog::types::type_name::existing_built_in_type;
 use alluvium_catalog::{
-    Catalog, INFORMATION_SCHEMA_OID, Oid, OidUse, PG_CATALOG_OID, Privilege, Relation, Role, TEMPORARY_SCHEMA_PREFIX,
-    Table,
+    Catalog, INFORMATION_SCHEMA_OID, Oid, OidUse, PG_CATALOG_OID, PG_TOAST_OID, Privilege, Relation, Role,
+    TEMPORARY_SCHEMA_PREFIX, Table,
 };
 use alluvium_syntax::ast::{self, RoleSpec, TypeName};
 use alluvium_types::DataType;
@@ -439,7 +439,7 @@ impl<'a> DdlTransaction<'a> {
                 })?
             }
         };
-        if schema == PG_CATALOG_OID || schema == INFORMATION_SCHEMA_OID {
+        if [PG_CATALOG_OID, INFORMATION_SCHEMA_OID, PG_TOAST_OID].contains(&schema) {
             let shown = format!("{}.{}", self.catalog.schema_name(schema).unwrap_or_default(), name.name);
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,

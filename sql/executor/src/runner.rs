@@ -53,6 +53,9 @@ pub trait StatementRunner: Send + Sync {
     /// Runs the deferred checks of a table's unique keys and exclusion constraints, and returns whether one fails. They stay queued.
     fn has_pending_conflict(self: Arc<Self>, table: &Table) -> Result<bool>;
 
+    /// Sends a WARNING to the client.
+    fn warn(&self, warning: SqlError);
+
     /// The plans that the server's statements have run with.
     fn statement_plans(&self) -> Vec<alluvium_catalog::PlanPeriod>;
 

@@ -291,6 +291,7 @@ fn plan_assuming(
         access: access.into(),
         kind,
         writes,
+        orders_by_ctid: bound.orders_by_ctid,
         scans: context.scans,
         operators: context.operators,
         columnar_refusals: planner.columnar_refusals,

@@ -14,12 +14,17 @@ const MAX_NON_DECIMAL_DIGITS: usize = 4096;
 
 /// The name that a word or a quoted identifier stands for.
 pub(crate) fn name(token: Token, source: &str) -> Result<String> {
-    let mut name = match token.kind {
-        Tk::QuotedName => string(token, source)?,
-        _ => token.text(source).to_ascii_lowercase(),
-    };
+    let mut name = whole_name(token, source)?;
     name.truncate(name.floor_char_boundary(MAX_NAME_BYTES));
     Ok(name)
+}
+
+/// The name that a word or a quoted identifier spells, before it is cut.
+pub(crate) fn whole_name(token: Token, source: &str) -> Result<String> {
+    match token.kind {
+        Tk::QuotedName => string(token, source),
+        _ => Ok(token.text(source).to_ascii_lowercase()),
+    }
 }
 
 /// The value of a string or a quoted identifier.

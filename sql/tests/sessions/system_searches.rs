@@ -24,6 +24,7 @@ const SCHEMA: &[&str] = &[
     "create function zf() returns trigger language plpgsql as 'begin return new; end'",
     "create constraint trigger zg after insert on zt for each row execute function zf()",
     "create trigger zg instead of insert on zv for each row execute function zf()",
+    "create operator ~~~~ (leftarg = int, rightarg = int, function = int4eq)",
     "create policy zy on zt using (id > 0)",
     "create statistics zx on id, g from zt",
     "comment on column zt.id is 'a column'",

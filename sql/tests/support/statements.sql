@@ -711,7 +711,10 @@ SELECT xmlelement(NAME item, xmlattributes(id), name), xpath('/a/@b', '<a b="1"/
 SELECT * FROM XMLTABLE('/a/b' PASSING '<a><b>1</b></a>' COLUMNS n int PATH '.');
 
 = Tables as XML
-SELECT table_to_xml('item', true, false, '');
+SELECT table_to_xml('item', true, false, ''), query_to_xml('SELECT id FROM item', true, false, '');
+
+= XML schemas of tables
+SELECT table_to_xmlschema('item', true, false, '');
 
 = The extensions intarray and tablefunc
 CREATE EXTENSION intarray;

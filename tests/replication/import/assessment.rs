@@ -8,7 +8,7 @@ fn failing_statements_and_rows_are_named_and_broken_constraints_are_carried_over
     let import = Move::new("postgres", "app");
     run(import.source, include_str!("assessment.sql"));
     let findings = [
-        "unsupported: FUNCTION public.audited(): `SELECT query_to_xml(new.name, true, true, '')` in line 2 would fail in the trigger of",
+        "unsupported: FUNCTION public.audited(): `SELECT query_to_xmlschema(new.name, true, true, '')` in line 2 would fail in the trigger of",
         "violation: CONSTRAINT recent_enough of public.offers_1",
         "violation: CONSTRAINT is_recent of DOMAIN public.moment",
         "violation: CONSTRAINT is_due of DOMAIN public.due",

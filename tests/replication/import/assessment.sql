@@ -3,7 +3,7 @@ SET ROLE shop;
 CREATE TABLE zones (name text PRIMARY KEY);
 INSERT INTO zones VALUES ('here');
 CREATE FUNCTION audited() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-    PERFORM query_to_xml(new.name, true, true, '');
+    PERFORM query_to_xmlschema(new.name, true, true, '');
 END $$;
 CREATE TRIGGER audited AFTER UPDATE ON zones FOR EACH ROW EXECUTE FUNCTION audited();
 

@@ -63,8 +63,9 @@ fn check_changes(source: SocketAddr, target: SocketAddr) {
 fn every_kind_of_change_arrives_from_postgres() {
     let pair = Pair::start(SCHEMA);
     let uncovered = "SELECT typname FROM pg_type WHERE typtype IN ('b', 'r', 'm') AND typname !~ '^_'
-        AND oid NOT IN (SELECT atttypid FROM pg_attribute WHERE attrelid IN ('typed'::regclass, 'rare'::regclass) AND attnum > 0)";
-    assert_eq!(run(pair.target, uncovered), "pg_node_tree", "only the type without an input function is left out");
+        AND oid NOT IN (SELECT atttypid FROM pg_attribute WHERE attrelid IN ('typed'::regclass, 'rare'::regclass) AND attnum > 0)
+        ORDER BY 1";
+    assert_eq!(run(pair.target, uncovered), "aclitem\npg_node_tree", "only types without binary input are left out");
     check_changes(pair.source, pair.target);
 }
 

@@ -30,7 +30,8 @@ async fn definitions(client: &Client) -> Vec<String> {
     rows.iter().map(|row| row.get(0)).collect()
 }
 
-/// Returns the text that [`definitions`] must have for a relation.
+/// Returns the text that [`definitions`] must have for a relation. It names no key, because `pg_constraint` lists no
+/// constraints of system relations here.
 fn definition(relation: &Relation) -> String {
     let Relation { schema, name, oid, readers, .. } = relation;
     let kind = if relation.is_table { "table" } else { "view" };
@@ -98,6 +99,13 @@ async fn the_server_has_the_described_relations_and_values() {
                 wrong.extend(violated.map(|names| format!("{name}: these columns are not as described: {names}")));
             }
             Err(error) => wrong.push(format!("{name}: {error:?}")),
+        }
+        let key: Vec<&str> = columns.iter().filter(|column| column.is_key).map(|column| column.name).collect();
+        if !key.is_empty() {
+            let query = format!("SELECT FROM {schema}.{name} GROUP BY {} HAVING count(*) > 1", key.join(", "));
+            if !client.query(&query, &[]).await.expect("the relation can be grouped").is_empty() {
+                wrong.push(format!("{name}: the primary key is not unique"));
+            }
         }
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));

@@ -11,8 +11,10 @@ SELECT concat_ws(' ',
              ELSE 'private' END,
         CASE WHEN c.relisshared THEN 'shared' END)
     || (SELECT string_agg(E'\n    ' || attname || ' ' || regexp_replace(typname, '^_(.*)', '\1[]')
-                || CASE WHEN attnotnull THEN ' not null' ELSE '' END, '' ORDER BY attnum)
+                || CASE WHEN attnotnull THEN ' not null' ELSE '' END
+                || CASE WHEN attnum = ANY (k.conkey) THEN ' key' ELSE '' END, '' ORDER BY attnum)
         FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE attrelid = c.oid AND attnum > 0)
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    LEFT JOIN pg_constraint k ON k.conrelid = c.oid AND k.contype = 'p'
 WHERE c.relkind IN ('r', 'v') AND n.nspname IN ('pg_catalog', 'information_schema')
 ORDER BY n.nspname DESC, c.relkind, c.relname

@@ -84,8 +84,11 @@ pub trait RowLocks {
     /// Records for [`Statement::follow_row`](super::Statement::follow_row) that a row gets another key. The caller holds the locks of both.
     /// An empty `to` records a move to another tree, which cannot be followed.
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]);
+    /// Records for [`RowLocks::find_cursor_row`] that the row at a primary key is deleted, so that a later row with that key is
+    /// not taken for it. Does nothing unless the transaction has marked a cursor.
+    fn note_deletion(&self, tree: TreeId, key: &[u8]);
     /// Returns the key at which the next statement finds the row that a cursor read at `key`, unless the row was
-    /// deleted. Returns `None` if another row has moved to that key. A row that other transactions could still move is
+    /// deleted. Returns `None` if another row may have taken that key. A row that other transactions could still move is
     /// locked in `mode`. Fails with 40001 or 54000 if the row cannot be followed.
     fn find_cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>>;
     /// Waits for the lock of a row that was reached through another key. Returns false if `is_wanted` has ended the

@@ -27,6 +27,8 @@ pub const PG_CATALOG_OID: Oid = 11;
 pub const PUBLIC_SCHEMA_OID: Oid = 2200;
 /// `pg_namespace.oid` of `information_schema`.
 pub const INFORMATION_SCHEMA_OID: Oid = 13_000;
+/// `pg_namespace.oid` of `pg_toast`. No relation is stored in it.
+pub const PG_TOAST_OID: Oid = 99;
 /// The first OID for user objects. Lower OIDs belong to PostgreSQL's system objects.
 pub const FIRST_USER_OID: Oid = 16_384;
 

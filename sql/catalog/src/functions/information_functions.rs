@@ -7,7 +7,8 @@ use alluvium_types::text::{NameKind, ObjectName, encoding, find_object, find_typ
 use alluvium_types::{BaseType, Datum};
 
 use crate::stored::Deparser;
-use crate::{Catalog, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX, TriggerEvent, class};
+use crate::system::{PUBLIC_SCHEMA_COMMENT, is_shared};
+use crate::{Catalog, Oid, PUBLIC_SCHEMA_OID, Privilege, TEMPORARY_SCHEMA_PREFIX, TriggerEvent, class};
 
 /// Calls a catalog information function, with arguments that match its signature. Fails with 0A000 for any other
 /// function.
@@ -166,21 +167,13 @@ pub fn call(
         // No catalog has the schemas of other sessions.
         (F::PgIsOtherTempSchema, [Datum::Oid(_)]) => Ok(Datum::Bool(false)),
         (F::PgMyTempSchema, []) => Ok(Datum::Oid(call.temporary_schema().unwrap_or(0))),
-        (F::ObjDescription, [Datum::Oid(oid @ ..crate::FIRST_USER_OID), Datum::Text(class)])
-            if class.starts_with("pg_ts_") =>
-        {
-            let mut built_in = crate::system::text_search::descriptions();
-            text(built_in.find(|found| (Some(found.0), found.1) == (comment_class(class), *oid)).map(|found| found.2))
-        }
         (F::ObjDescription, [Datum::Oid(oid), Datum::Text(class)]) => {
-            text(comment_class(class).and_then(|class| catalog.comment(class, *oid, 0)).map(str::to_owned))
+            text(comment_class(class).and_then(|class| description(catalog, Some(class), *oid)))
         }
-        (F::ObjDescription, [Datum::Oid(oid)]) => {
-            let found = catalog.comments_by_oid(*oid).find(|(_, _, sub, _)| *sub == 0);
-            text(found.map(|(.., comment)| comment.to_owned()))
-        }
+        (F::ObjDescription, [Datum::Oid(oid)]) => text(description(catalog, None, *oid)),
         (F::ShobjDescription, [Datum::Oid(oid), Datum::Text(class)]) => {
-            text(comment_class(class).and_then(|class| catalog.comment(class, *oid, 0)).map(str::to_owned))
+            let shared = comment_class(class).filter(|class| is_shared(*class));
+            text(shared.and_then(|class| catalog.comment(class, *oid, 0)).map(str::to_owned))
         }
         (F::ColDescription, [Datum::Oid(oid), Datum::Int4(column)]) => {
             text(catalog.comment(class::RELATION, *oid, *column).map(str::to_owned))
@@ -275,6 +268,28 @@ fn comment_class(name: &str) -> Option<Oid> {
         "pg_authid" => Some(class::ROLE),
         _ => None,
     }
+}
+
+/// Returns the comment on an object of the database. `of_class` is its catalog, or `None` for any catalog.
+fn description(catalog: &Catalog, of_class: Option<Oid>, oid: Oid) -> Option<String> {
+    let is_asked = |class: Oid| !is_shared(class) && of_class.is_none_or(|asked| asked == class);
+    if let Some((.., comment)) = catalog.comments_by_oid(oid).find(|(class, _, sub, _)| *sub == 0 && is_asked(*class)) {
+        return Some(comment.to_owned());
+    }
+    if oid == PUBLIC_SCHEMA_OID && is_asked(class::SCHEMA) {
+        return catalog.schema(oid).map(|_| PUBLIC_SCHEMA_COMMENT.to_owned());
+    }
+    let of_text_search = [
+        class::TEXT_SEARCH_CONFIGURATION,
+        class::TEXT_SEARCH_DICTIONARY,
+        class::TEXT_SEARCH_PARSER,
+        class::TEXT_SEARCH_TEMPLATE,
+    ];
+    if oid >= crate::FIRST_USER_OID || !of_text_search.into_iter().any(is_asked) {
+        return None;
+    }
+    let mut built_in = crate::system::text_search::descriptions();
+    built_in.find(|(class, object, _)| *object == oid && is_asked(*class)).map(|(.., comment)| comment)
 }
 
 pub(crate) struct Call<'a> {

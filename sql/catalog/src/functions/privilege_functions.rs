@@ -5,13 +5,14 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::functions::{EvalContext, SessionFunction as F};
+use alluvium_types::text::{NameKind, ObjectName};
 use alluvium_types::{DataType, Datum, text};
 
 use super::information_functions::Call;
 use crate::persistence::large_object::Metadata;
 use crate::security::acl::{Acl, Privileges, Securable};
 use crate::system::{LANGUAGES, PSEUDO_TYPES, SEQUENCE_COLUMNS, TABLESPACES, function_noun_and_name};
-use crate::{Catalog, Database, Grant, Oid, Privilege, Relation};
+use crate::{Catalog, CustomType, Database, Grant, Oid, Privilege, Relation};
 
 /// One privilege of a list such as `SELECT, INSERT WITH GRANT OPTION`.
 struct Asked {
@@ -63,11 +64,14 @@ impl Call<'_> {
         let answer = match kind {
             Securable::Schema => self.on_schema(role, object, &asked(kind, privileges)?)?,
             Securable::Database => self.on_database(role, object, &asked(kind, privileges)?)?,
+            _ if let Some(found) = self.named_composite(object)? => {
+                let column = args.get(1).filter(|_| function == F::HasColumnPrivilege);
+                self.on_composite(role, found, kind, column, privileges)?
+            }
             _ => {
                 let Some(relation) = self.named_relation(object)? else { return Ok(Some(Datum::Null)) };
                 if kind == Securable::Sequence && !matches!(relation, Relation::Sequence(_)) {
-                    let message = format!("\"{}\" is not a sequence", relation.name());
-                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+                    return Err(not_a_sequence(relation.name()));
                 }
                 let asked = asked(kind, privileges)?;
                 if function == F::HasColumnPrivilege {
@@ -155,6 +159,55 @@ impl Call<'_> {
             Datum::Text(name) => Ok(self.catalog.relation_by_oid(self.relation(name)?)),
             other => Err(SqlError::internal(format!("{other:?} is not a relation"))),
         }
+    }
+
+    /// Returns the composite type whose row of `pg_class` is given by name or OID.
+    fn named_composite(&self, object: &Datum) -> Result<Option<&Arc<CustomType>>> {
+        let catalog = self.catalog;
+        let text = match object {
+            Datum::Oid(oid) => return Ok(catalog.composite_of_relation(*oid)),
+            Datum::Text(text) => text,
+            _ => return Ok(None),
+        };
+        catalog.require_usage_of_name(self.caller, text)?;
+        let ObjectName { schema, name } = ObjectName::parse(text, NameKind::Relation, catalog)?;
+        if catalog.relation(schema.as_deref(), &name, self.search_path).is_some() {
+            return Ok(None);
+        }
+        let found = catalog.type_named(schema.as_deref(), &name, self.search_path).filter(|found| !found.array);
+        Ok(found.and_then(|found| catalog.custom_type(found.custom)).filter(|found| found.composite().is_some()))
+    }
+
+    /// Answers for the relation of a composite type. It takes no grants, so it always has the default privileges of a table.
+    fn on_composite(
+        &self,
+        role: Oid,
+        found: &CustomType,
+        kind: Securable,
+        column: Option<&Datum>,
+        privileges: &str,
+    ) -> Result<Option<bool>> {
+        if kind == Securable::Sequence {
+            return Err(not_a_sequence(&found.name));
+        }
+        let Some(composite) = found.composite() else { return Ok(None) };
+        let asked = asked(kind, privileges)?;
+        let mut attributes = composite.live_attributes();
+        match column {
+            Some(Datum::Text(name)) if !attributes.any(|(_, attribute)| *attribute.name == **name) => {
+                return Err(undefined_column(name, &found.name));
+            }
+            Some(Datum::Int2(number)) if !attributes.any(|(at, _)| usize::try_from(*number) == Ok(at + 1)) => {
+                return Ok(None);
+            }
+            _ => {}
+        }
+        let catalog = self.catalog;
+        let has = |asked: &Asked| {
+            catalog.acts_as(role, found.owner)
+                || (!asked.with_option && catalog.has_by_role(role, composite.relation, asked.privilege))
+        };
+        Ok(Some(asked.iter().any(has)))
     }
 
     fn on_schema(&self, role: Oid, schema: &Datum, asked: &[Asked]) -> Result<Option<bool>> {
@@ -280,10 +333,10 @@ fn column_position(relation: &Relation, column: &Datum) -> Result<Option<Option<
             Ok(Some(Some(at)))
         }
         Datum::Text(name) if is_stored && matches!(&**name, "ctid" | "tableoid" | "xmin") => Ok(Some(None)),
-        Datum::Text(name) => relation.column_position(name).map(|at| Some(Some(at))).ok_or_else(|| {
-            let message = format!("column \"{name}\" of relation \"{}\" does not exist", relation.name());
-            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-        }),
+        Datum::Text(name) => {
+            let at = relation.column_position(name).ok_or_else(|| undefined_column(name, relation.name()))?;
+            Ok(Some(Some(at)))
+        }
         Datum::Int2(-6..=-1) if is_stored => Ok(Some(None)),
         Datum::Int2(number) => Ok(match usize::try_from(*number).ok().and_then(|number| number.checked_sub(1)) {
             Some(position) if position < built_in.len() => Some(Some(position)),
@@ -291,6 +344,14 @@ fn column_position(relation: &Relation, column: &Datum) -> Result<Option<Option<
         }),
         other => Err(SqlError::internal(format!("{other:?} is not a column"))),
     }
+}
+
+fn undefined_column(name: &str, relation: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" of relation \"{relation}\" does not exist"))
+}
+
+fn not_a_sequence(name: &str) -> SqlError {
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a sequence"))
 }
 
 fn split_option(word: &str) -> (String, bool) {

@@ -20,6 +20,8 @@ pub(super) struct StoredStatistics {
     indexes: Vec<(Oid, Vec<StoredColumnStatistics>)>,
     #[serde(default)]
     fingerprint: (f64, Vec<(String, u32)>),
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_truncated: bool,
 }
 
 /// [`ColumnStatistics`] as stored.
@@ -47,6 +49,7 @@ impl StoredStatistics {
             extended: statistics.extended.iter().map(StoredExtendedStatistics::new).collect(),
             indexes: statistics.indexes.iter().map(|(index, expressions)| (*index, store_all(expressions))).collect(),
             fingerprint: (statistics.fingerprint.estimated_rows, encode_keys(&statistics.fingerprint.rows)),
+            is_truncated: statistics.is_truncated,
         }
     }
 
@@ -59,6 +62,7 @@ impl StoredStatistics {
             extended: self.extended.into_iter().map(StoredExtendedStatistics::restore).collect::<Result<_>>()?,
             indexes: indexes.collect::<Result<_>>()?,
             fingerprint: Fingerprint { estimated_rows: self.fingerprint.0, rows: decode_keys(self.fingerprint.1)? },
+            is_truncated: self.is_truncated,
         })
     }
 }

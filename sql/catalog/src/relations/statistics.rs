@@ -23,6 +23,8 @@ pub struct TableStatistics {
     pub indexes: Vec<(Oid, Vec<ColumnStatistics>)>,
     /// A fingerprint of the table contents that these statistics describe.
     pub fingerprint: Fingerprint,
+    /// Whether the table has been truncated since. `pg_class` then shows no size, but the planner still uses the statistics.
+    pub is_truncated: bool,
 }
 
 /// A fingerprint of a table's contents. A new primary, which has no counts of earlier writes, estimates from it how

@@ -157,7 +157,9 @@ fn descend_until(
     let is_partition = table.is_partition();
     for at in (0..table.columns.len()).filter(|_| is_partition) {
         if let Some(identity) = catalog.column_identity(&table, &table.columns[at]) {
-            Arc::make_mut(&mut table).columns[at].identity = Some(identity);
+            let column = &mut Arc::make_mut(&mut table).columns[at];
+            column.identity = Some(identity);
+            column.default = None;
         }
     }
     // From the table outwards: which column of it each column of each view is.

@@ -147,7 +147,7 @@ pub(crate) fn initial_privileges(kind: Securable, oid: Oid) -> &'static [Grant] 
             MONITORING.as_slice()
         }
         Securable::Function if administrative_functions().contains(&oid) => ADMINISTRATIVE.as_slice(),
-        Securable::Schema => SCHEMA.as_slice(),
+        Securable::Schema if oid != crate::PG_TOAST_OID => SCHEMA.as_slice(),
         _ => &[],
     }
 }

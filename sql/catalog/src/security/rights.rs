@@ -8,8 +8,8 @@ use alluvium_types::{DataType, relation_of_type};
 use super::acl::{Acl, PUBLIC_ROLE, Privileges, Securable};
 use super::predefined::{DATABASE_OWNER_OID, MAINTAIN_OID, READ_ALL_DATA_OID, WRITE_ALL_DATA_OID};
 use crate::{
-    Catalog, Database, Grant, INFORMATION_SCHEMA_OID, Membership, Oid, PG_CATALOG_OID, Privilege, Relation, Role,
-    Schema,
+    Catalog, Database, Grant, INFORMATION_SCHEMA_OID, Membership, Oid, PG_CATALOG_OID, PG_TOAST_OID, Privilege,
+    Relation, Role, Schema,
 };
 
 /// A statement's access to one relation, schema or function, and the role whose privileges apply. The binder collects them while
@@ -168,7 +168,7 @@ impl Catalog {
     }
 
     /// Whether `pg_read_all_data`, `pg_write_all_data` or `pg_maintain` gives the privilege.
-    fn has_by_role(&self, role: Oid, relation: Oid, privilege: Privilege) -> bool {
+    pub(crate) fn has_by_role(&self, role: Oid, relation: Oid, privilege: Privilege) -> bool {
         match privilege {
             Privilege::Select => self.acts_as(role, READ_ALL_DATA_OID),
             Privilege::Maintain => self.acts_as(role, MAINTAIN_OID),
@@ -214,8 +214,10 @@ impl Catalog {
                     || privilege == Privilege::Usage
                         && (self.acts_as(role, READ_ALL_DATA_OID) || self.acts_as(role, WRITE_ALL_DATA_OID))
             }
-            None if [PG_CATALOG_OID, INFORMATION_SCHEMA_OID].contains(&schema) => {
-                match self.built_in_acls.changed(Securable::Schema, schema) {
+            None if [PG_CATALOG_OID, INFORMATION_SCHEMA_OID, PG_TOAST_OID].contains(&schema) => {
+                // `pg_toast` begins with the default privileges of a schema. The other two are open to all roles.
+                let closed = (schema == PG_TOAST_OID).then_some(&[][..]);
+                match self.built_in_acls.changed(Securable::Schema, schema).or(closed) {
                     Some(stored) if privilege == Privilege::Usage => {
                         self.allows(role, Securable::Schema, BOOTSTRAP_ROLE_OID, stored, privilege)
                             || self.acts_as(role, READ_ALL_DATA_OID)

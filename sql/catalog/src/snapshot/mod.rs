@@ -31,8 +31,8 @@ use super::extension::membership::ExtensionMembership;
 use super::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::{
     CustomType, Database, EventTrigger, Extension, ForeignKey, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID,
-    ParameterAcl, Publication, PublicationMember, Relation, Role, Schema, Sequence, StoreAcl, Subscription,
-    TEMPORARY_SCHEMA_PREFIX, Table, TableIndex, TableStatistics, View, system,
+    PG_TOAST_OID, ParameterAcl, Publication, PublicationMember, Relation, Role, Schema, Sequence, StoreAcl,
+    Subscription, TEMPORARY_SCHEMA_PREFIX, Table, TableIndex, TableStatistics, View, system,
 };
 
 /// One database's objects, plus all databases and roles. Immutable and shared.
@@ -607,6 +607,7 @@ impl Catalog {
         match name {
             "pg_catalog" => Some(PG_CATALOG_OID),
             "information_schema" => Some(INFORMATION_SCHEMA_OID),
+            "pg_toast" => Some(PG_TOAST_OID),
             _ => self.schema_names.find(|other| (**other).cmp(name)).copied(),
         }
     }
@@ -621,6 +622,7 @@ impl Catalog {
         match oid {
             PG_CATALOG_OID => Some("pg_catalog"),
             INFORMATION_SCHEMA_OID => Some("information_schema"),
+            PG_TOAST_OID => Some("pg_toast"),
             _ => self.schemas.get(&oid).map(|schema| schema.name.as_str()),
         }
     }

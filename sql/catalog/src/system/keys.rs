@@ -63,6 +63,8 @@ const SEQUENCES: Owners = (&[ObjectKind::Sequence], 0);
 const TYPES: Owners = (&[ObjectKind::Table, ObjectKind::View, ObjectKind::Type], 300);
 const CUSTOM_TYPES: Owners = (&[ObjectKind::Type], 0);
 const FUNCTIONS: Owners = (&[ObjectKind::Function], 2500);
+/// The catalog does not count the operators of users.
+const OPERATORS: Owners = (&[], 800);
 const COLLATIONS: Owners = (&[ObjectKind::Collation], 800);
 /// The entry for the views of large objects, which the catalog does not count.
 const LARGE_OBJECTS: Owners = (&[], 0);
@@ -71,6 +73,9 @@ const SCHEMAS: Owners = (&[ObjectKind::Schema], 2);
 /// The minimum estimated number of objects for a view without built-in objects. A plan that was made for an empty
 /// database stays in use while the database grows.
 const LEAST_OWNERS: usize = 20;
+
+/// The estimated number of operators that share a symbol. Most are comparisons, which about 60 pairs of types have.
+const OPERATORS_PER_SYMBOL: f64 = 40.0;
 
 /// The objects from which a view is computed, its rows per object, and its key columns.
 type Profile = (Owners, f64, &'static [(&'static str, KeyKind)]);
@@ -126,6 +131,7 @@ fn profile(view: &str) -> Option<Profile> {
         "pg_range" => of(CUSTOM_TYPES, 0.3, &[("rngtypid", Unique), ("rngmultitypid", Unique)]),
         "pg_collation" => of(COLLATIONS, 1.0, &[("oid", Unique), ("collname", Unique)]),
         "pg_proc" => of(FUNCTIONS, 1.0, &[("oid", Unique), ("proname", Owner)]),
+        "pg_operator" => of(OPERATORS, 1.0, &[("oid", Unique), ("oprname", Owner)]),
         "pg_tables" | "pg_policies" => of(TABLES, 1.0, &[("tablename", Owner)]),
         "pg_views" => of(VIEWS, 1.0, &[("viewname", Unique)]),
         "pg_matviews" => of(TABLES, 0.1, &[("matviewname", Unique)]),
@@ -195,6 +201,7 @@ impl SystemView {
     pub fn namesakes(&self, column: usize, name: Option<&str>, catalog: &Catalog) -> f64 {
         let class = match self.columns[column].0 {
             "nspname" | "collname" => return 1.0,
+            "oprname" => return OPERATORS_PER_SYMBOL,
             "conname" | "constraint_name" | "unique_constraint_name" => NameClass::Constraint,
             "indexname" | "indexrelname" => NameClass::Constraint,
             "tgname" | "trigger_name" => NameClass::Trigger,

@@ -36,6 +36,7 @@ pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
 pub use keys::{KeyKind, ViewSize};
 pub use large_objects::RowStream;
 pub(super) use operator_classes::ListedClass;
+pub(super) use relations::{PUBLIC_SCHEMA_COMMENT, is_shared};
 pub use relations::{SEQUENCE_COLUMNS, derived_oid, describe_index};
 pub use routines::{
     DirectCall, JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS, function_by_name, function_by_signature, function_name,
@@ -62,6 +63,9 @@ pub struct SystemView {
     pub schema: &'static str,
     pub name: &'static str,
     pub columns: &'static [(&'static str, DataType)],
+    /// The positions of the columns of PostgreSQL's primary key, or none if the relation has no such key. Nothing enforces the
+    /// key, so it only decides which columns a grouped query may read.
+    pub primary_key: &'static [usize],
     /// For each column, whether it is NOT NULL.
     not_null: &'static [bool],
     /// For each column, whether it is zero, false or empty rather than NULL unless the producer sets it.

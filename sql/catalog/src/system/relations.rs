@@ -15,7 +15,7 @@ use crate::security::acl::Securable;
 use crate::security::built_in::{administrative_functions, initial_privileges};
 use crate::{
     Column, Composite, CustomType, Deferral, ForeignKey, Grant, INFORMATION_SCHEMA_OID, IndexMethod, Oid,
-    PG_CATALOG_OID, PUBLIC_SCHEMA_OID, Relation, Schema, Table, TableIndex, class,
+    PG_CATALOG_OID, PG_TOAST_OID, PUBLIC_SCHEMA_OID, Relation, Schema, Table, TableIndex, class,
 };
 
 system_views! {
@@ -85,7 +85,9 @@ fn pg_init_privs(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()>
 }
 
 fn pg_namespace(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
-    for (oid, name) in [(PG_CATALOG_OID, "pg_catalog"), (INFORMATION_SCHEMA_OID, "information_schema")] {
+    for (oid, name) in
+        [(PG_CATALOG_OID, "pg_catalog"), (INFORMATION_SCHEMA_OID, "information_schema"), (PG_TOAST_OID, "pg_toast")]
+    {
         if context.wants(oid, name) {
             row!(rows, oid: oid, nspname: name, nspowner: 10u32, nspacl: context.built_in_acl(Securable::Schema, oid));
         }
@@ -121,7 +123,7 @@ pub(super) fn indexes_of(table: &std::sync::Arc<Table>) -> impl Iterator<Item = 
 fn pg_class(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let catalog = context.catalog;
     for table in context.tables() {
-        let statistics = table.statistics.as_ref();
+        let statistics = table.statistics.as_ref().filter(|found| !found.is_truncated);
         let pages = statistics.map_or(0.0, |found| (found.rows * found.row_bytes / PAGE_BYTES).ceil());
         let materialized = table.materialized.as_ref();
         let partitioned = table.is_partitioned();
@@ -146,7 +148,7 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
         if let Some(toast) = table.toast_row() {
             rows.amend("reltoastrelid", Datum::Oid(toast.oid));
             row!(rows,
-                oid: toast.oid, relname: toast.name, relnamespace: super::toast::TOAST_SCHEMA, relowner: table.owner,
+                oid: toast.oid, relname: toast.name, relnamespace: PG_TOAST_OID, relowner: table.owner,
                 relam: HEAP, reltuples: -1.0f32, relpersistence: persistence(context, table.schema, table.marks.is_unlogged),
                 relkind: "t", relispopulated: true, relreplident: "n", reloptions: text_array_or_null(&toast.options));
         }
@@ -219,7 +221,7 @@ pub(super) fn type_layout(data_type: DataType) -> (&'static str, &'static str, O
         _ if element.is_some() => "i",
         (BaseType::Name | BaseType::Uuid | BaseType::Unknown, _) | (_, -2) => "c",
         (BaseType::Interval | BaseType::Timetz | BaseType::Record | BaseType::AnyArray, _) => "d",
-        (BaseType::Cube | BaseType::PgSnapshot | BaseType::TxidSnapshot, _) => "d",
+        (BaseType::Cube | BaseType::PgSnapshot | BaseType::TxidSnapshot | BaseType::Aclitem, _) => "d",
         (BaseType::Macaddr8, _) => "i",
         (BaseType::Tid, _) => "s",
         (base, _) if base.is_geometric() => "d",
@@ -594,7 +596,11 @@ fn query_tree(origins: &[Option<(Oid, i16)>]) -> String {
     format!("({{QUERY :commandType 1 :targetList {list} :override 0}})")
 }
 
-fn is_shared(class: Oid) -> bool {
+/// The comment of the schema `public` in a new database.
+pub(crate) const PUBLIC_SCHEMA_COMMENT: &str = "standard public schema";
+
+/// Returns whether the comments on the objects of a catalog are in `pg_shdescription`, and not in `pg_description`.
+pub(crate) fn is_shared(class: Oid) -> bool {
     class == class::DATABASE || class == class::ROLE
 }
 
@@ -602,7 +608,7 @@ fn pg_description(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()
     // A new database has this one, and pg_dump leaves it out.
     if context.catalog.comment(class::SCHEMA, PUBLIC_SCHEMA_OID, 0).is_none() {
         row!(rows,
-            objoid: PUBLIC_SCHEMA_OID, classoid: class::SCHEMA, objsubid: 0i32, description: "standard public schema");
+            objoid: PUBLIC_SCHEMA_OID, classoid: class::SCHEMA, objsubid: 0i32, description: PUBLIC_SCHEMA_COMMENT);
     }
     if context.wants_system_oids() {
         for (class, object, text) in super::text_search::descriptions() {

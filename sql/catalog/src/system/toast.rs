@@ -6,8 +6,6 @@
 use super::derived_oid;
 use crate::{Oid, Table};
 
-/// The OID that PostgreSQL gives to the schema `pg_toast`.
-pub(super) const TOAST_SCHEMA: Oid = 99;
 /// The number from which the row's OID is derived. It is above the position of any column.
 const TOAST_PART: u32 = 0xFFF;
 const PREFIX: &str = "toast.";

@@ -35,12 +35,10 @@ pub const PSEUDO_TYPES: &[(u32, &str, i16)] = &[
     (LANGUAGE_HANDLER, "language_handler", 4),
 ];
 pub(super) const CSTRING: u32 = 2275;
-pub(super) const CSTRING_ARRAY: u32 = 1263;
 pub(super) const INTERNAL: u32 = 2281;
 pub(super) const TABLE_HANDLER: u32 = 269;
 pub(super) const INDEX_HANDLER: u32 = 325;
 pub(super) const LANGUAGE_HANDLER: u32 = 2280;
-pub(super) const ANY_ARRAY: u32 = BaseType::AnyArray as u32;
 const ARRAY_SUBSCRIPT_HANDLER: u32 = 6179;
 /// The OID of the function `raw_array_subscript_handler`.
 const SHAPE_SUBSCRIPT_HANDLER: u32 = 6180;

@@ -31,7 +31,10 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                         .with_hint("Use DROP TABLE to remove a table."));
                 }
-                skip(work, &format!("{kind} \"{shown}\""));
+                match super::missing_schema(work, &shown) {
+                    Some(schema) => skip(work, &format!("schema \"{schema}\"")),
+                    None => skip(work, &format!("{kind} \"{}\"", shown.name)),
+                }
             }
         }
     }

@@ -83,8 +83,9 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
             Kind::Extension => {
                 name().and_then(|name| super::databases::extension::find_root(work, &name.name, if_exists))?
             }
-            Kind::Type | Kind::Domain => name()
-                .and_then(|name| super::types::custom_type::find_root(work, &name, kind == Kind::Domain, if_exists))?,
+            Kind::Type | Kind::Domain => {
+                name().and_then(|name| super::types::custom_type::find_root(work, &name, statement))?
+            }
             _ => return super::drop::absent::drop(work, statement),
         });
     }
@@ -121,6 +122,11 @@ pub(super) fn missing(
     Ok(())
 }
 
+/// Returns the schema that qualifies a name, if it does not exist.
+pub(super) fn missing_schema<'n>(work: &DdlTransaction<'_>, name: &'n QualifiedName) -> Option<&'n str> {
+    name.schema.as_deref().filter(|schema| *schema != "pg_temp" && work.catalog.schema_oid(schema).is_none())
+}
+
 fn find_root(
     work: &mut DdlTransaction<'_>,
     name: &QualifiedName,
@@ -128,10 +134,7 @@ fn find_root(
     if_exists: bool,
 ) -> Result<Option<Target>> {
     let word = kind.noun();
-    if let Some(schema) = &name.schema
-        && schema != "pg_temp"
-        && work.catalog.schema_oid(schema).is_none()
-    {
+    if let Some(schema) = missing_schema(work, name) {
         missing(work, if_exists, SqlState::INVALID_SCHEMA_NAME, "schema", schema)?;
         return Ok(None);
     }
@@ -151,7 +154,7 @@ fn find_root(
         work.lock(parent, TableLockMode::AccessExclusive)?;
     }
     let Some(found) = work.lock_relation_if(name, TableLockMode::AccessExclusive, may_drop)? else {
-        missing(work, if_exists, SqlState::UNDEFINED_TABLE, &word, &name.to_string())?;
+        missing(work, if_exists, SqlState::UNDEFINED_TABLE, &word, &name.name)?;
         return Ok(None);
     };
     if let Relation::System(view) = &found {
@@ -204,9 +207,12 @@ fn check_concurrent(statement: &DropObjects) -> Result<()> {
 /// DROP INDEX.
 fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, statement: &DropObjects) -> Result<()> {
     let &DropObjects { if_exists, cascade, concurrently, .. } = statement;
+    if let Some(schema) = missing_schema(work, name) {
+        return missing(work, if_exists, SqlState::INVALID_SCHEMA_NAME, "schema", schema);
+    }
     let mode = if concurrently { TableLockMode::ShareUpdateExclusive } else { TableLockMode::AccessExclusive };
     let found = match work.lock_own_relation(name, mode)? {
-        None => return missing(work, if_exists, SqlState::UNDEFINED_OBJECT, "index", &name.to_string()),
+        None => return missing(work, if_exists, SqlState::UNDEFINED_OBJECT, "index", &name.name),
         Some(Relation::Index(index)) => index,
         Some(other) => return Err(wrong_kind(&other, "index")),
     };

@@ -1,7 +1,7 @@
 //! The binding of a table's definitions after its columns have got other types. Each definition keeps its casts, as in PostgreSQL.
 
 use alluvium_base::error::Result;
-use alluvium_catalog::stored::{Definition, Retyping};
+use alluvium_catalog::stored::{Definition, Deparser, Dependency, Retyping};
 use alluvium_catalog::{Oid, Table};
 use alluvium_syntax::ast::Expr;
 use alluvium_types::DataType;
@@ -42,6 +42,7 @@ impl DdlTransaction<'_> {
         let change = Retyping { columns: &columns, keeps_lists };
         let written = self.write_out(definition, purpose, old, change)?;
         let explicit = self.rebind(&written, purpose, new)?;
+        self.warn_of_overloads(definition, purpose, old, new)?;
         // The plain form is better if it means the same, because it equals what a user writes in a query or for a new partition.
         let implicit = match self.rebind(&plain, purpose, new) {
             Err(error) if error.code().starts_with("42") => return Ok(explicit),
@@ -50,6 +51,27 @@ impl DdlTransaction<'_> {
         let is_same =
             self.write_out(&implicit, purpose, new, change)? == self.write_out(&explicit, purpose, new, change)?;
         Ok(if is_same { implicit } else { explicit })
+    }
+
+    /// Warns if the names in a definition would find other routines for the new types. PostgreSQL switches to those, whereas
+    /// a definition here refers to its routines by OID and keeps them.
+    fn warn_of_overloads(&mut self, definition: &Definition, purpose: Purpose, old: &Table, new: &Table) -> Result<()> {
+        if self.catalog.functions().next().is_none() && self.catalog.operators().next().is_none() {
+            return Ok(());
+        }
+        let deparser =
+            Deparser { catalog: &self.catalog, search_path: self.context.search_path, eval: self.context.eval };
+        let text = deparser.expression(definition, Some(old), true)?;
+        let by_name = match alluvium_syntax::parse_expression(&text).and_then(|expr| self.rebind(&expr, purpose, new)) {
+            // The text does not fit the new types, so no other routine would be chosen.
+            Err(error) if ["42", "22", "0A"].iter().any(|class| error.code().starts_with(class)) => return Ok(()),
+            outcome => outcome?,
+        };
+        if !routines(definition).eq(routines(&by_name)) {
+            let kept = format!("the expression {text} on \"{}\" keeps its functions and operators", new.name);
+            self.warning(format!("{kept}, although the new type has other overloads"));
+        }
+        Ok(())
     }
 
     /// Returns a definition with the casts that it applies over `table`. They are derived anew, because version 0.4.0 kept the
@@ -76,6 +98,11 @@ impl DdlTransaction<'_> {
     fn all_casts(&self) -> Vec<Oid> {
         self.catalog.casts().map(|cast| cast.oid).collect()
     }
+}
+
+/// Returns the user-defined functions and operators that a definition calls, in a fixed order.
+fn routines(definition: &Definition) -> impl Iterator<Item = &Dependency> {
+    definition.dependencies().iter().filter(|on| matches!(on, Dependency::Function(_) | Dependency::Operator(_)))
 }
 
 /// Returns whether the types select the same operators and functions. `varchar` has only those of `text`.

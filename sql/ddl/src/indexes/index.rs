@@ -33,7 +33,7 @@ fn require_default_class(method: IndexMethod, data_type: DataType, eval: &EvalCo
         return Ok(());
     }
     if data_type.has_equality()
-        && !matches!(data_type.base, BaseType::Cid | BaseType::Lquery | BaseType::Ltxtquery)
+        && !matches!(data_type.base, BaseType::Cid | BaseType::Aclitem | BaseType::Lquery | BaseType::Ltxtquery)
         && !data_type.is_pseudo_record()
     {
         return Ok(());

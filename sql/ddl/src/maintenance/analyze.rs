@@ -7,7 +7,7 @@ use alluvium_base::store::{LockedRow, RowLockMode, TableLockMode, WaitPolicy};
 use alluvium_catalog::persistence::object::{Object, ObjectKey, ObjectKind};
 use alluvium_catalog::relations::analyses::WrittenRows;
 use alluvium_catalog::stored::Definition;
-use alluvium_catalog::{Column, ColumnStatistics, Oid, Table, TableStatistics};
+use alluvium_catalog::{Catalog, Column, ColumnStatistics, Oid, Table, TableStatistics};
 use alluvium_executor::{Evaluator, SimpleExpr};
 use alluvium_storage::Lsn;
 use alluvium_storage::page::prefetch::prefetch;
@@ -99,6 +99,19 @@ pub(crate) fn forget_values(work: &mut DdlTransaction<'_>, table: Oid, column: u
     });
     statistics.fingerprint = Default::default();
     work.put(Object::Statistics(table.oid, statistics))
+}
+
+/// Notes in the statistics of a locked table that it has been truncated. Those of its columns stay, as in PostgreSQL.
+pub(crate) fn note_truncation(work: &mut DdlTransaction<'_>, table: Oid) -> Result<()> {
+    let unmarked =
+        |catalog: &Catalog| catalog.table(table)?.statistics.clone().filter(|statistics| !statistics.is_truncated);
+    if unmarked(&work.catalog).is_none() {
+        return Ok(());
+    }
+    work.lock_statistics(table, WaitPolicy::Block)?;
+    work.refresh()?;
+    let Some(statistics) = unmarked(&work.catalog) else { return Ok(()) };
+    work.put(Object::Statistics(table, TableStatistics { is_truncated: true, ..TableStatistics::clone(&statistics) }))
 }
 
 /// Computes the statistics of a table at the current snapshot.

@@ -32,7 +32,7 @@ pub(super) fn mean_width_bytes(data_type: DataType, values: &[SampledValue<'_>],
 /// Computes the correlation between the sort order of the values and the order of their rows. `groups` lists the groups
 /// of equal values in ascending order, each in row order. As in PostgreSQL, very wide values are ignored.
 pub(super) fn correlation(data_type: DataType, groups: &[&[SampledValue<'_>]]) -> Option<f32> {
-    if !data_type.has_equality() || matches!(data_type.base, BaseType::Xid | BaseType::Cid) {
+    if !data_type.has_equality() || matches!(data_type.base, BaseType::Xid | BaseType::Cid | BaseType::Aclitem) {
         return None;
     }
     let kept = groups.iter().copied().flatten().filter(|sampled| sampled.may_be_kept);

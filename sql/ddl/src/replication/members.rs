@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::{Object, ObjectKind};
-use alluvium_catalog::{Oid, PG_CATALOG_OID, Publication, PublicationMember, Relation, Table};
+use alluvium_catalog::{Oid, PG_CATALOG_OID, PG_TOAST_OID, Publication, PublicationMember, Relation, Table};
 use alluvium_syntax::ast::{Ident, ListChange, PublicationObject, PublicationTable};
 
 use super::options::{invalid, syntax_error};
@@ -179,9 +179,9 @@ impl<'s> Listed<'s> {
                 break found;
             }
         };
-        if schema == PG_CATALOG_OID || work.is_temporary(schema) {
+        if schema == PG_CATALOG_OID || schema == PG_TOAST_OID || work.is_temporary(schema) {
             let detail = match schema {
-                PG_CATALOG_OID => "This operation is not supported for system schemas.",
+                PG_CATALOG_OID | PG_TOAST_OID => "This operation is not supported for system schemas.",
                 _ => "Temporary schemas cannot be replicated.",
             };
             return Err(invalid(format!("cannot add schema \"{name}\" to publication")).with_detail(detail));

@@ -8,8 +8,8 @@ use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::security::acl::{Acl, AclChange, PUBLIC_ROLE, Privileges, Securable};
 use alluvium_catalog::types::type_name::existing_built_in_type;
 use alluvium_catalog::{
-    BuiltInAcl, Catalog, CustomType, Database, Function, Grant, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege,
-    Relation, RoutineKind, Schema, SystemView, denied, system,
+    BuiltInAcl, Catalog, CustomType, Database, Function, Grant, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID,
+    PG_TOAST_OID, Privilege, Relation, RoutineKind, Schema, SystemView, denied, system,
 };
 use alluvium_syntax::ast::{self, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKind, RoleSpec};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
@@ -138,7 +138,7 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
         ObjectKind::Schema => {
             let name = name_of(object)?.name.clone();
             match work.schema(&name)? {
-                oid @ (PG_CATALOG_OID | INFORMATION_SCHEMA_OID) => {
+                oid @ (PG_CATALOG_OID | INFORMATION_SCHEMA_OID | PG_TOAST_OID) => {
                     Target::BuiltIn(Securable::Schema, oid, "schema", name)
                 }
                 _ => Target::Schema(name),

@@ -20,7 +20,7 @@ use super::options::require_heap;
 use super::tuning::IndexAttribute;
 use crate::constraints::constraint::{ConstraintKind, FoundConstraint, NewConstraint, deferral, find_constraint};
 use crate::constraints::not_null::{NewNotNull, contains_nulls, taken_names};
-use crate::drop::{Target, missing};
+use crate::drop::{Target, missing, missing_schema};
 use crate::expression::evaluate::is_volatile;
 use crate::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified};
 
@@ -32,7 +32,11 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTable) -> Re
     }
     let name = qualified(&statement.relation.name, work)?;
     let Some(found) = work.find(&name)? else {
-        return missing(work, statement.if_exists, SqlState::UNDEFINED_TABLE, "relation", &name.to_string());
+        return match missing_schema(work, &name) {
+            _ if statement.if_exists => missing(work, true, SqlState::UNDEFINED_TABLE, "relation", &name.name),
+            Some(schema) => missing(work, false, SqlState::INVALID_SCHEMA_NAME, "schema", schema),
+            None => missing(work, false, SqlState::UNDEFINED_TABLE, "relation", &name.to_string()),
+        };
     };
     // ALTER INDEX renames any relation, as ALTER TABLE does.
     let is_lenient = statement.kind == ObjectKind::Index && matches!(statement.actions[..], [TableAction::Rename(_)]);

@@ -184,10 +184,6 @@ impl DdlTransaction<'_> {
             return Ok(None);
         }
         self.require_free_type_name(schema, &name)?;
-        if persistence == Persistence::Unlogged {
-            let message = format!("table \"{name}\" is logged like any other: all tables are stored through the WAL");
-            self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
-        }
         Ok(Some((schema, name)))
     }
 

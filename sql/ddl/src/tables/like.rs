@@ -84,6 +84,8 @@ impl LikeClauses {
                 let position = table.column(&column.name).unwrap_or(table.columns.len());
                 let owner = OwningColumn { name: &column.name, position };
                 copy.identity = Some(work.new_identity(table, owner, column.data_type, identity.always, &spec)?);
+                // A partition can have a default that the identity hides.
+                copy.default = None;
             }
             copy.default.iter().try_for_each(|default| work.require_usable_types(default))?;
             work.add_own_column(table, copy)?;

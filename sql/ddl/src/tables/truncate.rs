@@ -62,6 +62,9 @@ pub(crate) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> R
             emptied.ledger = Some(work.context.transaction.create_tree()?);
         }
         work.put_table(emptied)?;
+        if !table.is_partitioned() {
+            crate::maintenance::analyze::note_truncation(work, oid)?;
+        }
         if statement.restart_identity {
             let owned: Vec<_> = work.catalog.owned_sequences(table.oid).cloned().collect();
             owned.iter().try_for_each(|sequence| work.restart_sequence(sequence, sequence.start))?;

@@ -79,7 +79,15 @@ fn every_kind_comes_back() {
     let fingerprint = alluvium_catalog::Fingerprint { estimated_rows: 9.0, rows: vec![(vec![1, 171], 7)] };
     check_round_trip(Object::Statistics(
         20_000,
-        TableStatistics { rows: 1e9, row_bytes: 33.3, columns: vec![text], extended, indexes, fingerprint },
+        TableStatistics {
+            rows: 1e9,
+            row_bytes: 33.3,
+            columns: vec![text],
+            extended,
+            indexes,
+            fingerprint,
+            is_truncated: true,
+        },
     ));
 }
 

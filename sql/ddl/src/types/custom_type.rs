@@ -7,7 +7,9 @@ use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::security::acl::{Securable, grants_of_new_owner};
 use alluvium_catalog::{CustomType, CustomTypeKind, Oid, Relation};
-use alluvium_syntax::ast::{self, AlterType, CreateType, ObjectAction, ObjectKind, TypeAction, TypeDefinition};
+use alluvium_syntax::ast::{
+    self, AlterType, CreateType, DropObjects, ObjectAction, ObjectKind, TypeAction, TypeDefinition,
+};
 use alluvium_types::DataType;
 
 use super::{composite_type, enum_type};
@@ -175,9 +177,10 @@ pub(crate) fn alter(
 pub(crate) fn find_root(
     work: &mut DdlTransaction<'_>,
     name: &QualifiedName,
-    domains: bool,
-    if_exists: bool,
+    statement: &DropObjects,
 ) -> Result<Option<Target>> {
+    let domains = statement.kind == ObjectKind::Domain;
+    let if_exists = statement.if_exists;
     if let Some(schema) =
         name.schema.as_ref().filter(|schema| *schema != "pg_temp" && work.catalog.schema_oid(schema).is_none())
     {
@@ -209,6 +212,21 @@ pub(crate) fn find_root(
         }
         let reason = "because it is required by the database system";
         return Err(required(format!("cannot drop type {} {reason}", built_in.builtin_name())));
+    }
+    let named = work.catalog.type_named(name.schema.as_deref(), &name.name, work.context.search_path);
+    if let Some(array) = named.filter(|found| found.array) {
+        if domains {
+            return Err(not_domain());
+        }
+        let is_element = |object: &ast::ObjectAddress| {
+            let other = crate::name_of(object).and_then(|other| qualified(other, work));
+            other.is_ok_and(|other| work.find_type(&other).is_some_and(|found| found.oid == array.custom))
+        };
+        // An array type is dropped with its element type, if the statement also names that.
+        if statement.objects.iter().any(is_element) {
+            return Ok(None);
+        }
+        return Err(work.part_of_type(&format!("type {}[]", work.shown_type(array.custom)), array.custom));
     }
     match work.find(name)? {
         Some(Relation::Table(_) | Relation::View(_)) if domains => Err(not_domain()),

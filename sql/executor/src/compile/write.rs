@@ -126,6 +126,7 @@ impl Compiler {
         for step in &recheck.steps {
             steps.push(match step {
                 RecheckStep::Filter(condition) => RecheckStep::Filter(self.expr(condition)?),
+                RecheckStep::UnionFilter(condition) => RecheckStep::UnionFilter(self.expr(condition)?),
                 RecheckStep::Compute(column, value) => RecheckStep::Compute(*column, self.expr(value)?),
                 RecheckStep::BeginNullable => RecheckStep::BeginNullable,
                 RecheckStep::EndNullable { columns, matched } => {

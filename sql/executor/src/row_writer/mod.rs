@@ -509,6 +509,10 @@ impl RowWriter {
                 capture.delete(&self.access, &target, old, cx)?;
             }
             cx.eval().session.note_removed_row(target.version)?;
+            // A row id is not used again.
+            if self.access.table().primary_key.is_some() {
+                cx.statement().note_deletion(self.access.tree(), &target.key);
+            }
             self.access.delete(cx.write_context(), &target.key, old, target.out_of_line)?;
             cx.tally.count_write(self.access.table(), Counter::Deleted);
             cx.note_deleted(&self.access, old)?;

@@ -25,6 +25,17 @@ struct Open {
     updated: Vec<usize>,
 }
 
+impl Open {
+    /// Returns the privileges that `role` needs on the relation, if any. `read` has the ids of all columns read, sorted.
+    fn requirement(self, role: Option<Oid>, read: &[ColumnId]) -> Option<Access> {
+        let Open { relation, columns, privileges, inserted, updated } = self;
+        let read: Vec<usize> = (0..columns.len()).filter(|at| read.binary_search(&columns[*at]).is_ok()).collect();
+        let select = if read.is_empty() { Privileges::NONE } else { Privileges::of(&[Privilege::Select]) };
+        let privileges = privileges.union(select);
+        (!privileges.is_empty()).then_some(Access::Relation { relation, role, privileges, read, inserted, updated })
+    }
+}
+
 /// Accesses checked against one role: the caller, or a view's owner.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Caller {
@@ -192,6 +203,14 @@ impl Accesses {
         }
     }
 
+    /// Removes the relation that the current view has opened first, and returns what it requires. The caller decides whether
+    /// to [add](Accesses::add) that.
+    pub fn take_first(&mut self) -> Option<Access> {
+        let Caller { role, open, read, .. } = &mut self.caller;
+        read.sort_unstable();
+        (!open.is_empty()).then(|| open.remove(0))?.requirement(*role, read)
+    }
+
     /// Restores the state that [`Accesses::enter_view`] returned.
     pub fn leave_view(&mut self, caller: Caller) {
         let view = std::mem::replace(&mut self.caller, caller);
@@ -213,17 +232,8 @@ impl Accesses {
         let Caller { role, open, mut read, .. } = caller;
         read.sort_unstable();
         read.dedup();
-        for open in open {
-            let columns = open.columns.iter().enumerate();
-            let read: Vec<usize> =
-                columns.filter(|(_, id)| read.binary_search(id).is_ok()).map(|(position, _)| position).collect();
-            let select = if read.is_empty() { Privileges::NONE } else { Privileges::of(&[Privilege::Select]) };
-            let privileges = open.privileges.union(select);
-            let Open { relation, inserted, updated, .. } = open;
-            let access = Access::Relation { relation, role, privileges, read, inserted, updated };
-            if !privileges.is_empty() && !self.done.contains(&access) {
-                self.done.push(access);
-            }
+        for access in open.into_iter().filter_map(|open| open.requirement(role, &read)) {
+            self.add(access);
         }
     }
 }

@@ -15,6 +15,7 @@ mod names;
 mod origin;
 pub(crate) mod queries;
 mod row_security;
+mod tid_order;
 mod variables;
 pub(crate) mod writes;
 
@@ -174,6 +175,8 @@ pub struct Bound {
     pub kind: StatementKind,
     /// Whether the statement may write or lock rows.
     pub writes: bool,
+    /// Whether the statement may write, and depends on the order of `ctid`.
+    pub orders_by_ctid: bool,
     /// How many CTE ids are in use.
     pub ctes: usize,
     /// Whether the statement may run only with a plan made for its actual parameter values.
@@ -194,6 +197,8 @@ pub struct Binder<'c> {
     policies: row_security::Policies,
     inlining: calls::routine_inline::Inlining,
     writes: bool,
+    /// Whether the statement names `ctid`. The internal name that WHERE CURRENT OF uses does not count.
+    names_ctid: bool,
     /// Whether the statement may run only with a plan made for its actual parameter values.
     needs_values: bool,
     /// CTEs in scope, innermost last.
@@ -254,6 +259,7 @@ impl<'c> Binder<'c> {
             policies: row_security::Policies::default(),
             inlining: calls::routine_inline::Inlining::default(),
             writes: false,
+            names_ctid: false,
             needs_values: false,
             ctes: Vec::new(),
             next_cte: 0,
@@ -316,6 +322,7 @@ impl<'c> Binder<'c> {
                 format!("could not determine data type of parameter ${}", index + 1),
             ));
         }
+        let orders_by_ctid = self.writes && self.names_ctid && tid_order::orders_tids(&mut query.rel);
         Ok(Bound {
             query,
             collations,
@@ -326,6 +333,7 @@ impl<'c> Binder<'c> {
             access: self.accesses.finish(),
             kind,
             writes: self.writes,
+            orders_by_ctid,
             ctes: self.next_cte,
             needs_values: self.needs_values,
             wanted_share: 1.0,

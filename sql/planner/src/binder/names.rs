@@ -220,7 +220,7 @@ impl Item {
     }
 
     /// Returns the table that the entry reads directly, if any.
-    fn scan(&self) -> Option<&Scan> {
+    pub fn scan(&self) -> Option<&Scan> {
         if let ItemColumns::Table(scan) = &self.columns { Some(scan) } else { self.renamed.as_ref() }
     }
 

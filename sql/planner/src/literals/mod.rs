@@ -160,6 +160,7 @@ fn has_plain_input(data_type: DataType) -> bool {
             | Regrole
             | Regconfig
             | Regdictionary
+            | Aclitem
     );
     !names_object && data_type == data_type.bare() && (data_type.custom == 0 || data_type.base == Enum)
 }

@@ -147,6 +147,7 @@ impl Planner<'_> {
         for step in &recheck.steps {
             steps.push(match step {
                 RecheckStep::Filter(condition) => RecheckStep::Filter(self.lower(condition, &row)?),
+                RecheckStep::UnionFilter(condition) => RecheckStep::UnionFilter(self.lower(condition, &row)?),
                 RecheckStep::Compute(id, value) => match position(id) {
                     Some(at) => RecheckStep::Compute(at, self.lower(value, &row)?),
                     None => continue,

@@ -16,6 +16,9 @@ pub enum RecheckStep<E> {
     /// Tests a condition. If it is not true, the innermost nullable side of an outer join has no row. Outside any
     /// nullable side, the row is rejected.
     Filter(E),
+    /// Tests a condition like [`RecheckStep::Filter`]. It reads the row of a UNION ALL, where PostgreSQL would try all rows of
+    /// the union, so the client is warned if it is not true.
+    UnionFilter(E),
     /// Recomputes a column from an expression.
     Compute(usize, E),
     /// The start of a nullable side of an outer join.
@@ -40,7 +43,7 @@ impl<E> Recheck<E> {
     /// The expressions.
     pub fn iter(&self) -> impl Iterator<Item = &E> {
         self.steps.iter().filter_map(|step| match step {
-            RecheckStep::Filter(expr) | RecheckStep::Compute(_, expr) => Some(expr),
+            RecheckStep::Filter(expr) | RecheckStep::UnionFilter(expr) | RecheckStep::Compute(_, expr) => Some(expr),
             RecheckStep::BeginNullable | RecheckStep::EndNullable { .. } => None,
         })
     }
@@ -48,7 +51,7 @@ impl<E> Recheck<E> {
     /// The expressions, mutably.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut E> {
         self.steps.iter_mut().filter_map(|step| match step {
-            RecheckStep::Filter(expr) | RecheckStep::Compute(_, expr) => Some(expr),
+            RecheckStep::Filter(expr) | RecheckStep::UnionFilter(expr) | RecheckStep::Compute(_, expr) => Some(expr),
             RecheckStep::BeginNullable | RecheckStep::EndNullable { .. } => None,
         })
     }

@@ -58,7 +58,10 @@ pub(crate) fn derive(rel: &mut Rel, columns: &mut Columns) {
 /// Appends a condition on the output of a row lock to the lock's READ COMMITTED recheck. Later planner passes may
 /// submit the same condition again.
 pub(crate) fn add_condition(recheck: &mut Recheck<Scalar>, condition: &Scalar) {
-    let is_present = |step: &RecheckStep<Scalar>| matches!(step, RecheckStep::Filter(own) if own.same(condition));
+    let is_present = |step: &RecheckStep<Scalar>| match step {
+        RecheckStep::Filter(own) | RecheckStep::UnionFilter(own) => own.same(condition),
+        _ => false,
+    };
     if recheck.steps.iter().any(is_present) {
         return;
     }
@@ -105,11 +108,20 @@ struct Builder<'a> {
     /// Extra columns in which the input must copy some of its columns. They keep the snapshot's values during a
     /// recheck.
     old_values: Vec<(ColumnId, Scalar)>,
+    /// The columns that depend on the row of a UNION ALL.
+    union_columns: ColumnSet,
 }
 
 impl<'a> Builder<'a> {
     fn new(is_locked: &'a dyn Fn(&Scan) -> bool, columns: &'a mut Columns) -> Self {
-        Self { is_locked, columns, schedule: Schedule::default(), definitions: Vec::new(), old_values: Vec::new() }
+        Self {
+            is_locked,
+            columns,
+            schedule: Schedule::default(),
+            definitions: Vec::new(),
+            old_values: Vec::new(),
+            union_columns: ColumnSet::default(),
+        }
     }
 
     fn query(mut self, input: &mut Rel) -> Recheck<Scalar> {
@@ -124,6 +136,7 @@ impl<'a> Builder<'a> {
             unreachable!("the input of MERGE joins its source and its target");
         };
         self.tree(target, Above::default());
+        self.note_unions(source);
         if matches!(kind, JoinKind::Right | JoinKind::Full) {
             let has_source = self.has_contributed(source);
             self.filter_if(has_source, on);
@@ -133,11 +146,15 @@ impl<'a> Builder<'a> {
         self.finish(input)
     }
 
-    fn finish(self, input: &mut Rel) -> Recheck<Scalar> {
+    fn finish(mut self, input: &mut Rel) -> Recheck<Scalar> {
+        let marked = take(&mut self.schedule).finish().into_iter().map(|step| match step {
+            RecheckStep::Filter(condition) if self.reads_union(&condition) => RecheckStep::UnionFilter(condition),
+            other => other,
+        });
+        let mut steps: Vec<_> = marked.collect();
         if !self.old_values.is_empty() {
             *input = input.take().mapped(self.old_values);
         }
-        let mut steps = self.schedule.finish();
         steps.extend(self.definitions.into_iter().map(|(id, value)| RecheckStep::Compute(id, value)));
         Recheck { steps }
     }
@@ -203,8 +220,12 @@ impl<'a> Builder<'a> {
     /// Adds a relation to the recheck without re-evaluating it. The input row already contains the relation's row, if
     /// there is one.
     fn relation(&mut self, rel: &mut Rel, above: Above) {
+        let has_union = self.note_unions(rel);
         if above.has_outer_join && !rel.is_unit() {
             let has_row = self.has_contributed(rel);
+            if has_union {
+                self.union_columns.add(&has_row);
+            }
             self.schedule.filter_now(has_row);
         }
     }
@@ -311,6 +332,7 @@ impl<'a> Builder<'a> {
 
     fn compute(&mut self, id: ColumnId, mut value: Scalar) {
         self.expand(&mut value);
+        self.note_computed(id, &value);
         if value.is_volatile() || value.size() > Scalar::MAX_COPIED_SIZE {
             self.schedule.change(vec![RecheckStep::Compute(id, value)]);
         } else {

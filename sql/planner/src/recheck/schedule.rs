@@ -51,7 +51,7 @@ impl Schedule {
                 RecheckStep::EndNullable { columns, matched } => {
                     columns.iter().chain([matched]).for_each(|id| set.insert(*id));
                 }
-                RecheckStep::Filter(_) | RecheckStep::BeginNullable => {}
+                RecheckStep::Filter(_) | RecheckStep::UnionFilter(_) | RecheckStep::BeginNullable => {}
             }
         }
         self.changes.push(Change { steps, columns: set, conditions: Vec::new() });

@@ -1,13 +1,14 @@
 //! Rechecks of a lateral UNION ALL. A row is computed again by the branch that gave it, so the union gains columns that tell the
 //! branch and carry the rows of its relations.
 //!
-//! PostgreSQL runs the whole union again instead.
+//! PostgreSQL runs the whole union again instead, also one that is not lateral. The conditions whose answers may differ for that
+//! reason become [`RecheckStep::UnionFilter`].
 
 use std::mem::{replace, take};
 
 use alluvium_types::DataType;
 
-use super::{Above, Builder};
+use super::{Above, Builder, is_merged};
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
@@ -32,6 +33,8 @@ impl Builder<'_> {
         };
         let first = self.branch(left, left_columns, above);
         let second = self.branch(right, right_columns, above);
+        self.union_columns.add(&first.has_row);
+        self.union_columns.add(&second.has_row);
         self.filter(Scalar::Or(vec![first.has_row.clone(), second.has_row.clone()]));
         for (at, id) in columns.iter().enumerate() {
             let data_type = self.columns.scalar(*id).data_type();
@@ -43,6 +46,35 @@ impl Builder<'_> {
         right_columns.extend(self.pad(right, &first));
         right_columns.extend(second.carried.iter().map(|(own, _)| *own));
         columns.extend(first.carried.iter().chain(&second.carried).map(|(_, carrier)| *carrier));
+    }
+
+    /// Notes the columns that come from a UNION ALL in a relation that keeps its row. Returns whether it has such a union.
+    pub(super) fn note_unions(&mut self, rel: &Rel) -> bool {
+        if !is_merged(rel) {
+            return false;
+        }
+        if let Rel::SetOp { columns, .. } = rel {
+            columns.iter().for_each(|id| self.union_columns.insert(*id));
+            return true;
+        }
+        let mut found = false;
+        rel.for_each_input(&mut |input| found |= self.note_unions(input));
+        if let Rel::Map { exprs, .. } = rel {
+            exprs.iter().for_each(|(id, value)| self.note_computed(*id, value));
+        }
+        found
+    }
+
+    /// Notes a computed column if it depends on the row of a UNION ALL.
+    pub(super) fn note_computed(&mut self, id: ColumnId, value: &Scalar) {
+        if self.reads_union(value) {
+            self.union_columns.insert(id);
+        }
+    }
+
+    /// Returns whether an expression depends on the row of a UNION ALL.
+    pub(super) fn reads_union(&self, scalar: &Scalar) -> bool {
+        !self.union_columns.is_empty() && ColumnSet::of(scalar).intersects(&self.union_columns)
     }
 
     /// Adds one UNION ALL branch to the recheck. It is treated like the nullable side of an outer join, and is empty if
@@ -104,7 +136,7 @@ fn rename(recheck: &mut Recheck<Scalar>, values: &mut [Scalar], pairs: &[(Column
         match step {
             RecheckStep::Compute(id, _) => *id = renamed(*id),
             RecheckStep::EndNullable { columns, .. } => columns.iter_mut().for_each(|id| *id = renamed(*id)),
-            RecheckStep::Filter(_) | RecheckStep::BeginNullable => {}
+            RecheckStep::Filter(_) | RecheckStep::UnionFilter(_) | RecheckStep::BeginNullable => {}
         }
     }
 }

@@ -20,7 +20,7 @@ use alluvium_types::functions::{
     EvalContext, FunctionRows, Generator, Routine, SessionFunction, SessionFunctions, VectorSettings, Volatility,
     system,
 };
-use alluvium_types::{BaseType, DataType, Datum, Row, TidAliases, TypeLookup};
+use alluvium_types::{BaseType, Datum, Row, RowType, TidAliases, TypeLookup};
 
 use crate::context::forwarding::ForwardedSession;
 use crate::plans::forwarding::{PORTABLE_FUNCTIONS, READS_CLOCK, calls};
@@ -76,6 +76,7 @@ impl SessionFunctions for ForwardedSession {
         interrupt() -> Option<&Interrupt>;
         loads_foreign_data() -> bool;
         notice(notice: SqlError);
+        warn_once(warning: SqlError);
         relation_name(oid: Oid) -> Option<String>;
         relation_oid(name: &str) -> Result<Option<Oid>>;
         require_schema_usage(name: &str) -> Result<()>;
@@ -121,7 +122,7 @@ impl SessionFunctions for ForwardedSession {
         self.for_routine(routine)?.open_routine(routine, args, eval)
     }
 
-    fn open_query(self: Arc<Self>, sql: &str, eval: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
+    fn open_query(self: Arc<Self>, sql: &str, eval: &EvalContext) -> Result<(RowType, FunctionRows)> {
         self.0.clone().open_query(sql, eval)
     }
 

@@ -20,7 +20,7 @@ use alluvium_types::functions::system::large_object::is_large_object_function;
 use alluvium_types::functions::{
     EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions, VectorSettings,
 };
-use alluvium_types::{BaseType, DataType, Datum, Inet, Parts, TypeLookup};
+use alluvium_types::{BaseType, DataType, Datum, Inet, Parts, RowType, TypeLookup};
 
 use crate::client::copy::ledger::{forget_file, skip_files};
 use crate::context::service::ServiceCall;
@@ -54,7 +54,7 @@ impl SessionFunctions for SessionContext {
         self.with_formats_followed(context, || open_function(self.clone(), routine, args, context))
     }
 
-    fn open_query(self: Arc<Self>, sql: &str, context: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
+    fn open_query(self: Arc<Self>, sql: &str, context: &EvalContext) -> Result<(RowType, FunctionRows)> {
         open_text(self, sql, context)
     }
 
@@ -305,6 +305,10 @@ impl SessionFunctions for SessionContext {
 
     fn notice(&self, notice: SqlError) {
         self.notify(Severity::Notice, notice);
+    }
+
+    fn warn_once(&self, warning: SqlError) {
+        self.warn_if_first(warning);
     }
 
     fn generator(&self) -> Option<&alluvium_types::functions::Generator> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::Transaction;
 use alluvium_catalog::{Function, Oid, Table};
 use alluvium_executor::events::{Event, StatementEvents};
@@ -12,6 +12,7 @@ use alluvium_types::Row;
 
 use crate::context::SessionContext;
 use crate::context::mobility::CommitKind;
+use crate::format::Severity;
 use crate::routines::nested::procedural::{run_event_trigger_function, run_trigger_function};
 use crate::runner::Runner;
 use crate::runner::triggers::TriggerFunctions;
@@ -19,6 +20,10 @@ use crate::runner::triggers::TriggerFunctions;
 impl StatementRunner for SessionContext {
     fn newest_catalog(&self) -> Result<Arc<alluvium_catalog::Catalog>> {
         self.catalog()
+    }
+
+    fn warn(&self, warning: SqlError) {
+        self.notify(Severity::Warning, warning);
     }
 
     fn statement_plans(&self) -> Vec<alluvium_catalog::PlanPeriod> {

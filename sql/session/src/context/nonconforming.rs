@@ -1,4 +1,5 @@
-//! The setting `standard_conforming_strings = off`.
+//! The lexical rules that a session applies when a text arrives: `standard_conforming_strings = off`, and the notice for a
+//! truncated identifier.
 
 use std::borrow::Cow;
 
@@ -10,13 +11,18 @@ use crate::format::Severity;
 
 impl SessionContext {
     /// Rewrites SQL text for the parser, using `E'…'` where `standard_conforming_strings = off` makes a backslash an
-    /// escape.
+    /// escape. It also sends a notice for each identifier that the parser will truncate.
     #[inline]
     pub fn conforming<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        match text.contains('\\').then(|| self.converted(text)).flatten() {
+        let text = match text.contains('\\').then(|| self.converted(text)).flatten() {
             Some(converted) => Cow::Owned(converted),
             None => Cow::Borrowed(text),
-        }
+        };
+        alluvium_syntax::for_each_truncated_name(&text, |whole, kept| {
+            let message = format!("identifier \"{whole}\" will be truncated to \"{kept}\"");
+            self.notify(Severity::Notice, SqlError::new(SqlState::NAME_TOO_LONG, message));
+        });
+        text
     }
 
     /// Returns whether `standard_conforming_strings = off` may make a backslash in this text an escape.

@@ -14,7 +14,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Catalog, Function, Language, Oid};
 use alluvium_executor::Spool;
 use alluvium_types::functions::{EvalContext, FunctionRows, Routine, RoutineBody, Volatility};
-use alluvium_types::{DataType, Datum, Row};
+use alluvium_types::{Datum, Row, RowType};
 
 use self::frame::{enter_routine, in_routine};
 use self::nested::{Nested, Snapshot};
@@ -92,7 +92,7 @@ pub(crate) fn open_text(
     context: Arc<SessionContext>,
     sql: &str,
     eval: &EvalContext,
-) -> Result<(Vec<DataType>, FunctionRows)> {
+) -> Result<(RowType, FunctionRows)> {
     if replays_as_superuser(&context)? {
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "a superuser's replay runs no query from a text"));
     }
@@ -103,12 +103,13 @@ pub(crate) fn open_text(
         NestedStatement::new(parsed, Vec::new(), Arc::new(alluvium_planner::binder::Variables::of_arguments("", &[])));
     let mut nested = Nested::new(Runner::for_routine(context)?, eval, Snapshot::Caller(eval.statement.clone()));
     let mut rows = nested.run(&statement, Arc::from([]))?;
-    let types = rows.columns.iter().flat_map(|columns| columns.iter()).map(|column| column.data_type).collect();
+    let columns = rows.columns.iter().flat_map(|columns| columns.iter());
+    let row_type = RowType::new(None, columns.map(|column| (column.name.clone(), column.data_type)).collect());
     let next = move || {
         let mut row = Vec::new();
         rows.next(&mut row).map(|found| found.then_some(row)).transpose()
     };
-    Ok((types, Box::new(std::iter::from_fn(next))))
+    Ok((row_type, Box::new(std::iter::from_fn(next))))
 }
 
 #[inline]

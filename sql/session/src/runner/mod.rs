@@ -25,7 +25,7 @@ mod variants;
 
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Statement, StatementMode, Transaction};
 use alluvium_catalog::Oid;
 use alluvium_executor::{ExecContext, Execution, Source};
@@ -34,6 +34,7 @@ use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 
 use crate::context::SessionContext;
+use crate::format::Severity;
 use crate::plans::prepared::CachedPlan;
 
 /// Plans and runs statements in the transaction of a session. It must not be used after that transaction has ended.
@@ -93,7 +94,18 @@ impl Runner {
         let _tables = (!plan.point).then(|| self.use_tables_of(plan));
         let finished = execution.run_out()?;
         execution.complete()?;
+        if plan.planned.orders_by_ctid {
+            self.warn_of_ctid_order();
+        }
         Ok(Source::Finished(finished))
+    }
+
+    #[cold]
+    fn warn_of_ctid_order(&self) {
+        let warning = SqlError::new(SqlState::WARNING, "the order of ctid is not the order in which rows were written")
+            .with_detail("A ctid follows the key of its row, so PostgreSQL might change other rows.")
+            .with_hint("Choose the rows by a column, such as an identity column or a timestamp.");
+        self.context.notify(Severity::Warning, warning);
     }
 
     /// Protects the tables of a plan from the session's own DDL until the result is dropped.

@@ -37,6 +37,13 @@ pub fn can_cast(from: DataType, to: DataType, context: CastContext) -> bool {
 /// Returns the least explicit cast context in which one type is converted to a different type. Returns `None` if there
 /// is no cast.
 pub fn cast_context(from: DataType, to: DataType) -> Option<CastContext> {
+    // The catalogs have `text` where PostgreSQL has `aclitem`. A single entry does not become text implicitly, because operators
+    // such as `||` would be ambiguous.
+    let reads_acl = from.base == BaseType::Text && to.base == BaseType::Aclitem;
+    let shows_acl = from.base == BaseType::Aclitem && to.base == BaseType::Text && to.array;
+    if from.array == to.array && (reads_acl || shows_acl) {
+        return Some(CastContext::Implicit);
+    }
     if from.array && to.array {
         // The elements are converted.
         return if unit(from).same_type(unit(to)) {

@@ -177,6 +177,7 @@ types! {{
 }
 extensions {
     Cid extension::cid::CID,
+    Aclitem extension::aclitem::ACLITEM,
     Xml crate::xml::XML,
     Macaddr extension::macaddr::MACADDR,
     Macaddr8 extension::macaddr::MACADDR8,

@@ -50,6 +50,8 @@ pub enum BaseType {
     Money = 790,
     Macaddr = 829,
     Inet = 869,
+    /// An entry of an access control list.
+    Aclitem = 1033,
     /// The type of an untyped literal or parameter until it is resolved.
     Unknown = 705,
     /// `char(n)`: blank-padded.

@@ -2,12 +2,13 @@
 
 use std::borrow::Cow;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 use jiff::tz::{Offset, TimeZone};
 
 use super::calendar::SECOND_US;
 use super::zone::{instant_of, named_zone, offset_at, parse_offset, posix_zone, unknown_zone, utc_from_local};
 use super::zone_history::with_abbreviations;
+use crate::functions::EvalContext;
 
 /// The abbreviations with a fixed offset, in minutes east of UTC.
 #[rustfmt::skip]
@@ -139,6 +140,13 @@ impl Abbreviation {
         }
     }
 
+    fn offset_when(&self, when: When) -> i32 {
+        match when {
+            When::Utc(utc_us) => self.offset_at(utc_us),
+            When::Local(local_us) => self.offset_at_local(local_us),
+        }
+    }
+
     /// Converts a local time to UTC.
     pub fn utc_from_local(&self, local_us: i64) -> i64 {
         local_us.saturating_sub(i64::from(self.offset_at_local(local_us)) * SECOND_US)
@@ -170,15 +178,36 @@ pub fn parse_zone(name: &str, when: When) -> Result<TimeZone> {
     let zone = if matches!(lower.as_str(), "utc" | "gmt" | "z" | "zulu") {
         Some(TimeZone::UTC)
     } else {
-        let offset = Abbreviation::find(&lower).map(|found| match when {
-            When::Utc(utc_us) => found.offset_at(utc_us),
-            When::Local(local_us) => found.offset_at_local(local_us),
-        });
+        let offset = Abbreviation::find(&lower).map(|found| found.offset_when(when));
         offset.and_then(fixed).or_else(|| named_zone(trimmed))
     };
     zone.or_else(|| posix().and_then(|seconds| fixed(-seconds)))
         .or_else(|| posix_zone(trimmed))
         .ok_or_else(|| unknown_zone(name))
+}
+
+/// Warns if the session's zone gives an abbreviation another meaning than [`parse_zone`] does. PostgreSQL prefers the session's
+/// meaning. An immutable function cannot, because indexes and shared plans keep its results.
+pub(crate) fn warn_of_other_meaning(name: &str, when: When, context: &EvalContext) {
+    /// The length of the longest abbreviation.
+    const MAX_BYTES: usize = 6;
+    let name = name.trim();
+    if name.len() > MAX_BYTES || name.eq_ignore_ascii_case("utc") || context.time_zone().iana_name() == Some("UTC") {
+        return;
+    }
+    let lower = name.to_ascii_lowercase();
+    if let Some(standard) = Abbreviation::find(&lower)
+        && let Some(own) = Abbreviation::find_in(&lower, &context.time_zone())
+        && standard.offset_when(when) != own.offset_when(when)
+    {
+        let name = name.to_ascii_uppercase();
+        let message =
+            format!("time zone abbreviation \"{name}\" has another meaning here than in the session's time zone");
+        let warning = SqlError::new(SqlState::WARNING, message)
+            .with_detail("Immutable functions give an abbreviation its standard meaning.")
+            .with_hint("Use the full name of the time zone.");
+        context.session.warn_once(warning);
+    }
 }
 
 /// A zone for arithmetic on calendar fields: as [`parse_zone`], but an abbreviation whose offset has changed stands for

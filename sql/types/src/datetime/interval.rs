@@ -4,7 +4,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::calendar::{DAY_US, HOUR_US, MINUTE_US, SECOND_US};
 use super::interval_format::IntervalStyle;
-use super::parse::{Problem, fraction_us};
+use super::parse::{Problem, clock_field, fraction_us, split_clock};
+use super::tokens::{Token, tokenize};
 use crate::{Interval, IntervalFields};
 
 /// The accumulated fields of an interval that is being parsed. They are wide enough not to overflow before parsing
@@ -37,13 +38,10 @@ const BELOW_SECOND: [Unit; 2] = [Unit::Microseconds(1_000), Unit::Microseconds(1
 
 fn unit_of(word: &str) -> Option<Unit> {
     use Unit::*;
-    Some(match word {
-        "us" | "usec" | "usecs" | "usecond" | "useconds" | "microsecond" | "microseconds" | "microsecon" => {
-            Microseconds(1)
-        }
-        "ms" | "msec" | "msecs" | "msecond" | "mseconds" | "millisecond" | "milliseconds" | "millisecon" => {
-            Microseconds(1_000)
-        }
+    // As in PostgreSQL, only the first ten letters count.
+    Some(match word.get(..10).unwrap_or(word) {
+        "us" | "usec" | "usecs" | "usecond" | "useconds" | "microsecon" => Microseconds(1),
+        "ms" | "msec" | "msecs" | "msecond" | "mseconds" | "millisecon" => Microseconds(1_000),
         "s" | "sec" | "secs" | "second" | "seconds" => Microseconds(SECOND_US),
         "m" | "min" | "mins" | "minute" | "minutes" => Microseconds(MINUTE_US),
         "h" | "hr" | "hrs" | "hour" | "hours" => Microseconds(HOUR_US),
@@ -53,7 +51,7 @@ fn unit_of(word: &str) -> Option<Unit> {
         "y" | "yr" | "yrs" | "year" | "years" => Months(12),
         "dec" | "decs" | "decade" | "decades" => Months(120),
         "c" | "cent" | "century" | "centuries" => Months(1_200),
-        "mil" | "mils" | "millennia" | "millennium" | "millenniums" => Months(12_000),
+        "mil" | "mils" | "millennia" | "millennium" => Months(12_000),
         _ => return None,
     })
 }
@@ -98,13 +96,14 @@ impl Sums {
 
 /// Reads an interval. The style decides what a leading minus means, and the type's modifier what numbers without a unit mean.
 pub fn parse_interval(text: &str, style: IntervalStyle, modifier: i32) -> Result<Interval> {
-    let trimmed = text.trim();
-    if trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed).trim_start().eq_ignore_ascii_case("infinity") {
-        return Ok(Interval::infinite(!trimmed.starts_with('-')));
-    }
-    let sums = match trimmed.strip_prefix(['P', 'p']) {
+    let sums = match text.trim_ascii().strip_prefix(['P', 'p']) {
         Some(duration) => parse_iso(&duration.to_ascii_uppercase()),
-        None => parse_verbose(&trimmed.to_ascii_lowercase(), style, IntervalFields::of_modifier(modifier)),
+        None => match tokenize(text).as_deref() {
+            None => Err(Problem::Syntax),
+            Some([Token::Word(word)]) if word == "infinity" => return Ok(Interval::infinite(true)),
+            Some([Token::Signed(sign, word)]) if word == "infinity" => return Ok(Interval::infinite(*sign == '+')),
+            Some(tokens) => parse_verbose(tokens, style, IntervalFields::of_modifier(modifier)),
+        },
     };
     let sums = sums.map_err(|problem| match problem {
         Problem::Range => out_of_range(text),
@@ -137,9 +136,10 @@ impl Item<'_> {
     }
 }
 
-fn parse_verbose(text: &str, style: IntervalStyle, fields: IntervalFields) -> Result<Sums, Problem> {
-    let (mut items, signs) = items_of(text, fields)?;
-    if style == IntervalStyle::SqlStandard && signs == 1 && text.starts_with('-') {
+fn parse_verbose(tokens: &[Token], style: IntervalStyle, fields: IntervalFields) -> Result<Sums, Problem> {
+    let mut items = tokens.iter().map(|token| item_of(token, fields)).collect::<Result<Vec<_>, _>>()?;
+    let signs = tokens.iter().filter(|token| matches!(token, Token::Signed(..))).count();
+    if style == IntervalStyle::SqlStandard && signs == 1 && matches!(tokens.first(), Some(Token::Signed('-', _))) {
         // The SQL standard's form: a single minus at the beginning holds for all fields.
         items.iter_mut().skip(1).for_each(Item::negate);
     }
@@ -167,7 +167,8 @@ fn parse_verbose(text: &str, style: IntervalStyle, fields: IntervalFields) -> Re
             Ok(())
         }
     };
-    for item in &items {
+    for (at, item) in items.iter().enumerate() {
+        let has_own_units = at > 0 && matches!(items[at - 1], Item::Clock(_) | Item::YearMonth(_));
         match (item, pending.take()) {
             (Item::Word(word), Some(amount)) => {
                 let unit = unit_of(word).ok_or(Problem::Syntax)?;
@@ -177,6 +178,8 @@ fn parse_verbose(text: &str, style: IntervalStyle, fields: IntervalFields) -> Re
                 }
                 sums.add(amount, unit);
             }
+            // The unit in `1:30 hours` has no effect.
+            (Item::Word(word), None) if has_own_units && unit_of(word).is_some() => {}
             // Unit without number.
             (Item::Word(_), None) => return Err(Problem::Syntax),
             // A bare number before a clock counts days.
@@ -190,7 +193,7 @@ fn parse_verbose(text: &str, style: IntervalStyle, fields: IntervalFields) -> Re
                 sums.microseconds += i128::from(*us);
             }
             (Item::YearMonth(months), None) => {
-                once(&[Unit::Months(12), Unit::Months(1)])?;
+                once(&[Unit::Months(1)])?;
                 sums.months += i128::from(*months);
             }
             (Item::Number(amount), None) => pending = Some(*amount),
@@ -207,67 +210,40 @@ fn parse_verbose(text: &str, style: IntervalStyle, fields: IntervalFields) -> Re
     Ok(sums)
 }
 
-/// Splits interval input into items. Also returns how many of the items have a sign.
-fn items_of(text: &str, fields: IntervalFields) -> Result<(Vec<Item<'_>>, usize), Problem> {
-    let mut items = Vec::new();
-    let mut signs = 0;
-    let mut rest = text;
-    loop {
-        rest = rest.trim_start_matches([' ', '\t', '\n', '\r', ',', '@']);
-        let Some(first) = rest.chars().next() else { return Ok((items, signs)) };
-        if first.is_ascii_lowercase() {
-            let length = rest.find(|c: char| !c.is_ascii_lowercase()).unwrap_or(rest.len());
-            items.push(Item::Word(&rest[..length]));
-            rest = rest[length..].strip_prefix('.').unwrap_or(&rest[length..]);
-            continue;
-        }
-        let (negative, unsigned) = match first {
-            '-' => (true, rest[1..].trim_start()),
-            '+' => (false, rest[1..].trim_start()),
-            _ => (false, rest),
-        };
-        signs += usize::from(unsigned.len() < rest.len());
-        let length =
-            unsigned.find(|c: char| !c.is_ascii_digit() && !matches!(c, '.' | ':' | '-')).unwrap_or(unsigned.len());
-        // A minus only joins years to months.
-        let dash = unsigned[..length].find('-').filter(|at| *at > 0).unwrap_or(length);
-        let joined = dash < length && unsigned[dash + 1..].starts_with(|c: char| c.is_ascii_digit());
-        let length = if joined { length } else { dash };
-        let number = &unsigned[..length];
-        if number.is_empty() {
-            return Err(Problem::Syntax);
-        }
-        let sign = if negative { -1 } else { 1 };
-        items.push(if number.contains(':') {
-            Item::Clock(parse_clock(number, sign, fields)?)
-        } else if joined {
-            let (years, months) = number.split_once('-').ok_or(Problem::Syntax)?;
-            let parse = |part: &str| part.parse::<i64>().map_err(|_| Problem::Syntax);
-            let months = parse(months)?;
-            if !(0..12).contains(&months) {
-                return Err(Problem::Range);
-            }
-            let total = parse(years)?.checked_mul(12).and_then(|whole| whole.checked_add(months));
-            Item::YearMonth(sign * total.ok_or(Problem::Range)?)
-        } else {
-            Item::Number(parse_amount(number, negative)?)
-        });
-        rest = &unsigned[length..];
+/// Interprets a token as a part of an interval.
+fn item_of(token: &Token, fields: IntervalFields) -> Result<Item<'_>, Problem> {
+    match token {
+        Token::Word(word) => Ok(Item::Word(word)),
+        Token::Number(text) | Token::Decimal(text) | Token::Time(text) => numeric_item(text, false, fields),
+        Token::Signed(sign, text) => numeric_item(text, *sign == '-', fields),
+        Token::Date('-', parts) => numeric_item(&parts.join("-"), false, fields),
+        Token::Date(..) => Err(Problem::Syntax),
     }
+}
+
+/// Parses a clock, years and months, or a number. The text has no sign.
+fn numeric_item(text: &str, negative: bool, fields: IntervalFields) -> Result<Item<'static>, Problem> {
+    let sign = if negative { -1 } else { 1 };
+    if text.contains(':') {
+        return parse_clock(text, sign, fields).map(Item::Clock);
+    }
+    let Some((years, months)) = text.split_once('-') else {
+        // A point without digits is zero.
+        return parse_amount(if text == "." { "0" } else { text }, negative).map(Item::Number);
+    };
+    let months = clock_field(months)?;
+    if !(0..12).contains(&months) {
+        return Err(Problem::Range);
+    }
+    let total = clock_field(years)?.checked_mul(12).and_then(|whole| whole.checked_add(months));
+    Ok(Item::YearMonth(sign * total.ok_or(Problem::Range)?))
 }
 
 /// Parses `HH:MM`, `HH:MM:SS.fraction` or `MM:SS.fraction`; hours have no limit.
 fn parse_clock(text: &str, sign: i64, fields: IntervalFields) -> Result<i64, Problem> {
-    let parts: Vec<&str> = text.split(':').collect();
-    let number = |part: &str| part.parse::<i64>().map_err(|_| Problem::Syntax);
-    let (hours, minutes, seconds) = match parts.as_slice() {
-        [minutes, seconds] if seconds.contains('.') || fields.is_minute_to_second() => (0, number(minutes)?, *seconds),
-        [hours, minutes] => (number(hours)?, number(minutes)?, "0"),
-        [hours, minutes, seconds] => (number(hours)?, number(minutes)?, *seconds),
-        _ => return Err(Problem::Syntax),
-    };
+    let (hours, minutes, seconds) = split_clock(text, fields.is_minute_to_second())?;
     let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, ""));
-    let whole = number(whole)?;
+    let whole = clock_field(whole)?;
     if !(0..=59).contains(&minutes) || !(0..=60).contains(&whole) {
         return Err(Problem::Range);
     }

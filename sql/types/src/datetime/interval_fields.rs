@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::{HOUR_US, MINUTE_US, round_to_digits};
 use crate::Interval;
 
@@ -40,6 +42,22 @@ impl IntervalFields {
         let valid = from == to || from < to && (to == 1 || from >= 2);
         let mask = FIELDS.get(from..=to)?.iter().fold(0, |mask, (_, field)| mask | field);
         valid.then_some(mask << 16 | digits.unwrap_or(ANY_DIGITS))
+    }
+
+    /// Returns the type modifier for the arguments of `intervaltypmodin`: a mask of fields, and optionally the digits of the
+    /// seconds. Fails with 22023 if no interval type has them.
+    pub(crate) fn modifier_of(numbers: &[i32]) -> Result<i32> {
+        let invalid = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid INTERVAL type modifier");
+        let (mask, digits) = match *numbers {
+            [ALL] => return Ok(-1),
+            [mask] => (mask, None),
+            [ALL, digits @ (0..)] => return Ok(Self::digits(digits.min(6))),
+            [mask, digits @ (0..)] => (mask, Some(digits.min(6))),
+            _ => return Err(invalid()),
+        };
+        let mut named = NAMES.iter().filter(|(field, _)| mask & field != 0).map(|(_, name)| *name);
+        let first = named.next().ok_or_else(invalid)?;
+        Self::between(first, named.next_back(), digits).filter(|modifier| modifier >> 16 == mask).ok_or_else(invalid)
     }
 
     /// Decodes a type modifier.

@@ -110,16 +110,26 @@ fn is_weekday(word: &str) -> bool {
         || matches!(word, "tues" | "wednes" | "weds" | "thur" | "thurs")
 }
 
-/// Parses `HH:MM[:SS[.fraction]]` or `MM:SS.fraction` as microseconds.
-fn parse_clock(text: &str) -> Result<i64, Problem> {
+/// Splits `HH:MM[:SS[.fraction]]` or `MM:SS.fraction` into hours, minutes and the text of the seconds. An empty field is zero.
+/// With `starts_with_minutes`, two fields are minutes and seconds even without a fraction.
+pub(super) fn split_clock(text: &str, starts_with_minutes: bool) -> Result<(i64, i64, &str), Problem> {
     let parts: Vec<&str> = text.split(':').collect();
-    let number = |part: &str| part.parse::<i64>().map_err(|_| Problem::Syntax);
-    let (hours, minutes, seconds) = match parts.as_slice() {
-        [minutes, seconds] if seconds.contains('.') => (0, number(minutes)?, *seconds),
-        [hours, minutes] => (number(hours)?, number(minutes)?, "0"),
-        [hours, minutes, seconds] => (number(hours)?, number(minutes)?, *seconds),
+    Ok(match parts.as_slice() {
+        [minutes, seconds] if starts_with_minutes || seconds.contains('.') => (0, clock_field(minutes)?, *seconds),
+        [hours, minutes] => (clock_field(hours)?, clock_field(minutes)?, "0"),
+        [hours, minutes, seconds] => (clock_field(hours)?, clock_field(minutes)?, *seconds),
         _ => return Err(Problem::Syntax),
-    };
+    })
+}
+
+/// Parses a number between colons or hyphens. An empty one is zero.
+pub(super) fn clock_field(digits: &str) -> Result<i64, Problem> {
+    if digits.is_empty() { Ok(0) } else { digits.parse().map_err(|_| Problem::Syntax) }
+}
+
+/// Parses a time of day as microseconds.
+fn parse_clock(text: &str) -> Result<i64, Problem> {
+    let (hours, minutes, seconds) = split_clock(text, false)?;
     let seconds_us = parse_seconds(seconds)?;
     // 24:00:00 and a leap second are let through.
     if !(0..=24).contains(&hours) || !(0..=59).contains(&minutes) || !(0..=60 * SECOND_US).contains(&seconds_us) {
@@ -135,7 +145,7 @@ fn within_day(time_us: i64) -> Result<i64, Problem> {
 /// Seconds with an optional fraction, rounded to microseconds.
 fn parse_seconds(text: &str) -> Result<i64, Problem> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let whole: i64 = if whole.is_empty() { 0 } else { whole.parse().map_err(|_| Problem::Syntax)? };
+    let whole = clock_field(whole)?;
     whole.checked_mul(SECOND_US).and_then(|us| us.checked_add(fraction_us(fraction)?)).ok_or(Problem::Syntax)
 }
 
@@ -168,7 +178,7 @@ impl Fields {
                         return Err(Problem::Syntax);
                     }
                 }
-                Token::Date(parts) => fields.date(parts, order)?,
+                Token::Date(_, parts) => fields.date(parts, order)?,
                 Token::Number(digits) => {
                     let next_is_meridian =
                         matches!(tokens.get(index + 1), Some(Token::Word(word)) if word == "am" || word == "pm");
@@ -410,7 +420,7 @@ impl Fields {
             self.special = Some(Special::Infinity(sign == '+'));
             return Ok(());
         }
-        if self.zone.is_some() && !self.abbreviated {
+        if text.contains(['.', '-']) || self.zone.is_some() && !self.abbreviated {
             return Err(Problem::Syntax);
         }
         self.abbreviated = false;
@@ -608,7 +618,7 @@ fn plain_moment(text: &str) -> Option<Moment> {
 pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
     let read = || -> Result<(i64, i32), Problem> {
         let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;
-        let dated = tokens.iter().any(|token| matches!(token, Token::Date(_)));
+        let dated = tokens.iter().any(|token| matches!(token, Token::Date(..)));
         let fields = Fields::read(&tokens, context, !dated)?;
         let now = context.transaction_timestamp_us;
         match fields.special {
@@ -654,7 +664,7 @@ pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
 pub fn parse_time(text: &str, context: &EvalContext) -> Result<i64> {
     let read = || -> Result<i64, Problem> {
         let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;
-        let dated = tokens.iter().any(|token| matches!(token, Token::Date(_)));
+        let dated = tokens.iter().any(|token| matches!(token, Token::Date(..)));
         let fields = Fields::read(&tokens, context, !dated)?;
         match fields.special {
             Some(Special::Now) => {

@@ -1,19 +1,19 @@
-//! Tokenizer for date and time input.
+//! The tokenizer for the input of dates, times, timestamps and intervals.
 
-/// A token of a date, time or timestamp.
+/// A token of a date, time, timestamp or interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Token {
     /// Digits alone.
     Number(String),
-    /// Digits, point, digits.
+    /// Digits, point, digits. The digits on either side may be missing.
     Decimal(String),
     /// Digits with colons, and a fraction.
     Time(String),
-    /// Parts joined by `-`, `/` or `.`; lower case.
-    Date(Vec<String>),
+    /// A separator, which is `-`, `/` or `.`, and the parts that it joins; lower case.
+    Date(char, Vec<String>),
     /// Letters, lower case; zone names with their digits and punctuation.
     Word(String),
-    /// A sign and what follows: a zone offset (digits and colons) or a signed word.
+    /// A sign and what follows: a word, or digits with colons, points and hyphens, such as a zone offset.
     Signed(char, String),
 }
 
@@ -36,12 +36,16 @@ pub(super) fn tokenize(text: &str) -> Option<Vec<Token>> {
                 Some(length) => (Token::Number(rest[..length].to_owned()), length),
                 None => number(rest)?,
             },
+            '.' => {
+                let length = 1 + span(&rest[1..], |c| c.is_ascii_digit());
+                (Token::Decimal(rest[..length].to_owned()), length)
+            }
             'a'..='z' => word(rest),
             '+' | '-' => {
-                let after = rest[1..].trim_start_matches(' ');
+                let after = rest[1..].trim_ascii_start();
                 let skipped = rest.len() - after.len();
                 let taken = match after.chars().next()? {
-                    '0'..='9' => span(after, |c| c.is_ascii_digit() || c == ':'),
+                    '0'..='9' => span(after, |c| c.is_ascii_digit() || matches!(c, ':' | '.' | '-')),
                     'a'..='z' => span(after, |c| c.is_ascii_lowercase()),
                     _ => return None,
                 };
@@ -54,9 +58,9 @@ pub(super) fn tokenize(text: &str) -> Option<Vec<Token>> {
     }
 }
 
-/// White space, and punctuation that has no meaning in a date or time.
+/// White space, and punctuation that cannot begin a token.
 fn is_separator(c: char) -> bool {
-    c.is_ascii_whitespace() || c == '\x0b' || c.is_ascii_punctuation() && !matches!(c, '+' | '-' | '.' | ':' | '/')
+    c.is_ascii_whitespace() || c == '\x0b' || c.is_ascii_punctuation() && !matches!(c, '+' | '-' | '.')
 }
 
 /// Returns the length of a time without separators that is followed by a negative zone offset, as in
@@ -85,9 +89,9 @@ fn word(text: &str) -> (Token, usize) {
         && super::parse::month_of(&text[..letters]).is_some()
     {
         let length = span(text, |c| c.is_ascii_alphanumeric() || c == separator);
-        return (Token::Date(text[..length].split(separator).map(str::to_owned).collect()), length);
+        return (Token::Date(separator, text[..length].split(separator).map(str::to_owned).collect()), length);
     }
-    let length = match text[letters..].starts_with(['/', '_']) {
+    let length = match text[letters..].starts_with('/') {
         // Zone names: america/new_york, etc/gmt+5.
         true => span(text, |c| c.is_ascii_alphanumeric() || matches!(c, '/' | '_' | '-' | '+')),
         false => letters,
@@ -104,7 +108,9 @@ fn number(text: &str) -> Option<(Token, usize)> {
             let length = span(text, |c| c.is_ascii_digit() || matches!(c, ':' | '.'));
             Some((Token::Time(text[..length].to_owned()), length))
         }
-        (Some(separator @ ('-' | '/' | '.')), Some(next)) if next.is_ascii_alphanumeric() => {
+        (Some(separator @ ('-' | '/' | '.')), next)
+            if separator != '.' || next.is_some_and(|c| c.is_ascii_alphanumeric()) =>
+        {
             let letters_allowed = separator != '.';
             let belongs = |c: char| c.is_ascii_digit() || c == separator || letters_allowed && c.is_ascii_lowercase();
             let mut length = span(text, belongs);
@@ -127,7 +133,7 @@ fn number(text: &str) -> Option<(Token, usize)> {
             if separator == '.' && parts.len() == 2 {
                 return Some((Token::Decimal(text[..length].to_owned()), length));
             }
-            Some((Token::Date(parts), length))
+            Some((Token::Date(separator, parts), length))
         }
         (Some('.'), _) => Some((Token::Decimal(text[..=digits].to_owned()), digits + 1)),
         _ => Some((Token::Number(text[..digits].to_owned()), digits)),

@@ -4,6 +4,7 @@
 //! through its table, so a new type is one file in this directory. Its name goes into [`BaseType`] and into the list
 //! `extensions` in `data_type/info.rs`. `macaddr.rs` is an example.
 
+pub(crate) mod aclitem;
 pub(crate) mod cid;
 pub(crate) mod ltree;
 pub(crate) mod macaddr;

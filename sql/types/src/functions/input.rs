@@ -1,5 +1,4 @@
-//! Functions that examine text as input: `pg_input_is_valid`, `pg_input_error_info`, `to_regprocedure`, `parse_ident`, and
-//! the input functions of type modifiers.
+//! Functions that examine text as input: `pg_input_is_valid`, `pg_input_error_info`, `to_regprocedure` and `parse_ident`.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
@@ -8,7 +7,6 @@ use super::{EvalContext, ScalarFunction, TableFunction};
 use crate::{BaseType, DataType as T, Datum, Parts, text};
 
 const TEXTS: T = T::array_of(BaseType::Text);
-const CSTRINGS: &[T] = &[T::array_of(BaseType::Cstring)];
 
 /// The signatures of the functions that examine text as input, such as `pg_input_is_valid`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
@@ -23,17 +21,6 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         .stable(),
     scalar("parse_ident", &[T::TEXT], TEXTS, parse_ident),
     scalar("parse_ident", &[T::TEXT, T::BOOL], TEXTS, parse_ident),
-    scalar("bittypmodin", CSTRINGS, T::INT4, |context, args| modifier(context, &args[0], BaseType::Bit)),
-    scalar("bpchartypmodin", CSTRINGS, T::INT4, |context, args| modifier(context, &args[0], BaseType::Bpchar)),
-    scalar("numerictypmodin", CSTRINGS, T::INT4, |context, args| modifier(context, &args[0], BaseType::Numeric)),
-    scalar("timetypmodin", CSTRINGS, T::INT4, |context, args| modifier(context, &args[0], BaseType::Time)),
-    scalar("timestamptypmodin", CSTRINGS, T::INT4, |context, args| modifier(context, &args[0], BaseType::Timestamp)),
-    scalar("timestamptztypmodin", CSTRINGS, T::INT4, |context, args| {
-        modifier(context, &args[0], BaseType::Timestamptz)
-    }),
-    scalar("timetztypmodin", CSTRINGS, T::INT4, |context, args| modifier(context, &args[0], BaseType::Timetz)),
-    scalar("varbittypmodin", CSTRINGS, T::INT4, |context, args| modifier(context, &args[0], BaseType::Varbit)),
-    scalar("varchartypmodin", CSTRINGS, T::INT4, |context, args| modifier(context, &args[0], BaseType::Varchar)),
 ];
 
 /// The input-checking functions that return several columns.
@@ -55,16 +42,6 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
         Ok(Box::new(std::iter::once(Ok(Vec::from(row)))))
     },
 }];
-
-/// The modifier of a type for the numbers in parentheses after its name.
-fn modifier(context: &EvalContext, numbers: &Datum, base: BaseType) -> Result<Datum> {
-    let Datum::Array(numbers) = numbers else { return Err(SqlError::internal("an array is expected")) };
-    let number = |written: &Datum| match written {
-        Datum::Null => Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "typmod array must not contain nulls")),
-        written => super::framework::define::int4(&text::parse(string(written)?, T::INT4, context)?),
-    };
-    T::new(base).modifier_of(&numbers.elements.iter().map(number).collect::<Result<Vec<_>>>()?).map(Datum::Int4)
-}
 
 /// The error of reading the first argument as the type that the second names. Errors that are not about the value are raised.
 fn input_error(context: &EvalContext, args: &[Datum]) -> Result<Option<SqlError>> {

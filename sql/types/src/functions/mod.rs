@@ -20,6 +20,7 @@ pub(crate) mod numbers;
 mod operators;
 pub mod strings;
 pub mod system;
+pub mod type_functions;
 mod uuids;
 
 use std::any::Any;
@@ -62,7 +63,7 @@ pub use system::session_function::SessionFunction;
 use crate::data_type::custom::Elements;
 use crate::datetime::DateStyle;
 use crate::text::encoding::Encoding;
-use crate::{BaseType, DataType, Datum, Row, TypeLookup};
+use crate::{BaseType, DataType, Datum, Row, RowType, TypeLookup};
 
 /// The context in which functions are evaluated. The session fills it once a statement.
 #[derive(Clone)]
@@ -169,8 +170,8 @@ pub trait SessionFunctions: Send + Sync {
     fn clock_was_read(&self);
     /// Returns how often a read of the clock has been recorded with [`Self::clock_was_read`].
     fn clock_reads(&self) -> u64;
-    /// Starts a query that cannot write, at the snapshot of the calling statement. Returns the types of its columns, and its rows.
-    fn open_query(self: Arc<Self>, sql: &str, context: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)>;
+    /// Starts a query that cannot write, at the snapshot of the calling statement. Returns its columns and its rows.
+    fn open_query(self: Arc<Self>, sql: &str, context: &EvalContext) -> Result<(RowType, FunctionRows)>;
     /// `work_mem` in bytes, and the space for temporary files beyond it.
     fn sort_space(&self) -> Result<(usize, Arc<alluvium_storage::spill::SpillSpace>)>;
     /// The settings of vector indexes.
@@ -191,6 +192,9 @@ pub trait SessionFunctions: Send + Sync {
     fn loads_foreign_data(&self) -> bool;
     /// Sends a NOTICE to the client, if there is one.
     fn notice(&self, notice: alluvium_base::error::SqlError);
+    /// Sends a WARNING to the client, unless the session has sent one with this message. The session keeps each message, so there
+    /// must be few of them.
+    fn warn_once(&self, warning: alluvium_base::error::SqlError);
     /// Fails with 42501 if a name is qualified by a schema that the current role may not use.
     fn require_schema_usage(&self, name: &str) -> Result<()>;
     /// Name → OID of a schema (regnamespace) or a role (regrole). The name is already parsed.
@@ -291,6 +295,8 @@ pub enum Body {
     /// A function that accepts arguments of any type, and therefore also receives their declared types. For example, a
     /// regclass is stored as an OID but prints as a name.
     Typed(fn(&EvalContext, &[Datum], &[DataType]) -> Result<Datum>),
+    /// A function that implements many signatures, and therefore also receives the signature that was called.
+    Declared(fn(&EvalContext, &[Datum], &ScalarFunction) -> Result<Datum>),
     /// A function that [`SessionFunctions::call`] implements.
     Session(SessionFunction),
 }

@@ -12,8 +12,9 @@ use crate::{BaseType, DataType, Datum};
 
 /// Runs a query that must return `count` columns of type `base`, and returns its rows.
 fn rows_of(sql: &Datum, count: usize, base: BaseType, complaint: &str, context: &EvalContext) -> Result<FunctionRows> {
-    let (types, rows) = context.session.clone().open_query(string(sql)?, context)?;
-    let fits = types.len() == count && types.iter().all(|found| found.same_type(DataType::new(base)));
+    let (row_type, rows) = context.session.clone().open_query(string(sql)?, context)?;
+    let columns = row_type.columns;
+    let fits = columns.len() == count && columns.iter().all(|(_, found)| found.same_type(DataType::new(base)));
     if fits { Ok(rows) } else { Err(invalid_parameter(complaint)) }
 }
 

@@ -7,7 +7,7 @@ use super::escape::{Place, append, escape, write_value};
 use super::path::{Node, Path, Prefixes, Value};
 use super::reader::{Shape, is_well_formed};
 use super::tree::Tree;
-use super::{TYPE as X, datum, forms, shape_of, text};
+use super::{TYPE as X, datum, forms, mapping, shape_of, text};
 use crate::functions::framework::define::{array, scalar, string};
 use crate::functions::{AggregateFunction, AggregateState, EvalContext, ScalarFunction};
 use crate::{BaseType, DataType as T, Datum, Parts};
@@ -36,11 +36,13 @@ pub(super) static FUNCTIONS: &[ScalarFunction] = &[
     scalar("xpath_exists", &[T::TEXT, X], T::BOOL, exists),
     scalar("xpath_exists", &[T::TEXT, X, TEXTS], T::BOOL, exists),
     scalar("xmlexists", &[T::TEXT, X], T::BOOL, exists),
+    scalar("query_to_xml", &[T::TEXT, T::BOOL, T::BOOL, T::TEXT], X, mapping::query_to_xml).volatile(),
+    scalar("table_to_xml", &[T::REGCLASS, T::BOOL, T::BOOL, T::TEXT], X, mapping::table_to_xml).volatile(),
 ];
 
 macro_rules! mappings {
     ($($name:literal($($arg:expr),*))*) => {
-        /// The functions that map tables to XML. They are not supported, and fail with 0A000.
+        /// The other functions that map tables to XML. They are not supported, and fail with 0A000.
         pub(super) static MAPPINGS: &[ScalarFunction] = &[$(
             scalar($name, &[$($arg,)* T::BOOL, T::BOOL, T::TEXT], X, |_, _| Err(SqlError::unsupported(concat!($name, "()"))))
                 .volatile(),
@@ -54,13 +56,11 @@ mappings! {
     "database_to_xml"()
     "database_to_xml_and_xmlschema"()
     "database_to_xmlschema"()
-    "query_to_xml"(T::TEXT)
     "query_to_xml_and_xmlschema"(T::TEXT)
     "query_to_xmlschema"(T::TEXT)
     "schema_to_xml"(T::new(BaseType::Name))
     "schema_to_xml_and_xmlschema"(T::new(BaseType::Name))
     "schema_to_xmlschema"(T::new(BaseType::Name))
-    "table_to_xml"(T::new(BaseType::Regclass))
     "table_to_xml_and_xmlschema"(T::new(BaseType::Regclass))
     "table_to_xmlschema"(T::new(BaseType::Regclass))
 }

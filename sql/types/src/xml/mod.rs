@@ -13,6 +13,7 @@ mod escape;
 mod forms;
 mod functions;
 mod indent;
+mod mapping;
 mod path;
 mod reader;
 mod table;
@@ -60,7 +61,7 @@ pub static XML: ExtensionType = ExtensionType {
     functions: &[functions::FUNCTIONS, functions::MAPPINGS],
 };
 
-/// Whether a function is one of the mappings of tables to XML.
+/// Whether a function is one of the mappings of tables to XML that are not supported.
 pub(crate) fn is_mapping(name: &str) -> bool {
     functions::MAPPINGS.iter().any(|function| function.name == name)
 }

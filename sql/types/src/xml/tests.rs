@@ -61,10 +61,11 @@ fn the_children_of_an_element_follow_its_attributes() {
 
 #[test]
 fn numbers_round_to_the_nearest_integer() {
-    let cases = [("0.49999999999999994", "0"), ("4503599627370497", "4503599627370497"), ("2.5", "3"), ("-2.5", "-2")];
+    let cases = [("0.49999999999999994", "0"), ("2.5", "3"), ("-2.5", "-2")];
     for (number, rounded) in cases {
         assert_eq!(evaluate(&format!("round({number})"), "<a/>").unwrap(), rounded);
     }
+    assert_eq!(evaluate("round(4503599627370497) - 4503599627370496", "<a/>").unwrap(), "1");
     assert_eq!(evaluate("1 div round(-0.5)", "<a/>").unwrap(), "-Infinity");
 }
 

@@ -31,6 +31,8 @@ const LIMIT_BYTES: usize = 4 * TRANSACTION_LIMIT_BYTES;
 const RUN_LIMIT: usize = 128;
 /// The memory counted for one primary key change, in addition to its keys.
 const MOVE_OVERHEAD_BYTES: usize = 256;
+/// A key that no row has. The first byte of a row's key is 0 or marks a value that is not NULL.
+const NO_ROW: &[u8] = &[0xFF];
 
 struct Move {
     tree: TreeId,
@@ -83,6 +85,11 @@ impl Moves {
         if !self.incomplete.contains(&tree) {
             self.incomplete.push(tree);
         }
+    }
+
+    /// Records that the row at `key` is deleted, as the arrival of another row. The key then leads to [`Location::Replaced`].
+    pub(crate) fn push_deletion(&mut self, tree: TreeId, key: &[u8], space: impl FnOnce() -> Option<Arc<SpillSpace>>) {
+        self.push(tree, NO_ROW, key, space);
     }
 
     /// Writes the list to a run, and merges runs of similar size.
@@ -178,7 +185,7 @@ pub(crate) enum Location {
     Same,
     /// The row has moved to this key, unless it was deleted.
     Moved(Bytes),
-    /// The row was deleted, and another row has moved to its key.
+    /// The row was deleted, and another row may have its key.
     Replaced,
     /// The location is unknown, because some moves in the row's tree since the snapshot are not remembered.
     Unknown,

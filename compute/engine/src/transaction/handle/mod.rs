@@ -604,6 +604,13 @@ impl RowLocks for EngineTransaction {
         }
     }
 
+    fn note_deletion(&self, tree: TreeId, key: &[u8]) {
+        let mut state = self.shared.state.lock();
+        if state.moves.has_cursor() {
+            state.moves.push_deletion(tree, key, || self.engine.spilling.new_space());
+        }
+    }
+
     fn find_cursor_row(&self, tree: TreeId, key: &[u8], mark: CursorMark, mode: RowLockMode) -> Result<Option<Bytes>> {
         self.cursor_row(tree, key, mark, mode)
     }

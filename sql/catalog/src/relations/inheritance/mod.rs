@@ -310,10 +310,10 @@ impl Catalog {
         found
     }
 
-    /// Returns the GENERATED AS IDENTITY definition of a column: its own or, in a partition whose column has no default
-    /// either, that of the nearest ancestor.
+    /// Returns the GENERATED AS IDENTITY definition of a column: its own or, in a partition, that of the nearest ancestor.
+    /// The identity takes precedence over a default of the partition.
     pub fn column_identity(&self, table: &Table, column: &crate::Column) -> Option<crate::Identity> {
-        let is_open = column.not_null.is_some() && column.default.is_none() && column.generated.is_none();
+        let is_open = column.not_null.is_some() && column.generated.is_none();
         if column.identity.is_some() || !is_open || !table.is_partition() {
             return column.identity;
         }

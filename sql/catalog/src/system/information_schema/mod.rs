@@ -68,7 +68,10 @@ fn catalog_name(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> 
 
 fn schemata(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let own = context.schemas().map(|schema| (schema.name.as_str(), schema.owner));
-    for (name, owner) in [("pg_catalog", 10), ("information_schema", 10)].into_iter().chain(own) {
+    let role = context.information().current_role();
+    let may_use_toast = context.catalog.has_schema_privilege(role, crate::PG_TOAST_OID, crate::Privilege::Usage);
+    let toast = may_use_toast.then_some(("pg_toast", 10));
+    for (name, owner) in [("pg_catalog", 10), ("information_schema", 10)].into_iter().chain(toast).chain(own) {
         row!(rows,
             catalog_name: context.database_name(), schema_name: name, schema_owner: context.role_name(owner));
     }

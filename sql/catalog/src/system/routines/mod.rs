@@ -14,14 +14,14 @@ use alluvium_types::functions::framework::oids::{self, OperatorOids, function_oi
 use alluvium_types::functions::framework::registry::{all_aggregates, all_scalars, all_table_functions};
 use alluvium_types::functions::system::inspection::returns_record;
 use alluvium_types::functions::system::replication::takes_variadic_array;
-use alluvium_types::functions::{FunctionRef, ScalarFunction, Volatility};
+use alluvium_types::functions::{FunctionRef, ScalarFunction, Volatility, type_functions};
 use alluvium_types::text::quote_identifier;
-use alluvium_types::{BaseType, DataType, Datum, TYPES};
+use alluvium_types::{BaseType, DataType, Datum};
 use hashbrown::HashMap;
 
 use super::SystemContext;
 use super::rows::{Rows, char_array, oid_array, oid_vector, row, system_views, text_array};
-use super::types::{self, ANY_ARRAY, CSTRING, CSTRING_ARRAY, INDEX_HANDLER, INTERNAL, TABLE_HANDLER, type_name};
+use super::types::{self, CSTRING, INDEX_HANDLER, INTERNAL, TABLE_HANDLER, type_name};
 use crate::security::acl::Securable;
 
 system_views! {
@@ -131,38 +131,20 @@ fn window_functions() -> impl Iterator<Item = (&'static str, Vec<DataType>, Data
     counts.into_iter().chain(shares).chain(neighbours).chain(values).chain(others)
 }
 
-/// The functions that read and write values of a type, and its modifiers.
-fn functions_of_type(name: &str, functions: oids::TypeFunctions) -> Vec<Routine> {
-    // All enums are read and written by the same, and so are all ranges and all multiranges.
-    let type_name = match functions.stem {
-        "enum_" => "anyenum",
-        "range_" => "anyrange",
-        "multirange_" => "anymultirange",
-        _ => name,
-    };
-    let pseudo = types::PSEUDO_TYPES.iter().map(|(oid, name, _)| (*oid, *name)).chain([(ANY_ARRAY, "array")]);
-    let mut known = TYPES.iter().map(|info| (info.base as u32, info.name)).chain(pseudo);
-    let Some((data_type, _)) = known.find(|(_, known)| *known == type_name) else { return Vec::new() };
-    let stem = functions.stem;
-    // Types with a modifier, and those made of other types, are told their own type and modifier.
-    let told = functions.modifier_input != 0 || matches!(type_name, "record" | "array" | "anyrange" | "anymultirange");
-    let reader = |source: u32| match name {
-        "enum" => vec![source, 26],
-        _ if told => vec![source, 26, 23],
-        _ => vec![source],
-    };
-    let is_of_extension = oids::extension_of_oid(functions.modifier_input).is_some();
-    let modifier_input = if is_of_extension { format!("{stem}typmod_in") } else { format!("{name}typmodin") };
-    let all = [
-        (functions.input, format!("{stem}in"), reader(CSTRING), data_type),
-        (functions.output, format!("{stem}out"), vec![data_type], CSTRING),
-        (functions.receive, format!("{stem}recv"), reader(INTERNAL), data_type),
-        (functions.send, format!("{stem}send"), vec![data_type], DataType::BYTEA.oid()),
-        (functions.modifier_input, modifier_input, vec![CSTRING_ARRAY], DataType::INT4.oid()),
-        (functions.modifier_output, format!("{name}typmodout"), vec![DataType::INT4.oid()], CSTRING),
-    ];
-    let exists = |(oid, ..): &(u32, String, Vec<u32>, u32)| *oid != 0;
-    all.into_iter().filter(exists).map(|(oid, name, args, result)| Routine::new(oid, name, args, result)).collect()
+/// The functions that read and write the values of all types, and their modifiers.
+fn functions_of_types() -> Vec<Routine> {
+    let mut all = Vec::new();
+    for declared in type_functions::declarations() {
+        let routine =
+            Routine::new(declared.oid, declared.name.as_str(), type_oids(&declared.args), declared.result.oid());
+        all.push(Routine { volatility: declared.volatility, ..routine });
+    }
+    for (oid, name, _) in types::PSEUDO_TYPES {
+        let functions = oids::type_functions(name);
+        all.push(Routine::new(functions.input, format!("{}in", functions.stem), vec![CSTRING], *oid));
+        all.push(Routine::new(functions.output, format!("{}out", functions.stem), vec![*oid], CSTRING));
+    }
+    all
 }
 
 fn plpgsql_handlers() -> [Routine; 3] {
@@ -177,7 +159,8 @@ fn plpgsql_handlers() -> [Routine; 3] {
 /// All built-in routines, with each OID listed once. Operators may share a function with each other, and with functions
 /// of another name.
 static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
-    let mut all = Vec::new();
+    // These come first, because a call of one can have another result type than its declaration.
+    let mut all = functions_of_types();
     for function in all_scalars().filter(|function| !function.operator) {
         let Some(oid) = FunctionRef::builtin(function).oid() else { continue };
         let routine = Routine::new(oid, function.name, type_oids(function.args), function.result.oid());
@@ -211,8 +194,6 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
             Routine::new(found.function, found.function_name, type_oids(function.args), function.result.oid());
         all.push(Routine { volatility: function.volatility, leakproof: is_leakproof(function), ..routine });
     }
-    all.extend(functions_of_type("array", oids::type_functions("_")));
-    all.extend(oids::all_type_functions().flat_map(|(name, functions)| functions_of_type(name, functions)));
     for (from, to) in types::casts() {
         if let Some(oid) = types::cast_function(from, to) {
             all.push(Routine::new(oid, to.builtin_internal_name(), vec![from.oid()], to.oid()));
@@ -328,8 +309,11 @@ impl DirectCall {
 
 /// Operators that PostgreSQL has too, with their numbers.
 pub(super) fn operators() -> impl Iterator<Item = (&'static ScalarFunction, OperatorOids)> {
-    let operators = all_scalars().filter(|function| function.operator);
-    operators.filter_map(|function| Some((function, operator_oids(function.name, function.args)?)))
+    static ALL: LazyLock<Vec<(&ScalarFunction, OperatorOids)>> = LazyLock::new(|| {
+        let operators = all_scalars().filter(|function| function.operator);
+        operators.filter_map(|function| Some((function, operator_oids(function.name, function.args)?))).collect()
+    });
+    ALL.iter().copied()
 }
 
 fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
@@ -400,7 +384,7 @@ pub(crate) fn builtin_operator(oid: u32) -> Option<&'static ScalarFunction> {
 
 fn pg_operator(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     super::routines::user_routines::add_operators(context, rows);
-    for (function, found) in operators() {
+    for (function, found) in operators().filter(|(function, found)| context.wants(found.oid, function.name)) {
         let Some(schema) = context.catalog.schema_of_builtin(FunctionRef::builtin(function).extension()) else {
             continue;
         };
@@ -415,13 +399,13 @@ fn pg_operator(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
                 .and_then(|symbol| operator_oids(symbol, operands))
                 .map_or(0, |found| found.oid)
         };
-        let exchanged: Vec<DataType> = function.args.iter().rev().copied().collect();
+        let exchanged = || function.args.iter().rev().copied().collect::<Vec<_>>();
         let equality = FunctionRef::builtin(function).is_equality();
         row!(rows,
             oid: found.oid, oprname: function.name, oprnamespace: schema, oprowner: 10u32, oprkind: kind,
             oprcanmerge: equality, oprcanhash: equality, oprleft: left.map_or(0, |left| left.oid()),
             oprright: right.oid(), oprresult: function.result.oid(),
-            oprcom: related(commutator(function.name), &exchanged),
+            oprcom: related(commutator(function.name), &exchanged()),
             oprnegate: related(negator(function.name), function.args), oprcode: found.function);
     }
     Ok(())

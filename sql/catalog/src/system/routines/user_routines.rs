@@ -119,7 +119,8 @@ fn counterpart(
 }
 
 pub(crate) fn add_operators(context: &SystemContext<'_>, rows: &mut Rows<'_>) {
-    for operator in context.catalog.operators() {
+    // The catalog's index of names has no operators.
+    for operator in context.catalog.operators().filter(|operator| context.wants(operator.oid, &operator.name)) {
         let operands = operator.operands();
         let hints = &operator.hints;
         let exchanged: Vec<DataType> = operands.iter().rev().copied().collect();

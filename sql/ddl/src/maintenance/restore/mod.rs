@@ -90,7 +90,9 @@ fn restore_size(work: &mut DdlTransaction<'_>, table: &Table, arguments: &mut Ar
         // The table had never been analyzed where it was dumped.
         Some(..0.0) => return Ok(()),
         Some(rows) => {
-            statistics = TableStatistics { rows: rows.round(), fingerprint: Default::default(), ..statistics }
+            statistics.rows = rows.round();
+            statistics.fingerprint = Default::default();
+            statistics.is_truncated = false;
         }
         None => {}
     }

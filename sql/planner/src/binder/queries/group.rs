@@ -1,6 +1,7 @@
 //! GROUP BY: keys, grouping sets, and the check for ungrouped columns.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Catalog, Relation};
 use alluvium_syntax::ast::{Expr, ExprKind, Grouping, Select, Target};
 use alluvium_types::functions::Intrinsic;
 use alluvium_types::{DataType, Datum};
@@ -258,7 +259,7 @@ impl Binder<'_> {
             columns_read(scalar, false, &mut columns);
             for (id, in_subquery) in columns {
                 if namespace.owns(id) && !groups.keys.iter().any(|(key, _)| *key == id) {
-                    if depends_on_key(id, namespace, &groups.common_keys()) {
+                    if depends_on_key(&binder.context.catalog, id, namespace, &groups.common_keys()) {
                         binder.record_key_of(id);
                         let position = groups.keys.len();
                         groups.sets.iter_mut().flatten().for_each(|set| set.push(position));
@@ -463,11 +464,19 @@ fn replace_range_key(frame: &mut WindowFrame<Scalar>, from: &Scalar, to: &Scalar
     edges.chain(&mut frame.key).for_each(|scalar| replace_first(scalar, from, to));
 }
 
-/// Whether a table's primary key is among the keys: then all its columns are determined.
-fn depends_on_key(id: ColumnId, namespace: &Namespace, keys: &[ColumnId]) -> bool {
-    namespace.items.iter().any(|item| match &item.columns {
-        ItemColumns::Table(scan) if (scan.first..=scan.key()).contains(&id) => {
+/// Returns whether a column belongs to a table or a system catalog whose primary key is among the keys. The caller makes such
+/// a column a further key, so no result relies on the uniqueness of the primary key.
+fn depends_on_key(catalog: &Catalog, id: ColumnId, namespace: &Namespace, keys: &[ColumnId]) -> bool {
+    let is_among = |scalar: &Scalar, ids: &[ColumnId]| matches!(scalar, Scalar::Column { id, .. } if ids.contains(id));
+    namespace.items.iter().any(|item| match (item.scan(), &item.columns) {
+        (Some(scan), _) if (scan.first..=scan.key()).contains(&id) => {
             crate::proofs::keys::declares_primary_key_among(&scan.table, |column| keys.contains(&(scan.first + column)))
+        }
+        (None, ItemColumns::Listed(columns)) if columns.iter().any(|(_, scalar)| is_among(scalar, &[id])) => {
+            let Some(Relation::System(view)) = item.oid.and_then(|oid| catalog.relation_by_oid(oid)) else {
+                return false;
+            };
+            !view.primary_key.is_empty() && view.primary_key.iter().all(|at| is_among(&columns[*at].1, keys))
         }
         _ => false,
     })

@@ -11,7 +11,7 @@ use crate::logical::scalar::{Order, Scalar};
 impl Binder<'_> {
     /// Builds a sort key. By default, NULLs come last in ascending order and first in descending order.
     pub(crate) fn order_key(&mut self, mut expr: Scalar, item: &OrderBy) -> Result<Order> {
-        if !expr.data_type().has_equality() || expr.data_type().base == BaseType::Cid {
+        if !expr.data_type().has_equality() || matches!(expr.data_type().base, BaseType::Cid | BaseType::Aclitem) {
             let error = no_operator("ordering", expr.data_type(), &self.context.eval);
             return Err(error.with_hint("Use an explicit ordering operator or modify the query."));
         }

@@ -77,7 +77,7 @@ impl Binder<'_> {
                 return Err(self.place(error, cte.name.pos));
             }
             let bound = if recursive {
-                self.recursive(cte, id, &name, parent)?
+                self.recursive(cte, id, &name, parent, &[])?
             } else {
                 let query = self.dml(&cte.body, parent)?;
                 let query = self.with_own_columns(query);
@@ -121,7 +121,20 @@ impl Binder<'_> {
         Ok(columns)
     }
 
-    fn recursive(&mut self, cte: &ast::Cte, id: usize, name: &str, parent: Option<&Scope<'_>>) -> Result<Cte> {
+    /// Binds a recursive query. The columns at the positions in `widened` lose the modifiers and domains of the first term.
+    ///
+    /// A column must not promise more than both terms give, because casts and assignments trust its type. PostgreSQL refuses
+    /// such a query. Here it is bound again with the wider type: stored views contain such queries, and a few expressions, such
+    /// as CASE without ELSE, keep a modifier that PostgreSQL drops.
+    fn recursive(
+        &mut self,
+        cte: &ast::Cte,
+        id: usize,
+        name: &str,
+        parent: Option<&Scope<'_>>,
+        widened: &[usize],
+    ) -> Result<Cte> {
+        alluvium_base::supervision::descend()?;
         let not_recursive = || {
             SqlError::new(
                 SqlState::INVALID_RECURSION,
@@ -163,7 +176,7 @@ impl Binder<'_> {
             }
         };
         let base = term_of(self, left)?;
-        let types: Vec<DataType> = base
+        let mut types: Vec<DataType> = base
             .output
             .iter()
             .map(|output| match self.columns.infos[output.id].data_type {
@@ -171,6 +184,7 @@ impl Binder<'_> {
                 known => known,
             })
             .collect();
+        widened.iter().for_each(|at| types[*at] = types[*at].bare());
         let columns = self.cte_columns(cte, &base)?;
         let mut columns: Vec<_> = columns.into_iter().zip(&types).map(|((name, _), t)| (name, *t)).collect();
         let (query, mut output) = self.convert_output(base, &types, "UNION")?;
@@ -211,6 +225,14 @@ impl Binder<'_> {
                 )
                 .with_hint("Cast the output of the non-recursive term to the correct type."));
             }
+        }
+        let is_too_narrow = |at: &usize| {
+            types[*at] != types[*at].bare() && types[*at] != self.columns.infos[term.output[*at].id].data_type
+        };
+        let too_narrow: Vec<usize> = (0..types.len()).filter(is_too_narrow).collect();
+        if !too_narrow.is_empty() {
+            self.ctes.truncate(outer);
+            return self.recursive(cte, id, name, parent, &[widened, too_narrow.as_slice()].concat());
         }
         let (mut term, mut term_output) = self.convert_output(term, &types, "UNION")?;
         if let Some(traversal) = self.ctes[outer].traversal.take() {

@@ -141,6 +141,7 @@ impl Binder<'_> {
                 if value.is_default() {
                     return Err(self.place(super::part::default_for_part(&column.steps), column.column.pos));
                 }
+                self.require_assignable(&target.table, position, value.start())?;
                 // Further parts of a column are set in what the first has made of it.
                 let current = match assignments.iter().position(|(present, _)| *present == position) {
                     Some(before) => assignments.remove(before).1,
@@ -167,28 +168,35 @@ impl Binder<'_> {
         position: usize,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
-        let column = &table.columns[position];
         let pos = value.start();
+        // A generated or identity column has a default only where a view gives it one, and that is a value like any other.
+        if !value.is_default() || table.columns[position].default.is_some() {
+            self.require_assignable(table, position, pos)?;
+        }
         if value.is_default() {
             return self.default_value(table, position);
         }
-        if column.generated.is_some() {
+        let scalar = self.listed_value(value, scope)?;
+        self.assign(scalar, table, position).map_err(|error| self.place(error, pos))
+    }
+
+    /// Fails with 428C9 for a column that is GENERATED ALWAYS. `pos` is the position of the assigned value.
+    fn require_assignable(&self, table: &Table, position: usize, pos: ast::Pos) -> Result<()> {
+        let column = &table.columns[position];
+        let refusal = |what: &str| {
             let message = format!("column \"{}\" can only be updated to DEFAULT", column.name);
-            return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message)
-                .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
+            let detail = format!("Column \"{}\" is {what}.", column.name);
+            SqlError::new(SqlState::GENERATED_ALWAYS, message).with_detail(detail)
+        };
+        if column.generated.is_some() {
+            return Err(refusal("a generated column"));
         }
         if column.identity.is_some_and(|identity| identity.always)
             && !self.context.eval.session.system_information()?.is_applying_change()
         {
-            let error = SqlError::new(
-                SqlState::GENERATED_ALWAYS,
-                format!("column \"{}\" can only be updated to DEFAULT", column.name),
-            )
-            .with_detail(format!("Column \"{}\" is an identity column defined as GENERATED ALWAYS.", column.name));
-            return Err(self.place(error, pos));
+            return Err(self.place(refusal("an identity column defined as GENERATED ALWAYS"), pos));
         }
-        let scalar = self.listed_value(value, scope)?;
-        self.assign(scalar, table, position).map_err(|error| self.place(error, pos))
+        Ok(())
     }
 
     /// Binds `(a, b) = (SELECT …)`. Also raises the errors for a source that is neither a subquery nor a row of the
@@ -216,6 +224,7 @@ impl Binder<'_> {
         let mut shared = SharedOperands::default();
         for (column, value) in columns.iter().zip(self.single_row(bound, &mut shared)) {
             let position = self.written_column(column, target)?;
+            self.require_assignable(&target.table, position, column.column.pos)?;
             if !column.steps.is_empty() {
                 return Err(SqlError::unsupported("assigning a subquery's column to a part of a column"));
             }

@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::relations::updatable::Write;
-use alluvium_catalog::{Privilege, Table};
+use alluvium_catalog::{Identity, Privilege, Table};
 use alluvium_syntax::ast::{self, ColumnTarget, Expr, ExprKind, Overriding, Pos, QueryBody, Step};
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::{FunctionRef, IDENTITY_NEXT};
@@ -14,7 +14,7 @@ use crate::binder::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use crate::binder::queries::value_list::Value;
 use crate::binder::{Binder, Query};
 use crate::logical::rel::{Insert, Rel, Scan};
-use crate::logical::scalar::Scalar;
+use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::{PolicyCheck, RowCheck};
 
 /// A column that INSERT gives a value for.
@@ -51,12 +51,7 @@ impl Binder<'_> {
             None => Rel::unit(),
             Some(source) => self.insert_source(insert, source, &target, &columns, overriding, parent, &mut given)?,
         };
-        let values = self.with_defaults(&table, given)?;
-        let written: Vec<usize> = match insert.source {
-            Some(_) => columns.iter().filter_map(|column| column.position).collect(),
-            None => Vec::new(),
-        };
-        self.write_columns(&target, opened, Write::Insert, &written);
+        let values = self.with_defaults(&target, opened, given, overriding)?;
         let mut namespace = Namespace { items: vec![seen.item], merged: None };
         let mut checks = self.checks(&row)?;
         checks.extend(seen.checks);
@@ -72,8 +67,11 @@ impl Binder<'_> {
         let returning_target = ReturningTarget { item: 0, scan: &row, change: Change::Insert(updated) };
         let Returned { returning, old_first, output } =
             self.returning(&insert.returning, returning_target, &namespace, parent)?;
+        let selects = self.reads_row(&row) || self.reads_row(&Scan { first: excluded_first, ..row.clone() });
+        if selects {
+            seen.reads.into_iter().for_each(|access| self.accesses.add(access));
+        }
         if let Some(subject) = self.subject(&row, target.view_owner())? {
-            let selects = self.reads_row(&row) || self.reads_row(&Scan { first: excluded_first, ..row.clone() });
             let updates = on_conflict.as_ref().is_some_and(|conflict| conflict.update.is_some());
             let kinds = [PolicyCheck::Inserted, PolicyCheck::Conflicting, PolicyCheck::Updated];
             for kind in &kinds[..if updates { 3 } else { 1 }] {
@@ -85,11 +83,21 @@ impl Binder<'_> {
         Ok(Query { rel: Rel::Insert(Box::new(insert)), output })
     }
 
-    /// The values of a row for all columns of its table: those given, else their defaults.
-    pub(crate) fn with_defaults(&mut self, table: &Table, given: Vec<Option<Scalar>>) -> Result<Vec<Scalar>> {
+    /// The values of a row for all columns of its table: those given, else their defaults. Only the given columns need the
+    /// privilege to insert. `opened` is the result of `open_target`.
+    pub(crate) fn with_defaults(
+        &mut self,
+        target: &WriteTarget,
+        opened: ColumnId,
+        given: Vec<Option<Scalar>>,
+        overriding: Option<Overriding>,
+    ) -> Result<Vec<Scalar>> {
+        target.require_assignable_defaults()?;
+        let written: Vec<usize> = (0..given.len()).filter(|position| given[*position].is_some()).collect();
+        self.write_columns(target, opened, Write::Insert, &written);
         let value = |(position, given): (usize, Option<Scalar>)| match given {
             Some(scalar) => Ok(scalar),
-            None => self.default_value(table, position),
+            None => self.inserted_default(&target.table, position, overriding),
         };
         given.into_iter().enumerate().map(value).collect()
     }
@@ -156,7 +164,8 @@ impl Binder<'_> {
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Values };
         for (output, column) in output.iter().zip(columns) {
             let position = column.position.ok_or_else(|| target.not_a_column(&column.name))?;
-            if self.ignores_given(table, position, overriding, false)? {
+            if let Some(identity) = overriding_identity(table, position, overriding)? {
+                given[position] = Some(self.next_identity(identity, table, position)?);
                 continue;
             }
             let whole = table.columns[position].data_type;
@@ -264,41 +273,33 @@ impl Binder<'_> {
         overriding: Option<Overriding>,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
-        let default = value.is_default();
         let pos = value.start();
-        if default || self.ignores_given(table, position, overriding, default)? {
-            return self.default_value(table, position);
+        if value.is_default() {
+            return self.inserted_default(table, position, overriding);
+        }
+        if let Some(identity) = overriding_identity(table, position, overriding)? {
+            return self.next_identity(identity, table, position);
         }
         let scalar = self.listed_value(value, scope)?;
         self.assign(scalar, table, position).map_err(|error| self.place(error, pos))
     }
 
-    /// Returns whether a value supplied for an identity column is ignored. Fails if no value may be supplied.
-    fn ignores_given(
-        &self,
-        table: &Table,
-        position: usize,
-        overriding: Option<Overriding>,
-        default: bool,
-    ) -> Result<bool> {
-        let column = &table.columns[position];
-        if column.generated.is_some() && !default {
-            let message = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
-            return Err(SqlError::new(SqlState::GENERATED_ALWAYS, message)
-                .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
+    /// Binds the default of a column of a new row. A generated or identity column has a default only where a view gives it
+    /// one, and that default counts as a supplied value.
+    fn inserted_default(&mut self, table: &Table, position: usize, overriding: Option<Overriding>) -> Result<Scalar> {
+        if table.columns[position].default.is_some()
+            && let Some(identity) = overriding_identity(table, position, overriding)?
+        {
+            return self.next_identity(identity, table, position);
         }
-        let Some(identity) = column.identity else { return Ok(false) };
-        match overriding {
-            Some(Overriding::User) => Ok(true),
-            Some(Overriding::System) => Ok(false),
-            None if identity.always && !default => Err(SqlError::new(
-                SqlState::GENERATED_ALWAYS,
-                format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name),
-            )
-            .with_detail(format!("Column \"{}\" is an identity column defined as GENERATED ALWAYS.", column.name))
-            .with_hint("Use OVERRIDING SYSTEM VALUE to override.")),
-            None => Ok(false),
-        }
+        self.default_value(table, position)
+    }
+
+    /// Binds the next value of an identity column.
+    fn next_identity(&mut self, identity: Identity, table: &Table, position: usize) -> Result<Scalar> {
+        let sequence = Scalar::Literal { value: Datum::Oid(identity.sequence), data_type: DataType::REGCLASS };
+        let function = FunctionRef::builtin(&IDENTITY_NEXT);
+        self.assign(Scalar::Call { function, args: vec![sequence], data_type: DataType::INT8 }, table, position)
     }
 
     /// Converts a value to a column's type with an assignment cast.
@@ -329,13 +330,7 @@ impl Binder<'_> {
         }
         // An identity column has a default only where a view gives it one.
         if let Some(identity) = column.identity.filter(|_| column.default.is_none()) {
-            let sequence = Scalar::Literal { value: Datum::Oid(identity.sequence), data_type: DataType::REGCLASS };
-            let next = Scalar::Call {
-                function: FunctionRef::builtin(&IDENTITY_NEXT),
-                args: vec![sequence],
-                data_type: DataType::INT8,
-            };
-            return self.assign(next, table, position);
+            return self.next_identity(identity, table, position);
         }
         let default = match &column.default {
             None if column.data_type.is_domain() => self.default_of_domain(column.data_type),
@@ -394,6 +389,27 @@ impl Binder<'_> {
             checks.push((RowCheck::Constraint(check.name.clone()), bound?));
         }
         Ok(checks)
+    }
+}
+
+/// Returns the identity whose next value replaces a value that INSERT supplies for a column. Fails with 428C9 if no value may
+/// be supplied.
+fn overriding_identity(table: &Table, position: usize, overriding: Option<Overriding>) -> Result<Option<Identity>> {
+    let column = &table.columns[position];
+    let refusal = |what: &str| {
+        let message = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
+        SqlError::new(SqlState::GENERATED_ALWAYS, message).with_detail(format!("Column \"{}\" is {what}.", column.name))
+    };
+    if column.generated.is_some() {
+        return Err(refusal("a generated column"));
+    }
+    match (column.identity, overriding) {
+        (Some(identity), Some(Overriding::User)) => Ok(Some(identity)),
+        (Some(identity), None) if identity.always => {
+            let error = refusal("an identity column defined as GENERATED ALWAYS");
+            Err(error.with_hint("Use OVERRIDING SYSTEM VALUE to override."))
+        }
+        _ => Ok(None),
     }
 }
 

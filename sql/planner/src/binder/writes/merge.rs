@@ -180,10 +180,8 @@ impl Binder<'_> {
                 let position = column.position.ok_or_else(|| target.not_a_column(&column.name))?;
                 given[position] = Some(self.inserted_value(value, &table, position, overriding, &scope)?);
             }
-            let written: Vec<usize> = columns.iter().filter_map(|column| column.position).collect();
-            self.write_columns(target, opened, Write::Insert, &written);
         }
-        Ok(MergeAction::Insert(self.with_defaults(&table, given)?))
+        Ok(MergeAction::Insert(self.with_defaults(target, opened, given, overriding)?))
     }
 }
 

@@ -35,6 +35,8 @@ pub(crate) struct Seen {
     filters: Vec<ViewFilter>,
     /// WITH CHECK OPTION.
     pub checks: Vec<(RowCheck, Scalar)>,
+    /// For an INSERT, the privileges to read the relations below the views. It needs them only if it reads its rows.
+    pub reads: Vec<Access>,
 }
 
 /// The WHERE clause of a view that is written through.
@@ -104,12 +106,26 @@ impl WriteTarget {
 
     /// 0A000 for a column of a view that is computed.
     pub fn not_a_column(&self, name: &str) -> SqlError {
+        self.computed_column(self.name(), name)
+    }
+
+    /// Fails with 0A000 if a view has a default for a column that it computes, because a new row cannot take that value.
+    pub fn require_assignable_defaults(&self) -> Result<()> {
+        for Layer { view, columns, .. } in &self.layers {
+            if let Some((at, _)) = view.defaults.iter().find(|(at, _)| columns.get(*at) == Some(&None)) {
+                return Err(self.computed_column(&view.name, &view.columns[*at].0));
+            }
+        }
+        Ok(())
+    }
+
+    fn computed_column(&self, view: &str, name: &str) -> SqlError {
         let what = match self.write {
             Write::Insert => "insert into",
             Write::Merge(_) => "merge into",
             Write::Update | Write::Delete => "update",
         };
-        let message = format!("cannot {what} column \"{name}\" of view \"{}\"", self.name());
+        let message = format!("cannot {what} column \"{name}\" of view \"{view}\"");
         SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_detail("View columns that are not columns of their base relation are not updatable.")
     }
@@ -176,10 +192,14 @@ impl Binder<'_> {
         let schema = if aliased { None } else { self.schema_of(target.schema()) };
         let mut columns = ItemColumns::Table(scan.clone());
         let mut conditions: Vec<Vec<Scalar>> = Vec::new();
+        let mut reads = Vec::new();
         for layer in target.layers.iter().rev() {
             let caller = self.accesses.enter_view(&layer.view);
             self.accesses.open(layer.below, ids(&columns, scan), &[]);
             let bound = self.in_definition(&layer.view.query, |binder| binder.seen_through(target, layer, columns));
+            if target.write == Write::Insert {
+                reads.extend(self.accesses.take_first());
+            }
             self.accesses.leave_view(caller);
             let (named, meets) = bound?;
             columns = ItemColumns::Listed(Arc::from(named));
@@ -205,7 +225,7 @@ impl Binder<'_> {
             conditions,
             security_barrier: layer.view.has_option("security_barrier"),
         });
-        Ok(Seen { item, filters: filters.collect(), checks })
+        Ok(Seen { item, filters: filters.collect(), checks, reads })
     }
 
     /// Binds the columns and conditions of one updatable view over the columns of the relation below it.

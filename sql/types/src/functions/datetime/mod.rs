@@ -12,8 +12,9 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::framework::define::{float8, int4, interval, scalar, string, unexpected};
 use super::{EvalContext, ScalarFunction};
 use crate::datetime::{
-    self, DAY_US, SECOND_US, When, add_interval_in_zone, check_timestamp, civil_from_timestamp, days_in_month,
-    is_infinite, local_from_utc, offset_at, parse_zone, round_to_digits, utc_from_local,
+    self, Abbreviation, DAY_US, SECOND_US, When, add_interval_in_zone, check_timestamp, civil_from_timestamp,
+    days_in_month, is_infinite, local_from_utc, offset_at, parse_zone, round_to_digits, utc_from_local,
+    warn_of_other_meaning,
 };
 use crate::{DataType as T, Datum, Interval};
 
@@ -92,13 +93,15 @@ pub static MOMENTS: &[ScalarFunction] = &[
     scalar("isfinite", &[T::TIMESTAMP], T::BOOL, |_, args| Ok(Datum::Bool(!is_infinite(moment(&args[0])?)))),
     scalar("isfinite", &[T::TIMESTAMPTZ], T::BOOL, |_, args| Ok(Datum::Bool(!is_infinite(moment(&args[0])?)))),
     scalar("isfinite", &[T::INTERVAL], T::BOOL, |_, args| Ok(Datum::Bool(interval(&args[0])?.is_finite()))),
-    scalar("timezone", &[T::TEXT, T::TIMESTAMPTZ], T::TIMESTAMP, |_, args| {
+    scalar("timezone", &[T::TEXT, T::TIMESTAMPTZ], T::TIMESTAMP, |context, args| {
         let utc = moment(&args[1])?;
+        warn_of_other_meaning(string(&args[0])?, When::Utc(utc), context);
         let zone = parse_zone(string(&args[0])?, When::Utc(utc))?;
         Ok(Datum::Timestamp(if is_infinite(utc) { utc } else { local_from_utc(&zone, utc) }))
     }),
-    scalar("timezone", &[T::TEXT, T::TIMESTAMP], T::TIMESTAMPTZ, |_, args| {
+    scalar("timezone", &[T::TEXT, T::TIMESTAMP], T::TIMESTAMPTZ, |context, args| {
         let local = moment(&args[1])?;
+        warn_of_other_meaning(string(&args[0])?, When::Local(local), context);
         let zone = parse_zone(string(&args[0])?, When::Local(local))?;
         Ok(Datum::Timestamptz(if is_infinite(local) {
             local
@@ -117,8 +120,13 @@ pub static MOMENTS: &[ScalarFunction] = &[
         Ok(Datum::Timestamptz(if is_infinite(local) { local } else { check_timestamp(local.checked_sub(shift))? }))
     }),
     scalar("timezone", &[T::TEXT, T::TIMETZ], T::TIMETZ, |context, args| {
-        let zone = parse_zone(string(&args[0])?, When::Utc(context.transaction_timestamp_us))?;
-        in_zone(&args[1], -i64::from(offset_at(&zone, context.transaction_timestamp_us)))
+        let name = string(&args[0])?;
+        let now = context.transaction_timestamp_us;
+        let east = match Abbreviation::find_in(&name.trim().to_ascii_lowercase(), &context.time_zone()) {
+            Some(abbreviation) => abbreviation.offset_at(now),
+            None => offset_at(&parse_zone(name, When::Utc(now))?, now),
+        };
+        in_zone(&args[1], -i64::from(east))
     })
     .stable(),
     scalar("timezone", &[T::INTERVAL, T::TIMETZ], T::TIMETZ, |_, args| {

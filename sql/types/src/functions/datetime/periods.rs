@@ -5,7 +5,8 @@ use alluvium_base::error::Result;
 use super::{moment, overlaps};
 use crate::cast::cast;
 use crate::datetime::{
-    add_interval, add_interval_in_zone, add_interval_to_time, calendar_zone, check_timestamp, timestamp_from_parts,
+    When, add_interval, add_interval_in_zone, add_interval_to_time, calendar_zone, check_timestamp,
+    timestamp_from_parts, warn_of_other_meaning,
 };
 use crate::functions::framework::define::{interval, scalar, string, unexpected};
 use crate::functions::{EvalContext, ScalarFunction};
@@ -68,7 +69,11 @@ fn with_lengths(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
 /// Adds an interval in the zone that the third argument names, or else in the session's.
 fn shift(context: &EvalContext, args: &[Datum], by: &Interval) -> Result<Datum> {
     let utc = moment(&args[0])?;
-    let named = args.get(2).map(|name| calendar_zone(string(name)?)).transpose()?;
+    let name = args.get(2).map(string).transpose()?;
+    if let Some(name) = name {
+        warn_of_other_meaning(name, When::Utc(utc), context);
+    }
+    let named = name.map(calendar_zone).transpose()?;
     add_interval_in_zone(utc, by, named.as_ref().unwrap_or(&context.time_zone())).map(Datum::Timestamptz)
 }
 

@@ -8,8 +8,8 @@ use super::super::{EvalContext, ScalarFunction};
 use super::extract::unit_name;
 use super::moment;
 use crate::datetime::{
-    DAY_US, HOUR_US, MINUTE_US, SECOND_US, calendar_zone, check_timestamp, civil_from_days, day_of_week,
-    days_from_civil, is_infinite, local_from_utc, utc_from_local,
+    DAY_US, HOUR_US, MINUTE_US, SECOND_US, When, calendar_zone, check_timestamp, civil_from_days, day_of_week,
+    days_from_civil, is_infinite, local_from_utc, utc_from_local, warn_of_other_meaning,
 };
 use crate::{DataType as T, Datum, Interval};
 
@@ -23,8 +23,9 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         in_zone(string(&args[0])?, moment(&args[1])?, &context.time_zone()).map(Datum::Timestamptz)
     })
     .stable(),
-    scalar("date_trunc", &[T::TEXT, T::TIMESTAMPTZ, T::TEXT], T::TIMESTAMPTZ, |_, args| {
+    scalar("date_trunc", &[T::TEXT, T::TIMESTAMPTZ, T::TEXT], T::TIMESTAMPTZ, |context, args| {
         let us = moment(&args[1])?;
+        warn_of_other_meaning(string(&args[2])?, When::Utc(us), context);
         let zone = calendar_zone(string(&args[2])?)?;
         in_zone(string(&args[0])?, us, &zone).map(Datum::Timestamptz)
     }),

@@ -26,6 +26,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
             citext_cmp 9750(citext,citext)
             citext_larger 9751(citext,citext)
             citext_smaller 9752(citext,citext)",
+        types: "citext citextin 15780 15781 15782 15783",
         ..Oids::NONE
     },
     ..AvailableExtension::new("citext", "1.8", "data type for case-insensitive character strings")

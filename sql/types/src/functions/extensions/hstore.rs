@@ -52,6 +52,7 @@ pub static EXTENSION: AvailableExtension = AvailableExtension {
             slice 9521(hstore,_text)
             slice_array 9522(hstore,_text)
             svals 9523(hstore)",
+        types: "hstore hstore_in 15784 15785 15786 15787",
         ..Oids::NONE
     },
     ..AvailableExtension::new("hstore", "1.8", "data type for storing sets of (key, value) pairs")

@@ -93,6 +93,12 @@ impl SessionFunctions for LookupsOnly {
         }
     }
 
+    fn warn_once(&self, warning: SqlError) {
+        if self.reports {
+            self.session.warn_once(warning);
+        }
+    }
+
     fn clock_was_read(&self) {
         if self.reports {
             self.session.clock_was_read();

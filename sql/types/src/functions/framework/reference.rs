@@ -271,6 +271,7 @@ impl FunctionRef {
         let result = match function.body {
             Body::Plain(eval) => eval(context, args),
             Body::Typed(eval) => eval(context, args, types),
+            Body::Declared(eval) => eval(context, args, function),
             Body::Session(function) => return context.session.call(function, args, context),
         };
         // After the call, so that no result counts that was computed while an interrupt was ignored.

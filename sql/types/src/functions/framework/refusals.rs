@@ -35,7 +35,7 @@ macro_rules! refuse_code {
             check_domain(&Self, &Datum, u32, $crate::data_type::custom::Elements, &EvalContext) -> () = "checking a domain";
             check_routine(Arc<Self>, u32, &EvalContext) -> Vec<Row> = "checking a routine";
             locked_rows(&Self, u32) -> Vec<Row> = "pgrowlocks";
-            open_query(Arc<Self>, &str, &EvalContext) -> (Vec<$crate::DataType>, FunctionRows) = "running a query";
+            open_query(Arc<Self>, &str, &EvalContext) -> ($crate::RowType, FunctionRows) = "running a query";
             sort_space(&Self) -> (usize, Arc<alluvium_storage::spill::SpillSpace>) = "sorting";
             verify(&Self, $crate::functions::extensions::amcheck::Verification, &EvalContext) -> Vec<String> = "amcheck";
         }
@@ -103,6 +103,8 @@ macro_rules! without_client {
 
         // There is no receiver of notices, and no cache of plans that needs to know what was read.
         fn notice(&self, _: SqlError) {}
+
+        fn warn_once(&self, _: SqlError) {}
 
         fn functions_were_read(&self, _: &str) {}
 

@@ -74,10 +74,12 @@ static TOPICS: &[&[ScalarFunction]] = &[
     crate::functions::strings::string::FUNCTIONS,
 ];
 
-/// All scalar functions: [`TOPICS`], followed by the functions of extensions and of extension types.
+/// All scalar functions: [`TOPICS`], followed by the functions of extensions, those of extension types, and the input and
+/// output functions of all types.
 static SCALARS: LazyLock<Vec<&[ScalarFunction]>> = LazyLock::new(|| {
     let of_types = crate::TYPES.iter().filter_map(|info| info.base.extension()).flat_map(|of| of.functions);
-    TOPICS.iter().chain(EXTENSIONS.iter().flat_map(|of| of.functions)).chain(of_types).copied().collect()
+    let listed = TOPICS.iter().chain(EXTENSIONS.iter().flat_map(|of| of.functions)).chain(of_types);
+    listed.copied().chain([crate::functions::type_functions::FUNCTIONS.as_slice()]).collect()
 });
 
 static AGGREGATES: LazyLock<Vec<&[AggregateFunction]>> =

@@ -1,4 +1,4 @@
-//! Byte strings and the bytes of values: trimming and overlaying bytea, checksums, binary digits, and bytewise comparison of text.
+//! Byte strings: trimming and overlaying bytea, checksums, binary digits, and bytewise comparison of text.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
@@ -33,13 +33,6 @@ signatures! {
     scalar("bit_count", &[B], T::INT8, |_, args| {
         Ok(Datum::Int8(bytea(&args[0])?.iter().map(|byte| i64::from(byte.count_ones())).sum()))
     }),
-    scalar("boolsend", &[T::BOOL], B, |context, args| send(context, &args[0], T::BOOL)),
-    scalar("int2send", &[T::INT2], B, |context, args| send(context, &args[0], T::INT2)),
-    scalar("int4send", &[T::INT4], B, |context, args| send(context, &args[0], T::INT4)),
-    scalar("int8send", &[T::INT8], B, |context, args| send(context, &args[0], T::INT8)),
-    scalar("float4send", &[T::FLOAT4], B, |context, args| send(context, &args[0], T::FLOAT4)),
-    scalar("float8send", &[T::FLOAT8], B, |context, args| send(context, &args[0], T::FLOAT8)),
-    scalar("uuid_send", &[T::UUID], B, |context, args| send(context, &args[0], T::UUID)),
     scalar("crc32", &[B], T::INT8, |_, args| Ok(Datum::Int8(i64::from(crc32fast::hash(bytea(&args[0])?))))),
     scalar("crc32c", &[B], T::INT8, |_, args| Ok(crc32c(bytea(&args[0])?))),
     scalar("to_bin", &[T::INT4], T::TEXT, |_, args| Ok(Datum::text(format!("{:b}", int4(&args[0])?)))),
@@ -50,13 +43,6 @@ signatures! {
         let text = super::binary_string::convert_from(bytea(&args[0])?, string(&args[1])?)?;
         super::binary_string::convert_to(string(&text)?, string(&args[2])?)
     }).stable(),
-}
-
-/// A value in the binary format of the protocol.
-fn send(context: &EvalContext, value: &Datum, data_type: T) -> Result<Datum> {
-    let mut out = Vec::new();
-    crate::binary::encode(value, data_type, context, &mut out)?;
-    Ok(Datum::Bytea(out.into()))
 }
 
 fn trim(args: &[Datum], start: bool, end: bool) -> Result<Datum> {

@@ -21,15 +21,41 @@ pub(super) fn is_space(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\r' | '\n')
 }
 
-/// The number that a text spells: digits with an optional point and minus sign. Any other text is NaN.
+/// The number that a text spells: digits with an optional point, minus sign and exponent. Any other text is NaN.
+/// XPath 1.0 has no exponents, but PostgreSQL reads them, and takes one without digits for zero.
 pub(super) fn number_of(text: &str) -> Result<f64> {
     let text = text.trim_ascii();
-    for piece in memory::pieces(text.strip_prefix('-').unwrap_or(text).as_bytes()) {
-        if !piece?.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'.')) {
+    if text.starts_with('+') {
+        return Ok(f64::NAN);
+    }
+    for piece in memory::pieces(text.as_bytes()) {
+        if !piece?.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-')) {
             return Ok(f64::NAN);
         }
     }
+    let text = match text.split_once(['e', 'E']) {
+        Some((mantissa, "" | "+" | "-")) => mantissa,
+        _ => text,
+    };
     Ok(text.parse().unwrap_or(f64::NAN))
+}
+
+/// The string of a finite number as PostgreSQL gives it: about 15 digits, with an exponent if it is very large or very small.
+fn string_of(number: f64) -> String {
+    let size = number.abs();
+    if number.fract() == 0.0 && number > f64::from(i32::MIN) && number < f64::from(i32::MAX) {
+        return (number as i32).to_string();
+    }
+    let trimmed = |digits: &str| digits.trim_end_matches('0').trim_end_matches('.').to_owned();
+    if (1e-5..=1e9).contains(&size) {
+        let magnitude = size.log10() as i32;
+        let places = (15 - magnitude - i32::from(magnitude > 0)) as usize;
+        return trimmed(&format!("{number:.places$}"));
+    }
+    let scientific = format!("{number:.14e}");
+    let (mantissa, exponent) = scientific.split_once('e').expect("the format has an exponent");
+    let (sign, digits) = exponent.strip_prefix('-').map_or(('+', exponent), |digits| ('-', digits));
+    format!("{}e{sign}{digits:0>2}", trimmed(mantissa))
 }
 
 /// The string-value of each node, made one at a time.
@@ -61,8 +87,8 @@ impl Value {
             Self::Boolean(truth) => truth.to_string(),
             Self::Number(f64::INFINITY) => "Infinity".to_owned(),
             Self::Number(f64::NEG_INFINITY) => "-Infinity".to_owned(),
-            // The addition turns a negative zero into a positive one.
-            Self::Number(number) => (number + 0.0).to_string(),
+            Self::Number(number) if number.is_nan() => "NaN".to_owned(),
+            Self::Number(number) => string_of(number),
             Self::String(text) => text,
         })
     }

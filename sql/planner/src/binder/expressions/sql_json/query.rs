@@ -9,8 +9,15 @@ use alluvium_types::{Category, DataType, Datum};
 
 use super::{is_json, text_constant};
 use crate::binder::Binder;
+use crate::binder::expressions::operand::SharedOperands;
 use crate::binder::names::Scope;
 use crate::logical::scalar::Scalar;
+
+/// The position of the flags among the arguments of [`Form::Exists`]. The document, the path and the variables precede it.
+const FLAGS: usize = 3;
+/// The positions of the results ON EMPTY and ON ERROR among those arguments.
+const ON_EMPTY: usize = 6;
+const ON_ERROR: usize = 7;
 
 /// A call of a query function, or a column of JSON_TABLE.
 pub(super) struct PathQuery<'a> {
@@ -87,6 +94,7 @@ impl Binder<'_> {
             fails_on_empty: options.on_empty == Some(JsonBehavior::Error),
             fails_on_error: options.on_error == Some(JsonBehavior::Error),
             spells_booleans: self.has_domain_constraints(result),
+            hides_value: false,
         };
         let (form, default) = match function {
             JsonFunction::Exists => (Form::Exists, JsonBehavior::False),
@@ -114,8 +122,33 @@ impl Binder<'_> {
             let omits_quotes = flags.omits_quotes || function == JsonFunction::Value;
             args.push(self.json_behavior(behavior, plain, omits_quotes, scope)?);
         }
-        let value = self.json_form(form, args, plain);
+        let value = self.with_lazy_defaults(form, flags, args, plain);
         self.coerce(value, result, Context::Assignment)
+    }
+
+    /// Builds the call of a query function, whose last two arguments are the results ON EMPTY and ON ERROR. One that is not a
+    /// constant is evaluated only if it applies: the call gives NULL in its place, and a second call tells what that NULL means.
+    fn with_lazy_defaults(&mut self, form: Form, flags: QueryFlags, mut args: Vec<Scalar>, result: DataType) -> Scalar {
+        let is_computed = |at: &usize| !matches!(args[*at], Scalar::Literal { .. });
+        let computed: Vec<usize> = [ON_EMPTY, ON_ERROR].into_iter().filter(is_computed).collect();
+        if computed.is_empty() {
+            return self.json_form(form, args, result);
+        }
+        let mut shared = SharedOperands::default();
+        for input in &mut args[..FLAGS] {
+            *input = self.share(std::mem::replace(input, Scalar::bool(false)), &mut shared);
+        }
+        let mut branches = Vec::new();
+        for at in computed {
+            let default = std::mem::replace(&mut args[at], Scalar::null(result));
+            let mut test = args[..ON_EMPTY].to_vec();
+            let value = QueryFlags { hides_value: true, ..flags }.to_datum();
+            test[FLAGS] = Scalar::Literal { value, data_type: DataType::INT4 };
+            test.extend([Scalar::bool(at == ON_EMPTY), Scalar::bool(at == ON_ERROR)]);
+            branches.push((self.json_form(form, test, DataType::BOOL), default));
+        }
+        let default = Scalar::Case { branches, otherwise: None, data_type: result };
+        shared.before(Scalar::Coalesce { args: vec![self.json_form(form, args, result), default], data_type: result })
     }
 
     /// Returns whether a type is a domain with constraints, its own or those of a domain beneath it.

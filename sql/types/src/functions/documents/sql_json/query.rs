@@ -24,6 +24,8 @@ pub struct QueryFlags {
     pub fails_on_error: bool,
     /// Whether JSON_VALUE converts a boolean through `true` or `false`, instead of `t` or `f`.
     pub spells_booleans: bool,
+    /// Whether a value that is found gives NULL. The call then only tells whether ON EMPTY or ON ERROR applies.
+    pub hides_value: bool,
 }
 
 impl QueryFlags {
@@ -36,15 +38,24 @@ impl QueryFlags {
             self.fails_on_empty,
             self.fails_on_error,
             self.spells_booleans,
+            self.hides_value,
         ];
         Datum::Int4(flags.into_iter().rev().fold(0, |bits, flag| bits << 1 | i32::from(flag)))
     }
 
     fn from_datum(value: &Datum) -> Result<Self> {
         let bits = int4(value)?;
-        let [wraps_one, wraps_several, omits_quotes, fails_on_empty, fails_on_error, spells_booleans] =
-            [0, 1, 2, 3, 4, 5].map(|at| bits >> at & 1 == 1);
-        Ok(Self { wraps_one, wraps_several, omits_quotes, fails_on_empty, fails_on_error, spells_booleans })
+        let [wraps_one, wraps_several, omits_quotes, fails_on_empty, fails_on_error, spells_booleans, hides_value] =
+            [0, 1, 2, 3, 4, 5, 6].map(|at| bits >> at & 1 == 1);
+        Ok(Self {
+            wraps_one,
+            wraps_several,
+            omits_quotes,
+            fails_on_empty,
+            fails_on_error,
+            spells_booleans,
+            hides_value,
+        })
     }
 }
 
@@ -61,6 +72,7 @@ fn answer(
     let flags = QueryFlags::from_datum(&args[3])?;
     let check = |value: Datum| context.check_domain(&value, to).map(|()| value);
     match evaluate(flags).and_then(|value| value.map(check).transpose()) {
+        Ok(Some(_)) if flags.hides_value => Ok(Datum::Null),
         Ok(Some(value)) => Ok(value),
         Ok(None) if flags.fails_on_empty => {
             let column = args[4].as_str().map_or_else(String::new, |name| format!(" of column \"{name}\""));

@@ -108,7 +108,8 @@ fn input(text: Option<&str>, of: T, context: &EvalContext) -> Result<Datum> {
 
 /// Runs a query, and returns its column types and its rows as text.
 fn query(context: &EvalContext, sql: &str) -> Result<(Vec<T>, Vec<Texts>)> {
-    let (types, rows) = Arc::clone(&context.session).open_query(sql, context)?;
+    let (row_type, rows) = Arc::clone(&context.session).open_query(sql, context)?;
+    let types: Vec<T> = row_type.columns.iter().map(|(_, of)| *of).collect();
     let print =
         |(value, of): (&Datum, &T)| (!value.is_null()).then(|| text::to_string(value, *of, context)).transpose();
     let rows = rows

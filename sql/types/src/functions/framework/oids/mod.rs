@@ -12,6 +12,7 @@ use hashbrown::HashMap;
 
 use crate::DataType;
 use crate::functions::extensions::{EXTENSIONS, Oids};
+use crate::functions::type_functions::declared_oid;
 
 /// Returns the OID tables of `pg_catalog`, then those of the extensions.
 fn tables() -> impl Iterator<Item = Oids> {
@@ -96,7 +97,7 @@ fn arguments(args: &[DataType]) -> String {
 
 /// `pg_proc.oid` of a function.
 pub fn function_oid(name: &str, args: &[DataType]) -> Option<u32> {
-    FUNCTIONS.get(&(name, arguments(args).as_str())).copied()
+    FUNCTIONS.get(&(name, arguments(args).as_str())).copied().or_else(|| declared_oid(name, args))
 }
 
 /// Returns the OIDs of an operator. A prefix operator has one operand.
@@ -188,7 +189,8 @@ mod tests {
 
     #[test]
     fn every_function_has_a_number() {
-        let known: hashbrown::HashSet<&str> = FUNCTIONS.keys().map(|(name, _)| *name).collect();
+        let of_types = crate::functions::type_functions::declarations().iter().map(|found| found.name.as_str());
+        let known: hashbrown::HashSet<&str> = FUNCTIONS.keys().map(|(name, _)| *name).chain(of_types).collect();
         let names = super::super::registry::names().into_iter().flatten();
         let missing: Vec<_> = names.filter(|name| !known.contains(name) && !SYNTAX.contains(name)).collect();
         assert!(missing.is_empty(), "functions.txt lacks the OIDs (pg_proc.oid of PostgreSQL 18) of {missing:?}");
