@@ -6,6 +6,7 @@ use alluvium_logstore::LogStoreConfig;
 use alluvium_storage::BranchId;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
+use super::branches::Ctl;
 use crate::harness::Program;
 use crate::harness::api::Api;
 use crate::harness::cluster::signal;
@@ -392,4 +393,21 @@ async fn lock_waits_in_routines_leave_threads_for_other_sessions() {
         }
     };
     tokio::time::timeout(Duration::from_secs(60), scenario).await.expect("the server keeps answering");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_of_a_branch_starts_its_primary_to_learn_of_transactions() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start_with(directory.path(), &["--replicas", "1", "--read-listen", "127.0.0.1:0"]);
+    program
+        .connect()
+        .await
+        .batch_execute("CREATE TABLE outbox AS SELECT pg_current_xact_id() AS tx")
+        .await
+        .expect("DDL");
+    Ctl::of_dev(&program).run("branch create trial");
+    let mut config = crate::harness::config(program.address_of("reads"));
+    let replica = crate::harness::connect(config.user("pg_branch.trial.postgres")).await;
+    let waiting = "SELECT count(*) FROM outbox WHERE tx < pg_snapshot_xmin(pg_current_snapshot())";
+    assert_eq!(number(&replica, waiting).await, 1);
 }

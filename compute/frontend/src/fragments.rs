@@ -112,8 +112,11 @@ impl AnalyticsService for Fragments {
         request: Request<ReportTransactionsRequest>,
     ) -> Result<Response<ReportTransactionsResponse>, Status> {
         let call = request.into_inner();
-        let is_related = self.lineage.get().is_some_and(|own| has_same_history(own, call.log, call.timeline));
-        let server = self.observatory.primary_of(BranchId(call.branch)).filter(|_| is_related);
+        if !self.lineage.get().is_some_and(|own| has_same_history(own, call.log, call.timeline)) {
+            return Err(Status::failed_precondition("this compute node has another history than the caller"));
+        }
+        let server = self.observatory.primary_of(BranchId(call.branch), &call.branch_name).await;
+        let server = server.map_err(|error| Status::unavailable(error.message()))?;
         let server = server.ok_or_else(|| Status::unavailable("the branch's primary is not running"))?;
         primary_link::answer(server, call).await.map(Response::new)
     }

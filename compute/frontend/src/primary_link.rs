@@ -22,8 +22,8 @@ use crate::peers::{Client, Peers};
 
 /// The time within which a primary must know that the replica's snapshot is durable. A replica can hear that first.
 const DURABLE_WITHIN: Duration = Duration::from_secs(1);
-/// The time within which a node must have answered, and within which the nodes must have been listed.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// The time within which a node must have answered, and within which the nodes must have been listed. A compute may have to start.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// Answers a replica on the primary `server`.
 pub(crate) async fn answer(
@@ -52,6 +52,7 @@ pub(crate) async fn answer(
 /// A replica's way to the primary of its branch.
 pub(crate) struct Link {
     peers: Arc<Peers>,
+    branch_name: String,
     observatory: Arc<Observatory>,
     lineage: Lineage,
     runtime: Handle,
@@ -61,19 +62,20 @@ pub(crate) struct Link {
 
 impl Link {
     /// Creates the link of a node on this timeline. The call must be made within a tokio runtime.
-    pub(crate) fn new(peers: Arc<Peers>, observatory: Arc<Observatory>, lineage: Lineage) -> Self {
-        Self { peers, observatory, lineage, runtime: Handle::current(), known: Mutex::default() }
+    pub(crate) fn new(peers: Arc<Peers>, branch_name: String, observatory: Arc<Observatory>, lineage: Lineage) -> Self {
+        Self { peers, branch_name, observatory, lineage, runtime: Handle::current(), known: Mutex::default() }
     }
 
     /// Asks a primary in this process, or else the node that answered last, or else each node that runs a primary. The error is the
     /// reason why none has answered.
     async fn ask(&self, call: ReportTransactionsRequest) -> Result<ReportTransactionsResponse, String> {
-        if let Some(server) = self.observatory.primary_of(self.peers.branch) {
+        let local = self.observatory.primary_of(self.peers.branch, &self.branch_name).await;
+        if let Some(server) = local.map_err(|error| error.message().to_owned())? {
             return answer(server, call).await.map_err(|status| status.message().to_owned());
         }
         let known = self.known.lock().clone();
         if let Some(client) = known
-            && let Ok(response) = self.ask_node(client, call).await
+            && let Ok(response) = self.ask_node(client, call.clone()).await
         {
             return Ok(response);
         }
@@ -83,8 +85,9 @@ impl Link {
         for address in addresses {
             let Ok(endpoint) = shell::endpoint(&address, "a compute") else { continue };
             let secret = &self.peers.secret;
-            outcome =
-                self.ask_node(AnalyticsServiceClient::new(secret.shown_by(secret.channel(&endpoint))), call).await;
+            outcome = self
+                .ask_node(AnalyticsServiceClient::new(secret.shown_by(secret.channel(&endpoint))), call.clone())
+                .await;
             if outcome.is_ok() {
                 break;
             }
@@ -110,7 +113,15 @@ impl Link {
 impl PrimaryLink for Link {
     fn report_transactions(&self, at: Lsn, number: Option<u64>) -> Result<TransactionReport> {
         let Lineage { log, timeline, .. } = self.lineage;
-        let call = ReportTransactionsRequest { branch: self.peers.branch.0, log, timeline, snapshot: at.0, number };
+        let branch_name = self.branch_name.clone();
+        let call = ReportTransactionsRequest {
+            branch: self.peers.branch.0,
+            log,
+            timeline,
+            snapshot: at.0,
+            number,
+            branch_name,
+        };
         let response = block_on(&self.runtime, self.ask(call))?.map_err(|reason| {
             let message = "this replica cannot learn the states of transactions from a primary";
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)

@@ -95,7 +95,8 @@ impl ComputeProcess {
         #[cfg(feature = "columnar")]
         let server = crate::columnar::add_engine(server, self, settings, peers.clone())?;
         let lineage = *self.node.timeline.lineage();
-        let server = server.with_primary(Arc::new(Link::new(peers.clone(), self.observatory.clone(), lineage)));
+        let link = Link::new(peers.clone(), settings.branch.name.clone(), self.observatory.clone(), lineage);
+        let server = server.with_primary(Arc::new(link));
         let server = server.with_read_pool(Arc::new(Pool::new(peers, lineage)));
         if self.settings.gateways.is_some() {
             server.serve_gateways();

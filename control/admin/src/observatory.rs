@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Once};
 
+use alluvium_base::error::SqlError;
 use alluvium_compute::Compute;
 use alluvium_control::console::History;
 use alluvium_session::Server;
@@ -10,7 +11,7 @@ use alluvium_wire::OtherBranches;
 use parking_lot::Mutex;
 
 use crate::gateways::Censuses;
-use crate::observed::Observed;
+use crate::observed::{Observed, host_branch};
 use crate::sampler;
 
 /// The length of the history that a compute process keeps. A control process that restarts gets this much history back.
@@ -73,11 +74,18 @@ impl Observatory {
         self.computes().iter().for_each(|observed| observed.server.activity.cancel(process, secret));
     }
 
-    /// Returns the server of a branch's newest primary, if one runs in this process.
-    pub fn primary_of(&self, branch: BranchId) -> Option<Arc<Server>> {
-        let computes = self.computes.lock();
-        let mut primaries = computes.iter().filter(|observed| !observed.compute.is_replica());
-        primaries.rfind(|observed| observed.compute.branch() == branch).map(|observed| observed.server.clone())
+    /// Returns the server of a branch's newest primary, if one runs in this process. If this process hosts the branch on demand, the
+    /// call starts its compute, as a login does.
+    pub async fn primary_of(&self, branch: BranchId, name: &str) -> Result<Option<Arc<Server>>, SqlError> {
+        let running = || {
+            let mut primaries = self.computes().into_iter().filter(|observed| !observed.compute.is_replica());
+            primaries.rfind(|observed| observed.compute.branch() == branch).map(|observed| observed.server.clone())
+        };
+        if let Some(server) = running() {
+            return Ok(Some(server));
+        }
+        let _hosted = host_branch(self, name).await?;
+        Ok(running())
     }
 
     /// Returns the computes that are registered now.

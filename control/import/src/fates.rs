@@ -3,7 +3,7 @@
 //! | object | fate |
 //! |---|---|
 //! | one that `--skip` or `--skip-schema` names, and most that depend on it | left out, with a warning |
-//! | an extension without rows; a privilege or comment on an object that the target lacks | dropped, with a warning |
+//! | an extension without rows and without a table for them; a privilege or comment on an object that the target lacks | dropped, with a warning |
 //! | any other that has rows, or protects them | stops the import until `--skip` names it |
 //! | any other | stops the import, unless `--skip-unsupported` is given |
 
@@ -47,6 +47,8 @@ struct Member {
     has_rows: bool,
     /// Whether the member is a table whose rows a dump would lack.
     is_undumped_table: bool,
+    /// Whether the member is a table for the user's rows. Even if it is empty, it can get rows before the cutover.
+    is_dumped_table: bool,
 }
 
 /// An object that the target lacks.
@@ -119,6 +121,7 @@ impl Fates {
                 bare_name: row.parse(2)?,
                 has_rows: row.text(3)? == "t",
                 is_undumped_table: row.text(4)? == "t",
+                is_dumped_table: row.text(5)? == "t",
             };
             fates.members.entry(row.parse(0)?).or_default().push(member);
         }
@@ -204,9 +207,12 @@ impl Fates {
             self.findings.push(Finding::new(Level::Warning, label, &format!("goes with {cause}")));
             return self.note_missing(definition, &cause, true);
         }
-        let has_rows = self.members.get(label).into_iter().flatten().any(|member| member.has_rows);
-        let needs_name =
-            has_rows || GUARDING_KINDS.contains(&kind) || definition.sql.starts_with("CREATE UNIQUE INDEX ");
+        let mut members = self.members.get(label).into_iter().flatten();
+        let has_rows = members.any(|member| member.has_rows || member.is_dumped_table);
+        let is_constraint = ["CREATE UNIQUE INDEX ", "CREATE CONSTRAINT TRIGGER "]
+            .iter()
+            .any(|start| definition.sql.starts_with(start));
+        let needs_name = has_rows || GUARDING_KINDS.contains(&kind) || is_constraint;
         // Managed services give their own roles settings, memberships and privileges that no application needs.
         let is_harmless = kind.is_empty() || kind == "EXTENSION" || lacks_object && ["ACL", "COMMENT"].contains(&kind);
         if label == "EXTENSION pgaudit" {
@@ -257,7 +263,7 @@ impl Fates {
     fn judge_extension_tables(&mut self, created: &BTreeSet<String>) {
         let imported = self.members.iter().filter(|(label, _)| !self.missing_extensions.contains(*label));
         for (extension, members) in imported {
-            for Member { name, has_rows, .. } in members.iter().filter(|member| member.is_undumped_table) {
+            for Member { name, .. } in members.iter().filter(|member| member.is_undumped_table) {
                 let label = format!("TABLE {name}");
                 if self.named.contains(&label) {
                     continue;
@@ -267,7 +273,7 @@ impl Fates {
                         "belongs to {extension}, whose script does not create it; release it with ALTER EXTENSION ... DROP TABLE"
                     );
                     self.findings.push(Finding::to_be_named(&label, &message));
-                } else if *has_rows {
+                } else {
                     let message = format!("belongs to {extension}, and gets only the rows of its script, as in a dump");
                     self.findings.push(Finding::new(Level::Warning, &label, &message));
                 }

@@ -59,8 +59,10 @@ pub(crate) fn check(source: &mut Server) -> Result<Vec<Finding>> {
             format!("include {oid}, which the importing role cannot read; grant that, or add --skip '{LABEL}'");
         return Ok(vec![Finding::new(Level::Error, LABEL, &message)]);
     }
-    let message =
-        format!("all {count} are read on both sides while writes pause, and those that have changed are copied");
+    let message = format!(
+        "all {count} are read on both sides while writes pause, and those that have changed are copied; \
+         a session that asks for READ WRITE can still change them at the source afterwards"
+    );
     Ok(vec![Finding::new(Level::Warning, LABEL, &message)])
 }
 
@@ -145,7 +147,7 @@ fn replace(
             (new, old) => {
                 before.extend(old.map(|_| format!("SELECT lo_unlink('{oid}')")));
                 before.extend(new.map(|_| format!("SELECT lo_create('{oid}')")));
-                after.extend(new.map(|new| new.properties.as_str()));
+                after.extend(new.map(|new| (oid, new.properties.as_str())));
             }
         }
     }
@@ -163,7 +165,14 @@ fn replace(
         }
     }
     transfer(from, to, &pieces)?;
-    to.run(&after.join(";"))?;
+    for (oid, properties) in after {
+        to.run(properties).map_err(|error| {
+            failure(format!(
+                "cannot give large object {oid} its owner and privileges ({}); grant its owner to the importing role, or give it another owner",
+                error.message()
+            ))
+        })?;
+    }
     let written = describe(to, oids)?;
     let hash = |objects: &Objects, oid: &u32| objects.get(oid).map(|object| object.hash.clone());
     if let Some(oid) = oids.iter().find(|oid| hash(wanted, oid) != hash(&written, oid)) {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use alluvium_settings::meaning::MEANINGFUL;
 use alluvium_settings::{Definition, Effect, Kind};
 
-use super::{BYPASS, Move, START};
+use super::{BYPASS, CUTOVER, Move, START};
 use crate::harness::PASSWORD;
 use crate::harness::conversation::Conversation;
 use crate::harness::gateway::knock;
@@ -129,4 +129,22 @@ fn rows_outside_the_stream_and_transaction_ids_move() {
     assert_eq!(import.at_target(events), "{1,2,3}");
     let refused = error_of(import.target, "SET ROLE shop; SELECT alluvium_advance_transaction_ids('9999999')");
     assert!(refused.contains("42501"), "{refused}");
+}
+
+#[test]
+fn definer_routines_do_not_become_those_of_a_superuser() {
+    let import = Move::new("shop", "app");
+    run(
+        import.source,
+        "CREATE FUNCTION is_mighty() RETURNS bool SECURITY DEFINER RETURN (SELECT rolsuper FROM pg_roles WHERE rolname = current_user);
+         ALTER FUNCTION is_mighty OWNER TO shop",
+    );
+    run(import.target, "CREATE ROLE shop SUPERUSER");
+    import.fails(&START, &["error: DEFINERS of shop", "FUNCTION public.is_mighty()"]);
+    run(import.target, "ALTER ROLE shop RENAME TO admin");
+    import.ctl(&START);
+    assert_eq!(import.at_target("SELECT is_mighty()"), "f");
+
+    run(import.source, "ALTER ROLE shop SET xmloption = document; ALTER ROLE shop SUPERUSER");
+    import.fails(&CUTOVER, &["set xmloption = content"]);
 }

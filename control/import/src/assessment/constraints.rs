@@ -89,6 +89,32 @@ pub(crate) fn validate_checks(context: &Context, target: &mut Server, options: &
     Ok(())
 }
 
+/// Tests the foreign keys that refer to a table of which only the rows within its extension's condition are copied. The other rows of
+/// the source may be missing. Every other table is copied whole while it is locked, so its keys hold as they do at the source.
+pub(crate) fn require_extension_rows(target: &mut Server) -> Result<()> {
+    for key in target.rows(
+        "SELECT pg_get_userbyid(relowner), format('ALTER TABLE %s ADD %s', conrelid::regclass, pg_get_constraintdef(k.oid)),
+             confrelid::regclass
+         FROM pg_constraint k JOIN pg_class c ON c.oid = conrelid
+         WHERE contype = 'f' AND convalidated AND conparentid = 0 AND confrelid IN (
+             SELECT relation FROM pg_extension, unnest(extconfig, extcondition) e (relation, condition) WHERE condition <> '')",
+    )? {
+        // A second copy of the key tests the rows with the key's own operators, and as the owner of their table.
+        let copy = Definition { owner: Some(key.parse(0)?), sql: key.parse(1)?, ..Definition::default() };
+        target.run("BEGIN")?;
+        let outcome = schema::attempt(target, &copy.script(target.version))?;
+        target.run("ROLLBACK")?;
+        if let Err(error) = outcome {
+            let table = key.text(2)?;
+            return Err(failure(format!(
+                "{}; insert the missing rows of {table} at the target, because its extension keeps them out of a copy",
+                error.message()
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Creates an object that is added after the rows have been copied. This may be a foreign key that existing rows
 /// violate.
 pub(crate) fn create_late(

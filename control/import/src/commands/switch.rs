@@ -16,6 +16,7 @@ use std::time::Duration;
 use alluvium_base::error::{Result, SqlError};
 
 use super::Import;
+use crate::assessment::constraints;
 use crate::layout::{Layout, with_relations};
 use crate::server::{Server, Side};
 use crate::state::Registry;
@@ -256,6 +257,7 @@ impl Import<'_> {
 
     /// Sets up reverse replication from the target to the source, disabled and without its slot.
     fn prepare_way_back(&mut self, route: &str, tables: &BTreeSet<String>) -> Result<()> {
+        session::settings::require_exact_input(&mut self.source)?;
         let runs_as_owner = applies_as_importer(&mut self.source)?;
         if runs_as_owner && self.state.plan.follows_ddl {
             ddl::require_trusted_owners(&mut self.source, &mut self.target, &self.state.plan.trusted_roles)?;
@@ -297,6 +299,7 @@ impl Import<'_> {
         // The proof below takes locks that conflict with these.
         drop(locks);
         if stream.to.is_alluvium {
+            constraints::require_extension_rows(stream.to)?;
             transfer::continue_transaction_ids(&mut stream)?;
         }
         self.copy_large_objects(old)?;

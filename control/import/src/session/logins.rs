@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use alluvium_base::error::Result;
 
-use super::Mismatch;
+use super::{Mismatch, Stops};
 use crate::Context;
 use crate::server::Server;
 
@@ -63,7 +63,7 @@ pub(super) fn compare(
         mismatches.push(Mismatch {
             label: format!("LOGIN of {role}"),
             message: format!("the role {usage}{obstacle} at the target{token}; let it log in there"),
-            stops_cutover: is_connected,
+            stops: if is_connected { Stops::Cutover } else { Stops::Nothing },
         });
     }
     Ok(mismatches)

@@ -32,15 +32,25 @@ pub(crate) struct Mismatch {
     /// The label that `--accept` names.
     label: String,
     message: String,
-    /// Whether the cutover refuses the mismatch. It only warns of the others.
-    stops_cutover: bool,
+    stops: Stops,
+}
+
+/// The earliest step that refuses a mismatch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stops {
+    /// The mismatch is only a warning.
+    Nothing,
+    Cutover,
+    /// The target is unsafe even before the cutover. The cutover refuses the mismatch too, in case it has arisen later.
+    Import,
 }
 
 impl Mismatch {
     pub fn finding(&self) -> Finding {
         let remedy = format!("; otherwise the cutover needs --accept '{}'", self.label);
-        let message = format!("{}{}", self.message, if self.stops_cutover { &remedy } else { "" });
-        Finding::new(Level::Warning, &self.label, &message)
+        let message = format!("{}{}", self.message, if self.stops == Stops::Cutover { &remedy } else { "" });
+        let level = if self.stops == Stops::Import { Level::Error } else { Level::Warning };
+        Finding::new(level, &self.label, &message)
     }
 }
 
@@ -61,6 +71,7 @@ pub(crate) fn compare(
     let mut mismatches = logins::compare(context, source, target, &roles, &plan.connected_roles)?;
     let trusted = powers::trusted_roles(source, plan)?;
     mismatches.extend(powers::compare(source, target, &(&roles - &trusted))?);
+    mismatches.extend(powers::lent_rights(source, target, plan)?);
     mismatches.extend(Settings::read(source)?.compare(&Settings::read(target)?, &roles));
     Ok(mismatches)
 }
@@ -68,7 +79,7 @@ pub(crate) fn compare(
 /// Fails if a mismatch stops the cutover and is not `accepted`. Returns the findings of the other mismatches.
 pub(crate) fn require_accepted(mismatches: &[Mismatch], accepted: &BTreeSet<String>) -> Result<Vec<Finding>> {
     let (refused, others): (Vec<_>, Vec<_>) =
-        mismatches.iter().partition(|mismatch| mismatch.stops_cutover && !accepted.contains(&mismatch.label));
+        mismatches.iter().partition(|mismatch| mismatch.stops != Stops::Nothing && !accepted.contains(&mismatch.label));
     if refused.is_empty() {
         let warning = |mismatch: &Mismatch| Finding::new(Level::Warning, &mismatch.label, &mismatch.message);
         return Ok(others.into_iter().map(warning).collect());

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_base::error::Result;
 
-use super::Mismatch;
+use super::{Mismatch, Stops};
 use crate::server::Server;
 use crate::state::Plan;
 use crate::{Finding, Level};
@@ -26,7 +26,7 @@ impl Reach {
         let to_set = if server.version < 16 { "MEMBER" } else { "SET" };
         let rows = server.rows(&format!(
             "SELECT DISTINCT r.rolname, way FROM pg_roles r, pg_roles s,
-                 (VALUES ('MEMBER', 'MEMBER'), ('USAGE', '{to_set}'), ('USAGE', 'USAGE')) ways (way, privilege)
+                 (VALUES ('MEMBER', 'MEMBER'), ('SET', '{to_set}'), ('USAGE', 'USAGE')) ways (way, privilege)
              WHERE s.rolsuper AND pg_has_role(r.oid, s.oid, privilege)"
         ))?;
         rows.iter().map(|row| Ok((row.parse(0)?, row.parse(1)?))).collect::<Result<_>>().map(Self)
@@ -63,6 +63,30 @@ pub(crate) fn promotions(
     Ok(promoted.difference(&trusted_roles(source, plan)?).map(error).collect())
 }
 
+/// Finds the roles that are superusers only at the target, and whose routines or views would let other roles use those rights.
+pub(super) fn lent_rights(source: &mut Server, target: &mut Server, plan: &Plan) -> Result<Vec<Mismatch>> {
+    let superusers = "SELECT rolname FROM pg_roles WHERE rolsuper";
+    let promoted = &(&target.names(superusers)? - &source.names(superusers)?) - &plan.trusted_at_start;
+    let mut objects = BTreeMap::<String, Vec<String>>::new();
+    for row in source.rows(include_str!("../sql/owners_rights.sql"))? {
+        let owner = row.text(0)?;
+        if promoted.contains(owner) {
+            objects.entry(owner.to_owned()).or_default().push(row.parse(1)?);
+        }
+    }
+    let mut mismatches = Vec::new();
+    for (owner, labels) in objects {
+        let message = format!(
+            "the role is a superuser only at the target, so the users of {} ({} such objects in all) could become one; \
+             rename the target's role, or accept this with --trust-role {owner}",
+            labels[0],
+            labels.len()
+        );
+        mismatches.push(Mismatch { label: format!("DEFINERS of {owner}"), message, stops: Stops::Import });
+    }
+    Ok(mismatches)
+}
+
 fn attributes(server: &mut Server) -> Result<BTreeMap<String, String>> {
     let rows = server.rows(&format!(
         "SELECT rolname, CASE WHEN rolsuper THEN 'SUPERUSER' ELSE coalesce((SELECT string_agg(word, ' ' ORDER BY word)
@@ -89,7 +113,7 @@ pub(super) fn compare(source: &mut Server, target: &mut Server, roles: &BTreeSet
         } else {
             continue;
         };
-        mismatches.push(Mismatch { label: format!("POWERS of {role}"), message, stops_cutover: true });
+        mismatches.push(Mismatch { label: format!("POWERS of {role}"), message, stops: Stops::Cutover });
     }
     Ok(mismatches)
 }

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use alluvium_base::error::Result;
 use alluvium_settings::meaning::MEANINGFUL;
 
-use super::Mismatch;
+use super::{Mismatch, Stops};
 use crate::server::{Server, text_array};
-use crate::{Finding, Level};
+use crate::{Finding, Level, failure};
 
 /// The maximum number of roles that a message names.
 const MAX_NAMED_ROLES: usize = 3;
@@ -140,7 +140,7 @@ impl Settings {
             }
             if !differences.is_empty() {
                 let message = differences.join(", and ") + "; set the same value";
-                mismatches.push(Mismatch { label, message, stops_cutover: true });
+                mismatches.push(Mismatch { label, message, stops: Stops::Cutover });
             } else if self.hidden.contains(&name)
                 && roles.iter().any(|role| self.effective(&name, Some(role)).is_none())
             {
@@ -148,7 +148,9 @@ impl Settings {
                     "the importing role's own value hides that of the configuration, which other roles have; \
                                set it for the database if they need it"
                         .to_owned();
-                mismatches.push(Mismatch { label, message, stops_cutover: false });
+                // A lower isolation level would go unnoticed until it has let two transactions spoil the data.
+                let stops = if name == "default_transaction_isolation" { Stops::Cutover } else { Stops::Nothing };
+                mismatches.push(Mismatch { label, message, stops });
             }
         }
         mismatches
@@ -167,4 +169,18 @@ pub(crate) fn left_behind(source: &mut Server) -> Result<Option<Finding>> {
     }
     let message = format!("has these settings, which are not carried: {}", others.join(", "));
     Ok((!others.is_empty()).then(|| Finding::new(Level::Warning, "configuration", &message)))
+}
+
+/// Fails if the subscription of the way back would misread values. It has the settings of a new session of the importing role.
+pub(crate) fn require_exact_input(source: &mut Server) -> Result<()> {
+    for (name, needed) in [("array_nulls", "on"), ("xmloption", "content")] {
+        for row in source.fresh_rows(&format!("SHOW {name}"))? {
+            if row.text(0)? != needed {
+                return Err(failure(format!(
+                    "on the way back, the source would misread some values; set {name} = {needed} there for the importing role"
+                )));
+            }
+        }
+    }
+    Ok(())
 }

@@ -224,6 +224,12 @@ fn first_unreserved(store: &dyn Store, counters: TreeId) -> Result<u64> {
     }
 }
 
+/// Returns the lowest beginning of a block from `first` on in which no ID has the low 32 bits of a special one.
+fn avoiding_special(first: u64) -> u64 {
+    let last_epoch = (first + BLOCK - 1) & !u64::from(u32::MAX);
+    first.max(last_epoch + FIRST)
+}
+
 /// Reserves the block that begins at `first`, and returns the LSN from which the reservation is durable. The caller must hold the lock
 /// of the counter's key.
 #[expect(clippy::disallowed_methods, reason = "a repeated request only leaves a gap")]
@@ -256,7 +262,7 @@ impl TransactionNumbers {
             let unreserved = first_unreserved(source.store, counters)?;
             let wanted = unreserved.max(last + 1);
             let low_bits = u64::from(u32::MAX);
-            let first = wanted.max((wanted & !low_bits) | (unreserved & low_bits));
+            let first = avoiding_special(wanted.max((wanted & !low_bits) | (unreserved & low_bits)));
             let lsn = reserve_block(source.store, counters, first)?;
             source.store.block_until_durable(lsn)?;
             // No number is taken while all stripes are locked, so the block may be replaced before it is used up.
@@ -289,7 +295,7 @@ impl TransactionNumbers {
         let mut reserve = || -> Result<bool> {
             transaction.lock_key(counters, KEY)?;
             if self.states.lock().spare.is_none() {
-                let first = first_unreserved(store, counters)?;
+                let first = avoiding_special(first_unreserved(store, counters)?);
                 let lsn = reserve_block(store, counters, first)?;
                 self.states.lock().spare = Some((first, lsn));
             }
@@ -450,7 +456,8 @@ mod tests {
         assert_eq!(numbers.snapshot(store.durable_lsn(), None, source)?, [running, next, running]);
         assert_eq!(numbers.status(1_000_000, source)?, None);
         assert_eq!(numbers.advance(MAX_ADVANCE + 1, source).unwrap_err().code(), "22023");
-        assert!(TransactionNumbers::default().allocate(1, source)? > next);
+        assert_eq!(numbers.advance((2 << 32) - 10, source)?, (2 << 32) + FIRST);
+        assert!(TransactionNumbers::default().allocate(1, source)? > 2 << 32);
         Ok(())
     }
 

@@ -12,10 +12,15 @@ use alluvium_types::functions::EvalContext;
 use super::SessionContext;
 use super::server::Server;
 
+/// The time for which a statement reuses a report. A routine that polls in a loop must learn of a rollback, which changes no LSN.
+const REPORT_LASTS_US: i64 = 50_000;
+
 /// The primary's report on one snapshot of one statement.
 pub(crate) struct KeptReport {
     at: Lsn,
     statement_timestamp_us: i64,
+    /// The time at which the report arrived.
+    received_us: i64,
     report: Arc<TransactionReport>,
 }
 
@@ -40,20 +45,22 @@ impl Server {
 }
 
 impl SessionContext {
-    /// Returns the primary's report on the snapshot `at`, or on any snapshot of the statement. A statement asks once, although it may
-    /// need the report for each row. The next statement asks again, because a transaction can roll back without changing the LSN.
+    /// Returns the primary's report on the snapshot `at`, or on any snapshot of the statement. A statement may need the report for each
+    /// row, so it keeps the last one for [`REPORT_LASTS_US`].
     pub(crate) fn transaction_report(&self, at: Option<Lsn>, eval: &EvalContext) -> Result<Arc<TransactionReport>> {
         let statement_timestamp_us = eval.statement_timestamp_us;
         if let Some(kept) = &*self.statement.transaction_report.lock()
             && kept.statement_timestamp_us == statement_timestamp_us
+            && (0..REPORT_LASTS_US).contains(&((self.server.clock)() - kept.received_us))
             && at.is_none_or(|at| at == kept.at)
         {
             return Ok(kept.report.clone());
         }
         let at = at.unwrap_or_else(|| self.server.store.visible_lsn());
         let report = Arc::new(self.server.ask_primary(at, None)?);
+        let received_us = (self.server.clock)();
         *self.statement.transaction_report.lock() =
-            Some(KeptReport { at, statement_timestamp_us, report: report.clone() });
+            Some(KeptReport { at, statement_timestamp_us, received_us, report: report.clone() });
         Ok(report)
     }
 }
