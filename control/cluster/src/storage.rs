@@ -79,6 +79,8 @@ pub struct Storage {
     pub(crate) clock: WallClock,
     /// The last stored heartbeat of each page server, and the time at which that heartbeat was first seen.
     beats: Mutex<HashMap<String, (u64, Instant)>>,
+    /// The processes of the page servers that a leader of the log has heard at the last look.
+    heard: Mutex<Vec<String>>,
     /// The page server runs in this process, and sends no heartbeats.
     pub(crate) is_one_process: bool,
 }
@@ -140,6 +142,7 @@ impl Storage {
             pages,
             clock: WallClock::new(clock),
             beats: Mutex::default(),
+            heard: Mutex::default(),
             is_one_process: false,
         }
     }
@@ -175,7 +178,7 @@ impl Storage {
 
     /// The page servers of a directory, by id.
     pub(crate) async fn page_servers(&self, found: &Snapshot) -> Result<Vec<PageServerStatus>, Refusal> {
-        let heard: Vec<String> = Group::PageServers.members(&*self.log).await?.heard_within(DEAD_AFTER).collect();
+        let heard = self.heard_servers().await?;
         let mut owners = Vec::new();
         for record in found.active.values().filter(|record| !record.retired) {
             let attached = record.shards().filter(|(shard, _)| found.dormancy((record.branch, *shard)).is_none());
@@ -192,6 +195,18 @@ impl Storage {
                 || self.is_one_process,
         });
         Ok(servers.collect())
+    }
+
+    /// Returns the processes of the page servers that send heartbeats to the log's leader.
+    async fn heard_servers(&self) -> Result<Vec<String>, Refusal> {
+        let members = Group::PageServers.members(&*self.log).await?;
+        // A new leader does not know the heartbeats that its predecessor has received.
+        let is_new_leader = members.observed_for < DEAD_AFTER;
+        let mut heard = self.heard.lock();
+        let present: Vec<String> = members.heard_within(DEAD_AFTER).collect();
+        heard.retain(|process| is_new_leader && !present.contains(process));
+        heard.extend(present);
+        Ok(heard.clone())
     }
 
     /// Returns whether the counter in a server's record has advanced recently, or is seen for the first time.

@@ -12,8 +12,8 @@ use crate::engine::Engine;
 
 /// The interval between two reports to the log.
 pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(100);
-/// The interval between two reports while the log does not grow, unless readers set `alluvium.max_lag`.
-const IDLE_REPORT_EVERY: Duration = Duration::from_millis(250);
+/// The interval between two reports while the log does not grow.
+pub(crate) const IDLE_REPORT_EVERY: Duration = Duration::from_millis(250);
 /// The time without new log after which reports slow down.
 const IDLE_AFTER: Duration = Duration::from_secs(5);
 /// The interval at which a lagging replica checks whether it has caught up.
@@ -66,7 +66,7 @@ impl Reporting {
                         break;
                     }
                 }
-                let is_idle = ahead.is_none() && unchanged.1.elapsed() >= IDLE_AFTER && !standby.lag.is_limited();
+                let is_idle = ahead.is_none() && unchanged.1.elapsed() >= IDLE_AFTER;
                 let interval = if is_idle { IDLE_REPORT_EVERY } else { REPORT_EVERY };
                 drop(engine);
                 tokio::time::sleep(interval.saturating_sub(asked.elapsed())).await;

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use tokio::time::timeout;
 
 use super::Compute;
-use crate::background::reporting::REPORT_EVERY;
+use crate::background::reporting::{IDLE_REPORT_EVERY, REPORT_EVERY};
 use crate::blocking::block_on;
 use crate::dependency::Handover;
 use crate::feed_access::Feed;
@@ -230,7 +230,7 @@ impl ReplicationStatus for Compute {
     }
 
     fn lag(&self) -> Duration {
-        self.engine.standby.as_ref().map_or(Duration::ZERO, |standby| standby.lag.limited_age())
+        self.engine.standby.as_ref().map_or(Duration::ZERO, |standby| standby.lag.age())
     }
 
     fn wait_current(&self, limit: Duration) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
@@ -270,7 +270,7 @@ impl ReplicationStatus for Compute {
                 name: replica.report.name,
                 applied_lsn: replica.report.applied_lsn,
                 // Reports that do not come are a delay, too.
-                lag: replica.report.lag + replica.silence.saturating_sub(2 * REPORT_EVERY),
+                lag: replica.report.lag + replica.silence.saturating_sub(IDLE_REPORT_EVERY + REPORT_EVERY),
             })
             .collect())
     }

@@ -1,6 +1,6 @@
 //! [`Lag`]: how far a read replica is behind the log, as the log and the replica's readers are told.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_storage::Lsn;
@@ -19,8 +19,6 @@ pub(crate) struct Lag {
     log_end: AtomicU64,
     /// The time of the log's last response, in microseconds after `began`.
     heard_us: AtomicU64,
-    /// Whether a transaction has ever set a limit on the age of its rows.
-    is_limited: AtomicBool,
 }
 
 impl Default for Lag {
@@ -32,7 +30,6 @@ impl Default for Lag {
             backup_age_us: AtomicU64::new(0),
             log_end: AtomicU64::new(0),
             heard_us: AtomicU64::new(0),
-            is_limited: AtomicBool::new(false),
         }
     }
 }
@@ -42,20 +39,6 @@ impl Lag {
     pub(crate) fn age(&self) -> Duration {
         let current = Duration::from_micros(self.current_us.load(Ordering::Acquire));
         self.began.elapsed().saturating_sub(current) + Duration::from_micros(self.backup_age_us.load(Ordering::Acquire))
-    }
-
-    /// Returns [`Lag::age`] for a transaction that sets a limit on it.
-    pub(crate) fn limited_age(&self) -> Duration {
-        // Many statements pass here, and a load leaves the cache line shared.
-        if !self.is_limited() {
-            self.is_limited.store(true, Ordering::Relaxed);
-        }
-        self.age()
-    }
-
-    /// Returns whether readers depend on a tight bound of the age, also while nothing is written.
-    pub(crate) fn is_limited(&self) -> bool {
-        self.is_limited.load(Ordering::Relaxed)
     }
 
     /// How much of the log is not applied, in bytes.

@@ -29,6 +29,10 @@ use crate::cluster::record::{Identity, ServerRecord};
 const UNSETTLED_FOR: Duration = Duration::from_secs(5);
 /// The age up to which the answer to a heartbeat is used to judge other servers.
 const ANSWER_LASTS: Duration = BEAT.saturating_mul(2);
+/// The time without an answer from which the other servers may have been unable to reach the log too.
+const OUTAGE_FROM: Duration = BEAT.saturating_mul(3);
+/// The time after such an outage within which a server must have sent a heartbeat again.
+const RESUMES_WITHIN: Duration = BEAT.saturating_mul(3);
 
 /// The heartbeats of one server, and what it knows of those of the others.
 pub(super) struct Heartbeats {
@@ -44,6 +48,8 @@ pub(super) struct Heartbeats {
 struct State {
     /// The time at which the last answered request to the leader was sent.
     asked_at: Option<Instant>,
+    /// The time at which the last answer arrived.
+    answered_at: Option<Instant>,
     /// The time of the last heartbeat that the leader has had from each process. Entries expire after [`DEAD_AFTER`].
     heard: BTreeMap<Uuid, Instant>,
     /// The last stored heartbeat of each server, and the time at which it was first seen.
@@ -57,8 +63,21 @@ impl State {
         self.stores_until = Some(Instant::now() + UNSETTLED_FOR);
     }
 
+    /// Gives the servers that were alive when an outage began time to be heard again. Otherwise all would take each other's shards.
+    fn excuse_silence(&mut self, began: Instant) {
+        let Some(excused) = (Instant::now() + RESUMES_WITHIN).checked_sub(DEAD_AFTER) else { return };
+        for at in self.heard.values_mut().chain(self.stored.values_mut().map(|(_, at)| at)) {
+            if *at + DEAD_AFTER > began {
+                *at = excused.max(*at);
+            }
+        }
+    }
+
     fn note(&mut self, asked_at: Instant, members: Members) {
         let now = Instant::now();
+        if let Some(answered_at) = self.answered_at.replace(now).filter(|at| now.duration_since(*at) >= OUTAGE_FROM) {
+            self.excuse_silence(answered_at);
+        }
         let before: BTreeSet<Uuid> = self.heard.keys().copied().collect();
         for (name, silence) in members.silences {
             if let Some((process, at)) = Uuid::try_parse(&name).ok().zip(now.checked_sub(silence)) {
@@ -166,5 +185,29 @@ impl Heartbeats {
             }
         }
         Ok(alive)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_outage_of_the_log_is_not_a_silence_of_other_servers() {
+        let process = Uuid::from_u128(1);
+        let mut state = State::default();
+        let mut hears = |silence: Duration| {
+            let silences = [(process.to_string(), silence)].into_iter().collect();
+            state.note(Instant::now(), Members { silences, observed_for: Duration::MAX });
+            state.heard.contains_key(&process)
+        };
+        assert!(hears(Duration::ZERO));
+        sleep(2 * DEAD_AFTER).await;
+        for beat in 0..=3 {
+            assert_eq!(hears(2 * DEAD_AFTER + beat * BEAT), beat < 3, "{beat}");
+            sleep(BEAT).await;
+        }
     }
 }

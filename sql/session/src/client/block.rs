@@ -210,11 +210,8 @@ impl Session {
         if self.context.server.store.is_standby() && read_after > self.context.server.store.durable_lsn() {
             self.context.server.store.block_until_durable(read_after)?;
         }
-        let lag_ms = if max_lag_ms > 0 { self.context.server.store.lag().as_millis() } else { 0 };
-        if lag_ms > u128::from(max_lag_ms) {
-            let message = format!("this replica is {lag_ms} ms behind the primary");
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .with_hint("Connect to another replica or the primary, or raise alluvium.max_lag."));
+        if max_lag_ms > 0 {
+            self.context.require_lag_within(std::time::Duration::from_millis(max_lag_ms))?;
         }
         let transaction = self.context.server.store.begin(options, self.context.interrupt.clone())?;
         self.context.begin_transaction(transaction.clone());

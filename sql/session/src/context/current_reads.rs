@@ -7,15 +7,31 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Wait;
 
 use super::SessionContext;
 
 /// The longest wait of a current read if `alluvium.max_lag` is 0.
 const DEFAULT_LIMIT: Duration = Duration::from_secs(5);
+/// The greatest lag that an idle replica can show although it has the whole log, because it rarely asks for the log's end.
+const MAX_IDLE_LAG: Duration = Duration::from_millis(500);
 
 impl SessionContext {
+    /// Fails with 55000 if the replica's data may be older than `limit`.
+    pub(crate) fn require_lag_within(&self, limit: Duration) -> Result<()> {
+        let store = &self.server.store;
+        let lag = store.lag();
+        if lag <= limit || lag <= MAX_IDLE_LAG && store.block_until_current(limit).is_ok() {
+            return Ok(());
+        }
+        // An interrupt also ends the wait above.
+        self.interrupt.check()?;
+        let message = format!("this replica is {} ms behind the primary", lag.as_millis());
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_hint("Connect to another replica or the primary, or raise alluvium.max_lag."))
+    }
+
     /// Returns the longest wait for a current snapshot, or `None` if the next statement needs none.
     #[inline]
     pub(crate) fn current_read_limit(&self) -> Option<Duration> {
