@@ -83,7 +83,9 @@ enum Command {
 fn command() -> clap::Command {
     Arguments::command().mut_subcommands(|one| match one.get_name() {
         "ctl" => alluvium_ctl::arrange(one),
-        "dev" => one.mut_args(options::headings::group).mut_args(temporary_options::restrict),
+        "dev" => {
+            options::short_help::shorten(one.mut_args(options::headings::group).mut_args(temporary_options::restrict))
+        }
         _ => one.mut_args(options::headings::group),
     })
 }

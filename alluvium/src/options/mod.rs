@@ -10,5 +10,6 @@ pub mod gateway_http;
 pub mod gateways;
 pub mod headings;
 pub mod layer_cache;
+pub mod short_help;
 pub mod tiers;
 pub mod zone;
