@@ -93,6 +93,11 @@ impl Cpu {
         self.used_cores
     }
 
+    /// Returns the sessions that wait for a turn, the longest waiting first.
+    pub fn queue(&self) -> &VecDeque<SessionId> {
+        &self.queue
+    }
+
     pub fn has_turn(&self, session: SessionId) -> bool {
         self.turns.iter().any(|turn| turn.session == session)
     }
@@ -125,12 +130,14 @@ impl Cpu {
         if self.queue.is_empty() {
             (self.used_cores * HEADROOM_FACTOR).min(self.used_cores * 1.5 + HEADROOM_CORES)
         } else {
+            // The use of a group that is held back says nothing about its demand.
             f64::INFINITY
         }
     }
 
     /// Sets the cores that the group may use in the next round.
     pub fn set_share(&mut self, share: f64, load: Load) {
+        assert!(share.is_finite() && share >= 0.0, "a group has a share of {share} cores");
         let has_waiters = !self.queue.is_empty();
         self.share = (share < load.cores).then_some(share);
         self.is_slowed = self.share.is_some()
@@ -149,14 +156,17 @@ impl Cpu {
         }
         let is_in_debt = self.is_in_debt();
         if let Some(turn) = self.turns.iter_mut().find(|turn| turn.session == session) {
+            // A turn is renewed for as long as the group has credit and no other session waits.
             let is_over = |began_us: u64| is_in_debt || !self.queue.is_empty() && now_us >= began_us + TURN_US;
             if !turn.began_us.is_some_and(is_over) {
                 turn.began_us.get_or_insert(now_us);
                 turn.expires_us = now_us + LEASE_US;
                 return true;
             }
+            // The session goes to the end of the queue, so that the sessions of a group take turns.
             self.end_turn(session);
         } else if self.queue.is_empty() && self.has_free_turn() {
+            // A free turn is taken at once only if that passes no waiting session.
             self.turns.push(Turn { session, began_us: Some(now_us), expires_us: now_us + LEASE_US });
             return true;
         }
@@ -167,12 +177,15 @@ impl Cpu {
     /// Takes the next session that may run out of the queue.
     pub fn grant(&mut self, now_us: u64) -> Option<SessionId> {
         if !self.is_slowed {
+            // The group has stopped being slowed, so its sessions need no turns.
             return self.queue.pop_front();
         }
         if !self.has_free_turn() {
             return None;
         }
         let session = self.queue.pop_front()?;
+        // A session gives up its turn when it enters the queue.
+        assert!(!self.has_turn(session), "session {session} would have two turns");
         self.turns.push(Turn { session, began_us: None, expires_us: now_us + LEASE_US });
         Some(session)
     }

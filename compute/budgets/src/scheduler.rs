@@ -110,6 +110,7 @@ impl Pace {
     pub fn step(&mut self, branches: &[Arc<Branch>], now_us: u64) -> u64 {
         let any = |holds: fn(&Groups) -> bool| branches.iter().any(|branch| holds(&branch.groups.lock()));
         let is_needed = any(Groups::has_limited_sessions);
+        // The first session with a budget has arrived.
         if is_needed && self.surveyed_us.is_none() {
             self.busy_us = now_us;
         }
@@ -121,6 +122,7 @@ impl Pace {
         } else if self.surveyed_us.is_none_or(|surveyed_us| now_us >= surveyed_us + ROUND_US) {
             self.round(branches, now_us);
         }
+        assert!(now_us >= self.ticked_us, "the scheduler's clock went from {} to {now_us} us", self.ticked_us);
         let elapsed_us = now_us - std::mem::replace(&mut self.ticked_us, now_us);
         branches.iter().for_each(|branch| branch.update(now_us, |groups| groups.tick(elapsed_us)));
         match self.surveyed_us {
@@ -154,6 +156,7 @@ impl Pace {
                 groups.set_share(share, load);
                 groups.needs_inheritance()
             });
+            // The lock table is read outside the mutex of the branch, so that no session has to wait for that.
             if needs_inheritance && let Some(store) = branch.store.as_ref().and_then(Weak::upgrade) {
                 let locks = store.awaited_locks();
                 branch.update(now_us, |groups| groups.inherit(&locks));

@@ -10,6 +10,8 @@ pub(crate) struct Claim {
 
 /// Returns for each claim the cores that it would get if it wanted all of them, while the others want what they claim.
 pub(crate) fn divide(cores: f64, claims: &[Claim]) -> Vec<f64> {
+    // A weight of zero would give a share that is not a number, and no comparison would ever slow its group.
+    assert!(claims.iter().all(|claim| claim.weight > 0), "a claim has no weight: {claims:?}");
     let weight = |at: usize| f64::from(claims[at].weight);
     let mut busy: Vec<usize> = (0..claims.len()).filter(|at| claims[*at].cores > 0.0).collect();
     busy.sort_by(|a, b| (claims[*a].cores / weight(*a)).total_cmp(&(claims[*b].cores / weight(*b))));
@@ -18,9 +20,11 @@ pub(crate) fn divide(cores: f64, claims: &[Claim]) -> Vec<f64> {
         let mut cores_left = cores;
         let mut weight_left = if claims[own].cores > 0.0 { busy_weight } else { busy_weight + weight(own) };
         for other in busy.iter().copied().filter(|other| *other != own) {
+            // The claims are sorted by demand for each unit of weight. So this one and all later ones want more than their share.
             if claims[other].cores > cores_left * weight(other) / weight_left {
                 break;
             }
+            // This claim is met in full, and the others divide what it leaves.
             cores_left -= claims[other].cores;
             weight_left -= weight(other);
         }

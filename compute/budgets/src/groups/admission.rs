@@ -19,6 +19,7 @@ impl Groups {
         member.settle(&mut self.groups);
         let queue = match member.queue {
             None => self.enter_queue(session, need)?,
+            // The session asks again before it has been woken, and keeps its place.
             queue => queue,
         };
         let member = existing(&mut self.members, session);
@@ -29,6 +30,7 @@ impl Groups {
             member.wakers.push(waker.clone());
         }
         member.publish(session, &self.groups);
+        // The session may have given up a turn for which another session waits.
         let payer = member.payer;
         self.dispatch(payer);
         Ok(queue.is_none())
@@ -37,6 +39,7 @@ impl Groups {
     /// Takes what the work needs, or puts the session into the first queue in which it must wait.
     fn enter_queue(&mut self, session: SessionId, need: Need) -> Result<Option<Queue>> {
         let member = existing(&mut self.members, session);
+        assert_eq!(member.queue, None, "session {session} would be in two queues");
         let mut queue = None;
         for id in member.gates() {
             let group = existing(&mut self.groups, id);
@@ -45,6 +48,7 @@ impl Groups {
                 queue = Some(Queue::Log(id));
                 break;
             }
+            // Only a statement takes a slot. A statement that has waited for the branch's slot already has that of its role.
             if need != Need::Statement || !member.needs_slot(id, group) {
                 continue;
             }
@@ -56,6 +60,7 @@ impl Groups {
                 queue = Some(Queue::Slot(id));
                 break;
             } else {
+                // The queue is full. A slot that the session has taken on the way is given back when it has been unused for a while.
                 existing(&mut self.groups, member.home).totals.queue_refusals += 1;
                 return Err(SqlError::new(SqlState::INSUFFICIENT_RESOURCES, "too many statements are queued")
                     .with_detail(format!(
@@ -65,6 +70,7 @@ impl Groups {
         }
         let cpu = &mut existing(&mut self.groups, member.payer).cpu;
         if queue.is_some() {
+            // A session that waits for a slot or for the log uses no processor, so another session can have its turn.
             cpu.end_turn(session);
             return Ok(queue);
         }
@@ -81,21 +87,26 @@ impl Groups {
     pub(super) fn dispatch(&mut self, id: GroupId) {
         loop {
             let group = existing(&mut self.groups, id);
-            let session = if group.has_free_slot()
+            let (session, queue) = if group.has_free_slot()
                 && let Some(session) = group.slot_queue.pop_front()
             {
+                // The slot passes to the session at once. Otherwise a new statement could take it before the session has woken.
+                let slots = &mut existing(&mut self.members, session).slots;
+                assert!(!slots.contains(&id), "session {session} has waited for a slot of {id:?} that it holds");
                 group.slots += 1;
-                existing(&mut self.members, session).slots.push(id);
-                session
+                slots.push(id);
+                (session, Queue::Slot(id))
             } else if group.may_write()
                 && let Some(session) = group.log_queue.pop_front()
             {
-                session
+                // The log is charged after it has been written, so all waiting sessions leave together.
+                (session, Queue::Log(id))
             } else if let Some(session) = group.cpu.grant(self.now_us) {
-                session
+                (session, Queue::Cpu)
             } else {
                 return;
             };
+            assert_eq!(self.members[&session].queue, Some(queue), "session {session} has left a queue of {id:?}");
             self.wake(session);
         }
     }
@@ -127,6 +138,8 @@ impl Groups {
 
     /// Lets a session run on the share of another group.
     pub(super) fn set_payer(&mut self, session: SessionId, payer: GroupId) {
+        assert!(payer != GroupId::Branch, "the share of a branch is divided among its groups");
+        // The session's turn and its place in a queue belong to the old payer.
         self.withdraw(session);
         let member = existing(&mut self.members, session);
         member.payer = payer;
@@ -140,7 +153,9 @@ impl Groups {
         member.unused_us = 0;
         member.publish(session, &self.groups);
         for id in slots {
-            existing(&mut self.groups, id).slots -= 1;
+            let group = existing(&mut self.groups, id);
+            assert!(group.slots > 0, "session {session} gives back a slot that {id:?} has not handed out");
+            group.slots -= 1;
             self.dispatch(id);
         }
     }

@@ -55,16 +55,20 @@ impl Groups {
         existing(&mut self.groups, GroupId::Rest).sessions.insert(session);
         let (name, limits) = roles.budget(role).unwrap_or_default();
         self.place(session, name, limits);
+        // The session may have logged in with a catalog that is older than the last one that was followed.
         self.catalog_version = self.catalog_version.min(roles.version());
         (session, seat)
     }
 
     /// Removes a session, if it is still there.
     pub fn leave(&mut self, session: SessionId) {
+        // The session leaves its queue first. Otherwise it could be given a slot again while it releases its others.
         self.withdraw(session);
         self.release_slots(session);
         if let Some(member) = self.members.remove(&session) {
-            existing(&mut self.groups, member.home).sessions.remove(&session);
+            assert!(member.queue.is_none() && member.slots.is_empty(), "session {session} ends with a slot or a wait");
+            let was_listed = existing(&mut self.groups, member.home).sessions.remove(&session);
+            assert!(was_listed, "{:?} does not list its session {session}", member.home);
         }
     }
 
@@ -90,6 +94,7 @@ impl Groups {
         for (session, role) in sessions {
             let budget = *budgets.entry(role).or_insert_with(|| roles.budget(role));
             let had_budget = self.members[&session].home != GroupId::Rest;
+            // A session that neither had nor gets a budget is left alone, so that most changes of the catalog cost it nothing.
             if let Some((name, limits)) = budget.filter(|(_, limits)| had_budget || limits.is_some()) {
                 self.place(session, name, limits);
             }
@@ -101,6 +106,7 @@ impl Groups {
     fn place(&mut self, session: SessionId, name: &str, limits: Option<Limits>) {
         let Member { role, home: before, .. } = self.members[&session];
         let home = limits.map_or(GroupId::Rest, |limits| self.form_group(role, name, limits));
+        // The role has gained or lost its budget, or the session is new. Its slots and waits belong to the old group.
         if home != before {
             self.set_payer(session, home);
             self.release_slots(session);
@@ -128,12 +134,14 @@ impl Groups {
                 .count();
             groups.contains_key(&own) || groups.len() - others < MAX_GROUPS
         };
+        // A group without sessions is kept only for its debts, which count for less than a role that needs a group now.
         if !has_room(&self.groups) {
             self.remove_unused_groups(|_| true);
         }
         let id = if has_room(&self.groups) { own } else { GroupId::Overflow };
         let group = self.groups.entry(id).or_insert_with(Group::numbered);
         group.name = Some(if id == own { name } else { OVERFLOW_NAME }.to_owned());
+        // No role in the shared group may get more than its own budget allows.
         group.limits = if id == own || group.sessions.is_empty() { limits } else { strictest(group.limits, limits) };
         id
     }
@@ -142,6 +150,7 @@ impl Groups {
     fn remove_unused_groups(&mut self, is_removed: impl Fn(Oid) -> bool) {
         self.groups.retain(|id, group| {
             let is_unwanted = group.sessions.is_empty() && matches!(id, GroupId::Role(role) if is_removed(*role));
+            // A session of another role may still run on the group's share, by priority inheritance.
             !is_unwanted || self.members.values().any(|member| member.payer == *id)
         });
     }

@@ -5,8 +5,10 @@
 //! | `membership.rs` | the group to which a session belongs |
 //! | `admission.rs` | the requests of sessions |
 //! | `rounds.rs` | the passage of time |
+//! | `invariants.rs` | the agreement between sessions and groups |
 
 mod admission;
+mod invariants;
 pub(crate) mod membership;
 mod rounds;
 
@@ -79,7 +81,7 @@ impl Group {
 }
 
 /// A queue of a group.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Queue {
     Slot(GroupId),
     /// The queue for the turns of the session's payer.
@@ -134,8 +136,10 @@ impl Member {
     fn settle(&self, groups: &mut BTreeMap<GroupId, Group>) -> bool {
         let cpu_us = self.seat.cpu_us.swap(0, Relaxed);
         let log_bytes = self.seat.log_bytes.swap(0, Relaxed);
+        // Every round visits every session, and most sessions have done nothing since the last one.
         if cpu_us > 0 || log_bytes > 0 {
             self.silent_us.set(0);
+            // Only the share of the processor is inherited. The counters and the log stay those of the session's own role.
             existing(groups, self.payer).cpu.charge(cpu_us);
             let home = existing(groups, self.home);
             home.totals.cpu_us += cpu_us;

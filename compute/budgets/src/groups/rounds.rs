@@ -67,6 +67,9 @@ impl Groups {
 
     /// Begins a round: counts the use and the waits since the last one, and takes back the slots that are not being used.
     pub fn survey(&mut self, elapsed_us: u64) -> Survey {
+        if cfg!(debug_assertions) {
+            self.assert_consistent();
+        }
         let of_branch = self.branch_limits();
         let are_all_limited = self.is_limited(GroupId::Rest);
         let mut runnable = 0;
@@ -87,6 +90,7 @@ impl Groups {
                 Some(Queue::Log(_)) => totals.log_wait_us += elapsed_us,
                 None => {}
             }
+            // The statement has been cancelled. It must wake to raise its error, and then leaves its queue by itself.
             if member.interrupt.reason().is_some() {
                 self.woken.append(&mut member.wakers);
             }
@@ -96,6 +100,7 @@ impl Groups {
                 && member.workload == Workload::Statements
                 && !matches!(member.queue, Some(Queue::Slot(_)))
             {
+                // A wait for a slot does not count, because a statement would then fail for the length of other statements.
                 member.statement_us += elapsed_us;
                 let is_overdue = [member.time_limit_ms, of_branch.time_ms]
                     .iter()
@@ -107,12 +112,14 @@ impl Groups {
             }
             if !member.slots.is_empty() {
                 let is_unused = match member.interrupt.wait() {
+                    // The transaction that the session waits for may need this slot in order to end.
                     Some(Wait::Lock | Wait::SafeSnapshot) => true,
                     // The holder of the role's slot may be waiting for this slot of the branch.
                     Some(Wait::Budget) => member.queue == Some(Queue::Slot(member.home)),
                     _ => !is_working,
                 };
                 member.unused_us = if is_unused { member.unused_us + elapsed_us } else { 0 };
+                // One late round proves nothing about the time before it, so two rounds must have found the slot unused.
                 if member.unused_us >= UNUSED_SLOT_US.max(elapsed_us + 1) {
                     unused_slots.push(*session);
                 }
@@ -139,6 +146,7 @@ impl Groups {
             .map(|group| Claim { weight: group.limits.cpu_weight, cores: group.cpu.claim() })
             .collect();
         for ((id, group), share) in self.groups.iter_mut().zip(divide(share, &claims)) {
+            // The sessions without a budget on the process's own branch are never slowed.
             if self.is_hosted || *id != GroupId::Rest {
                 group.cpu.set_share(share, load);
             }
@@ -187,6 +195,7 @@ impl Groups {
         let mut changes = Vec::new();
         for (session, member) in &self.members {
             let waiter = blocked.get(&member.interrupt.process());
+            // Inheritance must not slow the blocking session, so a waiter with a lower weight lends it nothing.
             let payer =
                 waiter.filter(|(weight, _)| *weight >= ranked(member.home).0).map_or(member.home, |(_, id)| *id);
             if payer != member.payer || waiter.is_some() != member.is_blocking {
