@@ -50,6 +50,7 @@ impl<'a> CatchUp<'a> {
     /// Runs the passes on the present rows. `catalog` has their targets, whose new trees need not exist.
     pub(super) fn load(outer: &'a DdlTransaction<'a>, mut plan: Plan, mut catalog: Arc<Catalog>) -> Result<Self> {
         let store = &**outer.context.manager.store();
+        // The watches begin before the snapshot is taken. A write between the two would otherwise be in no round.
         let watches = plan.passes.iter().map(|pass| Watch::new(store, pass.source.tree)).collect::<Result<_>>()?;
         let snapshot = outer.lasting_snapshot()?;
         let mut trees = Vec::new();
@@ -72,6 +73,8 @@ impl<'a> CatchUp<'a> {
             }
             work.load_passes(&plan, &mut counters)
         })?;
+        assert_eq!(followers.len(), plan.passes.len(), "every pass has a follower");
+        // A foreign key is checked from the changes of its tables, so their followers must decode its columns.
         for follower in &mut followers {
             follower.read_columns.extend(keys.iter().flat_map(|key| key.columns_in(follower.pass.target.oid)));
         }
@@ -108,6 +111,7 @@ impl<'a> CatchUp<'a> {
         let changes = self.watches.iter().map(|watch| watch.between(&self.snapshot, &snapshot));
         let changes: Vec<Differences<'_>> = changes.collect::<Result<_>>()?;
         let bound: Option<usize> = changes.iter().map(Differences::bound).sum();
+        // The round would hold the locks for too long. Nothing has been applied, so a later round covers the same commits.
         if max_rows.is_some_and(|max_rows| bound.is_none_or(|bound| bound > max_rows)) {
             return Ok(None);
         }
@@ -125,6 +129,7 @@ impl<'a> CatchUp<'a> {
                     self.keys.iter_mut().try_for_each(|key| key.observe(table, change))
                 })?;
             }
+            // The keys are checked last, because they read the trees of all passes.
             for key in &mut self.keys {
                 if may_scan {
                     scratch.extend(key.build_scratch_index(work)?);
@@ -133,6 +138,8 @@ impl<'a> CatchUp<'a> {
             }
             Ok(rows)
         })?;
+        // A row that changed without its key being recorded would be missing from the results.
+        assert!(bound.is_none_or(|bound| rows <= bound as u64), "{rows} rows have changed under {bound:?} keys");
         self.snapshot = snapshot;
         self.follow_scratch_indexes(scratch)?;
         Ok(Some(rows))
@@ -153,6 +160,7 @@ impl<'a> CatchUp<'a> {
     fn converge(&mut self) -> Result<()> {
         let mut previous = u64::MAX;
         while let Some(rows) = self.round(None, false)?.filter(|rows| *rows > FEW_ROWS) {
+            // The round was not clearly shorter than the one before it.
             if rows >= previous - previous / 8 {
                 self.note_setback();
             }
@@ -184,6 +192,7 @@ impl Switch for CatchUp<'_> {
     fn approach(&mut self) -> Result<()> {
         self.slow_writers();
         self.converge()?;
+        // The scan runs now, without the locks. It takes long, so more rounds must follow it.
         if self.unscanned_key().is_some() {
             self.round(None, true)?;
             self.converge()?;
@@ -192,20 +201,25 @@ impl Switch for CatchUp<'_> {
     }
 
     fn finish(&mut self) -> Result<bool> {
+        // The writers have changed too many rows while the statement waited for its locks.
         if self.round(Some(MAX_LOCKED_ROWS), false)?.is_none() {
             self.note_setback();
             return Ok(false);
         }
         let Some(child) = self.unscanned_key().map(|key| Arc::clone(&key.child)) else { return Ok(true) };
+        // A referenced key has been removed since the last scan. The next approach scans again, beside the writers.
         if self.rescans < MAX_RESCANS && self.outer.is_large(&child)? {
             self.rescans += 1;
             return Ok(false);
         }
+        // The table is small, or the scans never get ahead of the writers. The last scan runs under the locks.
         let reason = "Referenced keys keep being removed, and no index can find their referencing rows.";
         self.outer.requests.obstacle.replace(Some(reason.to_owned()));
         self.outer.admit_blocking(&child)?;
         self.outer.requests.obstacle.take();
-        self.round(None, true).map(|_| true)
+        self.round(None, true)?;
+        assert!(self.unscanned_key().is_none(), "a foreign key of \"{}\" would be valid without its scan", child.name);
+        Ok(true)
     }
 }
 

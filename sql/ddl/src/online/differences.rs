@@ -31,8 +31,10 @@ impl<'a> Watch<'a> {
     pub fn between<'s>(&self, before: &'s Statement, after: &'s Statement) -> Result<Differences<'s>> {
         let since = before.snapshot_lsn()?;
         let until = after.snapshot_lsn()?;
+        assert!(since <= until, "a round goes back from snapshot {since:?} to {until:?}");
         let mut keys = BTreeSet::new();
         let mut note = |key: &[u8]| _ = keys.insert(key.to_vec());
+        // The store remembers a bounded number of written keys. Without them, the leaves of both snapshots are compared.
         let is_known = since == until
             || self.store.changed_keys().is_some_and(|written| written.between(self.tree, since, until, &mut note));
         Ok(Differences { tree: self.tree, before, after, keys: is_known.then_some(keys) })
@@ -89,6 +91,7 @@ impl Differences<'_> {
             let takes_new = has_new && (!has_old || after.key() <= before.key());
             let old = takes_old.then(|| before.value());
             let new = takes_new.then(|| after.value());
+            // A written key can have no difference, for example if its row was inserted and deleted between the snapshots.
             if old != new {
                 differs(if takes_old { before.key() } else { after.key() }, old, new)?;
             }

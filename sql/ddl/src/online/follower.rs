@@ -119,6 +119,7 @@ impl Follower {
             statement.interrupt().check()?;
             work.report_row(&mut rows);
             let stored = cursor.value();
+            // A row that points to long values must be encoded anew if the target stores them in another tree.
             let is_kept = may_keep && (shares_long_values || whole.codec.out_of_line(stored)?.is_empty());
             let decoder = if is_kept { &partial } else { &whole };
             decoder.decode_into(stored, &statement, &mut row)?;
@@ -162,6 +163,7 @@ impl Follower {
             work.report_row(&mut rows);
             let version =
                 |stored, snapshot| decoder.decode(stored, snapshot).map(|row| Version { key: key.to_vec(), row });
+            assert!(old.is_some() || new.is_some(), "a changed row exists at one of the snapshots");
             let mut change = Change {
                 old: old.map(|stored| version(stored, differences.before)).transpose()?,
                 new: new.map(|stored| version(stored, differences.after)).transpose()?,
@@ -180,6 +182,7 @@ impl Follower {
 
     /// Repeats a change of the source in the new tree of a rewrite, and turns it into the change of the target.
     fn copy_change(&self, copies: &mut Copies<'_>, change: &mut Change, counters: &mut Counters) -> Result<()> {
+        // An update is a removal and an insertion, because the new key of the row may change.
         if let Some(old) = &mut change.old {
             self.function.compute_key(&self.pass, &mut old.row)?;
             copies.remove(old)?;
@@ -245,6 +248,7 @@ impl<'w> Copies<'w> {
         let table = access.table();
         added.finish(|key, stored| {
             statement.interrupt().check()?;
+            // The old rows of the round are gone, so this is a second row with the same new key.
             if statement.get_latest(table.tree, key)?.is_some() {
                 return Err(work.duplicate_key(&access, stored)?);
             }

@@ -61,7 +61,9 @@ impl<'w> IndexChanges<'w> {
         self.flush()?;
         for index in &mut self.indexes {
             index.work.next_step_at_newest()?;
+            assert!(self.pending.is_empty(), "new entries are added only after all old ones have been removed");
             index.as_owner(|index| index.add_entries(decoder))?;
+            // A new step lets the checks see the entries that have just been added.
             if !index.revisited.is_empty() {
                 index.work.next_step_at_newest()?;
                 index.as_owner(|index| index.revisit_rows(decoder))?;
@@ -97,6 +99,7 @@ impl IndexWriter<'_> {
             self.revisited.push(&new.key, &[])?;
         }
         let new = self.items(change.new.as_ref())?;
+        // The old entries are listed in the index, and computing them again might give other values.
         if self.access.has_back_references() {
             if let Some(old) = &change.old {
                 let listed = self.access.take_back_reference(statement, &old.key)?;
@@ -105,6 +108,7 @@ impl IndexWriter<'_> {
             return new.iter().try_for_each(|(key, value)| self.added.push(key, value));
         }
         let old = self.items(change.old.as_ref())?;
+        // An entry that both versions have stays in place.
         let gone = old.iter().filter(|entry| new.binary_search(entry).is_err());
         self.access.remove(statement, gone.map(|(entry, _)| entry.as_slice()))?;
         let mut missing = new.iter().filter(|entry| old.binary_search(entry).is_err());

@@ -77,6 +77,7 @@ impl KeyFollower {
             let values: Row = columns.iter().map(|at| old.row[*at].clone()).collect();
             self.removed_bytes += row_bytes(&values);
             self.needs_scan |= self.removed_bytes > MAX_REMOVED_BYTES;
+            // No row references a key that has a NULL. A scan, once it is needed, covers all removed keys.
             if !self.needs_scan && !values.iter().any(Datum::is_null) {
                 self.removed.push(values);
             }
@@ -116,6 +117,7 @@ impl KeyFollower {
         let access = work.foreign_key_access(&self.child, &self.key)?;
         self.suspect_referencing_rows(work, &access)?;
         let suspects = std::mem::replace(&mut self.suspects, work.sorter());
+        // The scan covers the suspects too. If it must wait, `needs_scan` stays set, and keeps the statement from finishing.
         if self.needs_scan && may_scan {
             self.needs_scan = false;
             return work.scan_foreign_key(&self.child, &self.key);
@@ -151,6 +153,7 @@ impl KeyFollower {
                 self.needs_scan = true;
                 break;
             };
+            assert!(rows.len() <= room, "an index has yielded {} rows, with room for {room}", rows.len());
             room -= rows.len();
             rows.iter().try_for_each(|key| self.suspects.push(key, &[]))?;
         }

@@ -142,6 +142,7 @@ impl DdlTransaction<'_> {
             if transaction.lock_table(key, mode, WaitPolicy::Skip)? {
                 return Ok(());
             }
+            // The statement would wait here while it holds a lock on another table, whose users would wait just as long.
             if self.requests.locks_together {
                 let tables: Vec<_> = self
                     .strong_requests()

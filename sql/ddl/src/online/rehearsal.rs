@@ -46,6 +46,7 @@ impl DdlTransaction<'_> {
             let fresh = DdlTransaction::new(outer.context, outer.step)?;
             let mut work = DdlTransaction { source: outer.source, requests, ..fresh };
             let outcome = actions(&mut work);
+            // An action has met something that cannot be undone. Its error is only the means of ending the run.
             if work.requests.is_abandoned.get() {
                 outer.requests.obstacle = work.requests.obstacle;
                 return Ok(false);
@@ -69,6 +70,7 @@ impl DdlTransaction<'_> {
             rehearsal.obstacle = None;
         }
         if !rehearsal.plan.passes.is_empty() {
+            // A lock from an earlier statement of the transaction may stop other sessions, however this statement runs.
             rehearsal.obstacle = self.earlier_lock()?.or(rehearsal.obstacle);
         }
         Ok(Some(rehearsal))
@@ -90,6 +92,7 @@ impl DdlTransaction<'_> {
                         manager.sequences().position(&**manager.store(), self.catalog.counters(), sequence)?;
                     computed.counter = Some((Arc::clone(sequence), position));
                 } else if default.is_some_and(|default| self.sequences_in(default).any(|oid| is_new(&oid))) {
+                    // The default calls a sequence that the transactions of the passes cannot see.
                     self.requests.obstacle.replace(Some(NEW_SEQUENCE.to_owned()));
                 }
             }

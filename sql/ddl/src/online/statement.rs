@@ -97,12 +97,16 @@ impl DdlTransaction<'_> {
             }
             None => return dispatch_and_collect(statement, self),
         }
+        // The catalog already names the new trees and constraints, so work that is left over would be lost silently.
+        assert!(self.requests.plan.borrow().passes.is_empty(), "{} ends with outstanding work", statement.tag());
         Ok(CommandTag(statement.tag()))
     }
 
     /// Runs the actions of a statement on `tables`, and the work that they submit. The statement must have done nothing yet.
     pub fn change_schema(&mut self, command: &'static str, tables: &[Arc<Table>], actions: Actions<'_>) -> Result<()> {
+        assert!(self.requests.stage == Stage::Immediate, "{command} begins inside another schema change");
         self.requests.command = Some(command);
+        // A small table is read sooner than a rehearsal would end.
         if self.policy()? == Policy::Off || !self.has_large(tables)? {
             return self.block(actions);
         }
@@ -119,9 +123,13 @@ impl DdlTransaction<'_> {
             if is_done {
                 return Ok(());
             }
+            // The attempt has been undone with its locks, so the next one must not rely on what it has noted.
             self.requests = Requests { command: self.requests.command, ..Requests::default() };
         }
-        self.attempt(actions, Some("The statement has twice had to give way to the DDL of other sessions.")).map(drop)
+        let reason = "The statement has twice had to give way to the DDL of other sessions.";
+        let is_done = self.attempt(actions, Some(reason))?;
+        assert!(is_done, "a blocking attempt is never undone");
+        Ok(())
     }
 
     /// Returns whether one of some tables is large.
@@ -146,6 +154,7 @@ impl DdlTransaction<'_> {
         while let Some(mut rehearsal) = self.rehearse(actions, WEAK)? {
             let strong_locks = self.in_queueing_order(&rehearsal.strong_locks());
             let reason = rehearsal.obstacle.take().or(reason_to_block.map(str::to_owned));
+            // The work cannot run online, there is none, or it stops no writer anyway. The statement then takes its locks first.
             if reason.is_some() || rehearsal.plan.passes.is_empty() || strong_locks.is_empty() {
                 let scanned = rehearsal.plan.scanned_tables();
                 if let Some(reason) = reason
@@ -154,6 +163,7 @@ impl DdlTransaction<'_> {
                     self.tell_of_blocking(scanned[0], reason)?;
                 }
                 match rehearsal.premises.session_function {
+                    // A writer that passed the statement would have its rows judged by the state of this session.
                     Some(_) => strong_locks.iter().try_for_each(|(oid, mode)| self.lock_in_queue(*oid, *mode))?,
                     None => self.lock_yielding(&strong_locks, &mut ())?,
                 }
@@ -164,6 +174,7 @@ impl DdlTransaction<'_> {
             let wanted = rehearsal.locks.iter().map(|(oid, mode)| (*oid, WEAK.min(*mode))).chain(followed);
             let missing: Vec<_> = wanted.filter(|lock| held.insert(*lock)).collect();
             rehearsal.used.iter().try_for_each(|oid| self.lock(*oid, TableLockMode::AccessShare))?;
+            // This rehearsal ran under all its weak locks, so its plan stays true.
             if missing.is_empty() {
                 return self.follow(actions, rehearsal);
             }
@@ -174,8 +185,15 @@ impl DdlTransaction<'_> {
 
     /// Does the rehearsed work beside other sessions, and then runs the statement. Returns false if the statement then needs other work.
     fn follow(&mut self, actions: Actions<'_>, rehearsal: Rehearsal) -> Result<bool> {
+        // Without the weak lock, another session could change a source's definition or its tree between two rounds.
+        let held = self.held_locks();
+        for source in rehearsal.plan.passes.iter().map(|pass| &pass.source) {
+            let is_locked = held.iter().any(|(oid, mode)| *oid == source.oid && *mode >= WEAK);
+            assert!(is_locked, "table \"{}\" would be followed without a lock", source.name);
+        }
         let _progress = self.report_plan(&rehearsal.plan)?;
         let outcome = self.work_until_locked(&rehearsal);
+        // A function or a type has changed during the work. Neither the results nor an error in a row can be trusted.
         if premises::may_decide(&outcome) && !rehearsal.premises.hold_in(&*self.committed_catalog()?) {
             return Ok(false);
         }
@@ -191,6 +209,7 @@ impl DdlTransaction<'_> {
         actions(self)?;
         self.requests.stage = Stage::Immediate;
         let plan = self.take_online_plan(&before)?;
+        // The catalog has changed since the rehearsal in a way that the weak locks allow. The filled trees do not fit.
         if !plan.does_same_work(&rehearsal.plan) {
             return Ok(false);
         }
@@ -212,6 +231,8 @@ impl DdlTransaction<'_> {
             let computed = plan.passes.iter().flat_map(|pass| &pass.computed);
             computed.filter_map(|computed| Some(Arc::clone(&computed.counter.as_ref()?.0))).collect()
         };
+        // The rehearsal's sequences were undone, so their counterparts have other OIDs. They correspond by position.
+        assert_eq!(sequences(rehearsed).len(), sequences(plan).len(), "equal plans fill the same columns");
         let rehearsed_oids = sequences(rehearsed).into_iter().map(|sequence| sequence.oid);
         let created: BTreeMap<_, _> = rehearsed_oids.zip(sequences(plan)).collect();
         counters.0.iter().try_for_each(|(oid, position)| self.move_sequence(&created[oid], *position))

@@ -121,6 +121,7 @@ impl DdlTransaction<'_> {
     pub fn submit_condition(&self, table: &Arc<Table>, test: Test, error: SqlError) -> Result<()> {
         let has_routine = calls_routine(test.exprs());
         let condition = Condition { test, error };
+        // All rows have the same value in a column that has just been added, so one test replaces the scan.
         if !has_routine && self.holds_for_new_columns(table, &condition)? {
             return Ok(());
         }
@@ -130,6 +131,7 @@ impl DdlTransaction<'_> {
     /// Asks for the validation of a foreign key in the table's own rows.
     pub fn submit_foreign_key(&self, table: &Arc<Table>, key: &ForeignKey) -> Result<()> {
         let is_null = key.columns.iter().all(|at| table.columns[*at].missing.is_null());
+        // A key whose columns have just been added, and are NULL in all rows, references nothing.
         if is_null && self.are_unwritten(table, &key.columns.iter().copied().collect())? {
             return Ok(());
         }
@@ -184,6 +186,7 @@ impl DdlTransaction<'_> {
         let context = self.context;
         let mark = context.changes.lock().mark();
         let result = run()?;
+        // The code has run no DDL, which is the usual case.
         if context.changes.lock().mark() == mark {
             return Ok(result);
         }
@@ -211,6 +214,9 @@ impl DdlTransaction<'_> {
 
     /// Runs the outstanding work under the locks that the statement holds.
     pub(super) fn run_submitted(&self) -> Result<()> {
+        // A rehearsal lacks the locks for the work, and an adoption has done it already.
+        let may_work = matches!(self.requests.stage, Stage::Immediate | Stage::Blocking);
+        assert!(may_work, "work runs in a stage that only collects it");
         let mut plan = self.requests.plan.take();
         plan.retarget(&self.catalog);
         if !plan.passes.iter().any(|pass| may_run_code(&pass.indexes)) {
@@ -237,6 +243,7 @@ impl DdlTransaction<'_> {
         let committed = self.committed_catalog()?;
         let before = self.requests.first_catalog.get_or_init(|| committed);
         let outcome = self.refusing_nested_changes(|| self.load_passes(&plan, &mut Counters::default())).map(drop);
+        // The table locks do not keep a function or a type from changing during the scan.
         if premises::may_decide(&outcome) {
             Premises::require_kept(&plan, before, self)?;
         }
