@@ -41,11 +41,13 @@ impl Machine {
             }
             let follows_answer = is_own(frame_type) || matches!(frame_type, b'Z' | b'S');
             let is_running = matches!(self.stage, Stage::Attached | Stage::InDoubt);
+            // The held output is released early, to bound it or to let a large answer follow it.
             if self.held_bytes > 0 && (is_large || is_running && self.held_bytes >= MAX_HELD_BYTES && !follows_answer) {
                 self.release()?;
                 continue;
             }
             if is_large {
+                assert_eq!(self.held_bytes, 0, "a large answer would overtake the held output");
                 self.streamed_bytes = size;
                 self.has_shown = true;
                 continue;
@@ -57,6 +59,7 @@ impl Machine {
             let asks_password =
                 frame_type == b'R' && !FINAL_AUTHENTICATION_CODES.iter().any(|code| body.starts_with(code));
             self.held_bytes += size;
+            // A login that has moved to another compute gets the challenges again, and its client must not see them twice.
             if asks_password && self.stage == Stage::Login && !self.take_challenge()? {
                 continue;
             }
@@ -98,6 +101,7 @@ impl Machine {
             }
             self.released += size as u64;
         }
+        assert!(rest.is_empty(), "{} held bytes are no whole frame", rest.len());
         // A command cannot interrupt a large message. Another checkpoint follows that message.
         let may_send = self.stage == Stage::Attached && !matches!(self.large, Large::Passing(_));
         if self.checkpoint.wants_acknowledgement && may_send {
@@ -130,6 +134,7 @@ impl Machine {
                 // The messages leave only now, so that each of their commits has the ID of a known attachment.
                 self.buffers.to_compute.extend_from_slice(self.window.frames());
             }
+            // A compute's reports are input, so one in the wrong stage is an error and not a broken invariant.
             (Report::Tunnel | Report::Attached(_), _)
             | (_, Stage::Login | Stage::Parked | Stage::Tunnel | Stage::Ended) => {
                 return Err(malformed());

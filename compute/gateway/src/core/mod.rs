@@ -225,15 +225,18 @@ impl Machine {
         match self.stage {
             // The rest of the frame will never come, and nothing else may take its place.
             _ if self.streamed_bytes > 0 => self.stage = Stage::Ended,
+            // The gateway knows nothing of a replication stream, and so cannot resume it.
             Stage::Tunnel => self.stage = Stage::Ended,
             Stage::Attached if self.is_terminating => self.stage = Stage::Ended,
             Stage::Attached => self.lose_attachment(),
             Stage::Login => self.interrupt_login(),
+            // An attempt to resolve or to resume has failed, and the host makes another one.
             Stage::InDoubt | Stage::Parked | Stage::Ended => {}
         }
     }
 
     fn lose_attachment(&mut self) {
+        assert_eq!(self.stage, Stage::Attached, "only an attached session can lose its compute");
         self.events.losses += 1;
         self.was_lost = true;
         self.is_behind |= self.is_blocked;
@@ -256,6 +259,7 @@ impl Machine {
         self.drop_connection();
         self.stage = Stage::Parked;
         self.checkpoint.unconfirmed = None;
+        // The client has seen a part of an answer, so that request cannot be repeated unnoticed.
         if std::mem::take(&mut self.has_shown) && !self.window.is_empty() {
             self.checkpoint.phase.is_unfinished = true;
             // The client may have seen the unnamed statement being replaced.
@@ -320,6 +324,7 @@ impl Machine {
     /// Ends the session with a FATAL error.
     pub fn end(&mut self, error: &SqlError) {
         let is_between_frames = self.streamed_bytes == 0 && !matches!(self.stage, Stage::Tunnel | Stage::Ended);
+        // Inside another frame, the client would take the error for data.
         if is_between_frames {
             self.buffers.to_client.extend(fatal(error));
         }

@@ -99,6 +99,7 @@ impl Machine {
                     self.large = if left == 0 { Large::None } else { Large::Discarding(left) };
                     true
                 }
+                // The compute has not yet promised to stay.
                 (_, Large::Announced) => false,
                 (_, Large::None | Large::Allowed) => self.take_message()?,
             };
@@ -145,6 +146,7 @@ impl Machine {
         if !(HEADER_BYTES..=i32::MAX as usize).contains(&size) {
             return Err(violation("invalid message length"));
         }
+        // A parked session has nothing to clean up, so its end needs no compute.
         if self.stage == Stage::Parked && self.window.is_empty() && message_type == b'X' {
             self.drop_connection();
             self.stage = Stage::Ended;
@@ -153,6 +155,7 @@ impl Machine {
         if self.answer_empty_query(size) {
             return Ok(true);
         }
+        // A full window is the backpressure on a client that sends faster than its compute answers.
         if self.stage != Stage::Attached || self.window.is_full() || self.is_terminating {
             return Ok(false);
         }
@@ -160,6 +163,7 @@ impl Machine {
             self.begin_large(message_type, size);
             return Ok(true);
         }
+        assert_eq!(self.large, Large::None, "a large message was announced, and a small one follows");
         let Some(frame) = self.buffers.from_client.get(..size) else { return Ok(false) };
         self.window.push(frame);
         self.acknowledge();
@@ -170,10 +174,12 @@ impl Machine {
 
     fn begin_large(&mut self, message_type: u8, size: usize) {
         if self.large == Large::None {
+            // The first call only asks the compute to stay. The second call follows its promise.
             Command::Stay.encode(&mut self.buffers.to_compute);
             self.large = Large::Announced;
             return;
         }
+        assert_eq!(self.large, Large::Allowed, "a large message waits for the promise of its compute");
         let mut substitute = Vec::new();
         Command::Lost(message_type).encode(&mut substitute);
         self.window.push(&substitute);
@@ -185,6 +191,8 @@ impl Machine {
     /// Tells a primary how much of its output has arrived. This travels with the next message, and so costs no write of its own.
     /// Any compute can also ask for it in a checkpoint.
     pub(super) fn acknowledge(&mut self) {
+        // A command inside a large message would become a part of that message.
+        assert!(!matches!(self.large, Large::Passing(_)), "an acknowledgement interrupts a message");
         let is_wanted = self.attachment.epoch.is_some() || self.checkpoint.wants_acknowledgement;
         if self.acknowledged < self.released && is_wanted {
             self.acknowledged = self.released;

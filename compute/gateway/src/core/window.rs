@@ -30,6 +30,8 @@ impl Window {
     }
 
     pub fn push(&mut self, frame: &[u8]) {
+        // Checkpoints count messages, so a partial frame would shift all later answers.
+        assert_eq!(header(frame).map(|(_, size)| size), Some(frame.len()), "the window holds whole frames");
         self.frames.extend_from_slice(frame);
         self.count += 1;
     }
@@ -40,6 +42,7 @@ impl Window {
         inspect(&self.frames[..size]);
         self.frames.advance(size);
         self.count -= 1;
+        assert_eq!(self.count == 0, self.frames.is_empty(), "the window counts {} messages", self.count);
         self.lost_once = self.lost_once.saturating_sub(1);
         self.lost_twice = self.lost_twice.saturating_sub(1);
         self.until_script = self.until_script.saturating_sub(1);
@@ -48,6 +51,7 @@ impl Window {
 
     /// Notes that the compute which had these messages has been lost.
     pub fn note_loss(&mut self) {
+        assert!(self.lost_once <= self.count, "{} of {} messages were lost", self.lost_once, self.count);
         self.lost_twice = self.lost_once;
         self.lost_once = self.count;
     }

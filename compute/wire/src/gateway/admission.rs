@@ -132,6 +132,7 @@ impl Front {
         input: &mut BytesMut,
         attempt: &mut Attempt,
     ) -> Result<Option<Visit<'_>>, OpeningError> {
+        // A gateway vouches for the address of its client, so that right must not be reachable from a web page.
         if matches!(stream, Stream::Web(_)) {
             return Err(violation("a gateway cannot connect over HTTP").into());
         }
@@ -149,6 +150,7 @@ impl Front {
             }
         };
         attempt.client = client.address;
+        // The gateway's directory is out of date: this compute has been promoted or fenced since.
         if client.is_reader != self.server.store.is_standby() || self.server.store.is_unavailable() {
             return Err(try_elsewhere("this compute node no longer has the role for which it was chosen").into());
         }
@@ -165,11 +167,14 @@ impl Front {
                 let unsealed = unseal((config.keys)(), &client, &request);
                 let (head, key) = unsealed.ok_or_else(|| refusal("the state of the session has no valid seal"))?;
                 attempt.entrance = Entrance::GatewayResume;
+                // This compute may not have noticed that the earlier connection is dead. A session must never run twice.
                 self.attachments.end(|earlier| earlier.session == head.session).await;
+                // The gateway may have lost the connection before it heard of the termination.
                 if self.attachments.was_terminated(head.session) {
                     return Err(cannot_resume("it has been terminated").into());
                 }
                 let server = self.successor(&client, &request.attachment).await?;
+                // The session must not read data that is older than what it has seen.
                 let reached = tokio::time::timeout(CATCH_UP_TIMEOUT, server.store.reach(request.checkpoint.position));
                 if !matches!(reached.await, Ok(Ok(()))) {
                     return Err(try_elsewhere("this compute node is behind the session's previous one").into());
@@ -191,9 +196,11 @@ impl Front {
             }
             Some(others) => others.host(&client.branch).await?.server.clone(),
         };
+        // A restore has given the name to another branch, which lacks some of the session's commits.
         if server.store.branch() != earlier.branch {
             return Err(cannot_resume("its branch has been restored or replaced"));
         }
+        // Only a primary at least as new as the attachment's can have all of its commits.
         if server.store.writer_epoch() < earlier.epoch || server.store.is_unavailable() {
             return Err(try_elsewhere("this compute node is no longer the primary"));
         }
@@ -218,6 +225,7 @@ impl Front {
         match (entrance, error.state()) {
             (Entrance::Direct, _) => false,
             (_, SqlState::CANNOT_CONNECT_NOW) | (Entrance::GatewayResume, SqlState::TOO_MANY_CONNECTIONS) => true,
+            // Any error of a compute that has been fenced meanwhile says nothing about the session.
             (Entrance::GatewayResume, _) => self.server.store.is_unavailable(),
             (Entrance::GatewayLogin, _) => false,
         }
@@ -320,6 +328,7 @@ impl<'a> Visit<'a> {
         request.server = self.client.reached.clone();
         request.ticket = self.ticket;
         let Some(Resumed { request: resume, head, .. }) = &self.resumed else {
+            // The session keeps its process number on later computes, so a random one is least likely to be taken there.
             request.process = Some(u32::from_le_bytes(random()));
             return server.connect(request);
         };
@@ -365,6 +374,10 @@ impl<'a> Visit<'a> {
             |ticket| Issuer { key: key.clone(), port: front.id, branch: store.branch(), ticket, reported: None };
         let mut issuer = self.ticket.map(issuer);
         let is_unlisted = self.bearer.is_some() && self.ticket.is_none();
+        assert!(
+            self.resumed.as_ref().is_none_or(|resumed| resumed.head.branch == head.branch),
+            "a session resumes only on its own branch"
+        );
         let mut resume = self.resumed.map(|resumed| resumed.request);
         let entries = resume.as_mut().map(|resume| std::mem::take(&mut resume.entries)).unwrap_or_default();
         let mut sealer = Sealer::new(key, &entries);

@@ -60,6 +60,7 @@ impl Handle {
     }
 
     fn ask(&self, leave: Leave) {
+        // A session that has been asked as strongly before needs no second wake-up.
         if self.leave.fetch_max(leave as u8, Ordering::AcqRel) < leave as u8 {
             self.interrupt.wake_idle();
         }
@@ -95,6 +96,7 @@ impl Drop for Registration<'_> {
             }
             terminated.push_back(self.handle.session);
         }
+        // The entry goes last. A resume that no longer finds the attachment must find the termination.
         self.attachments.handles.lock().remove(&self.handle.id);
     }
 }
@@ -106,7 +108,9 @@ impl Attachments {
         let leave = AtomicU8::new(0);
         let is_terminated = AtomicBool::new(false);
         let handle = Arc::new(Handle { id, session, branch, standing, interrupt, leave, is_terminated, ended });
-        self.handles.lock().insert(id, handle.clone());
+        let earlier = self.handles.lock().insert(id, handle.clone());
+        // Two attachments with one ID would be answered from each other's receipts.
+        assert!(earlier.is_none(), "attachment {id} exists already");
         Registration { attachments: self, handle, _ended: sender }
     }
 
@@ -146,6 +150,7 @@ impl Attachments {
         let standings =
             handles.values().filter(|handle| is_meant(handle)).map(|handle| (handle, *handle.standing.lock()));
         let movable = standings.filter(|(_, standing)| *standing != Standing::Pinned);
+        // A session that has been asked already comes last, because it may be in a long transaction.
         let (handle, _) = movable.min_by_key(|(handle, standing)| (handle.is_asked(Leave::ForSlot), *standing))?;
         handle.ask(Leave::ForSlot);
         Some(handle.clone())

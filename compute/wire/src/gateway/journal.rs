@@ -89,6 +89,7 @@ impl ReceiptWriter for Journal {
         let ending = match (kind, &message.last_commit) {
             (CommitKind::Statement { chain }, LastCommit::Statement) => Some((Some(COMMIT_TAG), chain)),
             (CommitKind::Group, LastCommit::Group(tag)) => Some((tag.as_deref(), false)),
+            // The message may go on after this commit, so the rest of its answer is unknown.
             _ => None,
         };
         let output = ending.and_then(|_| (self.output)(notes.secured));
@@ -118,10 +119,14 @@ impl ReceiptWriter for Journal {
 
     fn committed(&self, lsn: u64) {
         let notes = &mut *self.notes.lock();
-        notes.commit_lsn = lsn;
+        // A successor reads the receipts in the order of the log, and takes the last one for the newest message.
+        assert!(notes.message.number >= notes.commit_message, "message {} commits too late", notes.message.number);
+        // A transaction whose writes cancel each other logs nothing, and reports the LSN of a commit that it has seen.
+        notes.commit_lsn = notes.commit_lsn.max(lsn);
         notes.commit_message = notes.message.number;
         match notes.composed_end.take() {
             Some(end) => {
+                // The log now has this output, so later receipts leave it out.
                 notes.secured = end;
                 notes.message.is_answered_in_log = true;
             }
@@ -132,8 +137,10 @@ impl ReceiptWriter for Journal {
     fn repetition(&self) -> Repetition {
         let notes = self.notes.lock();
         if (1..=notes.doubtful_messages).contains(&notes.message.number) {
+            // A lost replica may have run the message, and a replica's work leaves no receipt.
             Repetition::InDoubt
         } else if notes.message.has_partial_commit {
+            // A part of the message has committed, and would commit again.
             Repetition::Forbidden { lsn: notes.commit_lsn }
         } else {
             Repetition::Possible

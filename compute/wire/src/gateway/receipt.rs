@@ -82,6 +82,7 @@ impl<'a> Receipt<'a> {
         if let Outcome::Answered(answer) = &self.outcome {
             answer.write(&mut out);
         }
+        // The commit must not fail for the size of its receipt. A successor then answers 08007.
         if bytes.len() > MAX_RECEIPT_BYTES {
             return Receipt { message: self.message, outcome: Outcome::TooLarge }.encode();
         }
@@ -180,12 +181,15 @@ pub(crate) fn missing_output(resolve: &Resolve, receipts: &[Vec<u8>]) -> Result<
     let decoded: Option<Vec<_>> = receipts.iter().map(|bytes| Receipt::decode(bytes)).collect();
     let mut receipts = decoded.ok_or_else(|| SqlError::internal("a receipt in the log cannot be decoded"))?;
     let checkpoint = resolve.checkpoint;
+    // The client has been told of an asynchronous commit, and the log lacks its receipt.
     if checkpoint.unconfirmed.is_some_and(|message| receipts.iter().all(|receipt| receipt.message < message)) {
         let message = "terminating connection because its asynchronous commit was lost";
         return Err(SqlError::new(SqlState::ADMIN_SHUTDOWN, message));
     }
+    // The gateway has the answers of the messages up to its checkpoint.
     receipts.retain(|receipt| receipt.message > checkpoint.messages);
     let too_large = || in_doubt("The request has committed, but its answer was larger than a receipt.");
+    // Nothing after the checkpoint has committed, so the gateway can send those messages again.
     let Some(last) = receipts.last() else { return Ok(Vec::new()) };
     let last_answer = match &last.outcome {
         Outcome::Partial => {
@@ -200,6 +204,7 @@ pub(crate) fn missing_output(resolve: &Resolve, receipts: &[Vec<u8>]) -> Result<
     for receipt in &receipts {
         let Outcome::Answered(answer) = &receipt.outcome else { continue };
         let reached = resolve.released.saturating_add(out.len() as u64);
+        // There is a gap if the receipt has left out the beginning of its output, and the gateway has not received that either.
         let known_bytes = reached.checked_sub(answer.offset).ok_or_else(too_large)?;
         out.extend_from_slice(answer.output.get(known_bytes as usize..).unwrap_or_default());
     }

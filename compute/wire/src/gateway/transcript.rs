@@ -15,12 +15,14 @@ pub(crate) struct Transcript {
 impl Transcript {
     pub fn record(&mut self, bytes: &[u8]) {
         self.end += bytes.len() as u64;
+        // The bytes must stay contiguous and end at `end`, so older ones go first.
         if self.recent.len() + bytes.len() > MAX_ANSWER_BYTES {
             self.recent.clear();
         }
         if bytes.len() <= MAX_ANSWER_BYTES {
             self.recent.extend_from_slice(bytes);
         }
+        assert!(self.recent.len() <= MAX_ANSWER_BYTES, "a transcript holds {} bytes", self.recent.len());
     }
 
     /// Returns the offset after the recorded output.
