@@ -1,6 +1,6 @@
 //! Clients that break the protocol, and a gateway without the right token.
 
-use alluvium_wire::gateway::protocol::GATEWAY_REQUEST;
+use alluvium_protocol::gateway::GATEWAY_REQUEST;
 
 use super::{assert_ended, stranger};
 use crate::harness::conversation::frame;

@@ -1,6 +1,6 @@
 //! The state that moves with a session, and the state that ends it.
 
-use alluvium_wire::gateway::protocol::WINDOW_BYTES;
+use alluvium_protocol::gateway::WINDOW_BYTES;
 
 use super::{assert_ended, await_parked};
 use crate::harness::conversation::{Conversation, SYNC, execute, parse};

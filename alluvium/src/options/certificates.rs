@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alluvium_admin::Certificate;
 use alluvium_process::reload::read;
 use alluvium_process::{CommandError, Context, reload};
-use alluvium_wire::{ClientAuthority, Tls};
+use alluvium_protocol::tls::{ClientAuthority, Tls};
 use clap::Args;
 use tokio::sync::watch;
 

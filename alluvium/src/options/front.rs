@@ -9,7 +9,8 @@ use alluvium_frontend::{ColumnarLimits, FrontSettings, Port};
 use alluvium_http::AllowedOrigin;
 use alluvium_node::{SlotLimits, SqlSettings};
 use alluvium_process::{CommandError, command_error, shell, size};
-use alluvium_wire::{Authentication, TrustedProxy};
+use alluvium_protocol::trusted_proxies::TrustedProxy;
+use alluvium_wire::Authentication;
 use clap::Args;
 use parking_lot::Mutex;
 

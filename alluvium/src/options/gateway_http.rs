@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use alluvium_http::{AllowedOrigin, HttpConfig, MemoryLimit};
 use alluvium_process::{CommandError, Context, shell, size};
-use alluvium_wire::WebEntrance;
+use alluvium_protocol::web::WebEntrance;
 use clap::Args;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

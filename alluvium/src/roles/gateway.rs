@@ -10,8 +10,8 @@ use alluvium_admin::gateways::{Watcher, serve_status};
 use alluvium_gateway::shell::Gateway;
 use alluvium_gateway::{Limits, Sessions};
 use alluvium_process::{CommandError, Context, say, shell, size, tokens};
-use alluvium_wire::TrustedProxy;
-use alluvium_wire::gateway::acceptor::AcceptorConfig;
+use alluvium_protocol::acceptor::AcceptorConfig;
+use alluvium_protocol::trusted_proxies::TrustedProxy;
 use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_node::Environment;
 use alluvium_process::shell;
-use alluvium_replication::client::{Network, Tcp};
+use alluvium_protocol::client::{Network, Tcp};
 use alluvium_storage::object::RetryPolicy;
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;

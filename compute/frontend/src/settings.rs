@@ -10,9 +10,10 @@ use alluvium_cluster::Node;
 use alluvium_http::AllowedOrigin;
 use alluvium_node::SqlSettings;
 use alluvium_process::{CommandError, Context, command_error};
+use alluvium_protocol::trusted_proxies::TrustedProxy;
 use alluvium_transport::secret::Secret;
 use alluvium_wire::gateway::GatewayConfig;
-use alluvium_wire::{Authentication, LoginLimit, RulesFile, TrustedProxy};
+use alluvium_wire::{Authentication, LoginLimit, RulesFile};
 use tokio::sync::watch;
 
 use crate::audit_log::AuditFiles;

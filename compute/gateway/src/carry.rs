@@ -7,9 +7,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_wire::Opened;
-use alluvium_wire::gateway::Client;
-use alluvium_wire::gateway::protocol::Hello;
+use alluvium_protocol::gateway::{Client, Hello};
+use alluvium_protocol::openings::Opened;
 use bytes::BytesMut;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

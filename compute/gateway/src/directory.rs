@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_wire::gateway::protocol::link::{BATCH_BYTES, Notice, Query, encode_opening, malformed, read_frame};
-use alluvium_wire::gateway::protocol::{Bearer, Client};
+use alluvium_protocol::gateway::link::{BATCH_BYTES, Notice, Query, encode_opening, malformed, read_frame};
+use alluvium_protocol::gateway::{Bearer, Client};
 use bytes::BytesMut;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -325,7 +325,7 @@ impl Drop for OpenLink<'_> {
 
 #[cfg(test)]
 mod tests {
-    use alluvium_wire::gateway::protocol::{HEADER_BYTES, header};
+    use alluvium_protocol::gateway::{HEADER_BYTES, header};
 
     use super::*;
 

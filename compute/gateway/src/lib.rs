@@ -4,7 +4,7 @@
 //! client ──► shell (TLS, routes) ──► carry (waits and timers) ──► core (frames) ──► compute
 //! ```
 //!
-//! The protocol with computes is in [`alluvium_wire::gateway`], and `docs/internals/gateway.md` explains it.
+//! The protocol with computes is in [`alluvium_protocol::gateway`], and `docs/internals/gateway.md` explains it.
 //!
 //! # Invariants
 //!

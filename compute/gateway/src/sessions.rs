@@ -75,7 +75,7 @@ impl Sessions {
         Arc::new(Sessions {
             token,
             limits,
-            directory: Directory::new(alluvium_wire::gateway::random_id()),
+            directory: Directory::new(alluvium_protocol::random::random_id()),
             all: Mutex::default(),
             waiting: Mutex::default(),
             last_number: AtomicU64::new(0),

@@ -6,7 +6,8 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::SqlError;
-use alluvium_wire::{Opened, WebClient, WebConnection};
+use alluvium_protocol::openings::Opened;
+use alluvium_protocol::web::{WebClient, WebConnection};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, StatusCode, header};
 use hyper::body::Incoming;

@@ -96,7 +96,7 @@ impl Failure {
 
     /// Whether the error says that a gateway has lost the work together with its compute. A conflict has the same SQLSTATE.
     pub fn is_loss(&self) -> bool {
-        let loss = alluvium_wire::gateway::loss();
+        let loss = alluvium_base::connection::lost_request();
         self.has_field("code", loss.code()) && self.has_field("message", loss.message())
     }
 

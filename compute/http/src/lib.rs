@@ -5,7 +5,7 @@
 //!                                               └─ GET /v2: frames ⇄ bytes ─────┘
 //! ```
 //!
-//! This crate is a client of `alluvium-wire`, and knows no sessions or catalogs. Access rules, limits, the audit log and branches
+//! This crate is a client of PostgreSQL's protocol, and knows no sessions or catalogs. Access rules, limits, the audit log and branches
 //! therefore have no second implementation here. The entrance leads either into the listener of a compute, or into that of a gateway,
 //! which then carries the session from one compute to the next.
 //!
@@ -32,7 +32,8 @@ mod websocket;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_wire::{Openings, WebEntrance};
+use alluvium_protocol::openings::Openings;
+use alluvium_protocol::web::WebEntrance;
 use futures::future::BoxFuture;
 pub use memory::MemoryLimit;
 pub use origins::{AllowedOrigin, InvalidOrigin};

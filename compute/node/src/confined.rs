@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
-use alluvium_replication::client::{Client, ConnectionString, Network};
+use alluvium_protocol::client::{Client, ConnectionString, Network};
 use alluvium_session::{History, NamedStores};
 use alluvium_storage::Lsn;
 use alluvium_storage::object::ObjectStore;

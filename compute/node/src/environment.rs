@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_replication::client::Network;
+use alluvium_protocol::client::Network;
 use alluvium_storage::object::RetryPolicy;
 use futures::FutureExt;
 use futures::future::{AbortHandle, BoxFuture, abortable};

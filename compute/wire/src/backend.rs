@@ -1,36 +1,21 @@
-//! Backend messages of protocol 3, appended to an output buffer.
+//! The server's messages in a session, appended to an output buffer.
 
 use alluvium_base::error::{ErrorFields, Result, SqlError};
 use alluvium_notifications::Notification;
 use alluvium_planner::plan::OutputColumn;
+use alluvium_protocol::errors::write_fields;
+use alluvium_protocol::frame::{self, finish, message};
 use alluvium_session::{Format, Severity, TransactionStatus};
 use alluvium_types::DataType;
 use alluvium_types::text::encoding::Encoding;
 use bytes::BufMut;
-
-/// Appends a message: type byte, length, and whatever `body` appends.
-pub fn message(out: &mut Vec<u8>, message_type: u8, body: impl FnOnce(&mut Vec<u8>)) {
-    out.put_u8(message_type);
-    let length_at = out.len();
-    out.put_u32(0);
-    body(out);
-    finish(out, length_at);
-}
-
-/// Fills in the length of the message whose length field stands at `length_at`.
-pub fn finish(out: &mut [u8], length_at: usize) {
-    let length = u32::try_from(out.len() - length_at).expect("limits keep messages below 4 GiB");
-    out[length_at..length_at + 4].copy_from_slice(&length.to_be_bytes());
-}
 
 fn text(out: &mut Vec<u8>, text: &str) {
     text_in(Encoding::default(), out, text);
 }
 
 fn text_in(encoding: Encoding, out: &mut Vec<u8>, text: &str) {
-    // A zero byte would end the field early and shift all that follows.
-    out.extend(encoding.encode_lossy(text).iter().map(|byte| if *byte == 0 { b' ' } else { *byte }));
-    out.put_u8(0);
+    frame::text(out, &encoding.encode_lossy(text));
 }
 
 macro_rules! empty_messages {
@@ -59,74 +44,11 @@ empty_messages! {
     copy_done = b'c',
 }
 
-/// Appends an AuthenticationOk message.
-pub fn authentication_ok(out: &mut Vec<u8>) {
-    message(out, b'R', |out| out.put_u32(0));
-}
-
-/// Appends an AuthenticationCleartextPassword message.
-pub fn authentication_cleartext(out: &mut Vec<u8>) {
-    message(out, b'R', |out| out.put_u32(3));
-}
-
-/// Appends an AuthenticationMD5Password message.
-pub fn authentication_md5(out: &mut Vec<u8>, salt: [u8; 4]) {
-    message(out, b'R', |out| {
-        out.put_u32(5);
-        out.put_slice(&salt);
-    });
-}
-
-/// Appends AuthenticationSASL, which offers SCRAM-SHA-256. With `binds`, it also offers SCRAM-SHA-256-PLUS.
-pub fn authentication_sasl(out: &mut Vec<u8>, binds: bool) {
-    message(out, b'R', |out| {
-        out.put_u32(10);
-        if binds {
-            text(out, "SCRAM-SHA-256-PLUS");
-        }
-        text(out, "SCRAM-SHA-256");
-        out.put_u8(0);
-    });
-}
-
-/// Appends an AuthenticationSASLContinue message.
-pub fn authentication_sasl_continue(out: &mut Vec<u8>, data: &str) {
-    message(out, b'R', |out| {
-        out.put_u32(11);
-        out.put_slice(data.as_bytes());
-    });
-}
-
-/// Appends an AuthenticationSASLFinal message.
-pub fn authentication_sasl_final(out: &mut Vec<u8>, data: &str) {
-    message(out, b'R', |out| {
-        out.put_u32(12);
-        out.put_slice(data.as_bytes());
-    });
-}
-
 /// Appends a ParameterStatus message.
 pub fn parameter_status(out: &mut Vec<u8>, name: &str, value: &str, encoding: Encoding) {
     message(out, b'S', |out| {
         text(out, name);
         text_in(encoding, out, value);
-    });
-}
-
-/// Appends a BackendKeyData message.
-pub fn backend_key_data(out: &mut Vec<u8>, process: u32, secret: &[u8]) {
-    message(out, b'K', |out| {
-        out.put_u32(process);
-        out.put_slice(secret);
-    });
-}
-
-/// Appends NegotiateProtocolVersion, which announces the version that the session uses and lists the unrecognized options.
-pub fn negotiate_protocol_version(out: &mut Vec<u8>, minor_version: u16, unknown_options: &[String]) {
-    message(out, b'v', |out| {
-        out.put_u32(3 << 16 | u32::from(minor_version));
-        out.put_u32(u32::try_from(unknown_options.len()).expect("a start-up packet holds few options"));
-        unknown_options.iter().for_each(|option| text(out, option));
     });
 }
 
@@ -213,38 +135,5 @@ pub fn notification(out: &mut Vec<u8>, notification: &Notification, encoding: En
 }
 
 fn fields(out: &mut Vec<u8>, severity: Severity, fields: &ErrorFields, encoding: Encoding) {
-    let mut field = |name: u8, value: &str| {
-        out.put_u8(name);
-        text_in(encoding, out, value);
-    };
-    field(b'S', severity.as_str());
-    field(b'V', severity.as_str());
-    field(b'C', fields.state.as_str());
-    field(b'M', &fields.message);
-    let optional = [
-        (b'D', &fields.detail),
-        (b'H', &fields.hint),
-        (b'W', &fields.context),
-        (b's', &fields.schema),
-        (b't', &fields.table),
-        (b'c', &fields.column),
-        (b'd', &fields.data_type),
-        (b'n', &fields.constraint),
-    ];
-    for (name, value) in optional {
-        if let Some(value) = value {
-            field(name, value);
-        }
-    }
-    if let Some(routine) = fields.routine {
-        field(b'R', routine);
-    }
-    if let Some((query, position)) = &fields.internal_query {
-        field(b'p', &position.to_string());
-        field(b'q', query);
-    }
-    if let Some(position) = fields.position {
-        field(b'P', &position.to_string());
-    }
-    out.put_u8(0);
+    write_fields(out, severity.as_str(), fields, |out, text| text_in(encoding, out, text));
 }

@@ -14,7 +14,7 @@ use alluvium_base::error::{SqlError, SqlState};
 use alluvium_session::Server;
 use futures::future::BoxFuture;
 
-use crate::{ConnectionLimit, Front};
+use crate::session_counts::ConnectionLimit;
 
 /// The branches that can be reached through a port besides its own.
 pub trait OtherBranches: Send + Sync {
@@ -51,22 +51,19 @@ pub(crate) struct Authority {
     pub(crate) logins: Logins,
 }
 
-impl Front {
-    /// Finds the authority for a branch. `others` is `None` for the port's own branch.
-    pub(crate) async fn authority(
-        &self,
+impl Authority {
+    /// Finds the authority for a branch. `own` is the server of the port's own branch, for which `others` is `None`.
+    pub(crate) async fn find(
+        own: &Arc<Server>,
         others: Option<&dyn OtherBranches>,
         branch: &str,
     ) -> Result<Authority, SqlError> {
-        let Some(others) = others else { return Ok(Authority { server: self.server.clone(), logins: Logins::OfPort }) };
+        let Some(others) = others else { return Ok(Authority { server: own.clone(), logins: Logins::OfPort }) };
         let logins = others.logins(branch).await?;
-        let server =
-            if logins == Logins::Own { others.host(branch).await?.server.clone() } else { self.server.clone() };
+        let server = if logins == Logins::Own { others.host(branch).await?.server.clone() } else { own.clone() };
         Ok(Authority { server, logins })
     }
-}
 
-impl Authority {
     /// Returns the server of a hosted branch for a client that this authority has accepted.
     pub(crate) async fn host(
         &self,

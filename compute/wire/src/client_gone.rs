@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use alluvium_base::interrupt::Wait;
 use alluvium_base::store::{Interrupt, InterruptReason};
+use alluvium_protocol::socket::Socket;
+use alluvium_protocol::stream::Link;
 use parking_lot::Mutex;
-
-use super::socket::Socket;
 
 /// The interval between checks for disconnected clients. A disconnect is noticed within two checks: within a second, or
 /// 1.4 s with thousands of sessions.
@@ -26,34 +26,6 @@ const PERIOD: Duration = Duration::from_millis(250);
 /// checks cheap.
 pub(super) fn pause(usual: Duration, sessions: usize) -> Duration {
     (Duration::from_micros(200) * sessions as u32).clamp(usual, Duration::from_millis(700))
-}
-
-/// The connection between a session and its client.
-pub(super) enum Link {
-    /// A socket that the session itself reads and writes.
-    Own(Arc<Socket>),
-    /// A socket that belongs to the HTTP server. That server can also give up the session while the socket stays open, by dropping
-    /// its [`Interest`](crate::Interest).
-    Web { socket: Arc<Socket>, interest: Weak<()> },
-}
-
-impl Link {
-    /// The socket, if the session may wait for it and change its options.
-    pub(super) fn own_socket(&self) -> Option<&Arc<Socket>> {
-        match self {
-            Link::Own(socket) => Some(socket),
-            Link::Web { .. } => None,
-        }
-    }
-
-    fn socket(&self) -> &Socket {
-        let (Link::Own(socket) | Link::Web { socket, .. }) = self;
-        socket
-    }
-
-    fn is_given_up(&self) -> bool {
-        matches!(self, Link::Web { interest, .. } if interest.strong_count() == 0)
-    }
 }
 
 /// The state of a session that is monitored for client disconnects.

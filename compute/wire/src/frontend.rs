@@ -1,36 +1,17 @@
-//! Frontend messages of protocol 3, decoded from one complete frame without copying.
+//! The messages of a session's client, decoded from one complete frame without copying.
 //!
 //! Every read is bounds-checked: a frame of any content gives a message or [`Malformed`], never a panic
 //! and never an allocation larger than the frame. (The codec of the pgwire crate reads past a frame's
 //! end, panics on short ones and replaces invalid UTF-8; hence this one.)
 
 use alluvium_base::error::SqlError;
+use alluvium_protocol::frame::{Fields, Malformed};
+use alluvium_protocol::limits::AUTHENTICATION_MESSAGE_BYTES;
+use alluvium_session::Format;
+use alluvium_types::MAX_ROW_BYTES;
 use alluvium_types::text::encoding::Encoding;
 
 use crate::limits;
-
-/// A malformed frame; the session ends with 08P01 (or 22021 for text that is not UTF-8).
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Malformed {
-    /// The frame ends inside a field.
-    #[error("insufficient data left in message")]
-    Short,
-    /// Bytes remain after the last field.
-    #[error("invalid message format")]
-    Trailing,
-    /// A string has no terminating zero byte.
-    #[error("invalid string in message")]
-    Unterminated,
-    /// A count or length that no valid message has.
-    #[error("{0}")]
-    Invalid(&'static str),
-    /// An unknown message type.
-    #[error("invalid frontend message type {0}")]
-    UnknownType(u8),
-    /// Text that is not valid UTF-8. Holds the first offending bytes.
-    #[error("invalid byte sequence for encoding \"UTF8\": {0}")]
-    NotUtf8(String),
-}
 
 /// A client's message. Text and values borrow from the frame.
 #[derive(Debug, PartialEq, Eq)]
@@ -99,13 +80,10 @@ pub enum Target {
     Portal,
 }
 
-use alluvium_session::Format;
-use alluvium_types::MAX_ROW_BYTES;
-
 /// Longest body that a message of this type may have, bytes; checked before its frame is buffered.
 pub fn longest_body_bytes(message_type: u8, authenticated: bool) -> usize {
     match message_type {
-        _ if !authenticated => limits::AUTHENTICATION_MESSAGE_BYTES,
+        _ if !authenticated => AUTHENTICATION_MESSAGE_BYTES,
         b'Q' | b'P' | b'B' | b'd' | b'F' => limits::LARGE_MESSAGE_BYTES,
         _ => limits::SMALL_MESSAGE_BYTES,
     }
@@ -119,7 +97,7 @@ pub fn oversize_value(begun: &[u8]) -> Option<usize> {
     for _portal_and_statement in 0..2 {
         fields.text().ok()?;
     }
-    let formats = fields.formats().ok()?;
+    let formats = read_formats(&mut fields).ok()?;
     for number in 0..fields.count().ok()? {
         let Ok(length) = usize::try_from(fields.u32().ok()? as i32) else { continue };
         let format = formats.get(if formats.len() == 1 { 0 } else { number });
@@ -147,24 +125,24 @@ pub fn decode(message_type: u8, body: &[u8]) -> Result<Frontend<'_>, Malformed> 
         b'B' => {
             let portal = fields.text()?;
             let statement = fields.text()?;
-            let parameter_formats = fields.formats()?;
+            let parameter_formats = read_formats(&mut fields)?;
             let count = fields.count()?;
             let parameters = (0..count).map(|_| fields.value()).collect::<Result<_, _>>()?;
-            let result_formats = fields.formats()?;
+            let result_formats = read_formats(&mut fields)?;
             Frontend::Bind(Bind { portal, statement, parameter_formats, parameters, result_formats })
         }
-        b'D' => Frontend::Describe { target: fields.target()?, name: fields.text()? },
-        b'C' => Frontend::Close { target: fields.target()?, name: fields.text()? },
+        b'D' => Frontend::Describe { target: read_target(&mut fields)?, name: fields.text()? },
+        b'C' => Frontend::Close { target: read_target(&mut fields)?, name: fields.text()? },
         b'E' => Frontend::Execute { portal: fields.text()?, max_rows: fields.u32()? as i32 },
         b'd' => return Ok(Frontend::CopyData(body)),
         b'p' => return Ok(Frontend::Password(body)),
         b'f' => Frontend::CopyFail(fields.text()?),
         b'F' => {
             let oid = fields.u32()?;
-            let formats = fields.formats()?;
+            let formats = read_formats(&mut fields)?;
             let count = fields.count()?;
             let arguments = (0..count).map(|_| fields.value()).collect::<Result<_, _>>()?;
-            Frontend::FunctionCall(FunctionCall { oid, formats, arguments, result_format: fields.format()? })
+            Frontend::FunctionCall(FunctionCall { oid, formats, arguments, result_format: read_format(&mut fields)? })
         }
         b'c' => Frontend::CopyDone,
         b'H' => Frontend::Flush,
@@ -203,93 +181,28 @@ pub fn in_utf8(message_type: u8, body: &[u8], encoding: Encoding) -> Result<Opti
     Ok(Some(converted))
 }
 
-/// Reads a frame's fields from the front.
-pub struct Fields<'a> {
-    pub rest: &'a [u8],
+fn read_formats(fields: &mut Fields<'_>) -> Result<Vec<Format>, Malformed> {
+    let count = fields.count()?;
+    let mut formats = Vec::with_capacity(count);
+    for _ in 0..count {
+        formats.push(read_format(fields)?);
+    }
+    Ok(formats)
 }
 
-impl<'a> Fields<'a> {
-    fn take(&mut self, bytes: usize) -> Result<&'a [u8], Malformed> {
-        let (head, rest) = self.rest.split_at_checked(bytes).ok_or(Malformed::Short)?;
-        self.rest = rest;
-        Ok(head)
-    }
-
-    fn u16(&mut self) -> Result<u16, Malformed> {
-        let (head, rest) = self.rest.split_first_chunk().ok_or(Malformed::Short)?;
-        self.rest = rest;
-        Ok(u16::from_be_bytes(*head))
-    }
-
-    /// A big-endian 32-bit number.
-    pub fn u32(&mut self) -> Result<u32, Malformed> {
-        let (head, rest) = self.rest.split_first_chunk().ok_or(Malformed::Short)?;
-        self.rest = rest;
-        Ok(u32::from_be_bytes(*head))
-    }
-
-    /// A zero-terminated string.
-    pub fn text(&mut self) -> Result<&'a str, Malformed> {
-        // Most portal names are empty.
-        if let [0, rest @ ..] = self.rest {
-            self.rest = rest;
-            return Ok("");
-        }
-        let text = self.take(memchr::memchr(0, self.rest).ok_or(Malformed::Unterminated)?)?;
-        self.take(1)?;
-        utf8(text)
-    }
-
-    /// Reads an element count. Each element takes at least two bytes, so a count that cannot fit in the frame is
-    /// refused.
-    fn count(&mut self) -> Result<usize, Malformed> {
-        let count = usize::from(self.u16()?);
-        if count * 2 > self.rest.len() + 2 { Err(Malformed::Short) } else { Ok(count) }
-    }
-
-    fn formats(&mut self) -> Result<Vec<Format>, Malformed> {
-        let count = self.count()?;
-        let mut formats = Vec::with_capacity(count);
-        for _ in 0..count {
-            formats.push(self.format()?);
-        }
-        Ok(formats)
-    }
-
-    #[inline]
-    fn format(&mut self) -> Result<Format, Malformed> {
-        match self.u16()? {
-            0 => Ok(Format::Text),
-            1 => Ok(Format::Binary),
-            _ => Err(Malformed::Invalid("unsupported format code")),
-        }
-    }
-
-    fn value(&mut self) -> Result<Option<&'a [u8]>, Malformed> {
-        match self.u32()? as i32 {
-            -1 => Ok(None),
-            length => {
-                let length = usize::try_from(length).map_err(|_| Malformed::Invalid("invalid parameter length"))?;
-                self.take(length).map(Some)
-            }
-        }
-    }
-
-    fn target(&mut self) -> Result<Target, Malformed> {
-        match self.take(1)? {
-            b"S" => Ok(Target::Statement),
-            b"P" => Ok(Target::Portal),
-            _ => Err(Malformed::Invalid("invalid DESCRIBE or CLOSE message subtype")),
-        }
+#[inline]
+fn read_format(fields: &mut Fields<'_>) -> Result<Format, Malformed> {
+    match fields.u16()? {
+        0 => Ok(Format::Text),
+        1 => Ok(Format::Binary),
+        _ => Err(Malformed::Invalid("unsupported format code")),
     }
 }
 
-/// Converts bytes to text. The error names the bytes that are not UTF-8, in PostgreSQL's wording.
-pub fn utf8(bytes: &[u8]) -> Result<&str, Malformed> {
-    std::str::from_utf8(bytes).map_err(|error| {
-        let start = error.valid_up_to();
-        let length = error.error_len().unwrap_or(bytes.len() - start).min(4);
-        let shown: Vec<_> = bytes[start..start + length].iter().map(|byte| format!("0x{byte:02x}")).collect();
-        Malformed::NotUtf8(shown.join(" "))
-    })
+fn read_target(fields: &mut Fields<'_>) -> Result<Target, Malformed> {
+    match fields.take(1)? {
+        b"S" => Ok(Target::Statement),
+        b"P" => Ok(Target::Portal),
+        _ => Err(Malformed::Invalid("invalid DESCRIBE or CLOSE message subtype")),
+    }
 }

@@ -1,14 +1,7 @@
-//! Limits of the protocol, in bytes and counts. Each is checked before anything is allocated for it.
+//! Limits of a session's messages and buffers, in bytes and counts. Each is checked before anything is allocated for it.
 
 use std::time::Duration;
 
-/// The maximum size of a start-up packet, as in PostgreSQL.
-pub const STARTUP_PACKET_BYTES: usize = 10_000;
-/// The maximum size of the key in a cancel request, as in PostgreSQL.
-pub const CANCEL_KEY_BYTES: usize = 256;
-/// The maximum size of any message before authentication has ended. PostgreSQL's `PG_MAX_AUTH_TOKEN_LENGTH` is of the
-/// same order.
-pub const AUTHENTICATION_MESSAGE_BYTES: usize = 16 * 1024;
 /// The maximum size of a message that carries no user data.
 pub const SMALL_MESSAGE_BYTES: usize = 64 * 1024;
 /// The maximum size of a message that carries statements or values. A value may have 256 MiB, and be written in
@@ -17,8 +10,6 @@ pub const LARGE_MESSAGE_BYTES: usize = 640 * 1024 * 1024;
 /// While more than this many bytes of a Bind message are still missing, its values are checked by their declared
 /// lengths.
 pub const LARGE_VALUE_BYTES: usize = 16 * 1024 * 1024;
-/// The maximum time that a client may take to authenticate.
-pub const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Output buffered before it is written to the socket.
 pub const OUTPUT_FLUSH_BYTES: usize = 64 * 1024;
 /// Room for one read while COPY takes data.
@@ -26,7 +17,6 @@ pub const COPY_READ_BYTES: usize = 128 * 1024;
 /// Capacity that an idle connection keeps in each of its two buffers.
 pub const IDLE_BUFFER_BYTES: usize = 32 * 1024;
 
-const _: () = assert!(STARTUP_PACKET_BYTES < AUTHENTICATION_MESSAGE_BYTES);
 const _: () = assert!(OUTPUT_FLUSH_BYTES < LARGE_MESSAGE_BYTES);
 /// The length up to which a query string is parsed in well under a millisecond.
 pub const QUICK_TEXT_BYTES: usize = 2 << 10;
@@ -34,4 +24,4 @@ pub const QUICK_TEXT_BYTES: usize = 2 << 10;
 pub const MESSAGES_BEFORE_YIELD: u32 = 16;
 
 /// The interval at which a blocked write checks whether its session has been terminated.
-pub const END_CHECK: std::time::Duration = std::time::Duration::from_millis(250);
+pub const END_CHECK: Duration = Duration::from_millis(250);

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_protocol::stream::Stream;
 use alluvium_session::Server;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -11,8 +12,8 @@ use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::tls::Stream;
-use crate::{Front, WireConfig, asked_to_stop};
+use crate::config::WireConfig;
+use crate::port::{Front, asked_to_stop};
 
 /// A source of connections whose bytes stay in memory. Each counts as a connection from the loopback address.
 ///

@@ -2,12 +2,13 @@
 
 use alluvium_base::error::Result;
 use alluvium_planner::plan::OutputColumn;
+use alluvium_protocol::frame;
 use alluvium_session::{Format, RowSink};
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 use bytes::BufMut;
 
-use super::{backend, limits};
+use super::limits;
 
 /// Writes rows into the output buffer; asks for a pause when it is full.
 pub struct Rows<'a> {
@@ -51,7 +52,7 @@ impl RowSink for Rows<'_> {
             let length = out.len() - length_at - 4;
             out[length_at..length_at + 4].copy_from_slice(&(length as u32).to_be_bytes());
         }
-        backend::finish(out, start);
+        frame::finish(out, start);
         Ok(out.len() < limits::OUTPUT_FLUSH_BYTES)
     }
 }

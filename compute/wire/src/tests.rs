@@ -1,8 +1,9 @@
 //! Frames of any content decode to a message or an error, never to a panic.
 
+use alluvium_protocol::frame::Malformed;
 use proptest::prelude::*;
 
-use super::frontend::{Frontend, Malformed, Target, decode};
+use super::frontend::{Frontend, Target, decode};
 
 #[test]
 fn messages_decode() {

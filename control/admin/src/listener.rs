@@ -32,7 +32,7 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A certificate, and each one that replaces it.
-pub type Certificate = watch::Receiver<Arc<alluvium_wire::Tls>>;
+pub type Certificate = watch::Receiver<Arc<alluvium_protocol::tls::Tls>>;
 
 /// A listening socket, and the certificate that it presents.
 pub enum Port {

@@ -16,7 +16,7 @@ const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 pub async fn connect(target: &SqlTarget, max_read_bytes: u64) -> io::Result<Box<dyn SqlStream>> {
     let mut socket = TcpStream::connect(&target.address).await?;
     socket.set_nodelay(true)?;
-    let header = alluvium_wire::proxy_header(target.client, &target.port_branch, target.is_local);
+    let header = alluvium_protocol::proxy::proxy_header(target.client, &target.port_branch, target.is_local);
     socket.write_all(&[&header[..], &SSL_REQUEST].concat()).await?;
     let answer = socket.read_u8().await?;
     let name = ServerName::from(socket.peer_addr()?.ip());
@@ -24,7 +24,9 @@ pub async fn connect(target: &SqlTarget, max_read_bytes: u64) -> io::Result<Box<
     let limited = tokio::io::join(reading.take(max_read_bytes), writing);
     match (answer, &target.certificate) {
         (b'N', None) => Ok(Box::new(limited)),
-        (b'S', Some(pinned)) => Ok(Box::new(alluvium_wire::pinned_connector(pinned).connect(name, limited).await?)),
+        (b'S', Some(pinned)) => {
+            Ok(Box::new(alluvium_protocol::tls::pinned_connector(pinned).connect(name, limited).await?))
+        }
         (b'N', Some(_)) => Err(io::Error::other("it declines TLS, although the compute has a certificate")),
         (b'S', None) => Err(io::Error::other("its certificate cannot be verified: the compute has published none")),
         _ => Err(io::Error::other("the compute node rejects this process: add it to the compute's --trusted-proxies")),
@@ -33,8 +35,8 @@ pub async fn connect(target: &SqlTarget, max_read_bytes: u64) -> io::Result<Box<
 
 #[cfg(test)]
 mod tests {
+    use alluvium_protocol::tls::Tls;
     use alluvium_transport::tls::trial;
-    use alluvium_wire::Tls;
     use tokio::net::TcpListener;
 
     use super::*;
@@ -55,7 +57,8 @@ mod tests {
             let branch = "main".to_owned();
             let serve = async {
                 let mut socket = listener.accept().await.unwrap().0;
-                let mut opening = vec![0; alluvium_wire::proxy_header(client, "main", false).len() + SSL_REQUEST.len()];
+                let mut opening =
+                    vec![0; alluvium_protocol::proxy::proxy_header(client, "main", false).len() + SSL_REQUEST.len()];
                 socket.read_exact(&mut opening).await.unwrap();
                 socket.write_u8(if shown.is_some() { b'S' } else { b'N' }).await.unwrap();
                 Some(shown?.acceptor().accept(socket).await)

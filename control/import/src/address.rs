@@ -1,7 +1,7 @@
 //! [`Address`]: a connection string in the forms that libpq and our own client need.
 
 use alluvium_base::error::Result;
-use alluvium_replication::client::ConnectionString;
+use alluvium_protocol::client::ConnectionString;
 
 use crate::failure;
 

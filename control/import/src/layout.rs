@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_base::error::Result;
-use alluvium_replication::client::Row;
+use alluvium_protocol::client::Row;
 use postgres_protocol::escape::escape_identifier;
 
 use crate::failure;

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_replication::client::Row;
+use alluvium_protocol::client::Row;
 use postgres_protocol::escape::escape_literal;
 
 use crate::assessment::{is_guarded, with_untrusted};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
-use alluvium_replication::client::{Client, Row};
+use alluvium_protocol::client::{Client, Row};
 use postgres_protocol::escape::escape_literal;
 
 use crate::{Address, failure, now};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use alluvium_base::error::Result;
-use alluvium_replication::client::Client;
+use alluvium_protocol::client::Client;
 use postgres_protocol::escape::escape_literal;
 
 use crate::assessment::{self, constraints};

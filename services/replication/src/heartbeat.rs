@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::thread::Thread;
 use alluvium_decoding::protocol::{ReceiverFrame, StatusUpdate};
+use alluvium_protocol::client::Client;
 use alluvium_session::Server;
 use alluvium_storage::Lsn;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
-use crate::client::Client;
 use crate::now;
 use crate::worker::no_thread;
 

@@ -1,7 +1,8 @@
 //! Logical replication, as a service of the server ([`ReplicationService`]).
 //!
 //! The publisher's side is `send`: slots, the commands of a replication connection, and the [`Sender`] that the crate `wire` drives.
-//! The subscriber's side is `subscriptions` (the statements and the stored progress), `apply`, a PostgreSQL [`client`], and the threads below.
+//! The subscriber's side is `subscriptions` (the statements and the stored progress), `apply`, and the threads below.
+//! They reach the source through [`alluvium_protocol::client`].
 //! `origins` serves tools that apply changes with SQL.
 //!
 //! ```text
@@ -20,7 +21,6 @@
 //! - No error and no log line contains the connection string.
 
 mod apply;
-pub mod client;
 mod heartbeat;
 mod imports;
 mod launcher;

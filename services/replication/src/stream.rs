@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_decoding::protocol::{Message, SenderFrame};
+use alluvium_protocol::client::copy_data;
 use alluvium_storage::Lsn;
 use alluvium_types::functions::system::subscription_status::SubscriptionError;
 
 use crate::Applier;
-use crate::client::copy_data;
 use crate::heartbeat::Heartbeat;
 use crate::now;
 

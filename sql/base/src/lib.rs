@@ -27,11 +27,13 @@
 pub mod blocking;
 pub mod budget;
 mod condition;
+pub mod connection;
 pub mod error;
 pub mod handoff;
 pub mod interrupt;
 pub mod log_format;
 pub mod log_writes;
+pub mod meaningful_settings;
 pub mod memory;
 pub mod name_groups;
 pub mod page_reads;

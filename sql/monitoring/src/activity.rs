@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use alluvium_base::connection::Encryption;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::store::LockStatus;
@@ -12,7 +13,6 @@ use alluvium_catalog::{Database, Role};
 use alluvium_storage::Lsn;
 use alluvium_syntax::{Disclosure, StatementText};
 use alluvium_types::Inet;
-use alluvium_types::functions::system::access::Encryption;
 use alluvium_types::functions::system::information;
 use alluvium_types::functions::system::replication::{SenderProgress, SenderState};
 use hashbrown::HashMap;

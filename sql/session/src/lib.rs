@@ -86,7 +86,6 @@ mod tests;
 
 pub use client::Session;
 pub use client::connect::ConnectionRequest;
-pub use client::lost_block::lost_request;
 pub use client::portal::{Fetched, RowSink, SchedulingClass};
 pub use client::resume::Resumption;
 pub use client::simple::Columns;

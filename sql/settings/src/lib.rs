@@ -21,7 +21,6 @@ pub mod definitions;
 mod entries;
 mod limited;
 mod logging;
-pub mod meaning;
 mod mirrored;
 mod numbers;
 mod postgres;
@@ -33,10 +32,13 @@ mod texts;
 mod values;
 
 #[cfg(test)]
+mod meaning_tests;
+#[cfg(test)]
 mod tests;
 
 use std::sync::{Arc, LazyLock};
 
+use alluvium_base::connection::TcpSettings;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::IsolationLevel;
 use alluvium_catalog::Oid;
@@ -175,16 +177,6 @@ pub enum TrackedStatements {
     Top,
     /// Tracks nested statements as well.
     All,
-}
-
-/// Options of the client's socket. Zero selects the operating system's default.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub struct TcpSettings {
-    pub keepalive_idle_s: u64,
-    pub keepalive_interval_s: u64,
-    pub keepalive_count: u32,
-    pub user_timeout_ms: u64,
 }
 
 /// Which statements with parameters are planned for their values.

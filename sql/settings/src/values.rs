@@ -1,5 +1,6 @@
 //! Checks a setting's text, normalises it, and decodes it into [`Typed`].
 
+use alluvium_base::connection::TcpSettings;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::IsolationLevel;
@@ -10,7 +11,7 @@ use alluvium_types::text::encoding::Encoding;
 
 use super::{
     Definition, Effect, Kind, LogSettings, LoginSteps, MessageLevel, PlanCacheMode, SettingRole, StatementClass,
-    TcpSettings, TrackedStatements, Typed, numbers,
+    TrackedStatements, Typed, numbers,
 };
 
 /// The length to which `application_name` is truncated, as in PostgreSQL. `pg_stat_activity` copies the name of every

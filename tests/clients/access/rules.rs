@@ -109,7 +109,7 @@ fn rules_choose_the_method_and_are_reloaded() {
 async fn proxied(server: SocketAddr, client: &str, user: &str, password: &str) -> String {
     let mut socket = TcpStream::connect(server).await.expect("it listens");
     let client = SocketAddr::new(client.parse().expect("an address"), 4711);
-    socket.write_all(&alluvium_wire::proxy_header(client, "main", true)).await.expect("it reads");
+    socket.write_all(&alluvium_protocol::proxy::proxy_header(client, "main", true)).await.expect("it reads");
     let connected = Config::new().user(user).password(password).dbname("postgres").connect_raw(socket, NoTls).await;
     connected.map_or_else(|error| error.code().expect("an error of the server").code().to_owned(), |_| String::new())
 }

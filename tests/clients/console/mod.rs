@@ -245,7 +245,7 @@ fn the_log_names_the_client_behind_a_trusted_proxy() {
     let program = Tier::of(child, "dev");
 
     let mut stream = TcpStream::connect(program.address("psql")).expect("it listens");
-    let header = alluvium_wire::proxy_header(SocketAddr::from(([203, 0, 113, 7], 4711)), "main", true);
+    let header = alluvium_protocol::proxy::proxy_header(SocketAddr::from(([203, 0, 113, 7], 4711)), "main", true);
     // A start-up packet, and a message that is no password.
     stream.write_all(&[&header[..], b"\0\0\0\x12\0\x03\0\0user\0a\nb\0\0Q\0\0\0\x04"].concat()).expect("it reads");
     stream.read_to_end(&mut Vec::new()).expect("it closes");

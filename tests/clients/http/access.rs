@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
 
 use alluvium_http::AllowedOrigin;
-use alluvium_wire::proxy_header;
+use alluvium_protocol::proxy::proxy_header;
 
 use super::client::{handshake, request, single};
 use super::websocket::log_in_and_run;

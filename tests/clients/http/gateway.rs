@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
-use alluvium_wire::proxy_header;
+use alluvium_protocol::proxy::proxy_header;
 use serde_json::json;
 use tungstenite::Message;
 

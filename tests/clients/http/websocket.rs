@@ -99,7 +99,11 @@ fn a_client_that_breaks_the_protocol_is_closed() {
 
     let mut socket = server.client().upgrade("/v2");
     socket
-        .send(Message::binary(alluvium_wire::proxy_header(SocketAddr::from(([127, 0, 0, 1], 1)), "main", true)))
+        .send(Message::binary(alluvium_protocol::proxy::proxy_header(
+            SocketAddr::from(([127, 0, 0, 1], 1)),
+            "main",
+            true,
+        )))
         .unwrap();
     assert_eq!(log_in_and_run(&mut socket, "postgresql://postgres@host/postgres", "SELECT 1"), "08P01");
     assert_eq!(

@@ -1,8 +1,8 @@
 //! The PostgreSQL client of subscriptions: its connection strings, and the answers of a hostile server.
 
 use alluvium_base::error::Result;
-use alluvium_replication::client::ConnectionString;
-use alluvium_replication::client::testing::{connect, framed};
+use alluvium_protocol::client::ConnectionString;
+use alluvium_protocol::client::testing::{connect, framed};
 
 use super::{SEPARATOR, accepted, client_text, header_and_body};
 

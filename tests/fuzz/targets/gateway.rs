@@ -11,7 +11,7 @@
 //! | `c`, `m`, `s` | A cancel request arrives, the gateway lacks memory, or it stops. |
 
 use alluvium_gateway::core::{Machine, Stage};
-use alluvium_wire::gateway::protocol::{Command, HEADER_BYTES, Hello, Purpose, Report, header, is_own};
+use alluvium_protocol::gateway::{Command, HEADER_BYTES, Hello, Purpose, Report, header, is_own};
 
 use super::wire::framed;
 use super::{SEPARATOR, header_and_body};

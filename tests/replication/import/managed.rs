@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use alluvium_settings::meaning::MEANINGFUL;
+use alluvium_base::meaningful_settings::MEANINGFUL;
 use alluvium_settings::{Definition, Effect, Kind};
 
 use super::{BYPASS, CUTOVER, Move, START};

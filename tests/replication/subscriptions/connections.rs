@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_replication::client::{Client, ConnectionString};
+use alluvium_protocol::client::{Client, ConnectionString};
 use alluvium_transport::tls::trial;
 
 use super::Pair;

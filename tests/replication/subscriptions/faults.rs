@@ -4,7 +4,7 @@ use std::io::Write;
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 
-use alluvium_replication::client::testing::framed;
+use alluvium_protocol::client::testing::framed;
 use parking_lot::Mutex;
 
 use super::{Pair, create};

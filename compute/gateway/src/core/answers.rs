@@ -5,7 +5,7 @@
 //! early. An early release never separates an answer from the reports that follow it.
 
 use alluvium_base::error::Result;
-use alluvium_wire::gateway::protocol::{Checkpoint, HEADER_BYTES, MAX_STATE_FRAME_BYTES, Report, header, is_own};
+use alluvium_protocol::gateway::{Checkpoint, HEADER_BYTES, MAX_STATE_FRAME_BYTES, Report, header, is_own};
 use bytes::Buf;
 
 use super::requests::Large;

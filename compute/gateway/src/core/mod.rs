@@ -18,8 +18,8 @@ mod window;
 use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_wire::gateway::fatal;
-use alluvium_wire::gateway::protocol::{Attachment, Block, Checkpoint, Command, Purpose, Resolve, Resume};
+use alluvium_protocol::errors::fatal;
+use alluvium_protocol::gateway::{Attachment, Block, Checkpoint, Command, Purpose, Resolve, Resume};
 use bytes::BytesMut;
 
 use self::login::Login;
@@ -274,7 +274,7 @@ impl Machine {
         } else if self.window.may_hide_begin(self.checkpoint.phase.block != Block::None) {
             // A client that ignored an ordinary error would go on outside the block, and its COMMIT would succeed.
             let detail = "The request was too large to be kept, and may have begun a transaction block.";
-            self.end(&alluvium_wire::gateway::loss().with_detail(detail));
+            self.end(&alluvium_base::connection::lost_request().with_detail(detail));
         }
         self.window.shrink();
     }

@@ -4,8 +4,8 @@
 //! is passed on as it arrives. Only a substitute stays, which fails with 40001 if it must be sent again.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_wire::gateway::failure;
-use alluvium_wire::gateway::protocol::{Command, HEADER_BYTES, WINDOW_BYTES, header};
+use alluvium_protocol::errors::failure;
+use alluvium_protocol::gateway::{Command, HEADER_BYTES, WINDOW_BYTES, header};
 use bytes::Buf;
 
 use super::{MAX_OUTPUT_BYTES, Machine, Stage, violation};

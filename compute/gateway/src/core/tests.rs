@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_wire::gateway::protocol::{MAX_STATE_FRAME_BYTES, Report, WINDOW_BYTES, header};
+use alluvium_protocol::gateway::{MAX_STATE_FRAME_BYTES, Report, WINDOW_BYTES, header};
 
 use super::answers::{MAX_HELD_BYTES, MAX_WHOLE_FRAME_BYTES};
 use super::login::{MAX_CHALLENGES, MAX_INTERRUPTIONS};

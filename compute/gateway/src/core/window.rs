@@ -1,6 +1,6 @@
 //! [`Window`]: the messages that have been sent to a compute after the last checkpoint.
 
-use alluvium_wire::gateway::protocol::{WINDOW_BYTES, header};
+use alluvium_protocol::gateway::{WINDOW_BYTES, header};
 use bytes::{Buf, BytesMut};
 
 /// The messages that the next compute gets again.

@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_wire::gateway::acceptor::tune;
-use alluvium_wire::{pinned_connector, proxy_header};
+use alluvium_protocol::acceptor::tune;
+use alluvium_protocol::proxy::proxy_header;
+use alluvium_protocol::tls::pinned_connector;
 use futures::future::{BoxFuture, join_all};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_wire::gateway::acceptor::{Acceptor, AcceptorConfig, DEFAULT_BRANCH, Incoming, Request};
-use alluvium_wire::gateway::fatal;
-use alluvium_wire::{Arrival, Opened, Openings, WebEntrance};
+use alluvium_protocol::acceptor::{Acceptor, AcceptorConfig, DEFAULT_BRANCH, Incoming, Request};
+use alluvium_protocol::errors::fatal;
+use alluvium_protocol::openings::{Opened, Openings};
+use alluvium_protocol::web::{Arrival, WebEntrance};
 use futures::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;

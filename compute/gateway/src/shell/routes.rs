@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use alluvium_wire::gateway::acceptor::DEFAULT_BRANCH;
+use alluvium_protocol::acceptor::DEFAULT_BRANCH;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_wire::gateway::acceptor::AcceptorConfig;
-use alluvium_wire::proxy_header;
+use alluvium_protocol::acceptor::AcceptorConfig;
+use alluvium_protocol::proxy::proxy_header;
 use futures::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -6,7 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_wire::WebConnection;
+use alluvium_protocol::web::WebConnection;
 use bytes::{Buf, Bytes, BytesMut};
 use postgres_protocol::message::backend::{Header, Message};
 use postgres_protocol::message::frontend;

@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use alluvium_wire::{Interest, WebConnection};
+use alluvium_protocol::web::{Interest, WebConnection};
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
 use tokio::sync::watch;

@@ -14,11 +14,10 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use alluvium_protocol::limits::AUTHENTICATION_TIMEOUT;
+use alluvium_protocol::openings::OPENING_CONNECTIONS;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
-
-use crate::limits::AUTHENTICATION_TIMEOUT;
-use crate::openings::OPENING_CONNECTIONS;
 
 /// The time in which an empty bucket fills.
 const WINDOW: Duration = Duration::from_secs(60);

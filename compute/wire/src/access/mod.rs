@@ -4,7 +4,6 @@
 //! start-up packet → first matching rule → client certificate → password exchange → limit → verdict
 //! ```
 
-pub(crate) mod certificate;
 mod clear_passwords;
 mod file;
 mod limit;
@@ -15,22 +14,32 @@ mod rules;
 mod tests;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
+use alluvium_base::connection::Encryption;
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::scram::is_md5_hash;
+use alluvium_protocol::proxy::{Channel, Origin};
+use alluvium_protocol::random::random;
+use alluvium_protocol::startup::{OpeningError, Startup};
+use alluvium_protocol::stream::Stream;
+use alluvium_protocol::tls::Tls;
 use alluvium_session::Server;
-use alluvium_types::functions::system::access::Encryption;
 use bytes::BytesMut;
 pub(crate) use clear_passwords::ClearPasswords;
 pub use file::RulesFile;
 pub use limit::LoginLimit;
-pub(crate) use passwords::random;
 use rules::{Client, ClientCheck, Method};
+use tokio::sync::watch;
 
-use crate::proxy::{Channel, Origin};
-use crate::startup::{OpeningError, Startup};
-use crate::tls::Stream;
-use crate::{Authentication, Front};
+/// The policy of a listener without access rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Authentication {
+    /// Clients on loopback may log in as any role without a password. Other clients must use SCRAM-SHA-256.
+    TrustLoopback,
+    /// SCRAM-SHA-256 for all.
+    ScramSha256,
+}
 
 /// The proof of identity that a client must give. It follows from the method of the client's rule and from its channel.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -130,7 +139,19 @@ fn refusal(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
 }
 
-impl Front {
+/// The checks that the clients of one port must pass. The settings are described in `WireConfig`.
+pub(crate) struct Gate {
+    /// The server of the port's own branch, whose memberships the rules refer to.
+    pub server: Arc<Server>,
+    pub authentication: Authentication,
+    pub rules: Option<Arc<RulesFile>>,
+    pub login_limit: Option<Arc<LoginLimit>>,
+    pub secret: Arc<dyn Fn() -> Arc<str> + Send + Sync>,
+    pub tls: Option<watch::Receiver<Arc<Tls>>>,
+    pub clear_passwords: ClearPasswords,
+}
+
+impl Gate {
     /// Applies the rules. 28000 if none admits the client, or it lacks a certificate that its rule requires.
     pub(crate) fn demand(&self, stream: &Stream, origin: &Origin, startup: &Startup) -> Result<Demand, SqlError> {
         let user = &*startup.user;
@@ -141,8 +162,8 @@ impl Front {
         if matches!(origin.channel, Channel::Web { .. }) && startup.is_replication {
             return Err(SqlError::unsupported("replication over HTTP or WebSocket"));
         }
-        let Some(file) = &self.config.rules else {
-            let trusts_loopback = self.config.authentication == Authentication::TrustLoopback;
+        let Some(file) = &self.rules else {
+            let trusts_loopback = self.authentication == Authentication::TrustLoopback;
             let proof = match origin.channel {
                 Channel::Native { is_local: true, .. } if trusts_loopback => Proof::Nothing,
                 Channel::Native { .. } => Proof::Scram,
@@ -164,7 +185,7 @@ impl Front {
         if let Some(check) = rule.client_check {
             // A gateway verifies certificates with its own authority.
             let is_gateway = matches!(stream, Stream::Gateway(..));
-            if !is_gateway && !self.config.tls.as_ref().is_some_and(|tls| tls.borrow().verifies_clients()) {
+            if !is_gateway && !self.tls.as_ref().is_some_and(|tls| tls.borrow().verifies_clients()) {
                 let message = "client certificates can only be checked if a root certificate store is available";
                 return Err(SqlError::new(SqlState::CONFIG_FILE_ERROR, message));
             }
@@ -195,7 +216,7 @@ impl Front {
         }
         let refuses_md5 = demand.proof == Proof::ClearPassword { accepts_md5: false };
         let stored = server.verifier(user)?.filter(|stored| !(refuses_md5 && is_md5_hash(stored)));
-        let challenge = passwords::Challenge { user, stored: stored.as_deref(), secret: &(self.config.secret)() };
+        let challenge = passwords::Challenge { user, stored: stored.as_deref(), secret: &(self.secret)() };
         let confirmation = match demand.proof {
             Proof::Nothing | Proof::Certificate => unreachable!("these need no password"),
             Proof::Scram => challenge.scram(stream, input, nonce.unwrap_or_else(random)).await?,
@@ -207,12 +228,12 @@ impl Front {
             Proof::Md5 => challenge.md5(stream, input, nonce.unwrap_or_else(random)).await?,
             Proof::ClearPassword { .. } => {
                 let password = passwords::ask_clear(stream, input).await?;
-                let limit = self.config.login_limit.as_deref();
+                let limit = self.login_limit.as_deref();
                 self.clear_passwords.check(&challenge, &password, demand.address, limit).await.then(Vec::new)
             }
         };
         let confirmation = confirmation.filter(|_| !demand.has_foreign_certificate);
-        if let Some(limit) = &self.config.login_limit {
+        if let Some(limit) = &self.login_limit {
             limit.wait_for_turn(demand.address, user, confirmation.is_none()).await;
         }
         let message = format!("password authentication failed for user \"{user}\"");

@@ -3,17 +3,16 @@
 use std::sync::OnceLock;
 
 use alluvium_base::scram::{ITERATIONS, SALT_BYTES, hmac, is_md5_hash, keys, salted_password};
+use alluvium_protocol::frame::{Fields, Malformed};
+use alluvium_protocol::random::random;
+use alluvium_protocol::scram::{Exchange, Verifier, same};
+use alluvium_protocol::startup::{OpeningError, fill, violation};
+use alluvium_protocol::stream::Stream;
+use alluvium_protocol::{limits, login, scram};
 use base64::Engine;
 use bytes::{Buf, BytesMut};
 use md5::{Digest, Md5};
-use rand::Rng;
 use tokio::io::AsyncWriteExt;
-
-use crate::frontend::{Fields, Malformed};
-use crate::scram::{self, Exchange, Verifier, same};
-use crate::startup::{OpeningError, fill, violation};
-use crate::tls::Stream;
-use crate::{backend, limits};
 
 /// The maximum iteration count of a SCRAM verifier that the method `password` computes. A role can store any count, and
 /// hashing cannot be interrupted.
@@ -39,7 +38,7 @@ impl Challenge<'_> {
         let Some(hash) = self.stored_md5() else { return self.scram(stream, input, nonce).await };
         let salt = [nonce[0], nonce[1], nonce[2], nonce[3]];
         let mut out = Vec::new();
-        backend::authentication_md5(&mut out, salt);
+        login::authentication_md5(&mut out, salt);
         let expected = md5_hash(&hash.as_bytes()["md5".len()..], &salt);
         Ok(same(&ask(stream, input, &out).await?, expected.as_bytes()).then(Vec::new))
     }
@@ -69,7 +68,7 @@ impl Challenge<'_> {
     ) -> Result<Option<Vec<u8>>, OpeningError> {
         let binding = stream.binding().map(<[u8]>::to_vec);
         let mut out = Vec::new();
-        backend::authentication_sasl(&mut out, binding.is_some());
+        login::authentication_sasl(&mut out, binding.is_some());
         send(stream, &out).await?;
 
         let first = read_password_message(stream, input).await?;
@@ -89,13 +88,13 @@ impl Challenge<'_> {
         let exchange =
             Exchange::begin(fields.rest, self.verifier(), &nonce, binding.as_deref(), binds).map_err(malformed)?;
         out.clear();
-        backend::authentication_sasl_continue(&mut out, &exchange.server_first);
+        login::authentication_sasl_continue(&mut out, &exchange.server_first);
         send(stream, &out).await?;
 
         let last = read_password_message(stream, input).await?;
         Ok(exchange.finish(&last).map_err(malformed)?.map(|server_final| {
             out.clear();
-            backend::authentication_sasl_final(&mut out, &server_final);
+            login::authentication_sasl_final(&mut out, &server_final);
             out
         }))
     }
@@ -115,11 +114,6 @@ impl Challenge<'_> {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "a nonce must not repeat, also not in tests")]
-pub(crate) fn random<const BYTES: usize>() -> [u8; BYTES] {
-    rand::rng().random()
-}
-
 fn md5_hash(secret: &[u8], salt: &[u8]) -> String {
     let digest = Md5::new().chain_update(secret).chain_update(salt).finalize();
     digest.iter().fold("md5".to_owned(), |text, byte| text + &format!("{byte:02x}"))
@@ -133,7 +127,7 @@ pub(super) async fn send(stream: &mut Stream, messages: &[u8]) -> std::io::Resul
 /// Asks for the password in clear text, and returns it.
 pub(super) async fn ask_clear(stream: &mut Stream, input: &mut BytesMut) -> Result<Vec<u8>, OpeningError> {
     let mut request = Vec::new();
-    backend::authentication_cleartext(&mut request);
+    login::authentication_cleartext(&mut request);
     ask(stream, input, &request).await
 }
 

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_compute::testing::empty_store;
+use alluvium_protocol::proxy::{self, Channel, Policy};
+use alluvium_protocol::startup::Startup;
+use alluvium_protocol::stream::Stream;
 use alluvium_session::{AccessFile, Server};
 use bytes::BytesMut;
 use futures::future::{join, join_all};
@@ -16,10 +19,8 @@ use super::file::{MAX_FILE_BYTES, RulesFile};
 use super::limit::{LEAST_PAUSE, LoginLimit, MAX_BUCKETS, PAUSE};
 use super::passwords::{Challenge, MAX_ITERATIONS};
 use super::rules::{Client, first_match, parse};
-use crate::proxy::{self, Channel, Policy};
-use crate::startup::Startup;
-use crate::tls::Stream;
-use crate::{Front, WireConfig};
+use crate::config::WireConfig;
+use crate::port::Front;
 
 #[test]
 fn the_first_matching_rule_decides() {
@@ -123,7 +124,7 @@ fn failures_limit_only_their_own_address() {
 
 #[tokio::test(start_paused = true)]
 async fn guessers_delay_a_right_password_and_gain_nothing_by_silence() {
-    for guessers in [1, 5, crate::openings::OPENING_CONNECTIONS as u32] {
+    for guessers in [1, 5, alluvium_protocol::openings::OPENING_CONNECTIONS as u32] {
         let limit = &LoginLimit::new(NonZeroU32::MIN);
         let begun = Instant::now();
         let verdict = |address: &'static str, user: &'static str, has_failed| async move {
@@ -202,7 +203,7 @@ async fn a_web_client_on_another_machine_needs_tls() {
         let peer = peer.parse().unwrap();
         let mut origin = proxy::origin(&mut &header[..], &mut BytesMut::new(), peer, policy).await.unwrap().unwrap();
         origin.channel = Channel::web(peer);
-        let demand = front.demand(&plain, &origin, &Startup::default());
+        let demand = front.gate.demand(&plain, &origin, &Startup::default());
         assert_eq!(demand.as_ref().map(|demand| demand.method()).map_err(|error| error.code()), expected, "{peer}");
     }
 }
@@ -211,6 +212,6 @@ proptest! {
     #[test]
     fn any_text_and_any_certificate_are_survived(text in "[a-z \",#\\\\\n/@+=.0-9]*", der: Vec<u8>) {
         parse(&text);
-        super::certificate::names(&der);
+        alluvium_protocol::certificate::names(&der);
     }
 }

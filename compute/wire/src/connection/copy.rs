@@ -1,6 +1,7 @@
 //! The COPY sub-protocol of a connection.
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_protocol::frame;
 use alluvium_session::SchedulingClass;
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -103,7 +104,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             let tag = self
                 .run_with_notices(class, |session, output| {
                     session.copy_out(&mut |line: &[u8]| {
-                        backend::message(output, b'd', |out| out.extend_from_slice(line));
+                        frame::message(output, b'd', |out| out.extend_from_slice(line));
                         output.len() < limits::OUTPUT_FLUSH_BYTES
                     })
                 })

@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
+use alluvium_protocol::gateway::{Command, HEADER_BYTES};
 use alluvium_session::SchedulingClass;
 use bytes::Buf;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::Instant;
 
 use super::{Arrived, Connection, End, arrived};
-use crate::gateway::protocol::{Command, HEADER_BYTES};
 use crate::limits;
 
 /// The time for which an open transaction block delays the work. A block that is lost is repeated, and needs the same changes

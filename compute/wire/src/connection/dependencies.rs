@@ -6,11 +6,11 @@
 
 use alluvium_base::error::Result;
 use alluvium_base::interrupt::Wait;
+use alluvium_protocol::gateway::{Report, is_own};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
 use crate::client_gone;
-use crate::gateway::protocol::{Report, is_own};
 
 /// The messages that end the answer of a statement: CommandComplete, PortalSuspended, EmptyQueryResponse, ErrorResponse and
 /// ReadyForQuery.

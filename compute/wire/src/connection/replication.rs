@@ -8,6 +8,7 @@ use std::time::Duration;
 use alluvium_base::budget::Event;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_decoding::protocol::{ReceiverFrame, SenderFrame};
+use alluvium_protocol::frame;
 use alluvium_replication::{ReplicationReply, Sender};
 use alluvium_session::{RowSink, SchedulingClass};
 use bytes::Buf;
@@ -36,7 +37,7 @@ struct Stream {
 }
 
 fn copy_data(out: &mut Vec<u8>, frame: SenderFrame<'_>) {
-    backend::message(out, b'd', |out| frame.encode(out));
+    frame::message(out, b'd', |out| frame.encode(out));
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use alluvium_base::scram::hmac;
 use alluvium_monitoring::activity::SessionActivity;
 use alluvium_monitoring::roster::{Summary, Ticket};
+use alluvium_protocol::gateway::codec::{Reader, Writer};
+use alluvium_protocol::gateway::{Report, read_encryption, write_encryption};
 
-use super::protocol::codec::{Reader, Writer};
-use super::protocol::{Report, read_encryption, write_encryption};
 use super::seal::{read_ticket, write_ticket};
 
 /// The length of a card's seal.
@@ -56,9 +56,9 @@ pub(super) fn seal(key: &str, branch: &str, ticket: Ticket, summary: &Summary) -
 }
 
 /// Reads a card, provided that a compute has made it for the branch with this ID.
-pub(super) fn unseal(keys: &[Arc<str>], branch: &str, card: &[u8]) -> Option<(Ticket, Summary)> {
+pub(crate) fn unseal(keys: &[Arc<str>], branch: &str, card: &[u8]) -> Option<(Ticket, Summary)> {
     let (seal, body) = card.split_at_checked(SEAL_BYTES)?;
-    keys.iter().find(|key| crate::scram::same(&seal_of(key, body), seal))?;
+    keys.iter().find(|key| alluvium_protocol::scram::same(&seal_of(key, body), seal))?;
     let fields = &mut Reader(body);
     fields.text().filter(|own| *own == branch)?;
     let ticket = read_ticket(fields)?;

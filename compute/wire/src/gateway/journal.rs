@@ -1,10 +1,10 @@
 //! [`Journal`]: the part of an attachment that its session needs during a commit, in order to write the receipt.
 
 use alluvium_base::store;
+use alluvium_protocol::gateway::{Report, Unnamed};
 use alluvium_session::{CommitKind, ReceiptWriter, Repetition, StateChanges};
 use parking_lot::Mutex;
 
-use super::protocol::{Report, Unnamed};
 use super::receipt::{Answer, COMMIT_TAG, Outcome, Receipt};
 use super::seal::Sealer;
 

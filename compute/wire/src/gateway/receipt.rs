@@ -8,10 +8,10 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::MAX_RECEIPT_BYTES;
+use alluvium_protocol::gateway::codec::{Reader, Writer};
+use alluvium_protocol::gateway::{Block, Checkpoint, Phase, Report, Resolve, Unnamed};
 use alluvium_session::TransactionStatus;
 
-use super::protocol::codec::{Reader, Writer};
-use super::protocol::{Block, Checkpoint, Phase, Report, Resolve, Unnamed};
 use crate::backend;
 
 /// The maximum amount of output in one receipt.

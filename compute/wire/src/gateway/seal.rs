@@ -8,9 +8,8 @@ use std::sync::Arc;
 
 use alluvium_base::scram::hmac;
 use alluvium_monitoring::roster::Ticket;
-
-use super::protocol::codec::{Reader, Writer};
-use super::protocol::{Bearer, Client, Report};
+use alluvium_protocol::gateway::codec::{Reader, Writer};
+use alluvium_protocol::gateway::{Bearer, Client, Report};
 
 /// The key of the entry that holds the [`Head`]. The keys of the session's own entries are not empty.
 pub(crate) const HEAD_KEY: &[u8] = b"";
@@ -38,7 +37,7 @@ impl Sealer {
     }
 
     pub fn verifies(&self, seal: &[u8]) -> bool {
-        crate::scram::same(&self.seal(self.sum), seal)
+        alluvium_protocol::scram::same(&self.seal(self.sum), seal)
     }
 
     /// Applies changes, and appends their reports with the new seal.

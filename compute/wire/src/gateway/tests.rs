@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use alluvium_base::store::MAX_RECEIPT_BYTES;
+use alluvium_protocol::gateway::codec::{Reader, Writer};
+use alluvium_protocol::gateway::{Checkpoint, Client, Report, Resolve, Resume, header};
+use alluvium_protocol::stream::Stream;
 
-use super::admission::{check_link, unseal};
 use super::attachments::{Attachments, MAX_TERMINATED};
-use super::protocol::codec::{Reader, Writer};
-use super::protocol::{Checkpoint, Client, Report, Resolve, Resume, header};
 use super::receipt::{Answer, COMMIT_TAG, MAX_ANSWER_BYTES, Outcome, Receipt, USUAL_OUTPUT, missing_output};
 use super::seal::{HEAD_KEY, Head, Sealer, client_hash};
 use super::transcript::Transcript;
-use crate::tls::Stream;
+use crate::port::admission::{check_link, unseal};
 
 fn client(user: &str) -> Client {
     Client {

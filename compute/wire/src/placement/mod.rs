@@ -21,13 +21,13 @@ use std::time::Duration;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::handoff::priority::lower_priority;
 use alluvium_base::stack::STACK_BYTES;
+use alluvium_protocol::socket::Socket;
 use alluvium_session::SchedulingClass;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
 use self::parker::Parker;
-use crate::socket::Socket;
 
 /// The time for which a connection waits on its own thread before it becomes a task again.
 const IDLE_LIMIT: Duration = Duration::from_millis(10);

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
+use alluvium_protocol::socket::Socket;
 use parking_lot::{Condvar, Mutex, MutexGuard};
-
-use crate::socket::Socket;
 
 /// Lets a connection on its own thread wait for its socket and for its waker at the same time.
 #[derive(Default)]

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
+use alluvium_protocol::socket::{ClientStream, Socket};
 use alluvium_session::SchedulingClass;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{IDLE_LIMIT, POINT_WORK_LIMIT, Placement};
-use crate::socket::{ClientStream, Socket};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

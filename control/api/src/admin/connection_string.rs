@@ -1,7 +1,7 @@
 //! The connection string of a branch.
 //!
 //! The branch is part of the user name, because clients drop or replace the parameters of a URL, and the database's name too.
-//! `compute/wire/src/selector/mod.rs` explains and reads the form.
+//! `protocol/src/selector/mod.rs` explains and reads the form.
 
 use super::branches::MAIN;
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_replication::client::Client;
+use alluvium_protocol::client::Client;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::constraints::{CheckConstraint, suspend_checks};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_base::error::Result;
-use alluvium_replication::client::Row;
+use alluvium_protocol::client::Row;
 use serde::Serialize;
 
 use super::Import;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_base::error::Result;
-use alluvium_settings::meaning::MEANINGFUL;
+use alluvium_base::meaningful_settings::MEANINGFUL;
 
 use super::{Mismatch, Stops};
 use crate::server::{Server, text_array};

@@ -10,13 +10,13 @@ use std::time::Duration;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_catalog::{Catalog, Subscription};
+use alluvium_protocol::client::{Client, ConnectionString, Row, violation};
 use alluvium_session::Server;
 use alluvium_storage::Lsn;
 use alluvium_types::functions::system::information::SequencePosition;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 pub(crate) use self::snapshot::Snapshot;
-use crate::client::{Client, ConnectionString, Row, violation};
 use crate::{OriginProgress, Publisher, RelationName, ReplicationService};
 
 /// The time for a command, other than the creation of a slot and COPY.

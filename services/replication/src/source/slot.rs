@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use alluvium_base::blocking;
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_protocol::client::Client;
 use alluvium_storage::Lsn;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::Source;
 use crate::OriginProgress;
-use crate::client::Client;
 
 /// The pauses between the attempts to take a slot that is in use.
 const TAKEOVER_PAUSES_MS: [u64; 6] = [20, 50, 100, 300, 1000, 2000];

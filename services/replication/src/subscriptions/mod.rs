@@ -13,12 +13,12 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_catalog::changes::DdlRow;
 use alluvium_catalog::{POSTGRES_DATABASE_OID, Subscription, SubscriptionHome};
+use alluvium_protocol::client::Network;
 use alluvium_session::Server;
 use alluvium_types::functions::system::information::SequencePosition;
 use alluvium_types::text::quote_identifier;
 
 use self::progress::OriginProgress;
-use crate::client::Network;
 use crate::service::ReplicationService;
 
 /// The name of a table or sequence, which is the same at the source and here.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_types::functions::system::access::serial_number;
 use alluvium_types::{Datum, Inet, Interval};
 
 use super::SystemContext;
@@ -262,7 +263,7 @@ fn pg_stat_ssl(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
             continue;
         };
         let client = tls.certificate.as_ref();
-        let serial = client.map(|client| client.serial_number()).transpose()?.map(Datum::Numeric);
+        let serial = client.map(serial_number).transpose()?.map(Datum::Numeric);
         row!(rows,
             pid: session.pid, ssl: true, version: tls.version, cipher: tls.cipher, bits: tls.bits,
             client_dn: client.map(|client| &client.subject), client_serial: serial,

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use alluvium_base::connection::Encryption;
 use alluvium_base::interrupt::Interrupt;
-use alluvium_types::functions::system::access::Encryption;
 use parking_lot::Mutex;
 
 use crate::activity::{Now, SessionActivity};

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alluvium_base::connection::lost_request;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::log_writes::LogWrites;
 use alluvium_base::store::{IsolationLevel, Transaction, TransactionOptions};
@@ -10,7 +11,7 @@ use alluvium_storage::Lsn;
 use alluvium_syntax::ast::{DiscardTarget, ParsedStatement, Statement, TransactionModes};
 
 use super::Session;
-use super::lost_block::{Loss, lost_request};
+use super::lost_block::Loss;
 use super::portal::State;
 use crate::context::SessionContext;
 use crate::context::lifecycle::Savepoint;

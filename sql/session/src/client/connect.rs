@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alluvium_base::connection::Encryption;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_base::supervision::supervise;
@@ -9,7 +10,6 @@ use alluvium_catalog::{Catalog, Database, Oid, POSTGRES_DATABASE_OID, Privilege,
 use alluvium_monitoring::activity::{Now, SessionActivity, is_limited};
 use alluvium_monitoring::roster::Ticket;
 use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment, budget};
-use alluvium_types::functions::system::access::Encryption;
 use parking_lot::Mutex;
 
 use super::Session;

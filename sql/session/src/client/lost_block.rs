@@ -7,7 +7,8 @@
 //! a block that had failed before the loss, and RELEASE as long as the client has got no error. An error there would do harm: Django
 //! would swallow it and end the block without a COMMIT that could fail, and Laravel would never end the block.
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::connection::lost_request;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::TransactionOptions;
 
 use super::Session;
@@ -23,13 +24,6 @@ pub(super) enum Loss {
     AfterError,
     /// The client has got 40001 in the block.
     Told,
-}
-
-/// Returns the error 40001 for work that was lost with its compute, and that has had no effect.
-pub fn lost_request() -> SqlError {
-    SqlError::new(SqlState::SERIALIZATION_FAILURE, "transaction was rolled back because its compute was lost")
-        .with_detail("The session continues on a new connection to a compute.")
-        .with_hint("The transaction might succeed if retried.")
 }
 
 impl Session {

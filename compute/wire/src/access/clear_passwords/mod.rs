@@ -15,11 +15,12 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 
 use alluvium_base::scram::hmac;
+use alluvium_protocol::random::random;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::LoginLimit;
-use super::passwords::{Challenge, random};
+use super::passwords::Challenge;
 
 /// The maximum number of remembered passwords. Beyond it, all are forgotten.
 const MAX_REMEMBERED: usize = 16_384;

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::store::InterruptReason;
+use alluvium_protocol::gateway::Report;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::connection::{Connection, End, shutdown_error};
 use crate::gateway::attachments::Leave;
-use crate::gateway::protocol::Report;
 
 /// The longest wait for a gateway to close a detached connection.
 const LINGER: Duration = Duration::from_secs(1);

@@ -13,18 +13,18 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_protocol::gateway::{self, Block, Checkpoint, Command, Phase, Report, Resume, Unnamed, WINDOW_BYTES};
 use alluvium_session::{Session, TransactionStatus};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, Sleep};
 
 use self::progress::Progress;
 use super::{Connection, End, Mode, violation};
-use crate::Hosted;
-use crate::gateway::admission::Attached;
+use crate::branches::Hosted;
+use crate::gateway::attached::Attached;
 use crate::gateway::attachments::{Handle, Standing};
 use crate::gateway::card::Issuer;
 use crate::gateway::journal::{Journal, LastCommit, Message};
-use crate::gateway::protocol::{self, Block, Checkpoint, Command, Phase, Report, Resume, Unnamed, WINDOW_BYTES};
 
 /// The longest interval at which an idle session is examined. Its position in the log is then renewed, or it is parked.
 const MAX_TICK: Duration = Duration::from_secs(1);
@@ -141,9 +141,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Processes the frame at the start of the input, which may be a command of the gateway.
     pub(super) async fn serve_gateway_frame(&mut self, frame_type: u8, body_bytes: usize) -> Result<(), End> {
-        let size = protocol::HEADER_BYTES + body_bytes;
-        if protocol::is_own(frame_type) {
-            let command = Command::decode(frame_type, &self.input[protocol::HEADER_BYTES..size]);
+        let size = gateway::HEADER_BYTES + body_bytes;
+        if gateway::is_own(frame_type) {
+            let command = Command::decode(frame_type, &self.input[gateway::HEADER_BYTES..size]);
             bytes::Buf::advance(&mut self.input, size);
             return self.obey(command.ok_or_else(|| End::Fatal(violation("invalid command of a gateway")))?).await;
         }
@@ -181,7 +181,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 *self.attachment().handle.standing.lock() = Standing::Pinned;
             }
             Command::Lost(message_type) => {
-                self.begin_messages(1, protocol::HEADER_BYTES + 1);
+                self.begin_messages(1, gateway::HEADER_BYTES + 1);
                 Box::pin(self.fail_lost_message(message_type)).await?;
                 self.end_message(message_type).await?;
             }

@@ -1,13 +1,14 @@
 //! The beginning of a resumed session: the phase in which its previous compute has left it, and the failure of lost work.
 
+use alluvium_base::connection::lost_request;
 use alluvium_base::error::Result;
-use alluvium_session::{SchedulingClass, Session, lost_request};
+use alluvium_protocol::gateway::Block;
+use alluvium_session::{SchedulingClass, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::progress::Progress;
 use crate::connection::{Connection, End, Mode, violation};
 use crate::frontend::{self, Frontend};
-use crate::gateway::protocol::Block;
 use crate::rows::Rows;
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {

@@ -154,7 +154,7 @@ pub struct Activity {
     pub application_name: String,
     pub client_address: Option<std::sync::Arc<crate::Inet>>,
     pub client_port: Option<i32>,
-    pub encryption: Option<super::access::Encryption>,
+    pub encryption: Option<alluvium_base::connection::Encryption>,
     pub backend_start_us: i64,
     /// The ID of the running transaction, if it has been assigned one.
     pub xid: Option<u32>,

@@ -28,7 +28,7 @@ mod writer;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use alluvium_replication::client::Transport;
+use alluvium_protocol::client::Transport;
 use alluvium_wire::gateway::GatewayConfig;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard, RwLock};
 use tokio::sync::oneshot;

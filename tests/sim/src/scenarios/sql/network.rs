@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
-use alluvium_replication::client::{Client, ConnectionString, Network, Row, Transport};
+use alluvium_protocol::client::{Client, ConnectionString, Network, Row, Transport};
 use alluvium_storage::BranchId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;

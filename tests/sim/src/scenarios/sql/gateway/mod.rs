@@ -19,7 +19,8 @@ use std::time::Duration;
 
 use alluvium_gateway::{Limits, Sessions};
 use alluvium_pageserver::cluster::record::MAIN_NAME;
-use alluvium_wire::gateway::{Client, GatewayConfig};
+use alluvium_protocol::gateway::Client;
+use alluvium_wire::gateway::GatewayConfig;
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
