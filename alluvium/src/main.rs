@@ -10,6 +10,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use alluvium_base::memory::Metered;
+use alluvium_embedded::Embedded;
 use alluvium_process::{CommandError, Context, server_log};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
@@ -121,7 +122,7 @@ fn main() -> ExitCode {
         Command::Control(arguments) => roles::control::run(*arguments),
         Command::Bench(arguments) => roles::bench::run(arguments),
         Command::Ctl(arguments) => {
-            alluvium_ctl::run(arguments, matches.subcommand_matches("ctl").expect("it was parsed"))
+            alluvium_ctl::run(arguments, matches.subcommand_matches("ctl").expect("it was parsed"), &Embedded)
         }
         Command::Completions { shell } => print_completions(shell),
     });

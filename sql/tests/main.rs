@@ -2,6 +2,8 @@
 //!
 //! `tests/run sql sessions::` runs those of one folder.
 
+#[path = "../../compute/node/src/assembly.rs"]
+mod assembly;
 #[path = "../../tests/harness/scripts.rs"]
 mod scripts;
 
@@ -10,5 +12,6 @@ mod golden;
 mod monitoring;
 mod planner;
 mod random_views;
+mod servers;
 mod sessions;
 mod support;

@@ -10,7 +10,7 @@ use alluvium_catalog::POSTGRES_DATABASE_OID;
 use alluvium_catalog::changes::{Change, ChangeReader, Route, RowChange, Value};
 use alluvium_compute::testing::{MemoryLog, ReplayPages};
 use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig};
-use alluvium_services::testing::open_server;
+use alluvium_node::testing::open_server;
 use alluvium_session::testing::{Lines, connect};
 use alluvium_session::{Fetched, Server, Session};
 use alluvium_storage::{BranchId, Lsn};

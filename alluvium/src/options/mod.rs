@@ -1,4 +1,4 @@
-//! The options that several servers share. The crate `options` has those that `alluvium ctl` takes too.
+//! The options that several servers share. [`alluvium_ctl::options`] has those that `alluvium ctl` takes too.
 
 pub mod access;
 pub mod autovacuum;

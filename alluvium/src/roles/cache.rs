@@ -8,7 +8,7 @@ use alluvium_admin::AdminServer;
 use alluvium_admin::status::Tiers;
 use alluvium_cluster::check_address;
 use alluvium_cluster::memory::{CacheRecord, MemoryDirectory};
-use alluvium_options::remote::ClusterArguments;
+use alluvium_ctl::options::remote::ClusterArguments;
 use alluvium_pagecache::agent::CacheAgent;
 use alluvium_pagecache::node::CacheNode;
 use alluvium_process::{CommandError, command_error, say, shell, size, tokens};

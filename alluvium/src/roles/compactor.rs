@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use alluvium_admin::AdminServer;
 use alluvium_admin::status::Tiers;
-use alluvium_options::remote::ClusterArguments;
-use alluvium_options::store::StoreArguments;
+use alluvium_ctl::options::remote::ClusterArguments;
+use alluvium_ctl::options::store::StoreArguments;
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
 use alluvium_pageserver::cluster::record::MAX_TEXT_BYTES;
 use alluvium_pageserver::compactors::{Discovery, SourceError, Worker};

@@ -9,10 +9,10 @@ use alluvium_admin::console::{ClusterTiers, Reach};
 use alluvium_admin::status::Tiers;
 use alluvium_cluster::check_address;
 use alluvium_control::admin::Admin;
+use alluvium_ctl::options::archive::StoreOptions;
+use alluvium_ctl::options::backup::BackupArguments;
+use alluvium_ctl::options::remote::ClusterArguments;
 use alluvium_failover::{Clients, follow_main};
-use alluvium_options::archive::StoreOptions;
-use alluvium_options::backup::BackupArguments;
-use alluvium_options::remote::ClusterArguments;
 use alluvium_process::{CommandError, say, shell, tokens};
 use clap::Args;
 
@@ -87,7 +87,7 @@ async fn serve(arguments: ControlArguments) -> Result<(), CommandError> {
     let api = alluvium_admin::api(&arguments.cluster_name, log.clone(), log.clone(), pages.clone(), access.clone());
     let stores = arguments.stores.open_without_waiting()?;
     if let Some(stores) = &stores {
-        alluvium_options::encryption::check_if_reachable(&stores.objects).await?;
+        alluvium_ctl::options::encryption::check_if_reachable(&stores.objects).await?;
     }
     let backups =
         arguments.backups.serve(log.clone(), log.clone(), stores, &arguments.stores.s3, Some(remote.clone()))?;

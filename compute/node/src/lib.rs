@@ -15,14 +15,17 @@
 //! - The crate opens no socket and reads no wall clock. It takes both from its [`Environment`].
 //! - The columnar engine comes from the caller, so the crate builds without DataFusion.
 
+mod assembly;
 mod confined;
 mod environment;
 mod history;
+mod launcher;
 mod maintenance;
 mod services;
 mod slots;
 mod stores;
 mod subscriptions;
+pub mod testing;
 mod timeline;
 
 use std::path::PathBuf;
@@ -35,9 +38,9 @@ use alluvium_compute::blocking::blocking;
 use alluvium_failover::{Branch, Clients, HostError};
 use alluvium_maintenance::AutoAnalyzeSettings;
 use alluvium_pageserver::cluster::terms::BranchKind;
-use alluvium_services::{ServiceOptions, with_services};
 use alluvium_session::Server;
 
+pub use self::assembly::{ServiceOptions, with_services};
 use self::confined::{Confined, ConfinedHistory};
 pub use self::environment::Environment;
 pub use self::services::Services;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use alluvium_failover::HostError;
-use alluvium_services::Launcher;
 use alluvium_session::Server;
 
 use crate::Node;
+use crate::launcher::Launcher;
 use crate::maintenance::MaintenanceTasks;
 use crate::slots::SlotTask;
 

@@ -1,16 +1,10 @@
 //! The admin API as `alluvium ctl` calls it: over HTTP, or within this process for a cluster whose log service is given.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_admin::console::{ClusterTiers, Reach};
-use alluvium_admin::status::Tiers;
 use alluvium_cluster::check_address;
-use alluvium_control::admin::{Access, Admin, Clusters, ErrorAnswer};
-use alluvium_failover::{Clients, follow_main};
-use alluvium_options::log::SecretOptions;
-use alluvium_options::remote::ClusterArguments;
+use alluvium_control::admin::{Clusters, ErrorAnswer};
 use alluvium_process::cluster::Cluster;
 use alluvium_process::{CommandError, Context, command_error, http, shell, tokens};
 use alluvium_transport::secret::Secret;
@@ -25,8 +19,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tower::ServiceExt;
 
+use crate::options::log::SecretOptions;
+use crate::options::remote::ClusterArguments;
 use crate::output::{Output, json_of};
 use crate::response::decode;
+use crate::servers::{ApiSettings, Servers};
 
 /// The admin port of `alluvium dev`.
 const DEFAULT_API: &str = "http://127.0.0.1:8432";
@@ -173,22 +170,17 @@ impl ApiArguments {
     }
 
     /// Creates a client. Over HTTP, it first asks for the cluster's name.
-    pub async fn connect(&self, output: Output) -> Result<Api, CommandError> {
+    pub async fn connect(&self, servers: &dyn Servers, output: Output) -> Result<Api, CommandError> {
         if self.http.api.is_none()
             && let Some(cluster) = self.cluster()?
         {
-            let log = cluster.log()?;
             let secret = cluster.secret.clone();
-            let pages = Arc::new(cluster.pages(log.clone()));
-            let api = alluvium_admin::api(shell::CLUSTER, log.clone(), log.clone(), pages.clone(), Access::Open);
-            let served = follow_main(Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() });
-            let tiers = Arc::new(Tiers { served, pages: Some(pages), ..Tiers::without_compute(log.clone()) });
-            let reach = Reach::Remote { cluster, log_id: self.cluster_id.clone() };
-            let console = ClusterTiers { tiers, metadata: log, reach, checked_address: None }
-                .console(&api, self.read_address.clone())
-                .router();
-            let router = alluvium_control::admin::router(Admin { write_address: self.write_address.clone(), ..api });
-            let transport = Transport::InProcess(router.merge(console), secret);
+            let settings = ApiSettings {
+                log_id: self.cluster_id.clone(),
+                write_address: self.write_address.clone(),
+                read_address: self.read_address.clone(),
+            };
+            let transport = Transport::InProcess(servers.admin_api(cluster, settings)?, secret);
             return Ok(Api { transport, cluster: format!("/v1/clusters/{}", shell::CLUSTER), output });
         }
         let api = Api::over_http(&self.http, output)?;

@@ -8,12 +8,6 @@ use alluvium_backup::{BackupError, DamagedBranch, Progress, Restore, Selection, 
 use alluvium_control::admin::{DisasterRecovery, DisasterRecoveryRequest};
 use alluvium_logstore::survivor::Survivor;
 use alluvium_logstore::time::WallTime;
-use alluvium_options::archive::StoreOptions;
-use alluvium_options::backup::{BackupS3Arguments, open_backups};
-use alluvium_options::encryption::EncryptionArguments;
-use alluvium_options::log::SecretOptions;
-use alluvium_options::remote::ClusterArguments;
-use alluvium_options::store::S3Arguments;
 use alluvium_process::directory::DataDirectory;
 use alluvium_process::shell::renewal;
 use alluvium_process::{CommandError, Context, command_error, shell};
@@ -23,6 +17,12 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 
 use crate::api::{Api, HttpArguments};
+use crate::options::archive::StoreOptions;
+use crate::options::backup::{BackupS3Arguments, open_backups};
+use crate::options::encryption::EncryptionArguments;
+use crate::options::log::SecretOptions;
+use crate::options::remote::ClusterArguments;
+use crate::options::store::S3Arguments;
 use crate::output::{Consent, Output, with_progress};
 
 /// The maximum number of unreadable page ranges that are listed for one branch.

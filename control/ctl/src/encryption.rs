@@ -9,12 +9,6 @@ use alluvium_cluster::health::processes;
 use alluvium_cluster::key_hosts::HostKeys;
 use alluvium_cluster::log_keys::{LogKeys, Rotation};
 use alluvium_cluster::{check_address, key_hosts, log_keys};
-use alluvium_options::archive::StoreOptions;
-use alluvium_options::backup::BackupS3Arguments;
-use alluvium_options::encryption::has_log;
-use alluvium_options::log::SecretOptions;
-use alluvium_options::remote::ClusterArguments;
-use alluvium_options::store::S3Arguments;
 use alluvium_process::cluster::Cluster;
 use alluvium_process::{CommandError, Context, command_error, shell, size};
 use alluvium_storage::object::KeyRing;
@@ -23,6 +17,12 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use crate::options::archive::StoreOptions;
+use crate::options::backup::BackupS3Arguments;
+use crate::options::encryption::has_log;
+use crate::options::log::SecretOptions;
+use crate::options::remote::ClusterArguments;
+use crate::options::store::S3Arguments;
 use crate::output::{Output, row, table};
 
 /// The time that `status` gives the running processes to answer. A key command may take half of it.

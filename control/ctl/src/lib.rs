@@ -3,6 +3,9 @@
 //! [`arrange`] gives every command the options of the connection to the API, except for the few that do not use the API.
 //!
 //! Requests and responses are the API's own types, so a command that uses a renamed field does not compile.
+//!
+//! The crate depends on no compute and on no SQL crate but `base`. A command that runs a server gets it from the caller's [`Servers`].
+//! The servers' own commands use [`options`] too, so that a store or a log service is named alike everywhere.
 
 mod api;
 mod backup;
@@ -15,11 +18,13 @@ mod import;
 mod instance;
 mod log;
 mod memory;
+pub mod options;
 mod output;
 mod region;
 mod repair;
 mod response;
 mod secrets;
+pub mod servers;
 mod setup;
 mod shard;
 mod status;
@@ -36,6 +41,7 @@ use clap::{ArgMatches, Args, Command, Subcommand};
 use self::api::ApiArguments;
 use self::branch::{restore_point, retention};
 use self::output::Output;
+use self::servers::Servers;
 
 /// The commands without `--api`.
 const OFFLINE: &[&str] =
@@ -203,22 +209,26 @@ pub fn arrange(ctl: Command) -> Command {
 
 /// Runs one command. `matches` holds the parsed arguments of `ctl`. The process ends silently when its output pipe is
 /// closed, as in `alluvium ctl … | head -1`.
-pub fn run(arguments: CtlArguments, matches: &ArgMatches) -> Result<(), CommandError> {
+pub fn run(arguments: CtlArguments, matches: &ArgMatches, servers: &dyn Servers) -> Result<(), CommandError> {
     end_with_the_reader();
     let user = std::env::var("USER").map(|user| format!(" of user {user}")).unwrap_or_default();
     alluvium_cluster::health::actor::name_process(format!("ctl{user}"));
     // Verifying a backup runs a whole database, which needs threads.
     if matches!(arguments.command, CtlCommand::Backup(_)) {
-        return shell::run(64, dispatch(arguments, matches));
+        return shell::run(64, dispatch(arguments, matches, servers));
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("cannot start the runtime")?.block_on(dispatch(arguments, matches))
+    runtime.context("cannot start the runtime")?.block_on(dispatch(arguments, matches, servers))
 }
 
-async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgMatches) -> Result<(), CommandError> {
+async fn dispatch(
+    CtlArguments { output, command }: CtlArguments,
+    matches: &ArgMatches,
+    servers: &dyn Servers,
+) -> Result<(), CommandError> {
     let (_, matches) = matches.subcommand().expect("a command is required");
     let target = || ApiArguments::of(matches);
-    let api = async || target()?.connect(output).await;
+    let api = async || target()?.connect(servers, output).await;
     match command {
         CtlCommand::Status => status::run(&api().await?).await,
         CtlCommand::Health(arguments) => status::health(&arguments, output).await,
@@ -226,7 +236,7 @@ async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgM
         CtlCommand::Branch(command) => branch::run(command, &api().await?).await,
         CtlCommand::RestorePoint(command) => restore_point::run(command, &api().await?).await,
         CtlCommand::Retention(arguments) => retention::run(arguments, &api().await?).await,
-        CtlCommand::Backup(arguments) => backup::run(*arguments, &target()?, output).await,
+        CtlCommand::Backup(arguments) => backup::run(*arguments, &target()?, servers, output).await,
         CtlCommand::Instance(command) => instance::run(command, &api().await?).await,
         CtlCommand::Node(command) => memory::node(command, &api().await?).await,
         CtlCommand::Cache(command) => memory::cache(command, &api().await?).await,
@@ -235,7 +245,7 @@ async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgM
         CtlCommand::Compactors => api().await?.show("compactors", shard::print_compactors).await,
         CtlCommand::Repair(arguments) => repair::run(*arguments, &api().await?).await,
         CtlCommand::Log(command) => log::run(command, &api().await?).await,
-        CtlCommand::RotateTokens(arguments) => secrets::rotate(arguments, target()?, output).await,
+        CtlCommand::RotateTokens(arguments) => secrets::rotate(arguments, target()?, servers, output).await,
         CtlCommand::Import(arguments) => import::run(*arguments, matches, output).await,
         CtlCommand::Export(arguments) => export::run(*arguments, matches, output).await,
         CtlCommand::Secrets(arguments) => secrets::secrets(&arguments, output).await,

@@ -8,10 +8,6 @@ use alluvium_cluster::check_address;
 use alluvium_control::admin::DisasterRecovery;
 use alluvium_control::status::{ClusterStatus, RegionalStandbyStatus};
 use alluvium_logstore::archive::LogState;
-use alluvium_options::backup::{BackupS3Arguments, open_backups};
-use alluvium_options::log::SecretOptions;
-use alluvium_options::remote::ClusterArguments;
-use alluvium_options::store::S3Arguments;
 use alluvium_process::shell::{now, renewal};
 use alluvium_process::size::parse_duration;
 use alluvium_process::{CommandError, Context, command_error, shell};
@@ -22,6 +18,10 @@ use tokio::time::timeout;
 
 use super::disaster_recovery::{describe, warn_of_flows};
 use crate::api::{Api, HttpArguments};
+use crate::options::backup::{BackupS3Arguments, open_backups};
+use crate::options::log::SecretOptions;
+use crate::options::remote::ClusterArguments;
+use crate::options::store::S3Arguments;
 use crate::output::{Consent, Output, cell, size, with_progress};
 
 const FENCED: &str = "The old store is fenced. A cluster that still runs on it stops at its next recovery point.";

@@ -2,8 +2,6 @@
 
 use alluvium_control::admin::{Branches, percent_encoded};
 use alluvium_control::console::Repair;
-use alluvium_options::archive::StoreOptions;
-use alluvium_options::backup::BackupS3Arguments;
 use alluvium_pageserver::damage::STAGED_PREFIX;
 use alluvium_process::{CommandError, command_error};
 use alluvium_storage::object::{ObjectError, ObjectStore};
@@ -12,6 +10,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::api::{Api, short_name};
+use crate::options::archive::StoreOptions;
+use crate::options::backup::BackupS3Arguments;
 use crate::output::printable;
 
 /// Settings of `alluvium ctl repair`.

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use alluvium_options::store::StoreArguments;
 use alluvium_process::{CommandError, Context, size};
 use alluvium_transport::tls::trial;
 use clap::Args;
@@ -11,6 +10,7 @@ use serde_json::json;
 
 use super::output::Output;
 use super::secrets::{accounts, create};
+use crate::options::store::StoreArguments;
 
 /// Settings of `alluvium ctl certificates`.
 #[derive(Args)]

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use alluvium_control::admin::{Store, StoreRequest, Stores, percent_encoded};
-use alluvium_options::store::read_credentials;
 use alluvium_process::CommandError;
 use axum::http::Method;
 use clap::Subcommand;
 
 use crate::api::{Api, short_name, short_time};
+use crate::options::store::read_credentials;
 use crate::output::{Consent, row, table};
 
 /// The commands of `alluvium ctl store`.

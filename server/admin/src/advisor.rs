@@ -220,7 +220,7 @@ fn advise(keys: &Keys, server: &Server, advisor: &Advisor, workloads: &[String])
         bytes: index.bytes,
     });
     let mut databases: Vec<String> =
-        alluvium_inspection::database_names(server)?.into_iter().map(|(_, name)| name).collect();
+        crate::inspection::database_names(server)?.into_iter().map(|(_, name)| name).collect();
     databases.sort();
     let since_us = if workloads.is_empty() { server.started_us } else { workload.counted_since_us };
     Ok(IndexAdvice {

@@ -39,7 +39,7 @@ pub fn of_branch(observatory: &Observatory, branch: Option<&str>) -> Result<Vec<
 /// Returns the subscriptions, slots, jobs and imports of one server. Detached ones are reported as stopped only if
 /// `is_main`, because other branches are meant to have copies that do not run.
 fn of_server(server: &Server, is_main: bool) -> Result<Vec<Flow>> {
-    let names: HashMap<u32, String> = alluvium_inspection::database_names(server)?.into_iter().collect();
+    let names: HashMap<u32, String> = crate::inspection::database_names(server)?.into_iter().collect();
     let database = |oid: u32| names.get(&oid).cloned().unwrap_or_else(|| oid.to_string());
     let imports = alluvium_replication::import_statuses(server)?;
     // An import detaches the jobs of its database until the cutover.

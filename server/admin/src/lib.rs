@@ -10,6 +10,7 @@ mod connections;
 pub mod console;
 mod flows;
 pub mod gateways;
+mod inspection;
 mod listener;
 mod listings;
 pub mod log_node;

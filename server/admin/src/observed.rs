@@ -14,7 +14,6 @@ use alluvium_control::console::{
     Interval, Lock, Question, ScanCounts, SchemaChangeProgress, Session, Sessions, Signal, Table, TableColumn,
     TableFilter, TableIndex, Tables, statement_text, time_text,
 };
-use alluvium_inspection::IndexSize;
 use alluvium_monitoring::activity::{ActivityState, SessionActivity};
 use alluvium_process::shell;
 use alluvium_session::Server;
@@ -26,6 +25,7 @@ use axum::http::StatusCode;
 use serde_json::{Value, json};
 
 use crate::Observatory;
+use crate::inspection::IndexSize;
 
 /// Limits of one answer.
 const MAX_HISTORY_TIMES: usize = 30;
@@ -191,7 +191,7 @@ impl Observed {
     }
 
     fn add_sessions(&self, all: &mut Sessions) -> Result<(), SqlError> {
-        let mut locks = alluvium_inspection::named_locks(&self.server)?;
+        let mut locks = crate::inspection::named_locks(&self.server)?;
         locks.sort_by_key(|lock| (lock.granted, lock.process));
         let awaited = &locks[..locks.partition_point(|lock| !lock.granted)];
         let parked: Vec<_> = self.server.activity.roster().parked().take(MAX_PARKED).cloned().collect();
@@ -246,7 +246,7 @@ impl Observed {
             (TreeId(alluvium_storage::page::meta::META_PAGE), "the list of free pages".to_owned()),
         ];
         let is_complete =
-            alluvium_inspection::relation_trees(&self.server).map(|relations| trees.extend(relations)).is_ok();
+            crate::inspection::relation_trees(&self.server).map(|relations| trees.extend(relations)).is_ok();
         let mut affected = Affected { is_complete, ..Affected::default() };
         for (tree, name) in trees {
             match self.compute.ownership(tree, &pages, &interrupted) {
@@ -270,10 +270,10 @@ impl Observed {
 
     fn tables(&self, database: &str, filter: &TableFilter) -> Result<Tables, SqlError> {
         let mut sizes =
-            alluvium_inspection::table_sizes(&self.server, database, |schema, name| filter.admits(schema, name))?;
+            crate::inspection::table_sizes(&self.server, database, |schema, name| filter.admits(schema, name))?;
         sizes.sort_by_cached_key(|size| (std::cmp::Reverse(size.table_bytes + size.index_bytes), size.name.clone()));
         let mut databases: Vec<String> =
-            alluvium_inspection::database_names(&self.server)?.into_iter().map(|(_, name)| name).collect();
+            crate::inspection::database_names(&self.server)?.into_iter().map(|(_, name)| name).collect();
         databases.sort();
         let total_bytes = sizes.iter().map(|size| size.table_bytes + size.index_bytes).sum();
         let table_count = sizes.len() as u64;
@@ -297,7 +297,7 @@ impl Observed {
         });
         let mut tables: Vec<Table> = tables.collect();
         if let (TableFilter::One { .. }, [table]) = (filter, tables.as_mut_slice())
-            && let Some(structure) = alluvium_inspection::table_structure(&self.server, database, table.oid)?
+            && let Some(structure) = crate::inspection::table_structure(&self.server, database, table.oid)?
         {
             let column = |(name, data_type, not_null)| TableColumn { name, data_type, not_null };
             table.columns = structure.columns.into_iter().map(column).collect();

@@ -144,7 +144,7 @@ impl Sampled {
 
     /// Samples the running statements of a compute, and returns their number.
     fn sample(&mut self, observed: &Observed, seconds: f64) -> u32 {
-        let statements = alluvium_inspection::running_statements(&observed.server);
+        let statements = crate::inspection::running_statements(&observed.server);
         let count = statements.len() as u32;
         // Thousands of sessions may wait in the same statement.
         let mut listed = HashMap::new();
@@ -288,7 +288,7 @@ impl Sampled {
         // The catalog may have to be read from page servers, so it is asked only for a database that is new here.
         if changed.iter().any(|totals| !self.database_names.contains_key(&totals.database)) {
             self.database_names =
-                alluvium_inspection::database_names(&observed.server).unwrap_or_default().into_iter().collect();
+                crate::inspection::database_names(&observed.server).unwrap_or_default().into_iter().collect();
         }
         let costs = changed.iter().map(|totals| StatementCost {
             database: self.database_names.get(&totals.database).map_or("", String::as_str).into(),

@@ -14,12 +14,12 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{Interrupt, Store, TransactionOptions};
 use alluvium_catalog::{Catalog, CatalogManager, POSTGRES_DATABASE_OID};
 use alluvium_compute::testing::empty_store;
-use alluvium_services::testing::open_server;
 use alluvium_session::testing::{Lines, connect};
 use alluvium_session::{Fetched, Server, Session};
 use bytes::Bytes;
 
 use self::dump::{Dump, Row};
+use crate::servers::open_server;
 
 /// Of the password `pencil` with the salt of RFC 7677's example; an independent implementation gave it.
 const VERIFIER: &str = "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=:\

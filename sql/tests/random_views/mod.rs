@@ -6,12 +6,13 @@ mod generator;
 use alluvium_base::error::Result;
 use alluvium_compute::testing::empty_store;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_services::testing::server;
 use alluvium_session::testing::connect;
 use alluvium_session::{Fetched, Format, RowSink, Session};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, text};
 use generator::{Random, SETUP, change, query};
+
+use crate::servers::server;
 
 /// Rows as text.
 struct Rows(Vec<String>);

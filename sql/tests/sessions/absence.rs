@@ -1,12 +1,12 @@
 //! A missing session or a missing role grants nothing.
 
 use alluvium_compute::testing::empty_store;
-use alluvium_services::testing::server;
 use alluvium_session::testing::connect;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, text};
 
 use super::answer;
+use crate::servers::server;
 
 #[test]
 fn a_context_without_a_session_has_no_privileges() {

@@ -2,11 +2,11 @@
 
 use alluvium_base::error::Result;
 use alluvium_compute::testing::empty_store;
-use alluvium_services::testing::server;
 use alluvium_session::Session;
 use alluvium_session::testing::connect;
 
 use super::{Lines, answer};
+use crate::servers::server;
 
 const REASON: &str = "due to data type incompatibility";
 

@@ -9,11 +9,11 @@ use std::sync::{Arc, Weak};
 
 use alluvium_base::store::InterruptReason;
 use alluvium_compute::testing::empty_store;
-use alluvium_services::testing::open_server;
 use alluvium_session::{Session, SessionContext};
 use parking_lot::Mutex;
 
 use super::{answer, connect};
+use crate::servers::open_server;
 
 const SCHEMA: &str = r#"
     create role definer superuser; create role owner superuser; create schema authorization definer;

@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use alluvium_compute::testing::empty_store;
 use alluvium_jobs::{JobRun, MAX_RUNS, MAX_RUNS_OF_ROLE, Scheduler, job_statuses};
-use alluvium_services::{ServiceOptions, with_services};
 use alluvium_session::Session;
 use alluvium_session::testing::{self, connect, query, rows_and_tag};
 use alluvium_types::datetime::SECOND_US;
+
+use crate::assembly::{ServiceOptions, with_services};
 
 const HISTORY: &str = "SELECT runid, status, return_message FROM cron.job_run_details";
 const INSERT: &str = "INSERT INTO t VALUES (1)";

@@ -1,10 +1,10 @@
 //! Inserts whose later keys are checked in sorted runs, because the store of these tests reports cache misses.
 
 use alluvium_compute::testing::empty_store;
-use alluvium_services::testing::server;
 use alluvium_session::testing::connect;
 
 use super::{answer, meet_after};
+use crate::servers::server;
 
 #[test]
 fn errors_are_those_of_inserts_that_check_each_key_at_once() {

@@ -28,11 +28,12 @@ use std::time::Duration;
 use alluvium_base::error::{ErrorFields, Result};
 use alluvium_compute::testing::empty_store;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_services::testing::server;
 use alluvium_session::testing::connect;
 use alluvium_session::{Fetched, Format, RowSink, Session};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, text};
+
+use crate::servers::server;
 
 /// Takes rows as text.
 #[derive(Default)]

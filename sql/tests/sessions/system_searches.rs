@@ -1,10 +1,10 @@
 //! Searches of system views find the same rows as scans.
 
 use alluvium_compute::testing::empty_store;
-use alluvium_services::testing::server;
 use alluvium_session::testing::connect;
 
 use super::answer;
+use crate::servers::server;
 
 /// Objects of every kind. Their names sort after those of built-in objects.
 const SCHEMA: &[&str] = &[

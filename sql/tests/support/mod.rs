@@ -8,12 +8,13 @@ use std::path::Path;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_compute::testing::empty_store;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_services::testing::server;
 use alluvium_session::testing::connect;
 use alluvium_session::{Fetched, Format, RowSink, Session, Severity, TransactionStatus};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::framework::registry;
 use alluvium_types::{Category, Datum, TYPES};
+
+use crate::servers::server;
 
 const STATEMENTS: &str = include_str!("statements.sql");
 

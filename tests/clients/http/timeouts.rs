@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use alluvium_compute::testing::empty_store;
 use alluvium_http::HttpConfig;
-use alluvium_services::testing::open_server;
+use alluvium_node::testing::open_server;
 use alluvium_wire::{WireConfig, serve_with_entrance};
 use tempfile::TempDir;
 use tokio::net::TcpListener;

@@ -24,7 +24,7 @@ use std::sync::Arc;
 pub use self::parquet::{parquet, parquet_form};
 use alluvium_base::error::Result;
 use alluvium_compute::testing::empty_store;
-use alluvium_services::testing::open_server;
+use alluvium_node::testing::open_server;
 use alluvium_session::Server;
 pub use change::{change, change_form};
 pub use client::client;

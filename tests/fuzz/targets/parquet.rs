@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use alluvium_columnar::{Columnar, Limits};
 use alluvium_compute::testing::empty_store;
-use alluvium_services::testing::open_server;
+use alluvium_node::testing::open_server;
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
 
 use super::session::{attempt, connect};

@@ -11,7 +11,7 @@ use std::path::Path;
 use alluvium_base::error::Result;
 use alluvium_base::store::Store;
 use alluvium_compute::testing::empty_store;
-use alluvium_services::testing::open_server;
+use alluvium_node::testing::open_server;
 use alluvium_session::testing::Lines;
 use alluvium_session::{ConnectionRequest, Fetched, Server, Session};
 

@@ -1,6 +1,5 @@
 //! `alluvium ctl backup`. With `--backup-to` it works on the stores themselves and needs no cluster; without, it calls the admin API.
 
-mod inspect;
 mod retention;
 
 use std::path::{Path, PathBuf};
@@ -16,8 +15,6 @@ use alluvium_control::admin::{
 };
 use alluvium_logstore::archive::RecoveryPosition;
 use alluvium_logstore::client::MetadataClient;
-use alluvium_options::archive::StoreOptions;
-use alluvium_options::backup::{BackupTarget, open_backups};
 use alluvium_process::shell::{now, renewal};
 use alluvium_process::{CommandError, Context, command_error};
 use alluvium_storage::rotation::Rotation;
@@ -26,10 +23,12 @@ use bytesize::ByteSize;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use self::inspect::{Extent, Inspection, inspect};
 use super::disaster_recovery::time;
 use crate::api::{Api, ApiArguments, Empty, short_time};
+use crate::options::archive::StoreOptions;
+use crate::options::backup::{BackupTarget, open_backups};
 use crate::output::{Consent, Output, cell, printable, row, show_progress, size, table, with_progress};
+use crate::servers::{Extent, Inspection, Servers};
 
 /// The interval at which the source's recovery point, or a job of the admin API, is polled.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -125,12 +124,17 @@ impl BackupCommand {
 }
 
 /// Runs a subcommand of `alluvium ctl backup`. A continuous backup runs until it is stopped.
-pub async fn run(arguments: BackupCommandArguments, api: &ApiArguments, output: Output) -> Result<(), CommandError> {
+pub async fn run(
+    arguments: BackupCommandArguments,
+    api: &ApiArguments,
+    servers: &dyn Servers,
+    output: Output,
+) -> Result<(), CommandError> {
     if let BackupCommand::Delete { id, purge, consent } = arguments.command {
         consent.confirm(&format!("Delete backup {id}{}?", if purge { " for good" } else { "" }))?;
     }
     let Some(url) = arguments.backups.url() else {
-        return through_api(&arguments.command, &api.connect(output).await?).await;
+        return through_api(&arguments.command, &api.connect(servers, output).await?).await;
     };
     let s3 = arguments.backups.s3.or(&arguments.stores.s3);
     let writable = async || Ok::<_, CommandError>(BackupStore::new(s3.open_checked(url).await?, renewal().archive));
@@ -149,9 +153,9 @@ pub async fn run(arguments: BackupCommandArguments, api: &ApiArguments, output: 
             return match (id, &only_open[..]) {
                 (Some(id), &[cycle, first, count]) => {
                     let rotation = Rotation { cycle: cycle.max(1), first, count };
-                    open(&backups, id, &temporary, Extent::ForParent(rotation), output).await
+                    open(servers, &backups, id, &temporary, Extent::ForParent(rotation), output).await
                 }
-                _ => verify(&backups, id, &temporary, output).await,
+                _ => verify(servers, &backups, id, &temporary, output).await,
             };
         }
         BackupCommand::Retention { period: None, .. } => {
@@ -179,7 +183,13 @@ pub async fn run(arguments: BackupCommandArguments, api: &ApiArguments, output: 
 }
 
 /// Verifies a backup under a lease, and stores the outcome.
-async fn verify(backups: &BackupStore, id: Option<u64>, temporary: &Path, output: Output) -> Result<(), CommandError> {
+async fn verify(
+    servers: &dyn Servers,
+    backups: &BackupStore,
+    id: Option<u64>,
+    temporary: &Path,
+    output: Output,
+) -> Result<(), CommandError> {
     let lease = backups.lease(id).await?;
     let id = lease.backup();
     let verifying = async {
@@ -187,7 +197,7 @@ async fn verify(backups: &BackupStore, id: Option<u64>, temporary: &Path, output
         let record = with_progress("read", &progress, verify_objects(backups, Some(id), &progress)).await?;
         let BackupRecord { objects, size_bytes, .. } = record;
         output.note(format!("backup {id}: {objects} objects ({}) match their checksums", ByteSize(size_bytes)));
-        open(backups, id, temporary, Extent::Complete, output).await
+        open(servers, backups, id, temporary, Extent::Complete, output).await
     };
     let outcome = lease.during(verifying).await;
     let verification =
@@ -200,13 +210,14 @@ async fn verify(backups: &BackupStore, id: Option<u64>, temporary: &Path, output
 
 /// Starts a database from a backup, and checks it.
 async fn open(
+    servers: &dyn Servers,
     backups: &BackupStore,
     id: u64,
     temporary: &Path,
     extent: Extent,
     output: Output,
 ) -> Result<(), CommandError> {
-    let Inspection { branches, pages } = inspect(backups, id, temporary, extent).await?;
+    let Inspection { branches, pages } = servers.inspect_backup(backups, id, temporary, extent).await?;
     output.show(&json!({ "backupId": id, "branches": branches, "pages": pages }), |_| {
         println!("backup {id} is intact: checked {branches} branch(es), {pages} stored pages, all tables and indexes");
     });

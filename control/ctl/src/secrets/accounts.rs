@@ -9,7 +9,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use alluvium_base::scram::hmac;
-use alluvium_options::store::{StoreArguments, read_credentials};
 use alluvium_process::{CommandError, Context, command_error, http, shell};
 use alluvium_storage::object::S3Credentials;
 use reqwest::{Client, Url};
@@ -18,6 +17,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::{Files, STORE_CREDENTIALS, random_text};
+use crate::options::store::{StoreArguments, read_credentials};
 
 /// The tiers that have an account in the object store. Compactors belong to `pages`.
 pub const TIERS: [&str; 4] = ["log", "pages", "compute", "control"];

@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::api::{Api, ApiArguments, Empty};
 use crate::output::Output;
+use crate::servers::Servers;
 
 const CLUSTER_TOKEN: &str = "cluster-token";
 const GATEWAY_TOKEN: &str = "gateway-token";
@@ -366,7 +367,12 @@ fn generate(arguments: &SecretsArguments) -> Result<(), CommandError> {
 }
 
 /// Replaces the cluster token and the managed API tokens, or does one step of that. Goes on where an earlier run has ended.
-pub async fn rotate(arguments: RotateArguments, mut api: ApiArguments, output: Output) -> Result<(), CommandError> {
+pub async fn rotate(
+    arguments: RotateArguments,
+    mut api: ApiArguments,
+    servers: &dyn Servers,
+    output: Output,
+) -> Result<(), CommandError> {
     let RotateArguments { files, step: only } = arguments;
     if only.is_none() && !api.is_given() {
         // The default address may be that of another database.
@@ -386,7 +392,7 @@ pub async fn rotate(arguments: RotateArguments, mut api: ApiArguments, output: O
     if api.is_given() {
         // An interrupted run may have revoked the token of --token-file.
         api.or_token_file(&operator_token, &files.read(API_TOKENS)?)?;
-        let watcher = watcher.insert(Watcher { api: api.connect(output).await?, seen: BTreeSet::new() });
+        let watcher = watcher.insert(Watcher { api: api.connect(servers, output).await?, seen: BTreeSet::new() });
         watcher.wait_for(&files.cluster_tokens()?).await?;
         // --token-file may be a copy of the token that the last step revokes.
         watcher.api.set_token_file(operator_token);

@@ -65,7 +65,7 @@ impl Server {
     /// Opens the catalog, writing its first objects into an empty store. `clock` gives microseconds since
     /// 2000-01-01 UTC; `temporary_directory` is where sorts and hashes spill.
     ///
-    /// The server has no [`Service`] yet. The crate `services` adds all of them.
+    /// The server has no [`Service`] yet. The crate `node` adds all of them.
     pub fn open(
         store: Arc<dyn Store>,
         temporary_directory: PathBuf,

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use alluvium_base::interrupt::{Announcement, Wait};
 use alluvium_compute::testing::empty_store;
 use alluvium_jobs::Scheduler;
-use alluvium_services::testing::open_server;
+use alluvium_node::testing::open_server;
 use alluvium_session::{Server, Session};
 use alluvium_storage::object::RetryPolicy;
 use arrow::array::{ArrayRef, Int64Array, ListArray, RecordBatch, StringArray};

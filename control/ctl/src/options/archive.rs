@@ -11,8 +11,8 @@ use alluvium_storage::object::ObjectStore;
 use clap::Args;
 use futures::future::BoxFuture;
 
-use crate::encryption::{check_if_reachable, has_log};
-use crate::store::{S3Arguments, probe_key};
+use super::encryption::{check_if_reachable, has_log};
+use super::store::{S3Arguments, probe_key};
 
 /// The interval between warnings that the log's leader is not archiving.
 const REMINDER: Duration = Duration::from_secs(60);

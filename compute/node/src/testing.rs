@@ -1,6 +1,6 @@
-//! Servers with all services, for tests.
+//! A server with all services, for tests.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
@@ -16,12 +16,4 @@ pub fn open_server(
     clock: Arc<dyn Fn() -> i64 + Send + Sync>,
 ) -> Result<Server> {
     Ok(with_services(Server::open(store, temporary, clock)?, ServiceOptions::default()))
-}
-
-/// A server on a store, with a clock that stands at zero.
-pub fn server(store: Arc<dyn Store>, temporary: &Path) -> Arc<Server> {
-    Arc::new(with_services(
-        alluvium_session::testing::open(store, temporary, Arc::new(|| 0)),
-        ServiceOptions::default(),
-    ))
 }

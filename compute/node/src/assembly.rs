@@ -1,10 +1,9 @@
 //! The assembly of a server with all of its services. The program, the SQL tests, the fuzz targets and the simulator use it alike.
 //!
-//! A *service* is a crate in this folder that implements [`alluvium_session::Service`]. It stands above the session, and no service
+//! A *service* is a crate in `services/` that implements [`alluvium_session::Service`]. It stands above the session, and no service
 //! depends on another. A new service needs a line in [`with_services`], and no change in the crate `session`.
-
-mod launcher;
-pub mod testing;
+//!
+//! `sql/tests` compiles this file by itself, so that it builds without the control plane. The file must import nothing of its crate.
 
 use std::sync::Arc;
 
@@ -14,8 +13,6 @@ use alluvium_jobs::JobService;
 use alluvium_maintenance::{AutoAnalyzeSettings, MaintenanceService};
 use alluvium_replication::{ReplicationService, SubscriptionHost, subscription_home};
 use alluvium_session::Server;
-
-pub use self::launcher::Launcher;
 
 /// The resources and settings that the program gives to the services. The default suits a server that has no cluster.
 #[derive(Default)]
@@ -28,7 +25,7 @@ pub struct ServiceOptions {
     pub auto_analyze: AutoAnalyzeSettings,
 }
 
-/// Adds all services to a server that has just been opened. This starts no thread: see [`Launcher`].
+/// Adds all services to a server that has just been opened. This starts no thread.
 pub fn with_services(server: Server, options: ServiceOptions) -> Server {
     let ServiceOptions { slots, subscription_host, auto_analyze } = options;
     server

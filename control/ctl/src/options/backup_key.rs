@@ -11,7 +11,7 @@ use alluvium_storage::object::{KeyRing, ObjectStore};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::encryption::EncryptionArguments;
+use super::encryption::EncryptionArguments;
 
 /// The time for which a successful key check is cached, unless the key file changes.
 const PASS_LASTS: Duration = Duration::from_secs(3600);

@@ -9,9 +9,11 @@ use std::time::Duration;
 use alluvium_backup::{BackupStore, DamagedBranch, Progress, Restore, Source, Stores};
 use alluvium_base::thread::Thread;
 use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_ctl::servers::{Extent, Inspection};
 use alluvium_failover::{Branch, Clients};
 use alluvium_logstore::archive::begin_alone;
 use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_node::{ServiceOptions, with_services};
 use alluvium_pageserver::client::{PageClient, PageError};
 use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
@@ -19,7 +21,6 @@ use alluvium_pageserver::damage::scrub::ScrubReport;
 use alluvium_pageserver::{PageHost, PageServerConfig};
 use alluvium_process::shell::renewal;
 use alluvium_process::{CommandError, Context, command_error, local_pages, shell};
-use alluvium_services::{ServiceOptions, with_services};
 use alluvium_session::{CheckedTrees, Server};
 use alluvium_storage::encryption::local;
 use alluvium_storage::object::ObjectStore;
@@ -38,23 +39,6 @@ const ATTACHED_WITHIN: Duration = Duration::from_secs(60);
 const ATTACH_TIME_PER_SHARD: Duration = Duration::from_secs(1);
 /// The maximum number of problems that an error lists.
 const MAX_PROBLEMS: usize = 20;
-
-/// The part of a backup that an inspection checks.
-#[derive(Clone, Copy)]
-pub enum Extent {
-    /// All branches, for a user's command.
-    Complete,
-    /// The tables and branches that are due, for a parent process. The inspection ends this process when its input closes.
-    ForParent(Rotation),
-}
-
-/// The counts from a successful inspection of a backup.
-pub struct Inspection {
-    /// Branches whose log was replayed, and whose tables and indexes were checked.
-    pub branches: usize,
-    /// The number of pages that were reconstructed from layers and checked.
-    pub pages: u64,
-}
 
 /// A directory that is removed with this value.
 struct Scratch(PathBuf);

@@ -15,8 +15,8 @@ use alluvium_storage::rotation::Rotation;
 use async_trait::async_trait;
 use clap::Args;
 
-use crate::backup_key::KeyCheck;
-use crate::store::S3Arguments;
+use super::backup_key::KeyCheck;
+use super::store::S3Arguments;
 
 /// Longest text of a standby's metrics.
 const MAX_METRICS_BYTES: usize = 4 << 20;

@@ -4,7 +4,7 @@ use alluvium_process::CommandError;
 use alluvium_process::cluster::Cluster;
 use clap::Args;
 
-use crate::log::SecretOptions;
+use super::log::SecretOptions;
 
 /// The log service of a cluster, by which everything else of the cluster is found.
 #[derive(Args, Clone)]

@@ -13,7 +13,7 @@ use alluvium_storage::object::{
 use clap::Args;
 use futures::future::BoxFuture;
 
-use crate::encryption::EncryptionArguments;
+use super::encryption::EncryptionArguments;
 
 /// Attempts of [`S3Arguments::check_in_background`], and the pause between them.
 const CHECKS: (usize, Duration) = (120, Duration::from_secs(5));
