@@ -43,7 +43,9 @@ fn section(effect: Effect) -> &'static str {
             "### Read-only\n\nThese describe the server. Where an option sets one, its value replaces the default."
         }
         Effect::Limited(_) => "### Limited to some values\n\nPostgreSQL's other values are refused with 0A000.",
-        Effect::None => "### Accepted, no effect\n\nThese tune parts of PostgreSQL that do not exist here.",
+        Effect::None => {
+            "### Accepted, no effect\n\nThese tune parts of PostgreSQL, or of earlier versions, that do not exist here."
+        }
     }
 }
 

@@ -277,11 +277,10 @@ async fn replicas_answer_by_columns() {
 }
 
 /// Segments without a row that could pass are skipped; what has no operator over columns is computed by rows, within the columnar part.
-/// Read replicas run their fragments of all that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn filters_skip_segments_and_any_function_may_be_called() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let program = Program::start_with(directory.path(), &["--replicas", "2", "--read-listen", "127.0.0.1:0"]);
+    let program = Program::start(directory.path());
     let client = program.connect().await;
     let tables = "CREATE TABLE event (id int PRIMARY KEY, at timestamp NOT NULL, kind text, amount numeric(10, 2), source int);
         INSERT INTO event SELECT g, '2024-01-01'::timestamp + g * interval '1 minute', 'kind ' || g % 9, g % 1009 / 4.0, g % 5000
@@ -313,18 +312,5 @@ async fn filters_skip_segments_and_any_function_may_be_called() {
     assert!(explained[1].contains("event: 3 segments, 2 skipped"), "{}", explained[1]);
     // One part, so that the keys of the join leave out most of what the average is of.
     assert_eq!(explained[5].matches("Custom Scan").count(), 1, "{}", explained[5]);
-
-    client.batch_execute("SET alluvium.distributed = force").await.expect("a setting");
-    for query in queries {
-        let explain = format!("EXPLAIN ANALYZE {query}");
-        let begun = Instant::now();
-        // The replicas read the columns when they are asked first.
-        while !rows(&client, &explain).await.join("\n").contains("2 other computes read event") {
-            assert!(begun.elapsed() < Duration::from_secs(60), "{:?}", rows(&client, &explain).await);
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        let ([by_rows, by_computes], _) = both(&client, query).await;
-        assert_eq!(by_rows, by_computes, "{query}");
-    }
     program.stop();
 }

@@ -17,7 +17,7 @@ use alluvium_ctl::options::remote::ClusterArguments;
 use alluvium_ctl::options::store::{S3Arguments, probe_key};
 use alluvium_failover::{Clients, ComputeNode, NodeConfig, RoleSource};
 use alluvium_frontend::resizer::Resizer;
-use alluvium_frontend::{BranchSettings, ComputeProcess, Port, PostgresHost, fragments, run_node};
+use alluvium_frontend::{BranchSettings, ComputeProcess, Port, PostgresHost, peer_port, run_node};
 use alluvium_logstore::liveness::attachments::MAX_ADDRESS_BYTES;
 use alluvium_node::JoinedTimeline;
 use alluvium_pageserver::client::PageClient;
@@ -95,7 +95,7 @@ pub struct ComputeArguments {
     #[arg(long, env = "ALLUVIUM_ADMIN_LISTEN", default_value = "127.0.0.1:8432")]
     admin_listen: SocketAddr,
 
-    /// Address at which this compute accepts query fragments from other computes. Default: a free port at the address of
+    /// Address at which this compute accepts requests from other computes. Default: a free port at the address of
     /// --listen, or on loopback if there is no cluster token.
     #[arg(long, env = "ALLUVIUM_PEER_LISTEN")]
     peer_listen: Option<SocketAddr>,
@@ -219,7 +219,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     let served = watch::Sender::new(Served::new(MAIN_BRANCH, log.clone()));
     let known_lineage = Arc::new(std::sync::OnceLock::new());
     let observatory = Observatory::new();
-    let peer_address = fragments::listen(
+    let peer_address = peer_port::listen(
         arguments.peer_listen,
         address.ip(),
         &remote.secret,

@@ -23,8 +23,6 @@
 //!
 //! COPY in Parquet is written (`files::parquet`) and read (`files::import`) here, too, because Arrow is.
 //!
-//! Other computes of the branch may run a fragment of a large query (`fragments`).
-//!
 //! Copies are kept in the object store, too (`copies::stored`), so that the first queries after a start need not wait for them.
 //!
 //! **Absent:** SQL text, DataFusion's planner, durable local state.
@@ -40,7 +38,7 @@
 //! - A copy is moved to any snapshot by looking up the keys that commits wrote (`compute/engine/src/sequencer/changed_keys.rs`). Where
 //!   these are unknown, as on a replica, the changed leaves are read again (`compute/columnar/src/copies/changed.rs`).
 //! - Copies are built from committed definitions only. A transaction's own writes are one more patch; such a copy is
-//!   never kept, and its queries are not distributed.
+//!   never kept.
 //! - Each segment holds a column in the narrowest form that fits, and otherwise as bytes (`columns::forms`). Rows with irregular
 //!   values take a separate branch of the plan (`operators::scan::odd`, `translate::branches`).
 //! - Values are compared, hashed and sorted only through their keys (`columns::keys`), whose equality and order are those of
@@ -48,10 +46,8 @@
 //! - An expression gives decimals only if all its results have one scale; otherwise the row engine's arithmetic
 //!   computes it. Sums of decimals have 128 bits and are checked.
 //! - An aggregate is an expression over primitive ones whose state is their result (`operators::aggregates::primitive`), so
-//!   groups, grouping sets, window frames and fragments share them.
+//!   groups, grouping sets and window frames share them.
 //! - A hash join sends its build keys to the scans below its other side, which test them before reading other columns.
-//! - A fragment is sent as our operators with an LSN and a key range, so other computes need neither statistics nor a
-//!   session. datafusion-distributed and Ballista would require DataFusion's planner, and do not know our scans.
 //! - UPDATE, DELETE and MERGE lock and recheck their input, which therefore stays with the row engine.
 //! - COPY FROM the object store converts on other threads, and inserts on the session's thread in the order of the
 //!   files. Its errors are those of a serial COPY.
@@ -64,7 +60,6 @@ mod copies;
 mod execution;
 mod expressions;
 mod files;
-mod fragments;
 mod operators;
 #[cfg(test)]
 mod tests;
@@ -75,9 +70,9 @@ use std::sync::Arc;
 
 use alluvium_base::error::SqlError;
 use alluvium_base::store::Interrupt;
+use alluvium_executor::OperatorMemory;
 use alluvium_executor::copy::CopyIn;
-use alluvium_executor::engine::{Engine, ExportFile, FragmentBatches, Listing, ParquetFile, StorePath};
-use alluvium_executor::{ExecContext, OperatorMemory};
+use alluvium_executor::engine::{Engine, ExportFile, Listing, ParquetFile, StorePath};
 use alluvium_planner::plan::{OutputColumn, PartPlanner, Plan, PlannedPart};
 use alluvium_storage::Lsn;
 use alluvium_storage::local_cache::Headroom;
@@ -86,7 +81,6 @@ use alluvium_types::functions::system::information::EngineTable;
 use copies::cache::{ColumnCache, ColumnDisk};
 use copies::tables::{Storing, Tables};
 use execution::part::ColumnarPart;
-pub use fragments::{Fragment, FragmentError, Peer, Peers};
 
 /// Resource limits of the engine.
 pub struct Limits {
@@ -112,14 +106,9 @@ pub struct Columnar {
 
 impl Columnar {
     /// Starts the engine's threads. If `objects` is given, columnar copies are also saved there under
-    /// [`alluvium_storage::stored_columns::prefix`], for restarts and for the branch's other compute nodes. `peers` can
-    /// run fragments of queries that request distributed execution.
-    pub fn new(
-        limits: Limits,
-        objects: Option<(ObjectStore, String)>,
-        peers: Option<Arc<dyn Peers>>,
-    ) -> std::io::Result<Columnar> {
-        let workers = Arc::new(execution::part::Workers::new(&limits, peers)?);
+    /// [`alluvium_storage::stored_columns::prefix`], for restarts and for the branch's other compute nodes.
+    pub fn new(limits: Limits, objects: Option<(ObjectStore, String)>) -> std::io::Result<Columnar> {
+        let workers = Arc::new(execution::part::Workers::new(&limits)?);
         let Limits { memory_bytes, disk_bytes, directory, headroom, .. } = limits;
         // The other half is for copies under construction and for replaced ones that queries still read.
         let copies_bytes = memory_bytes.max(disk_bytes) / 2;
@@ -150,14 +139,6 @@ impl PartPlanner for Columnar {
 impl Engine for Columnar {
     fn tables(&self) -> Vec<EngineTable> {
         self.tables.list()
-    }
-
-    fn run_fragment(
-        &self,
-        request: &[u8],
-        open: &dyn Fn(u32, Lsn) -> alluvium_base::error::Result<ExecContext>,
-    ) -> alluvium_base::error::Result<FragmentBatches> {
-        fragments::serve(self, request, open)
     }
 
     fn export(

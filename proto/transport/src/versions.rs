@@ -15,7 +15,7 @@ pub struct Versions {
     pub lowest: u32,
 }
 
-/// The protocol versions between the clients and servers of all gRPC services: pages, compaction jobs, query fragments
+/// The protocol versions between the clients and servers of all gRPC services: pages, compaction jobs, forwarded queries
 /// and the log.
 pub const SERVICE_VERSIONS: Versions = Versions { newest: 1, lowest: 1 };
 /// The version of a peer that names none: it predates this handshake.

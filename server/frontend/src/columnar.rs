@@ -1,19 +1,15 @@
-//! The columnar engine of a SQL server: its limits, its part of the object store, and its peers.
+//! The columnar engine of a SQL server: its limits, and its part of the object store.
 
 use std::sync::Arc;
 
-use alluvium_columnar::{Columnar, Fragment, FragmentError, Limits, Peer};
+use alluvium_cluster::Computes;
+use alluvium_columnar::{Columnar, Limits};
 use alluvium_failover::HostError;
 use alluvium_process::disk::free_bytes;
-use alluvium_proto::analytics::{RunFragmentRequest, RunFragmentResponse};
 use alluvium_session::Server;
 use alluvium_storage::local_cache::Headroom;
-use alluvium_storage::{BranchId, stored_columns};
-use bytes::Bytes;
-use futures::StreamExt;
-use futures::future::BoxFuture;
+use alluvium_storage::stored_columns;
 
-use crate::peers::{Peers, Replica};
 use crate::process::{ComputeProcess, ServerSettings};
 
 /// The default disk space for columns, as a multiple of their memory, for a hosted branch or a disk of unknown size.
@@ -24,7 +20,7 @@ pub(crate) fn add_engine(
     server: Server,
     process: &ComputeProcess,
     settings: &ServerSettings<'_>,
-    peers: Arc<Peers>,
+    computes: &Computes,
 ) -> Result<Server, HostError> {
     let memory_bytes = settings.columnar.memory_bytes.unwrap_or(settings.operator_memory_bytes / 2);
     if memory_bytes == 0 {
@@ -44,47 +40,7 @@ pub(crate) fn add_engine(
         operator_memory: server.operator_memory.clone(),
     };
     let prefix = stored_columns::prefix(settings.branch.id, process.node.timeline.lineage().timeline);
-    let stored = process.objects.clone().map(|objects| (objects.with_sink(peers.computes.finding_sink()), prefix));
-    let engine =
-        Columnar::new(limits, stored, Some(peers)).map_err(HostError::context("cannot start the columnar engine"))?;
+    let stored = process.objects.clone().map(|objects| (objects.with_sink(computes.finding_sink()), prefix));
+    let engine = Columnar::new(limits, stored).map_err(HostError::context("cannot start the columnar engine"))?;
     Ok(server.with_engine(Arc::new(engine)))
-}
-
-impl alluvium_columnar::Peers for Peers {
-    fn list(&self) -> BoxFuture<'_, Vec<Arc<dyn Peer>>> {
-        let peer = move |replica| Arc::new(FragmentPeer { replica, branch: self.branch }) as Arc<dyn Peer>;
-        Box::pin(async move { self.replicas().await.into_iter().map(peer).collect() })
-    }
-}
-
-/// A replica that may run fragments.
-struct FragmentPeer {
-    replica: Replica,
-    branch: BranchId,
-}
-
-impl Peer for FragmentPeer {
-    fn name(&self) -> &str {
-        &self.replica.name
-    }
-
-    fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Fragment, FragmentError>> {
-        let mut client = self.replica.client.clone();
-        let branch = self.branch.0;
-        Box::pin(async move {
-            let reported = |status: tonic::Status| FragmentError::Reported(status.message().to_owned());
-            let answer = client.run_fragment(RunFragmentRequest { branch, request }).await;
-            let batches = answer.map_err(reported)?.into_inner();
-            let fragment = futures::stream::unfold(Some(batches), move |batches| async move {
-                let mut batches = batches?;
-                match batches.message().await {
-                    Ok(Some(RunFragmentResponse { is_end: true, .. })) => None,
-                    Ok(Some(RunFragmentResponse { batch, .. })) => Some((Ok(batch), Some(batches))),
-                    Ok(None) => Some((Err(FragmentError::Truncated), None)),
-                    Err(status) => Some((Err(reported(status)), None)),
-                }
-            });
-            Ok(fragment.boxed())
-        })
-    }
 }

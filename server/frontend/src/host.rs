@@ -78,7 +78,7 @@ pub struct PostgresHost {
     pub port: Port,
     /// The port for SQL over HTTP and WebSocket. It is open whenever `port` is.
     pub http_port: Option<Port>,
-    /// The address at which the node runs parts of other computes' queries.
+    /// The address at which the node listens for other computes.
     pub peer_address: String,
     /// The directory that sorts spill to.
     pub temporary: PathBuf,

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
 
-use crate::{BranchSettings, ComputeProcess, Port, PostgresHost, fragments};
+use crate::{BranchSettings, ComputeProcess, Port, PostgresHost, peer_port};
 
 /// The largest size of the pool.
 pub const MAX_REPLICAS: u32 = 8;
@@ -121,7 +121,7 @@ impl ReplicaSettings {
         let lineage = Arc::new(OnceLock::from(*self.process.node.timeline.lineage()));
         let observatory = self.process.observatory.clone();
         let listening =
-            fragments::listen(None, loopback, &self.process.secret, lineage, served.subscribe(), observatory);
+            peer_port::listen(None, loopback, &self.process.secret, lineage, served.subscribe(), observatory);
         let peer_address = listening.await?.to_string();
         let record =
             Node { peer_address: peer_address.clone(), ..Node::new(shell::reachable(address), NodeState::Idle) };

@@ -1,4 +1,4 @@
-//! Finds the computes that may run a large query or fragments of it, and keeps the connections to them.
+//! Finds the computes that may run a forwarded query, and keeps the connections to them.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 
 /// Least time between two reads of the cluster's list of nodes.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// The maximum size of a batch of groups or rows, in bytes.
+/// The maximum size of a batch of rows, in bytes.
 const LARGEST_BATCH: usize = 256 << 20;
 
 /// A connection to the port that another compute has for its peers.
@@ -25,7 +25,7 @@ pub(crate) type Client = AnalyticsServiceClient<InterceptedService<Channel, Secr
 pub struct Peers {
     pub computes: Computes,
     pub branch: BranchId,
-    /// The address at which this compute runs fragments.
+    /// The address at which this compute listens for other computes.
     pub own_address: String,
     pub secret: Secret,
     pub known: Mutex<Known>,

@@ -58,7 +58,7 @@ pub(crate) struct ServerSettings<'a> {
     /// The memory of the hash tables of all statements together.
     pub(crate) operator_memory_bytes: u64,
     pub(crate) columnar: ColumnarLimits,
-    /// The address at which this compute runs fragments of other computes' queries. It is empty if there is none.
+    /// The address at which this compute listens for other computes. It is empty if there is none.
     pub(crate) peer_address: &'a str,
 }
 
@@ -93,7 +93,7 @@ impl ComputeProcess {
             known: Default::default(),
         });
         #[cfg(feature = "columnar")]
-        let server = crate::columnar::add_engine(server, self, settings, peers.clone())?;
+        let server = crate::columnar::add_engine(server, self, settings, &peers.computes)?;
         let lineage = *self.node.timeline.lineage();
         let link = Link::new(peers.clone(), settings.branch.name.clone(), self.observatory.clone(), lineage);
         let server = server.with_primary(Arc::new(link));

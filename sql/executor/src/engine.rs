@@ -12,7 +12,6 @@ use alluvium_storage::object::{ForeignObject, ObjectStore};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::EngineTable;
 use alluvium_types::{Datum, Row};
-use bytes::Bytes;
 
 use crate::ExecContext;
 use crate::copy::CopyIn;
@@ -21,10 +20,6 @@ use crate::copy::CopyIn;
 pub trait Engine: PartPlanner {
     /// Returns the tables that the engine knows, for the views `alluvium_columnar_tables`, `_columns` and `_segments`.
     fn tables(&self) -> Vec<EngineTable>;
-
-    /// Runs one fragment of a distributed query for another compute node of the branch, whose engine has encoded
-    /// `request`. `open` opens a database, given its OID, for reading at an LSN.
-    fn run_fragment(&self, request: &[u8], open: &dyn Fn(u32, Lsn) -> Result<ExecContext>) -> Result<FragmentBatches>;
 
     /// Begins an object for COPY TO.
     fn export(&self, to: StorePath<'_>, interrupt: &Arc<Interrupt>) -> Result<Box<dyn ExportFile>>;
@@ -57,9 +52,6 @@ pub trait Listing {
     /// store fails.
     fn import(&self, object: ForeignObject, copy: &mut CopyIn) -> Result<()>;
 }
-
-/// The result of a query fragment: batches for the engine that has asked.
-pub type FragmentBatches = Box<dyn Iterator<Item = Result<Bytes>> + Send>;
 
 /// A file or object that COPY TO writes.
 pub trait ExportFile: Send {

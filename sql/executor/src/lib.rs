@@ -94,7 +94,6 @@ pub(crate) mod tests;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{OpenStatement, Statement, Store};
 use alluvium_catalog::Catalog;
 use alluvium_planner::plan::{Actuals, Plan};
@@ -146,8 +145,6 @@ pub struct ExecContext {
     pub operator_memory: Arc<OperatorMemory>,
     /// The temporary files of the session, and their bound.
     pub spill_space: Arc<SpillSpace>,
-    /// Whether the second engine may distribute fragments of the query to other computes.
-    pub spread: EngineUse,
 }
 
 /// A compiled plan. Executions share it.

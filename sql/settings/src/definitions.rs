@@ -158,13 +158,9 @@ const OWN: &[Definition] = &[
         "3000",
         "Time for which DDL gives way to the users of a large table, before it waits in the lock queue.",
     ),
-    user(
-        "alluvium.distributed",
-        Kind::Enum(&["off", "on", "force"]),
-        "off",
-        "Whether columnar queries are distributed over the branch's read replicas: never, when they read millions of \
-         rows, or whenever possible.",
-    ),
+    // Roles, databases, functions, dumps and moving sessions of version 0.4.0 may have this setting. An unknown name with this prefix
+    // would be refused.
+    accepted("alluvium.distributed", Kind::Enum(&["off", "on", "force"]), "off"),
     user(
         "alluvium.forward",
         Kind::Enum(&["off", "on", "force"]),

@@ -150,8 +150,6 @@ pub struct Typed {
     pub operators: OperatorMethods,
     /// Which queries may run in the in-memory columnar engine.
     pub columnar: EngineUse,
-    /// Whether other computes may run fragments of columnar queries.
-    pub distributed: EngineUse,
     /// Which queries a primary forwards to its read pool.
     pub forward: EngineUse,
     /// The estimated cost from which a query is forwarded.

@@ -63,7 +63,6 @@ pub fn defaults() -> Typed {
         scans: Default::default(),
         operators: Default::default(),
         columnar: EngineUse::On,
-        distributed: EngineUse::Off,
         forward: EngineUse::Off,
         forward_cost: 0,
         read_after: Lsn::ZERO,
@@ -252,7 +251,6 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
             Box::new(move |typed| typed.default_isolation = value)
         }
         "alluvium.columnar" => field(engine_use(text), |typed| &mut typed.columnar),
-        "alluvium.distributed" => field(engine_use(text), |typed| &mut typed.distributed),
         "alluvium.forward" => field(engine_use(text), |typed| &mut typed.forward),
         "alluvium.forward_cost" => field(unsigned(), |typed| &mut typed.forward_cost),
         "enable_bitmapscan" => {

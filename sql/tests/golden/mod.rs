@@ -12,7 +12,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{Interrupt, Store, Transaction, TransactionOptions};
 use alluvium_catalog::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects};
 use alluvium_compute::testing::empty_store;
@@ -154,7 +153,6 @@ impl Client {
             work_mem_bytes: WORK_MEM_BYTES,
             operator_memory: Arc::default(),
             spill_space: SpillSpace::unlimited(std::env::temp_dir()),
-            spread: EngineUse::Off,
         };
         let result = (|| {
             let prepared = Arc::new(Prepared::new(Arc::clone(&planned.plan), &Arc::new(superuser_context(None)))?);

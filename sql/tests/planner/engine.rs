@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{Interrupt, Store, TransactionOptions};
 use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects};
 use alluvium_compute::testing::empty_store;
@@ -118,7 +117,6 @@ impl Engine {
             work_mem_bytes: 1 << 20,
             operator_memory: Arc::default(),
             spill_space: alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
-            spread: EngineUse::Off,
         };
         let mut execution = Execution::open(prepared, context)?;
         let mut row = Row::new();

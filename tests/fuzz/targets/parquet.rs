@@ -36,7 +36,7 @@ pub fn parquet(input: &[u8]) -> bool {
     let server = server.expect("an empty store opens");
     let operator_memory = server.operator_memory.clone();
     let limits = Limits { memory_bytes: 64 << 20, disk_bytes: 64 << 20, directory, headroom: None, operator_memory };
-    let engine = Columnar::new(limits, Some((objects, "columns".to_owned())), None).expect("its threads start");
+    let engine = Columnar::new(limits, Some((objects, "columns".to_owned()))).expect("its threads start");
     let mut session = connect(&Arc::new(server.with_engine(Arc::new(engine))));
 
     // A valid file of a few bytes can have billions of rows. The constraint ends their load.

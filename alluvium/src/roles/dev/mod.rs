@@ -243,7 +243,7 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
         ..ComputeConfig::new(MAIN_BRANCH, compute_memory)
     };
 
-    // The replicas run fragments of queries at ports of this machine, which are for this process alone.
+    // The replicas run forwarded queries at ports of this machine, which are for this process alone.
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
     let secret = Secret::new(&Uuid::new_v4().to_string());
     let computes = || Computes::new(log.client(), log.metadata(), WallClock::default());

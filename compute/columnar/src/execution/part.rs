@@ -37,7 +37,6 @@ use crate::execution::pool::Pool;
 use crate::execution::result::{PartResult, ResultLimits};
 use crate::execution::spill;
 use crate::execution::yielding::with_yields;
-use crate::fragments::Peers;
 use crate::operators::join_filters::push_down;
 use crate::operators::streaming::FRUGAL_BATCH_ROWS;
 use crate::operators::window;
@@ -63,12 +62,10 @@ pub(crate) struct Workers {
     /// The local disk space that the result of one subplan may take.
     disk_bytes: usize,
     pub(crate) partitions: usize,
-    /// Computes that may run a fragment of a query.
-    pub(crate) peers: Option<Arc<dyn Peers>>,
 }
 
 impl Workers {
-    pub(crate) fn new(limits: &Limits, peers: Option<Arc<dyn Peers>>) -> std::io::Result<Workers> {
+    pub(crate) fn new(limits: &Limits) -> std::io::Result<Workers> {
         let partitions = std::thread::available_parallelism().map_or(1, usize::from);
         let (runtime, pool) = Pool::start(partitions)?;
         let environment = RuntimeEnvBuilder::new().build_arc().map_err(std::io::Error::other)?;
@@ -81,7 +78,6 @@ impl Workers {
             slowed_admission: Admission::new(partitions.max(2)),
             disk_bytes: limits.disk_bytes,
             partitions,
-            peers,
         })
     }
 
@@ -189,9 +185,7 @@ pub(crate) struct ColumnarPart {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Attempt {
     First,
-    /// The subplan runs without other computes.
-    Alone,
-    /// The subplan runs without other computes, on one thread, and with operators that can spill.
+    /// The subplan runs on one thread, and with operators that can spill.
     Frugal,
 }
 
@@ -219,8 +213,7 @@ impl ColumnarPart {
     fn compute(&self, context: &ExecContext, options: PartOptions, attempt: Attempt) -> Result<PartResult> {
         let PartOptions { waits, is_limited } = options;
         let Columnar { tables, workers, .. } = &self.engine;
-        let with = (attempt == Attempt::First).then_some(&**workers);
-        let source = Source::Tables { tables, context, waits, workers: with };
+        let source = Source::Tables { tables, context, waits };
         let mut translator = Translator::new(source, if attempt == Attempt::Frugal { 1 } else { workers.partitions });
         translator.is_frugal = attempt == Attempt::Frugal;
         let translated = translator.whole(&self.plan);
@@ -246,11 +239,11 @@ impl ColumnarPart {
                 && translator.can_be_frugal
                 && !translator.is_frugal
                 && error.fields().message != window::TOO_LARGE;
-            if needs_memory || translator.divided.is_some() {
+            if needs_memory {
                 interrupt.check()?;
-                tracing::info!(%error, needs_memory, "retrying a distributed query locally");
+                tracing::info!(%error, "retrying a columnar subplan with operators that spill");
                 drop((batches, operators, translator));
-                return self.compute(context, options, if needs_memory { Attempt::Frugal } else { Attempt::Alone });
+                return self.compute(context, options, Attempt::Frugal);
             }
         }
         let result = result?;
@@ -311,7 +304,7 @@ impl PlannedPart for ColumnarPart {
 }
 
 /// The output batches of running operators.
-pub(crate) struct Batches {
+struct Batches {
     workers: Arc<Workers>,
     interrupt: Arc<Interrupt>,
     batches: mpsc::Receiver<std::result::Result<RecordBatch, DataFusionError>>,
@@ -327,7 +320,7 @@ impl Drop for Batches {
 }
 
 impl Batches {
-    pub(crate) fn start(
+    fn start(
         operators: Arc<dyn ExecutionPlan>,
         translator: &Translator<'_>,
         workers: &Arc<Workers>,
@@ -360,7 +353,7 @@ impl Batches {
     }
 
     /// Returns the next batch, or `None` at the end.
-    pub(crate) fn next(&mut self) -> Result<Option<RecordBatch>> {
+    fn next(&mut self) -> Result<Option<RecordBatch>> {
         let next = self.workers.pool.wait(&self.interrupt, self.batches.recv())?;
         next.transpose().map_err(failed)
     }

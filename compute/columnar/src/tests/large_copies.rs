@@ -25,7 +25,7 @@ fn server_of(
         operator_memory: server.operator_memory.clone(),
     };
     let objects = objects.map(|objects| (objects.clone(), "columns".to_owned()));
-    Arc::new(server.with_engine(Arc::new(Columnar::new(limits, objects, None).unwrap())))
+    Arc::new(server.with_engine(Arc::new(Columnar::new(limits, objects).unwrap())))
 }
 
 fn wait_for(server: &Server, holds: impl Fn(&EngineTable) -> bool) {

@@ -2,6 +2,7 @@
 
 mod large_copies;
 mod operators;
+mod routines;
 mod types;
 #[cfg(test)]
 mod writes;
@@ -59,7 +60,6 @@ pub(crate) fn server_with(
     directory: &Path,
     memory_bytes: usize,
     hash_bytes: usize,
-    peers: Option<Arc<dyn Peers>>,
 ) -> Arc<Server> {
     let directory = tempfile::tempdir_in(directory).expect("a directory").keep();
     let server = open_server(store.clone(), directory.clone(), Arc::new(|| 0))
@@ -72,7 +72,7 @@ pub(crate) fn server_with(
         headroom: None,
         operator_memory: server.operator_memory.clone(),
     };
-    Arc::new(server.with_engine(Arc::new(Columnar::new(limits, None, peers).expect("an engine"))))
+    Arc::new(server.with_engine(Arc::new(Columnar::new(limits, None).expect("an engine"))))
 }
 
 pub(crate) fn connect(server: &Arc<Server>) -> Session {
@@ -93,7 +93,7 @@ fn check(session: &mut Session, query: &str) -> String {
 #[test]
 fn columns_and_groups_beyond_memory_go_to_disk() {
     let directory = tempfile::tempdir().unwrap();
-    let server = server_with(&empty_store(), directory.path(), 20_000, 8 << 20, None);
+    let server = server_with(&empty_store(), directory.path(), 20_000, 8 << 20);
     let session = &mut connect(&server);
     run(session, TABLES);
     let groups = "SELECT count(*), sum(s), max(n) FROM (SELECT sum(a.amount) AS s, count(*) AS n FROM t a JOIN t b ON a.day = b.day
@@ -110,7 +110,7 @@ fn columns_and_groups_beyond_memory_go_to_disk() {
 #[test]
 fn explain_says_what_stays_with_the_row_engine_and_other_queries_go_on() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(
         session,
         "CREATE TABLE odd (id int, tag uuid, day date, note text); INSERT INTO odd VALUES (1, NULL, 'infinity', 'a')",
@@ -132,7 +132,7 @@ fn explain_says_what_stays_with_the_row_engine_and_other_queries_go_on() {
 #[test]
 fn a_temporary_table_is_joined_by_columns_and_keeps_no_copy() {
     let directory = tempfile::tempdir().unwrap();
-    let server = server_with(&empty_store(), directory.path(), MUCH, MUCH, None);
+    let server = server_with(&empty_store(), directory.path(), MUCH, MUCH);
     let session = &mut connect(&server);
     run(session, &TABLES.replace("12000", "300"));
     for change in [
@@ -150,7 +150,7 @@ fn a_temporary_table_is_joined_by_columns_and_keeps_no_copy() {
 #[test]
 fn casts_fields_and_patterns_mean_the_same_at_their_edges() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(
         session,
         "CREATE DOMAIN positive AS bigint CHECK (VALUE > 0); CREATE DOMAIN short AS text CHECK (length(VALUE) < 2)",
@@ -197,7 +197,7 @@ fn the_cpu_time_of_the_workers_counts_for_the_session_that_has_a_meter() {
         READINGS.replace(READINGS.get() + 1)
     }
     let directory = tempfile::tempdir().expect("a directory");
-    let mut session = connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let mut session = connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     let meter = Arc::new(alluvium_base::usage::CpuMeter::new(readings));
     session.context().interrupt.worker_cpu.set(meter.clone()).expect("the first meter");
     let query = "SELECT kind, sum(amount) FROM t GROUP BY 1";

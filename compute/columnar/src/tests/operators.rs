@@ -19,7 +19,7 @@ fn checksum(query: &str) -> String {
 #[test]
 fn operators_span_segments_and_batches() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, TABLES);
     run(session, "SET timezone = 'Europe/Berlin'");
     for window in [
@@ -51,7 +51,7 @@ fn operators_span_segments_and_batches() {
 #[test]
 fn joins_that_need_only_existence_remove_duplicate_keys() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, TABLES);
     let pairs = |modulus| format!("SELECT nullif(kind, 'kind 1'), id % {modulus} FROM t");
     // The hash table is built from the left side if that side is smaller.
@@ -74,7 +74,7 @@ fn joins_that_need_only_existence_remove_duplicate_keys() {
 #[test]
 fn only_the_chosen_partitions_are_read() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(
         session,
         "CREATE TABLE p (k int, n numeric) PARTITION BY LIST (k); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1);
@@ -90,7 +90,7 @@ fn only_the_chosen_partitions_are_read() {
 #[test]
 fn operators_spill_or_leave_their_part_to_the_row_engine() {
     let directory = tempfile::tempdir().unwrap();
-    let server = server_with(&empty_store(), directory.path(), MUCH, MUCH, None);
+    let server = server_with(&empty_store(), directory.path(), MUCH, MUCH);
     let session = &mut connect(&server);
     let memory = &server.operator_memory;
     run(session, TABLES);
@@ -124,7 +124,7 @@ fn operators_spill_or_leave_their_part_to_the_row_engine() {
 #[test]
 fn a_shared_cte_computes_what_its_readers_need() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, TABLES);
     let pairs = "SELECT a.id, b.n FROM w a JOIN w b ON a.n = b.n WHERE a.id < 3 AND b.id < 3";
     let groups = "SELECT id, count(*) AS n FROM t GROUP BY 1";
@@ -158,7 +158,7 @@ fn a_shared_cte_computes_what_its_readers_need() {
 #[test]
 fn subqueries_in_expressions_become_joins() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, TABLES);
     run(session, "INSERT INTO t (id) VALUES (0)");
     // Keys with duplicates, with a NULL, and none.
@@ -195,7 +195,7 @@ fn subqueries_in_expressions_become_joins() {
 #[test]
 fn sums_that_share_their_states_keep_their_overflows() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, TABLES);
     run(session, "CREATE TABLE s AS SELECT kind, nullif(id % 7 - 3, 0)::int2 AS x FROM t");
     let sums = "sum(x + 1), sum(2 - x), sum(x * -3), sum(x - 4::int8), sum(x + 2147483644), sum(x - 2147483645)";
@@ -210,7 +210,7 @@ fn sums_that_share_their_states_keep_their_overflows() {
 #[test]
 fn extremes_come_from_the_bounds_of_unchanged_segments() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, TABLES);
     let extremes = "SELECT min(id), max(id), min(day), max(amount), max(kind) FROM t";
     assert!(check_whole(session, extremes).contains("3 answered by their bounds"));
@@ -222,7 +222,7 @@ fn extremes_come_from_the_bounds_of_unchanged_segments() {
 #[test]
 fn lengths_of_texts_are_computed_over_arrays() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, TABLES);
     run(session, "INSERT INTO t VALUES (0, NULL), (-1, ''), (-2, 'Заголовок страницы ')");
     let explained = check_whole(session, "SELECT length(kind), octet_length(kind), count(*) FROM t GROUP BY 1, 2");
@@ -232,7 +232,7 @@ fn lengths_of_texts_are_computed_over_arrays() {
 #[test]
 fn keys_that_depend_on_other_keys_are_computed_for_each_group() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, TABLES);
     // The table's batches are too small to be memoized.
     run(session, "CREATE TABLE s AS SELECT kind, round(1, id % 3) AS n FROM t WHERE id <= 40");
@@ -252,7 +252,7 @@ fn keys_that_depend_on_other_keys_are_computed_for_each_group() {
 #[test]
 fn the_longest_select_list_is_grouped() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, TABLES);
     let list = |count: usize, term: &str| (0..count).map(|n| format!("{term} {n}")).collect::<Vec<_>>().join(", ");
     let wide = format!("SELECT DISTINCT kind, (id % 2)::float8, {} FROM t WHERE id < 1200", list(127, "id % 5 +"));
@@ -271,7 +271,7 @@ fn the_longest_select_list_is_grouped() {
 #[test]
 fn subqueries_with_any_correlation_become_joins() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, TABLES);
     run(session, "CREATE TABLE s AS SELECT * FROM t WHERE id % 293 = 0; INSERT INTO s (id) VALUES (1), (1), (NULL)");
     run(session, "ANALYZE s");
@@ -310,7 +310,7 @@ fn subqueries_with_any_correlation_become_joins() {
 #[test]
 fn barriers_take_operands_that_may_fail_and_reveal_no_row() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, EVENTS);
     run(session, "CREATE TABLE shown AS SELECT generate_series(2, 100, 2) AS id");
     run(session, "CREATE VIEW v WITH (security_barrier) AS SELECT e.* FROM e JOIN shown USING (id)");
@@ -328,7 +328,7 @@ fn barriers_take_operands_that_may_fail_and_reveal_no_row() {
 #[test]
 fn subqueries_that_repeat_a_scan_count_in_the_choice_of_engine() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, TABLES);
     // EXPLAIN shows a part only if its columns exist.
     check_whole(session, "SELECT max(id), max(kind), max(amount), max(day) FROM t");

@@ -15,7 +15,7 @@ fn check_read(session: &mut Session, query: &str) -> usize {
 fn an_odd_value_widens_only_its_segment() {
     let directory = tempfile::tempdir().unwrap();
     // Most columns go through the disk.
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), 20_000, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), 20_000, MUCH));
     run(session, EVENTS);
     let early = "SELECT sum(n), max(at) FROM e WHERE id < 99";
     let narrow = check_read(session, early);
@@ -46,7 +46,7 @@ fn an_odd_value_widens_only_its_segment() {
 #[test]
 fn paths_are_read_without_their_documents_and_follow_changes() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, EVENTS);
     let paths = "SELECT j ->> 'os', count(*) FROM e WHERE j -> 'none' IS NULL GROUP BY 1";
     assert!(10 * check_read(session, paths) < check_read(session, "SELECT count(j) FROM e"));
@@ -84,7 +84,7 @@ fn check_slow_work(session: &mut Session, queries: &[(&str, usize, usize)]) {
 #[test]
 fn an_odd_value_slows_only_its_row() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(session, EVENTS);
     run(
         session,
@@ -146,7 +146,7 @@ fn an_odd_value_slows_only_its_row() {
 #[test]
 fn an_odd_value_does_not_slow_other_partitions() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     // One partition has a NaN, one has another scale, and one is empty.
     run(
         session,
@@ -167,7 +167,7 @@ fn an_odd_value_does_not_slow_other_partitions() {
 #[test]
 fn long_vectors_are_left_to_the_row_engine_unless_few_are_read() {
     let directory = tempfile::tempdir().unwrap();
-    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH, None));
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
     run(
         session,
         "CREATE EXTENSION vector; CREATE TABLE items (id int PRIMARY KEY, kind int, v vector(400));

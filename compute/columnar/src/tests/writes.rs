@@ -7,7 +7,7 @@ use crate::tests::{MUCH, TABLES, connect, run, server_with};
 #[test]
 fn statements_that_write_read_by_columns() {
     let directory = tempfile::tempdir().unwrap();
-    let server = server_with(&empty_store(), directory.path(), MUCH, MUCH, None);
+    let server = server_with(&empty_store(), directory.path(), MUCH, MUCH);
     let session = &mut connect(&server);
     run(session, &TABLES.replace("12000", "300"));
     let sums = "SELECT kind, sum(amount) AS amount FROM s GROUP BY kind";
@@ -63,7 +63,7 @@ fn statements_that_write_read_by_columns() {
 #[test]
 fn statements_that_write_choose_their_engine_by_cost() {
     let directory = tempfile::tempdir().unwrap();
-    let server = server_with(&empty_store(), directory.path(), MUCH, MUCH, None);
+    let server = server_with(&empty_store(), directory.path(), MUCH, MUCH);
     let session = &mut connect(&server);
     run(session, &TABLES.replace("12000", "1400"));
     for (query, expected, is_columnar) in [

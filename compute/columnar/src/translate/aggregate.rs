@@ -26,9 +26,8 @@ use super::expression::{is_not_null, only_if};
 use super::forms::type_of;
 use super::partial_groups::{Functions, Groups, functions, partial_groups};
 use super::shifted_sums::ShiftedSum;
-use super::{FEW_ROWS, Output, Piece, Translator, column, columns_of, gathered, projected, untranslated};
+use super::{FEW_ROWS, Piece, Translator, column, columns_of, gathered, projected, untranslated};
 use crate::execution::supervised::counted_key;
-use crate::fragments::GatherExec;
 use crate::operators::aggregates::Primitive;
 use crate::operators::streaming::{StreamingExec, in_small_batches};
 
@@ -64,18 +63,10 @@ impl Translator<'_> {
         if grouping.keys.len() > MAX_KEYS {
             return Err(crate::copies::layout::refused("too many grouping keys"));
         }
-        self.divide(plan, wanted)?;
         let Some(reduced) = ReducedGrouping::of(grouping) else { return self.group_by(plan, input, grouping, wanted) };
-        let is_fragment = self.is_fragment(plan);
         let groups =
             self.group_by(plan, input, Grouping { keys: &reduced.keys, ..grouping }, &reduced.needed(wanted))?;
-        if is_fragment { Ok(groups) } else { self.with_dependent_keys(groups, &reduced, wanted) }
-    }
-
-    /// Returns whether this aggregate's partial results are sent to another compute node, as part of a distributed
-    /// query.
-    fn is_fragment(&mut self, plan: &Plan) -> bool {
-        self.divided_at(plan).is_some_and(|divided| divided.others.is_none())
+        self.with_dependent_keys(groups, &reduced, wanted)
     }
 
     fn group_by(
@@ -106,12 +97,8 @@ impl Translator<'_> {
                 (self.groups(piece, grouping, wanted)?, None)
             }
         };
-        let is_fragment = self.is_fragment(plan);
         let operator = self.grouped(&groups, partial, grouping.sets, plan, input.rows)?;
-        match is_fragment {
-            true => Ok(Piece { operator, outputs: vec![Output::Left; plan.columns.len()] }),
-            false => projected(operator, groups.results, plan.columns.len()),
-        }
+        projected(operator, groups.results, plan.columns.len())
     }
 
     /// Aggregates the ordinary rows and the rows with odd values separately. Returns the grouping of the odd rows, and
@@ -180,7 +167,7 @@ impl Translator<'_> {
     /// Builds the operators that compute the groups. If `groups` covers only the rows with odd values, `partial` holds
     /// the partial groups of all rows.
     fn grouped(
-        &mut self,
+        &self,
         groups: &Groups,
         partial: Option<Arc<dyn ExecutionPlan>>,
         sets: Option<&[Vec<usize>]>,
@@ -193,23 +180,15 @@ impl Translator<'_> {
         let (functions, filters) = functions(&groups.calls, &schema)?;
         let keys = by.expr().len();
         let merges_alone = keys == 0 || keys > MAX_NARROW_KEYS || plan.rows <= FEW_ROWS || self.partitions == 1;
-        let divided = self.divided_at(plan).map(|divided| divided.finish());
         // Keys that are expressions would be computed twice.
         let are_columns = by.expr().iter().all(|(key, _)| key.children().is_empty());
-        let has_all_rows = divided.is_none() && partial.is_none();
-        if !merges_alone && are_columns && has_all_rows && sets.is_none() && has_small_groups(plan, input_rows) {
+        if !merges_alone && are_columns && partial.is_none() && sets.is_none() && has_small_groups(plan, input_rows) {
             let by_key = Partitioning::Hash(by.input_exprs(), self.partitions);
             let spread = Arc::new(RepartitionExec::try_new(input, by_key).map_err(untranslated)?);
             let all = AggregateExec::try_new(AggregateMode::SinglePartitioned, by, functions, filters, spread, schema);
             return Ok(Arc::new(all.map_err(untranslated)?));
         }
         let first = partial.map_or_else(|| groups.partial(), Ok)?;
-        let first = match divided {
-            Some(Some(others)) => Arc::new(GatherExec::new(first, others)),
-            // The compute that asks joins them.
-            Some(None) => return Ok(first),
-            None => first,
-        };
         let (first, by) = match sets {
             Some(sets) => {
                 let expanded = for_each_set(first, keys, sets, &functions)?;

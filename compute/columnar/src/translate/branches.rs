@@ -74,10 +74,9 @@ pub(super) fn common_forms<'p>(
 }
 
 impl Translator<'_> {
-    /// Returns whether rows with odd values may get separate operators. Computes that share a scan must agree on the
-    /// operators, whichever rows each of them reads.
+    /// Returns whether rows with odd values may get separate operators.
     pub(super) fn may_branch(&self) -> bool {
-        matches!(self.source, Source::Tables { .. }) && !self.is_frugal && self.divided.is_none()
+        matches!(self.source, Source::Tables { .. }) && !self.is_frugal
     }
 
     /// Runs `translate`, treating the input as possibly containing infinite dates or timestamps if `has_odd_times` is

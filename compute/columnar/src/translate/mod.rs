@@ -44,11 +44,9 @@ use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use crate::columns::id::ColumnId;
 use crate::columns::values::{BYTES, comes_back};
 use crate::copies::layout::refused;
-use crate::copies::segment::Range;
 use crate::copies::tables::Tables;
-use crate::execution::part::{Workers, withheld};
+use crate::execution::part::withheld;
 use crate::expressions::function::Physical;
-use crate::fragments::{Divided, divisible};
 use crate::operators::window::ranks::Rank;
 
 /// The maximum depth of a plan. DataFusion recurses without checking the stack, and derives types again at each level.
@@ -66,9 +64,6 @@ pub(crate) enum Source<'s> {
         tables: &'s Arc<Tables>,
         context: &'s ExecContext,
         waits: bool,
-        /// The workers through which other computes may be asked to run a fragment. With `None`, everything runs on
-        /// this compute.
-        workers: Option<&'s Workers>,
     },
 }
 
@@ -84,8 +79,6 @@ pub(crate) struct Translator<'s> {
     pub(crate) reads: Vec<(Arc<Table>, Vec<ColumnId>)>,
     /// The cost, in the planner's units, of the filters that must be computed row by row over whole tables.
     pub(crate) cost_by_rows: f64,
-    /// The aggregate whose input rows are divided among several computes.
-    pub(crate) divided: Option<Divided>,
     /// Whether operators that can spill to disk are used instead of faster ones that cannot.
     pub(crate) is_frugal: bool,
     /// Whether `is_frugal` would reduce the plan's memory: the plan has a faster operator that cannot spill, or a large
@@ -243,7 +236,6 @@ impl<'s> Translator<'s> {
             seen: Vec::new(),
             reads: Vec::new(),
             cost_by_rows: 0.0,
-            divided: None,
             is_frugal: false,
             can_be_frugal: false,
             computed_by_rows: Arc::default(),
@@ -282,20 +274,6 @@ impl<'s> Translator<'s> {
             }
         }
         Ok((gathered(piece.operator), places))
-    }
-
-    /// Translates an aggregate over a range of keys. It produces partial groups, which are not yet merged with those of
-    /// other computes.
-    pub(crate) fn fragment(
-        &mut self,
-        plan: &Plan,
-        wanted: &BTreeSet<usize>,
-        range: Range,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let (scan, _) = divisible(plan).ok_or_else(|| refused("the plan cannot be distributed"))?;
-        self.documents = paths::Documents::of(plan);
-        self.divided = Some(Divided { aggregate: plan, scan, ranges: vec![range], others: None });
-        Ok(gathered(self.node(plan, wanted)?.operator))
     }
 
     /// Translates a plan node to one operator that returns all of its rows.
@@ -392,11 +370,6 @@ impl<'s> Translator<'s> {
         })
     }
 
-    /// Returns the distribution of this aggregate, if its rows are divided among computes.
-    fn divided_at(&mut self, aggregate: &Plan) -> Option<&mut Divided> {
-        self.divided.as_mut().filter(|divided| std::ptr::eq(divided.aggregate, aggregate))
-    }
-
     /// Returns the session's evaluation context, or one with default settings during a trial translation.
     fn eval(&self) -> Arc<EvalContext> {
         match &self.source {
@@ -411,7 +384,7 @@ impl<'s> Translator<'s> {
     }
 
     /// Returns the value of an expression that is the same for all rows, or `None` during a trial translation.
-    pub(crate) fn value_of(&self, expr: &Expr) -> Result<Option<Datum>> {
+    fn value_of(&self, expr: &Expr) -> Result<Option<Datum>> {
         match (&self.source, expr) {
             (_, Expr::Literal { value, .. }) => Ok(Some(value.clone())),
             (Source::Nothing, Expr::Subquery(subquery)) if reads_outer_cte(&subquery.plan) => {
@@ -465,7 +438,7 @@ fn depth(plan: &Plan) -> usize {
 }
 
 /// Returns whether an expression is the same for all rows, even if a subquery has to compute it.
-pub(crate) fn has_one_value(expr: &Expr) -> bool {
+fn has_one_value(expr: &Expr) -> bool {
     match expr {
         Expr::Subquery(subquery) => !subquery.correlated && matches!(subquery.kind, SubqueryKind::Scalar),
         expr => is_constant(expr),

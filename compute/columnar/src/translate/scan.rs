@@ -22,7 +22,6 @@ use crate::columns::id::ColumnId;
 use crate::columns::values::{BYTES, has_odd_times};
 use crate::copies::copy::TableCopy;
 use crate::copies::layout::refused;
-use crate::copies::segment::Range;
 use crate::operators::scan::{Input, Projection, ScanExec, is_by_rows};
 
 /// The columns that a scan reads.
@@ -128,11 +127,11 @@ impl Translator<'_> {
                 let kept = Schema::new(&schema.fields()[..columns.kept]);
                 piece(Arc::new(EmptyExec::new(Arc::new(kept)).with_partitions(self.partitions))).into()
             }
-            Source::Tables { tables, context, waits, .. } => {
+            Source::Tables { tables, context, waits } => {
                 let copy = tables.get(table, &columns.ids, context, *waits)?;
                 let mut meter = Meter::of_scan(context.statement.interrupt(), AccessPath::of_table(table.oid));
                 meter.counters[Counter::Returned] = copy.rows() as u64;
-                self.scan_copy(plan, &copy, &columns, filter.as_ref(), piece)?
+                self.scan_copy(&copy, &columns, filter.as_ref(), piece)?
             }
         };
         if columns.ids[..columns.kept].iter().all(|id| id.path.is_none()) {
@@ -154,7 +153,6 @@ impl Translator<'_> {
 
     fn scan_copy(
         &mut self,
-        plan: &Plan,
         copy: &TableCopy,
         columns: &Columns<'_>,
         filter: Option<&Expr>,
@@ -163,10 +161,7 @@ impl Translator<'_> {
         let places: Vec<usize> = columns.ids.iter().map(|id| copy.layout.place(id)).collect();
         let has_odd_times =
             copy.all().any(|masked| places.iter().any(|place| has_odd_times(&masked.segment.bounds[*place])));
-        let mut input = self.with_odd_times(has_odd_times, |this| {
-            let divided = this.divided.as_ref().filter(|divided| std::ptr::eq(divided.scan, plan));
-            this.input(copy, columns, filter, divided.map(|divided| &divided.ranges[..]))
-        })?;
+        let mut input = self.with_odd_times(has_odd_times, |this| this.input(copy, columns, filter))?;
         let summarized = if self.wants_extremes { input.read_only_bounds() } else { 0 };
         let segments = copy.segments.len();
         let changed = copy.changed_rows();
@@ -198,13 +193,7 @@ impl Translator<'_> {
         filter.into_iter().flat_map(conjuncts).map(|term| self.expr(term, &outputs, schema)).collect()
     }
 
-    fn input(
-        &self,
-        copy: &TableCopy,
-        columns: &Columns<'_>,
-        filter: Option<&Expr>,
-        ranges: Option<&[Range]>,
-    ) -> Result<Input> {
+    fn input(&self, copy: &TableCopy, columns: &Columns<'_>, filter: Option<&Expr>) -> Result<Input> {
         let bounds = |at: usize| {
             let place = copy.layout.place(&columns.ids[at]);
             let live = copy.all().filter(|masked| masked.live_rows > 0);
@@ -218,11 +207,10 @@ impl Translator<'_> {
             })?;
         let filters = self.filters(filter, &narrow)?;
         let projection = Projection { columns: &columns.ids, kept: columns.kept };
-        let input = Input::new(copy, projection, &narrow, filters, ranges, &self.widened);
+        let input = Input::new(copy, projection, &narrow, filters, &self.widened);
         let input = input.map_err(untranslated)?;
         let read = columns.schema(|at, of| match common_form(of, bounds(at)) {
-            // Computes that share a scan must agree on the forms, whichever segments each of them reads.
-            BYTES if ranges.is_none() => input.narrowest_form(at, of),
+            BYTES => input.narrowest_form(at, of),
             form => form,
         })?;
         if read == narrow {

@@ -334,7 +334,7 @@ impl Computes {
         }
     }
 
-    /// The names and peer addresses of the replicas that run forwarded queries and fragments for a branch: the serving nodes of its
+    /// The names and peer addresses of the replicas that run forwarded queries for a branch: the serving nodes of its
     /// read pools, and its replicas with a fixed role.
     pub async fn query_peers(&self, branch: BranchId) -> Result<Vec<(String, String)>, Refusal> {
         let (mut pools, mut fixed) = self.instances().await?;

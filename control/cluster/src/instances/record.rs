@@ -104,7 +104,7 @@ pub struct Node {
     pub address: String,
     /// The `host:port` at which the node reports its status.
     pub admin_address: String,
-    /// The `host:port` at which the node accepts fragments of other computes' queries, or empty if it accepts none.
+    /// The `host:port` at which the node accepts the requests of other computes, or empty if it accepts none.
     pub peer_address: String,
     pub state: NodeState,
     /// The approximate fraction of its processors that the node uses.

@@ -44,11 +44,6 @@ impl Delegation {
         Self(Supervisor(statement.delegate(Arc::default())))
     }
 
-    /// Creates a delegation for a statement that runs on another compute.
-    pub fn remote() -> Self {
-        Self(Supervisor::background())
-    }
-
     /// Returns the supervisor, which provides the interrupt and the memory account for the delegated work.
     pub fn supervisor(&self) -> &Supervisor {
         &self.0

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::plan_options::EngineUse;
 use alluvium_catalog::Table;
 use alluvium_catalog::stored::Definition;
 use alluvium_executor::{ExecContext, Execution, Prepared};
@@ -160,7 +159,6 @@ impl DdlTransaction<'_> {
             work_mem_bytes: self.context.work_mem_bytes,
             operator_memory: Arc::clone(self.context.operator_memory),
             spill_space: Arc::clone(&self.context.spill_space),
-            spread: EngineUse::Off,
         };
         Execution::open(Arc::new(Prepared::new(plan, self.context.eval)?), context)
     }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::interrupt::Interrupt;
-use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{IsolationLevel, Statement, Store, Transaction, TransactionOptions};
 use alluvium_catalog::{Catalog, Column, Index, IndexColumn, PrimaryKey, Table};
 use alluvium_compute::testing::empty_store;
@@ -119,7 +118,6 @@ impl Bed {
             work_mem_bytes: self.work_mem_bytes,
             operator_memory: Arc::clone(&self.operator_memory),
             spill_space: alluvium_storage::spill::SpillSpace::unlimited("/tmp"),
-            spread: EngineUse::Off,
         }
     }
 

@@ -8,7 +8,6 @@ mod current_reads;
 mod cursors;
 mod first_password;
 mod forwarded;
-mod fragment;
 mod function_call;
 mod log_event;
 mod login_triggers;

@@ -122,7 +122,6 @@ impl Runner {
     ) -> Result<ExecContext> {
         let server = &self.context.server;
         let (work_mem_bytes, spill_space) = self.context.work_space();
-        let spread = self.context.settings().typed().distributed;
         Ok(ExecContext {
             statement,
             runner: Some(self.context.clone()),
@@ -132,7 +131,6 @@ impl Runner {
             eval,
             row_ids: server.row_ids.clone(),
             work_mem_bytes,
-            spread,
             operator_memory: server.operator_memory.clone(),
             spill_space,
         })

@@ -17,7 +17,6 @@ use alluvium_executor::ExecContext;
 use alluvium_storage::{Lsn, TreeId};
 use alluvium_types::BaseType;
 use alluvium_types::functions::system::information::EngineTable;
-use bytes::Bytes;
 use parking_lot::Mutex;
 pub(crate) use storing::Storing;
 use tokio::time::Instant;
@@ -214,21 +213,6 @@ impl Tables {
         }
     }
 
-    /// Whether a copy with these columns is in memory. If not, it is loaded or read in the background.
-    pub(crate) fn prepare(
-        self: &Arc<Self>,
-        table: &Arc<Table>,
-        columns: &[ColumnId],
-        context: &ExecContext,
-    ) -> Result<bool> {
-        let source = TableSource::new(table, context)?;
-        let is_there = self.look(&source, columns, false)?.is_some();
-        if !is_there {
-            self.read_in_background(source, true);
-        }
-        Ok(is_there)
-    }
-
     /// Returns the table's columnar copy if it contains `columns`, and records that a query has requested them.
     fn look(&self, source: &TableSource, columns: &[ColumnId], waits: bool) -> Result<Option<Version>> {
         let mut known = self.known.lock();
@@ -287,19 +271,6 @@ impl Tables {
     pub(crate) fn has(&self, table: &Table, columns: &[ColumnId]) -> bool {
         self.newest(table.tree).is_some_and(|newest| newest.copy.layout.has(table, columns))
             || self.is_quick_to_load(table.tree, columns)
-    }
-
-    /// Returns the number of segments in a table's columnar copy.
-    pub(crate) fn segments(&self, tree: TreeId) -> usize {
-        self.newest(tree).map_or(0, |newest| newest.copy.segments.len())
-    }
-
-    /// Returns the keys that divide a table's copy into `parts` parts with equal numbers of segments.
-    pub(crate) fn keys_between(&self, tree: TreeId, parts: usize) -> Vec<Bytes> {
-        let newest = self.newest(tree);
-        let segments = newest.as_ref().map_or(&[][..], |newest| &newest.copy.segments);
-        let first = |part: usize| Some(segments.get(part * segments.len() / parts)?.segment.first_key.clone());
-        (1..parts).filter_map(first).collect()
     }
 
     pub(crate) fn list(&self) -> Vec<EngineTable> {

@@ -41,7 +41,7 @@ impl Bed {
         let server = open_server(empty_store(), path.clone(), clock).unwrap();
         let operator_memory = server.operator_memory.clone();
         let limits = Limits { memory_bytes: MUCH, disk_bytes: MUCH, directory: path, headroom: None, operator_memory };
-        let engine = Columnar::new(limits, Some((objects.clone(), "columns".to_owned())), None).unwrap();
+        let engine = Columnar::new(limits, Some((objects.clone(), "columns".to_owned()))).unwrap();
         let server = Arc::new(server.with_engine(Arc::new(engine)));
         let mut session = connect(&server);
         run(&mut session, statements);

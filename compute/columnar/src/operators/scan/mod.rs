@@ -36,7 +36,6 @@ use crate::columns::values::{BYTES, has_odd_times};
 use crate::copies::cache::CachedColumn;
 use crate::copies::copy::TableCopy;
 use crate::copies::masked::Masked;
-use crate::copies::segment::Range;
 use crate::execution::yielding::TimeSlice;
 use crate::expressions::row_function::RowFunction;
 use crate::operators::key_set::ScanFilter;
@@ -213,14 +212,13 @@ impl Filter {
 }
 
 impl Input {
-    /// Prepares a scan of a columnar copy. `projection` lists the columns in the order of `schema`. `ranges` restricts
-    /// the keys that are read, if given. `widened` counts the values converted to the general byte encoding.
+    /// Prepares a scan of a columnar copy. `projection` lists the columns in the order of `schema`.
+    /// `widened` counts the values converted to the general byte encoding.
     pub(crate) fn new(
         copy: &TableCopy,
         projection: Projection<'_>,
         schema: &SchemaRef,
         filters: Vec<Arc<dyn PhysicalExpr>>,
-        ranges: Option<&[Range]>,
         widened: &Arc<AtomicUsize>,
     ) -> Result<Input> {
         let Projection { columns, kept } = projection;
@@ -229,8 +227,7 @@ impl Input {
         let mut pieces = Vec::new();
         let mut skipped = 0;
         for (at, masked) in copy.all().enumerate().filter(|(_, masked)| masked.live_rows > 0) {
-            let here = ranges.map_or_else(|| Ok(Some(masked.clone())), |ranges| masked.within(ranges));
-            let Some(Masked { segment, live, .. }) = here.map_err(external)? else { continue };
+            let Masked { segment, live, .. } = masked.clone();
             let bounds: Vec<_> = places.iter().map(|place| segment.bounds[*place].clone()).collect();
             // What cannot be told from the bounds, the filters tell.
             if bounds::may_pass(&tests, schema, &bounds).unwrap_or(true) {

@@ -1,4 +1,4 @@
-//! The port for the other computes of the branch. It runs fragments of their large queries, and the queries that the primary forwards.
+//! The port for the other computes of the branch. It runs the queries that the primary forwards.
 //! On a primary, it also tells replicas about transactions.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -6,25 +6,16 @@ use std::sync::{Arc, OnceLock};
 
 use alluvium_admin::Observatory;
 use alluvium_admin::status::Served;
-use alluvium_base::error::SqlError;
-use alluvium_base::handoff::Delegation;
 use alluvium_logstore::archive::Lineage;
 use alluvium_process::{CommandError, command_error, shell};
 use alluvium_proto::analytics::analytics_service_server::{AnalyticsService, AnalyticsServiceServer};
-use alluvium_proto::analytics::{
-    ReportTransactionsRequest, ReportTransactionsResponse, RunFragmentRequest, RunFragmentResponse, RunStatementRequest,
-};
+use alluvium_proto::analytics::{ReportTransactionsRequest, ReportTransactionsResponse, RunStatementRequest};
 use alluvium_session::MAX_FORWARDED_REQUEST_BYTES;
 use alluvium_storage::BranchId;
 use alluvium_transport::listener::{incoming_calls, serve_calls};
 use alluvium_transport::secret::Secret;
-use bytes::Bytes;
-use futures::StreamExt;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
-use metrics::counter;
-use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::watch;
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
@@ -32,8 +23,6 @@ use tonic::{Request, Response, Status};
 use crate::forwarding::serve::{ForwardedQueries, Parts, has_same_history};
 use crate::primary_link;
 
-/// The maximum number of batches that are buffered until they are sent.
-const READY_BATCHES: usize = 2;
 /// The maximum size of a request, with room for the fields around a forwarded query.
 const MAX_MESSAGE_BYTES: usize = MAX_FORWARDED_REQUEST_BYTES + 4096;
 
@@ -56,21 +45,21 @@ pub fn listen(
             ));
         }
         let forwarded = ForwardedQueries::new(lineage.clone());
-        let service = AnalyticsServiceServer::new(Fragments { served, forwarded, lineage, observatory });
+        let service = AnalyticsServiceServer::new(PeerService { served, forwarded, lineage, observatory });
         let service = secret.asked_by(service.max_decoding_message_size(MAX_MESSAGE_BYTES));
         let serving = serve_calls(Server::builder(), Routes::new(service), incoming_calls(listener, secret));
         // UNSUPERVISED: the task is the listener.
         tokio::spawn(async move {
             if let Err(error) = serving.await {
-                tracing::error!(%error, "the service for distributed queries has stopped");
+                tracing::error!(%error, "the service for other computes has stopped");
             }
         });
         Ok(address)
     })
 }
 
-/// The service that runs query fragments for other computes.
-struct Fragments {
+/// The service that answers other computes.
+struct PeerService {
     served: watch::Receiver<Served>,
     forwarded: ForwardedQueries,
     lineage: Arc<OnceLock<Lineage>>,
@@ -78,7 +67,7 @@ struct Fragments {
     observatory: Arc<Observatory>,
 }
 
-impl Fragments {
+impl PeerService {
     fn server_of(&self, branch: u64) -> Result<Arc<alluvium_session::Server>, Status> {
         let served = self.served.borrow();
         let server = served.server.clone().filter(|_| served.branch.0 == branch);
@@ -86,19 +75,8 @@ impl Fragments {
     }
 }
 
-/// A message from the thread that runs a fragment of a distributed query.
-enum Said {
-    Batch(Result<Bytes, SqlError>),
-    End,
-}
-
-fn failed(error: &SqlError) -> Status {
-    Status::failed_precondition(error.message())
-}
-
 #[tonic::async_trait]
-impl AnalyticsService for Fragments {
-    type RunFragmentStream = BoxStream<'static, Result<RunFragmentResponse, Status>>;
+impl AnalyticsService for PeerService {
     type RunStatementStream = Parts;
 
     async fn run_statement(&self, request: Request<RunStatementRequest>) -> Result<Response<Parts>, Status> {
@@ -119,53 +97,5 @@ impl AnalyticsService for Fragments {
         let server = server.map_err(|error| Status::unavailable(error.message()))?;
         let server = server.ok_or_else(|| Status::unavailable("the branch's primary is not running"))?;
         primary_link::answer(server, call).await.map(Response::new)
-    }
-
-    async fn run_fragment(
-        &self,
-        request: Request<RunFragmentRequest>,
-    ) -> Result<Response<Self::RunFragmentStream>, Status> {
-        let RunFragmentRequest { branch, request } = request.into_inner();
-        let server = self.server_of(branch)?;
-        // It is dropped when the compute that has asked is gone, or has what it wants.
-        let delegation = Delegation::remote();
-        let interrupt = delegation.supervisor().interrupt().clone();
-        let (begun, begins) = oneshot::channel();
-        let (sender, said) = mpsc::channel(READY_BATCHES);
-        let runtime = Handle::current();
-        let work = move || {
-            // Waits have timers.
-            let _timers = runtime.enter();
-            let batches = match server.run_fragment(&request, &interrupt) {
-                Ok(batches) => batches,
-                Err(error) => return drop(begun.send(Err(error))),
-            };
-            let _ = begun.send(Ok(()));
-            for said in batches.map(Said::Batch).chain(std::iter::once(Said::End)) {
-                if sender.blocking_send(said).is_err() {
-                    return;
-                }
-            }
-        };
-        let started = delegation.supervisor().start_thread("fragment", work);
-        started.map_err(|error| Status::resource_exhausted(error.message()))?;
-        let begun = match begins.await {
-            Ok(begun) => begun.map_err(|error| failed(&error)),
-            Err(_) => Err(Status::internal("a distributed query worker panicked")),
-        };
-        counter!("alluvium_fragments_total", "begun" => if begun.is_ok() { "yes" } else { "no" }).increment(1);
-        begun?;
-        let answers = futures::stream::unfold(Some((said, delegation)), |state| async {
-            let (mut said, delegation) = state?;
-            Some(match said.recv().await {
-                Some(Said::Batch(Ok(batch))) => {
-                    (Ok(RunFragmentResponse { batch, is_end: false }), Some((said, delegation)))
-                }
-                Some(Said::Batch(Err(error))) => (Err(failed(&error)), None),
-                Some(Said::End) => (Ok(RunFragmentResponse { batch: Bytes::new(), is_end: true }), None),
-                None => (Err(Status::internal("a distributed query worker panicked")), None),
-            })
-        });
-        Ok(Response::new(answers.boxed()))
     }
 }
