@@ -109,6 +109,7 @@ static TABLE_TOPICS: &[&[TableFunction]] = &[
     crate::functions::system::object_address::TABLE_FUNCTIONS,
     crate::functions::system::statistics_views::TABLE_FUNCTIONS,
     crate::functions::system::ingest::TABLE_FUNCTIONS,
+    crate::functions::system::key_ranges::TABLE_FUNCTIONS,
     crate::functions::input::TABLE_FUNCTIONS,
     crate::extension::snapshot::TABLE_FUNCTIONS,
     crate::functions::documents::json::TABLE_FUNCTIONS,

@@ -9,6 +9,7 @@ pub mod index_advice;
 pub mod information;
 pub mod ingest;
 pub mod inspection;
+pub mod key_ranges;
 pub mod large_object;
 pub(crate) mod locator;
 pub(crate) mod object_address;
