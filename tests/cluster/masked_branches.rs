@@ -107,6 +107,7 @@ fn a_superuser_cannot_read_masked_values() {
     let child = as_guest(&ctl.run("branch create child --parent outside"));
     for uri in [&guest, &replica, &child] {
         refused(uri, &format!("SET alluvium.as_of = '{time}'"), "before the history");
+        refused(uri, &format!("SET alluvium.as_of = '{lsn}'"), "before the history");
     }
     for command in [
         "branch create early --parent child",

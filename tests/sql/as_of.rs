@@ -34,6 +34,7 @@ async fn the_past_has_its_own_rows_and_catalog() {
         CREATE FUNCTION f() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM t); END'";
     expect(&client, &[(before, "")]).await;
     let time = ask(&client, "SELECT now()").await;
+    let lsn = ask(&client, "SELECT pg_current_wal_flush_lsn()").await;
     let after = "UPDATE t SET note = 'x'; INSERT INTO t (note) VALUES ('y'); DROP TABLE gone; DROP VIEW v;
         ALTER TABLE t ADD extra int DEFAULT 7; CREATE INDEX ON t (note); CREATE TABLE later AS SELECT generate_series(1, 5000) AS n;
         CREATE TEMP TABLE scratch (n int) ON COMMIT DELETE ROWS";
@@ -69,6 +70,10 @@ async fn the_past_has_its_own_rows_and_catalog() {
     let mut at_start = program.config();
     at_start.options(format!("-c alluvium.as_of={}", time.replace(' ', "T")));
     expect(&connect(&at_start).await, &in_the_past[1..]).await;
+    for mut config in [program.config(), replica] {
+        config.options(format!("-c alluvium.as_of={lsn}"));
+        expect(&connect(&config).await, &in_the_past[1..]).await;
+    }
 
     expect(
         &client,
@@ -86,6 +91,8 @@ async fn the_past_has_its_own_rows_and_catalog() {
             ("SET alluvium.as_of = '2001-01-01'", "72000"),
             ("SET alluvium.as_of = 'tomorrow'", "22023"),
             ("SET alluvium.as_of = 'soon'", "22007"),
+            ("SET alluvium.as_of = '0/0'", "72000"),
+            ("SET alluvium.as_of = 'FFFF/0'", "22023"),
             (&format!("SELECT set_config('alluvium.as_of', '{time}', false) IS NOT NULL"), "t"),
             (point, "a"),
             ("DISCARD TEMP", "25006"),

@@ -46,6 +46,10 @@ impl History for ConfinedHistory {
         self.0.lsn_at(time_us)
     }
 
+    fn require_readable(&self, lsn: Lsn) -> Result<()> {
+        self.0.require_readable(lsn)
+    }
+
     fn create_restore_point(&self, _: &str) -> Result<Lsn> {
         Err(refused("create restore points"))
     }

@@ -43,11 +43,16 @@ impl BranchHistory {
         let earliest_us = self.storage.earliest_time_us(&branch).await.filter(|earliest_us| time_us < *earliest_us);
         let earliest = earliest_us.and_then(|us| jiff::Timestamp::from_microsecond(us.try_into().ok()?).ok());
         match earliest {
-            Some(earliest) => SqlError::new(SNAPSHOT_TOO_OLD, "alluvium.as_of is before the history that is kept")
-                .with_detail(format!("The history of branch \"{}\" begins at {earliest}.", branch.name)),
+            Some(earliest) => {
+                too_old().with_detail(format!("The history of branch \"{}\" begins at {earliest}.", branch.name))
+            }
             None => failed(refusal),
         }
     }
+}
+
+fn too_old() -> SqlError {
+    SqlError::new(SNAPSHOT_TOO_OLD, "alluvium.as_of is before the history that is kept")
 }
 
 fn failed(refusal: Refusal) -> SqlError {
@@ -68,6 +73,19 @@ impl History for BranchHistory {
                 Err(refusal) => Err(self.explain(time_us, refusal).await),
             }
         })?
+    }
+
+    fn require_readable(&self, lsn: Lsn) -> Result<()> {
+        let readable = block_on(&self.runtime, self.storage.readable_lsns(&self.branch))?.map_err(failed)?;
+        if lsn < *readable.start() {
+            return Err(too_old().with_detail(format!("The history of the branch begins at {}.", readable.start())));
+        }
+        if lsn > *readable.end() {
+            let message = format!("alluvium.as_of is in the future: \"{lsn}\"");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                .with_detail(format!("The durable log of the branch ends at {}.", readable.end())));
+        }
+        Ok(())
     }
 
     fn create_restore_point(&self, name: &str) -> Result<Lsn> {

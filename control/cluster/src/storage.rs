@@ -1,6 +1,7 @@
 //! [`Storage`]: branches, and the page servers that serve them.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -280,6 +281,12 @@ impl Storage {
             .branches
             .locate(&found, live(&found, branch)?, BranchPoint::Time(time_us), self.now().to_unix_us())
             .await?)
+    }
+
+    /// The LSNs at which a branch can be read.
+    pub async fn readable_lsns(&self, branch: &str) -> Result<RangeInclusive<Lsn>, Refusal> {
+        let found = self.directory.load().await?;
+        Ok(self.branches.readable_lsns(&found, live(&found, branch)?).await?)
     }
 
     /// Makes a branch, and waits some seconds at most until page servers serve it. Nothing is copied.

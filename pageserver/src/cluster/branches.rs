@@ -1,5 +1,6 @@
 //! Making and deleting branches, leases and retention: records in the directory. Nothing is copied.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -340,6 +341,18 @@ impl Branches {
         self.log.acquire_epoch(record.branch).await?;
         self.directory.copy_name(record.branch, name).await?;
         Ok(renamed)
+    }
+
+    /// The LSNs at which a branch can be read: from the start of its history to the end of its durable log.
+    pub async fn readable_lsns(
+        &self,
+        snapshot: &Snapshot,
+        record: &BranchRecord,
+    ) -> Result<RangeInclusive<Lsn>, DirectoryError> {
+        let log = log_of(snapshot, record.branch, self.log.clone())?;
+        let end = log.status(record.branch).await?.durable_lsn;
+        // A branch is empty at LSN zero.
+        Ok(self.horizon_of(record).await?.max(Lsn(1))..=end)
     }
 
     /// The state at a point in a branch's history. Refused if the point lies in the future, is no longer kept, or is a doubtful time.

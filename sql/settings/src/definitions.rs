@@ -118,7 +118,7 @@ const OWN: &[Definition] = &[
         AS_OF,
         Kind::Text,
         "",
-        "A time in the past: transactions are read-only, and read the database as it was then. For members of pg_read_history.",
+        "A past time or LSN: transactions are read-only, and read the database as it was then. For members of pg_read_history.",
     ),
     internal(
         "alluvium.branch",

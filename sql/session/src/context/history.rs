@@ -70,12 +70,16 @@ impl SessionContext {
         *self.connection.past.position.lock() = position;
     }
 
-    /// Checks a new value of `alluvium.as_of`, and returns it as an absolute time that no other setting affects.
+    /// Checks a new value of `alluvium.as_of`, and returns it as an LSN or an absolute time that no other setting affects.
     pub(crate) fn check_as_of(&self, value: &str) -> Result<String> {
         self.require_read_history()?;
         let mut text = String::new();
-        format_timestamp(self.parse_as_of(value)?, DateStyle::default(), &mut text);
-        text.push_str("+00");
+        if let Ok(lsn) = value.parse::<Lsn>() {
+            text = lsn.to_string();
+        } else {
+            format_timestamp(self.parse_as_of(value)?, DateStyle::default(), &mut text);
+            text.push_str("+00");
+        }
         self.past(&Arc::from(text.as_str()))?;
         self.connection.past.is_used.store(true, Ordering::Relaxed);
         Ok(text)
@@ -101,6 +105,16 @@ impl SessionContext {
         }
     }
 
+    /// Returns the LSN that a value of `alluvium.as_of` names. All sessions agree on an LSN. They may disagree on a recent time, because
+    /// a commit of that time may become durable between their lookups.
+    fn resolve_as_of(&self, value: &str) -> Result<Lsn> {
+        let history = self.server.history(AS_OF)?;
+        match value.parse::<Lsn>() {
+            Ok(lsn) => history.require_readable(lsn).map(|()| lsn),
+            Err(_) => history.lsn_at(self.parse_as_of(value)?),
+        }
+    }
+
     fn past(&self, text: &Arc<str>) -> Result<Arc<Past>> {
         if let Some(known) = self.connection.past.known.lock().clone().filter(|known| known.text == *text) {
             return Ok(known);
@@ -108,7 +122,7 @@ impl SessionContext {
         let store = &*self.server.store;
         let lsn = match self.past_position().filter(|(known, _)| known == text) {
             Some((_, lsn)) => lsn,
-            None => self.server.history(AS_OF)?.lsn_at(self.parse_as_of(text)?)?,
+            None => self.resolve_as_of(text)?,
         };
         // A replica may not have come so far.
         store.block_until_durable(lsn)?;

@@ -47,6 +47,10 @@ pub trait History: Send + Sync {
     /// if it is no longer kept.
     fn lsn_at(&self, time_us: i64) -> Result<Lsn>;
 
+    /// Checks that the state at an LSN can be read. Fails with 72000 if it is no longer kept, and with 22023 if the durable log ends
+    /// before it.
+    fn require_readable(&self, lsn: Lsn) -> Result<()>;
+
     /// Creates a named restore point at the end of the durable log, and returns its LSN. Fails with 42710 if the name
     /// is taken.
     fn create_restore_point(&self, name: &str) -> Result<Lsn>;

@@ -202,6 +202,10 @@ impl History for Present {
         Ok(self.0.visible_lsn())
     }
 
+    fn require_readable(&self, _: Lsn) -> Result<()> {
+        Ok(())
+    }
+
     fn create_restore_point(&self, _: &str) -> Result<Lsn> {
         self.lsn_at(0)
     }
