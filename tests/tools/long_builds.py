@@ -86,6 +86,11 @@ class Builds:
         subprocess.run([self.source / "tests/setup", "drivers"], check=True)
 
     @property
+    def spark(self):
+        """Installs Java, pgjdbc and PySpark. The command keeps the terminal, because `sudo` may ask for a password."""
+        subprocess.run([self.source / "tests/setup", "spark"], check=True, env=os.environ | {"CARGO_TARGET_DIR": str(self.target)})
+
+    @property
     def debug(self):
         """The program with its debug assertions."""
         return self.tests / "debug/alluvium"

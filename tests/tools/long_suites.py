@@ -120,6 +120,10 @@ def drivers(*options):
     return Suite(run, ("drivers", "debug"), seeds=1)
 
 
+def spark(builds, _):
+    builds.run("tests/clients/spark/run", "--binary", builds.debug)
+
+
 def benchmarks(builds, _):
     builds.run("benches/smallest", "--binary", builds.shipped)
 
@@ -164,6 +168,7 @@ SUITES = {
     "crossing": Suite(crossing, seeds=1),
     "drivers": drivers(),
     "drivers-kills": drivers("--kills=100", "pdo", "laravel"),
+    "spark": Suite(spark, ("spark", "debug")),
     "lock-oracle": search(2_000, "test(lock_oracle::)", "ALLUVIUM_SCHEDULES_SEED"),
     "analytic": streams("test(analytic::random_queries)", "ALLUVIUM_ANALYTIC_SEED", ALLUVIUM_ANALYTIC_QUERIES=300),
     "patterns": streams("test(patterns::patterns_match)", "ALLUVIUM_SEED", ALLUVIUM_PATTERNS=2000),
