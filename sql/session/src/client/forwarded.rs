@@ -8,6 +8,7 @@ use alluvium_base::interrupt::Interrupt;
 use alluvium_base::store::{IsolationLevel, TransactionOptions};
 use alluvium_planner::{ExplainOptions, Measurements};
 use alluvium_settings::{SettingRole, Settings};
+use alluvium_storage::Lsn;
 use alluvium_syntax::ast::{ParsedStatement, Statement};
 use alluvium_types::{Datum, Row};
 
@@ -18,7 +19,7 @@ use crate::context::server::Server;
 use crate::runner::Runner;
 use crate::runner::forwarding::column_types;
 use crate::runner::forwarding::messages::{
-    DECLINED, END, MAX_FORWARDED_RESULT_BYTES, ROWS, Request, put_row, take_row,
+    DECLINED, END, MAX_FORWARDED_RESULT_BYTES, ROWS, Request, decode_types, put_row, take_row,
 };
 
 /// The size from which a part of the answer is sent.
@@ -50,7 +51,7 @@ impl Server {
     ) -> Result<Vec<u8>, String> {
         // The message may quote a row that the primary's plan would not have reached.
         let failed = |error: SqlError| format!("the query has failed on {name} with error {}", error.code());
-        let request = Request::decode(request).map_err(|error| error.0)?;
+        let request = Request::read(request).map_err(|error| error.0)?;
         let session = self.forwarded_session(&request, interrupt).map_err(failed)?;
         let context = &session.context;
         let forwarded = context.statement.forwarded.get_or_init(|| {
@@ -74,8 +75,8 @@ impl Server {
         if fits { Ok(end) } else { Err("the query reads too many tables".to_owned()) }
     }
 
-    fn forwarded_session(self: &Arc<Self>, request: &Request<'_>, interrupt: Arc<Interrupt>) -> Result<Session> {
-        if !self.store.is_standby() || self.store.durable_lsn() < request.snapshot {
+    fn forwarded_session(self: &Arc<Self>, request: &Request, interrupt: Arc<Interrupt>) -> Result<Session> {
+        if !self.store.is_standby() || self.store.durable_lsn() < Lsn(request.snapshot) {
             return Err(SqlError::internal("this compute is not a replica that has applied the snapshot"));
         }
         let catalog = self.catalogs.committed(request.database)?;
@@ -83,7 +84,7 @@ impl Server {
         else {
             return Err(SqlError::internal("the role or the database has been dropped"));
         };
-        let settings = Settings::from_mirrored(&request.settings)?;
+        let settings = Settings::from_mirrored(&(&request.settings).into())?;
         let login =
             ConnectionRequest { user: role.name.clone(), database: database.name.clone(), ..Default::default() };
         let login_role = SettingRole { oid: role.oid, superuser: role.superuser };
@@ -91,27 +92,28 @@ impl Server {
         let session = self.new_session(login, settings, login_role, database, beginning)?;
         self.activity.enter_again(session.context.activity.clone())?;
         self.usage.enter(&session.context.connection.usage, &self.catalogs);
-        session.context.begin_activity(request.text);
+        session.context.begin_activity(&request.text);
         Ok(session)
     }
 }
 
-fn run(runner: &Runner, request: &Request<'_>, name: &str, send: &mut dyn FnMut(Vec<u8>)) -> Result<()> {
+fn run(runner: &Runner, request: &Request, name: &str, send: &mut dyn FnMut(Vec<u8>)) -> Result<()> {
     let context = &runner.context;
     context.interrupt.await_budget(Need::Statement)?;
-    runner.transaction.read_at(request.snapshot)?;
+    runner.transaction.read_at(Lsn(request.snapshot))?;
     context.pin_catalog(&runner.transaction)?;
     let count_settings = || context.settings().mirrored().texts.len();
     let known_settings = count_settings();
     let begun_us = (context.server.clock)();
     let values: Arc<[Datum]> = take_row(&mut &*request.values)?.into();
-    let hints: Vec<_> = request.parameters.iter().copied().map(Some).collect();
-    let prepared = runner.prepare(query_in(request.text)?, &hints)?;
-    if prepared.parameters != request.parameters {
+    let parameters = decode_types(&request.parameters)?;
+    let hints: Vec<_> = parameters.iter().copied().map(Some).collect();
+    let prepared = runner.prepare(query_in(&request.text)?, &hints)?;
+    if prepared.parameters != parameters {
         return Err(SqlError::result_type_changed());
     }
     let plan = runner.locked_plan(&prepared, &values)?;
-    if column_types(&plan) != request.columns {
+    if column_types(&plan) != decode_types(&request.columns)? {
         return Err(SqlError::result_type_changed());
     }
 
@@ -126,7 +128,9 @@ fn run(runner: &Runner, request: &Request<'_>, name: &str, send: &mut dyn FnMut(
         }
         context.interrupt.check()
     };
-    if let Some(Statement::Explain(explain)) = request.explain.map(parse).transpose()?.map(|parsed| parsed.ast) {
+    if let Some(Statement::Explain(explain)) =
+        request.explain.as_deref().map(parse).transpose()?.map(|parsed| parsed.ast)
+    {
         let measurements = Measurements {
             planning_us: Some((context.server.clock)() - begun_us),
             forwarding: Some(format!("runs on {name}")),

@@ -24,9 +24,11 @@ use alluvium_planner::StatementKind;
 use alluvium_storage::Lsn;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum, Row};
+use prost::Message;
 
 use self::messages::{
-    DECLINED, END, MAX_FORWARDED_REQUEST_BYTES, MAX_FORWARDED_RESULT_BYTES, ROWS, Request, put_row, take_row,
+    DECLINED, END, MAX_FORWARDED_REQUEST_BYTES, MAX_FORWARDED_RESULT_BYTES, RELEASE, ROWS, Request, encode_types,
+    put_row, take_row,
 };
 use super::Runner;
 use crate::context::host::{PoolCall, ReadPool};
@@ -183,17 +185,18 @@ impl Runner {
         let request = Request {
             database: self.context.database,
             login_role: self.context.login_role.oid,
-            snapshot,
+            snapshot: snapshot.0,
             transaction_timestamp_us: query.eval.transaction_timestamp_us,
             statement_timestamp_us: query.eval.statement_timestamp_us,
-            settings,
-            text: query.text,
-            explain: query.explain,
-            parameters: query.parameters.to_vec(),
-            columns: column_types(query.plan),
-            values: &values,
+            settings: settings.into(),
+            text: query.text.to_owned(),
+            explain: query.explain.map(str::to_owned),
+            parameters: encode_types(query.parameters),
+            columns: encode_types(&column_types(query.plan)),
+            values,
+            release: RELEASE.to_owned(),
         };
-        Some(request.encode()).filter(|bytes| bytes.len() <= MAX_FORWARDED_REQUEST_BYTES)
+        Some(request.encode_to_vec()).filter(|bytes| bytes.len() <= MAX_FORWARDED_REQUEST_BYTES)
     }
 
     /// Reads an answer to its end. `tables` gets the OIDs of the tables that a successful query has read.
