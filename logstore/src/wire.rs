@@ -9,10 +9,7 @@ pub struct Malformed(pub &'static str);
 
 /// Reads one `u8`.
 pub fn get_u8(bytes: &mut Bytes, what: &'static str) -> Result<u8, Malformed> {
-    if bytes.remaining() < 1 {
-        return Err(Malformed(what));
-    }
-    Ok(bytes.get_u8())
+    bytes.try_get_u8().map_err(|_| Malformed(what))
 }
 
 /// Reads one `u32`.
@@ -22,10 +19,7 @@ pub fn get_u32(bytes: &mut Bytes, what: &'static str) -> Result<u32, Malformed> 
 
 /// Reads one `u64`.
 pub fn get_u64(bytes: &mut Bytes, what: &'static str) -> Result<u64, Malformed> {
-    if bytes.remaining() < 8 {
-        return Err(Malformed(what));
-    }
-    Ok(bytes.get_u64_le())
+    bytes.try_get_u64_le().map_err(|_| Malformed(what))
 }
 
 /// Reads a count or length that may not exceed `limit`.

@@ -2,7 +2,7 @@
 //!
 //! Every read is bounds-checked, so a frame of any content gives its fields or [`Malformed`], and never a panic.
 
-use bytes::BufMut;
+use bytes::{Buf, BufMut};
 
 /// Appends a message: type byte, length, and whatever `body` appends.
 pub fn message(out: &mut Vec<u8>, message_type: u8, body: impl FnOnce(&mut Vec<u8>)) {
@@ -69,17 +69,13 @@ impl<'a> Fields<'a> {
     /// A big-endian 16-bit number.
     #[inline]
     pub fn u16(&mut self) -> Result<u16, Malformed> {
-        let (head, rest) = self.rest.split_first_chunk().ok_or(Malformed::Short)?;
-        self.rest = rest;
-        Ok(u16::from_be_bytes(*head))
+        self.rest.try_get_u16().map_err(|_| Malformed::Short)
     }
 
     /// A big-endian 32-bit number.
     #[inline]
     pub fn u32(&mut self) -> Result<u32, Malformed> {
-        let (head, rest) = self.rest.split_first_chunk().ok_or(Malformed::Short)?;
-        self.rest = rest;
-        Ok(u32::from_be_bytes(*head))
+        self.rest.try_get_u32().map_err(|_| Malformed::Short)
     }
 
     /// A zero-terminated string.

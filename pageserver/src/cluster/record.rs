@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use alluvium_logstore::time::WallTime;
 use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::varint::{DecodeError, Input};
 use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -196,51 +197,40 @@ fn finish(mut bytes: BytesMut) -> Bytes {
     bytes.freeze()
 }
 
-struct Input<'a>(&'a [u8]);
-
-impl<'a> Input<'a> {
-    /// Checks version, kind and checksum.
-    fn new(bytes: &'a [u8], kind: u8) -> Result<Input<'a>, RecordError> {
-        let body = bytes.len().checked_sub(4).filter(|body| *body >= 2).ok_or(RecordError("too short"))?;
-        let version = if kind == b'B' { BRANCH_VERSION } else { VERSION };
-        if bytes[0] != version {
-            return Err(RecordError("unknown version"));
-        }
-        let (body, mut crc) = bytes.split_at(body);
-        if crc.get_u32_le() != crc32fast::hash(body) {
-            return Err(RecordError("checksum"));
-        }
-        if body[1] != kind {
-            return Err(RecordError("unexpected record kind"));
-        }
-        Ok(Input(&body[2..]))
+/// `Input` fails only at the end of the bytes, because records have no variable-length integers.
+impl From<DecodeError> for RecordError {
+    fn from(_: DecodeError) -> Self {
+        RecordError("truncated")
     }
+}
 
-    fn take(&mut self, length: usize) -> Result<&'a [u8], RecordError> {
-        let (taken, rest) = self.0.split_at_checked(length).ok_or(RecordError("truncated"))?;
-        self.0 = rest;
-        Ok(taken)
+/// Checks version, kind and checksum, and returns the fields.
+fn open_record(bytes: &[u8], kind: u8) -> Result<Input<'_>, RecordError> {
+    let body = bytes.len().checked_sub(4).filter(|body| *body >= 2).ok_or(RecordError("too short"))?;
+    let version = if kind == b'B' { BRANCH_VERSION } else { VERSION };
+    if bytes[0] != version {
+        return Err(RecordError("unknown version"));
     }
+    let (body, mut crc) = bytes.split_at(body);
+    if crc.get_u32_le() != crc32fast::hash(body) {
+        return Err(RecordError("checksum"));
+    }
+    if body[1] != kind {
+        return Err(RecordError("unexpected record kind"));
+    }
+    Ok(Input::new(&body[2..]))
+}
 
-    fn u64(&mut self) -> Result<u64, RecordError> {
-        Ok(self.take(8)?.get_u64_le())
+fn read_text(input: &mut Input<'_>) -> Result<String, RecordError> {
+    let length = usize::from(input.take(2)?.get_u16_le());
+    if length > MAX_TEXT_BYTES {
+        return Err(RecordError("string is too long"));
     }
+    String::from_utf8(input.take(length)?.to_vec()).map_err(|_| RecordError("string is not valid UTF-8"))
+}
 
-    fn u32(&mut self) -> Result<u32, RecordError> {
-        Ok(self.take(4)?.get_u32_le())
-    }
-
-    fn text(&mut self) -> Result<String, RecordError> {
-        let length = usize::from(self.take(2)?.get_u16_le());
-        if length > MAX_TEXT_BYTES {
-            return Err(RecordError("string is too long"));
-        }
-        String::from_utf8(self.take(length)?.to_vec()).map_err(|_| RecordError("string is not valid UTF-8"))
-    }
-
-    fn end(self) -> Result<(), RecordError> {
-        if self.0.is_empty() { Ok(()) } else { Err(RecordError("trailing bytes")) }
-    }
+fn require_end(input: Input<'_>) -> Result<(), RecordError> {
+    if input.is_empty() { Ok(()) } else { Err(RecordError("trailing bytes")) }
 }
 
 /// The number of the next branch, as it is stored.
@@ -253,9 +243,9 @@ pub fn encode_number(next: BranchId) -> Bytes {
 
 /// Checks and reads what [`encode_number`] gave.
 pub fn decode_number(bytes: &[u8]) -> Result<BranchId, RecordError> {
-    let mut input = Input::new(bytes, b'N')?;
+    let mut input = open_record(bytes, b'N')?;
     let next = BranchId(input.u64()?);
-    input.end()?;
+    require_end(input)?;
     Ok(next)
 }
 
@@ -272,10 +262,10 @@ pub fn encode_names(names: &BTreeMap<BranchId, String>) -> Bytes {
 
 /// Checks and reads what [`encode_names`] gave.
 pub fn decode_names(bytes: &[u8]) -> Result<BTreeMap<BranchId, String>, RecordError> {
-    let mut input = Input::new(bytes, b'M')?;
+    let mut input = open_record(bytes, b'M')?;
     let mut names = BTreeMap::new();
-    while !input.0.is_empty() {
-        names.insert(BranchId(input.u64()?), input.text()?);
+    while !input.is_empty() {
+        names.insert(BranchId(input.u64()?), read_text(&mut input)?);
     }
     Ok(names)
 }
@@ -292,9 +282,9 @@ impl LeaseRecord {
 
     /// Checks and reads what [`LeaseRecord::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<LeaseRecord, RecordError> {
-        let mut input = Input::new(bytes, b'L')?;
+        let mut input = open_record(bytes, b'L')?;
         let record = LeaseRecord { lsn: Lsn(input.u64()?), until: WallTime::from_unix_us(input.u64()?) };
-        input.end()?;
+        require_end(input)?;
         Ok(record)
     }
 }
@@ -312,8 +302,8 @@ impl HistoryPolicy {
 
     /// Checks and reads what [`HistoryPolicy::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<HistoryPolicy, RecordError> {
-        let mut input = Input::new(bytes, b'P')?;
-        let origin = match input.take(1)?[0] {
+        let mut input = open_record(bytes, b'P')?;
+        let origin = match input.byte()? {
             0 => PolicyOrigin::Default,
             1 => PolicyOrigin::Option,
             2 => PolicyOrigin::Command,
@@ -321,7 +311,7 @@ impl HistoryPolicy {
         };
         let retention = Retention { bytes: input.u64()?, time_us: input.u64()? };
         let keep_deleted = Duration::from_micros(input.u64()?);
-        input.end()?;
+        require_end(input)?;
         Ok(HistoryPolicy { retention, keep_deleted, origin })
     }
 }
@@ -338,10 +328,10 @@ impl RetentionOptions {
 
     /// Checks and reads what [`RetentionOptions::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<RetentionOptions, RecordError> {
-        let mut input = Input::new(bytes, b'O')?;
+        let mut input = open_record(bytes, b'O')?;
         let given = |number: u64| (number != u64::MAX).then_some(number);
         let options = RetentionOptions { bytes: given(input.u64()?), time_us: given(input.u64()?) };
-        input.end()?;
+        require_end(input)?;
         Ok(options)
     }
 }
@@ -366,7 +356,7 @@ impl DormantShard {
 
     /// Checks and reads what [`DormantShard::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<DormantShard, RecordError> {
-        let mut input = Input::new(bytes, b'D')?;
+        let mut input = open_record(bytes, b'D')?;
         let record = DormantShard {
             shards: input.u32()?,
             basis: input.u32()?,
@@ -383,7 +373,7 @@ impl DormantShard {
                 horizon_lsn: Lsn(input.u64()?),
             },
         };
-        input.end()?;
+        require_end(input)?;
         Ok(record)
     }
 }
@@ -400,9 +390,9 @@ impl HorizonRecord {
 
     /// Checks and reads what [`HorizonRecord::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<HorizonRecord, RecordError> {
-        let mut input = Input::new(bytes, b'H')?;
+        let mut input = open_record(bytes, b'H')?;
         let record = HorizonRecord { generation: Generation(input.u64()?), lsn: Lsn(input.u64()?) };
-        input.end()?;
+        require_end(input)?;
         Ok(record)
     }
 }
@@ -421,12 +411,12 @@ impl SharingRecord {
 
     /// Checks and reads what [`SharingRecord::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<SharingRecord, RecordError> {
-        let mut input = Input::new(bytes, b'R')?;
+        let mut input = open_record(bytes, b'R')?;
         let generation = Generation(input.u64()?);
         let serial = input.u64()?;
         let rebases = input.u64()?;
-        let record = SharingRecord { generation, serial, rebases, is_rebasing: input.take(1)?[0] != 0 };
-        input.end()?;
+        let record = SharingRecord { generation, serial, rebases, is_rebasing: input.byte()? != 0 };
+        require_end(input)?;
         Ok(record)
     }
 }
@@ -449,10 +439,10 @@ impl ServerRecord {
 
     /// Checks and reads what [`ServerRecord::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<ServerRecord, RecordError> {
-        let mut input = Input::new(bytes, b'S')?;
+        let mut input = open_record(bytes, b'S')?;
         let incarnation = Uuid::from_slice(input.take(16)?).expect("16 bytes");
-        let record = ServerRecord { incarnation, beat: input.u64()?, address: input.text()? };
-        input.end()?;
+        let record = ServerRecord { incarnation, beat: input.u64()?, address: read_text(&mut input)? };
+        require_end(input)?;
         Ok(record)
     }
 }
@@ -475,15 +465,15 @@ impl ZoneRecord {
 
     /// Checks and reads what [`ZoneRecord::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<ZoneRecord, RecordError> {
-        let mut input = Input::new(bytes, b'Z')?;
+        let mut input = open_record(bytes, b'Z')?;
         let incarnation = Uuid::from_slice(input.take(16)?).expect("16 bytes");
-        let takes_secondaries = input.take(1)?[0] != 0;
-        let zone = input.text()?;
+        let takes_secondaries = input.byte()? != 0;
+        let zone = read_text(&mut input)?;
         let mut secondaries = BTreeSet::new();
         for _ in 0..input.u32()? {
             secondaries.insert((BranchId(input.u64()?), ShardId(u64::from(input.u32()?))));
         }
-        input.end()?;
+        require_end(input)?;
         Ok(ZoneRecord { incarnation, zone, takes_secondaries, secondaries })
     }
 }
@@ -603,7 +593,7 @@ impl BranchRecord {
     }
 
     fn read_terms(&mut self, input: &mut Input<'_>) -> Result<(), RecordError> {
-        self.kind = match input.take(1)?[0] {
+        self.kind = match input.byte()? {
             0 => BranchKind::Ordinary,
             1 => BranchKind::Staging,
             2 => BranchKind::Masked { history_start: Lsn(input.u64()?), since_us: input.u64()? },
@@ -624,8 +614,8 @@ impl BranchRecord {
 
     /// Checks and reads what [`BranchRecord::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<BranchRecord, RecordError> {
-        let mut input = Input::new(bytes, b'B')?;
-        let fate = input.take(1)?[0];
+        let mut input = open_record(bytes, b'B')?;
+        let fate = input.byte()?;
         let [hidden, retired, spliced, is_trashed, is_protected, has_terms] =
             [4, 8, 16, 32, 64, 128].map(|flag| fate & flag != 0);
         let (deleting, swept) = match fate & 3 {
@@ -643,7 +633,7 @@ impl BranchRecord {
         let retention = Some(Retention { bytes: input.u64()?, time_us: input.u64()? });
         let retention = retention.filter(|retention| (retention.bytes, retention.time_us) != (u64::MAX, u64::MAX));
         let commit_us = Some(input.u64()?).filter(|time_us| *time_us > 0);
-        let named = BranchRecord::new(branch, &input.text()?, layout);
+        let named = BranchRecord::new(branch, &read_text(&mut input)?, layout);
         let mut record = BranchRecord {
             parent,
             created_us,
@@ -658,15 +648,16 @@ impl BranchRecord {
             ..named
         };
         for placement in &mut record.placements {
-            *placement = Placement { owner: input.text()?, moving_to: input.text()? };
+            *placement = Placement { owner: read_text(&mut input)?, moving_to: read_text(&mut input)? };
         }
         if is_trashed {
-            record.trashed = Some(Trashed { since: WallTime::from_unix_us(input.u64()?), name: input.text()? });
+            record.trashed =
+                Some(Trashed { since: WallTime::from_unix_us(input.u64()?), name: read_text(&mut input)? });
         }
         if has_terms {
             record.read_terms(&mut input)?;
         }
-        input.end()?;
+        require_end(input)?;
         Ok(record)
     }
 }

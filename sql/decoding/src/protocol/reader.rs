@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::ids::Lsn;
+use bytes::Buf;
 
 pub(super) fn malformed(reason: impl Display) -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, format!("invalid replication message: {reason}"))
@@ -13,42 +14,40 @@ pub(super) fn unexpected(field: &str, byte: u8) -> SqlError {
     malformed(format_args!("unexpected {field} \"{}\"", byte.escape_ascii()))
 }
 
+fn truncated() -> SqlError {
+    malformed("insufficient data")
+}
+
 /// The bytes that have not been read.
 pub(super) struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
     fn take(&mut self, length: usize) -> Result<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(length).ok_or_else(|| malformed("insufficient data"))?;
-        self.0 = rest;
-        Ok(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        Ok(self.take(N)?.try_into().expect("N bytes were taken"))
+        self.0.split_off(..length).ok_or_else(truncated)
     }
 
     pub fn u8(&mut self) -> Result<u8> {
-        self.array().map(u8::from_be_bytes)
+        self.0.try_get_u8().map_err(|_| truncated())
     }
 
     pub fn u16(&mut self) -> Result<u16> {
-        self.array().map(u16::from_be_bytes)
+        self.0.try_get_u16().map_err(|_| truncated())
     }
 
     pub fn u32(&mut self) -> Result<u32> {
-        self.array().map(u32::from_be_bytes)
+        self.0.try_get_u32().map_err(|_| truncated())
     }
 
     pub fn i32(&mut self) -> Result<i32> {
-        self.array().map(i32::from_be_bytes)
+        self.0.try_get_i32().map_err(|_| truncated())
     }
 
     pub fn i64(&mut self) -> Result<i64> {
-        self.array().map(i64::from_be_bytes)
+        self.0.try_get_i64().map_err(|_| truncated())
     }
 
     pub fn lsn(&mut self) -> Result<Lsn> {
-        self.array().map(u64::from_be_bytes).map(Lsn)
+        self.0.try_get_u64().map_err(|_| truncated()).map(Lsn)
     }
 
     /// A byte in which only the bits of `known` may be set.

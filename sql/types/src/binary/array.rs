@@ -2,6 +2,7 @@
 //! i32)*, then each element's length (-1 is NULL) and bytes. Records: column count, then OID, length, bytes.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use bytes::Buf;
 
 use super::malformed;
 use crate::functions::EvalContext;
@@ -10,11 +11,7 @@ use crate::{Array, DataType, Datum, Parts, Record};
 pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let element = data_type.element().unwrap_or(data_type);
     let mut rest = bytes;
-    let mut next = || -> Result<i32> {
-        let (head, after) = rest.split_first_chunk().ok_or_else(|| malformed(data_type))?;
-        rest = after;
-        Ok(i32::from_be_bytes(*head))
-    };
+    let mut next = || rest.try_get_i32().map_err(|_| malformed(data_type));
     let count = next()?;
     if !(0..=6).contains(&count) {
         let message = format!("invalid number of dimensions: {count}");
@@ -44,14 +41,11 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     }
     let mut elements = Parts::with_capacity(total as usize)?;
     for _ in 0..total {
-        let (length, after) = rest.split_first_chunk::<4>().ok_or_else(|| malformed(data_type))?;
-        rest = after;
-        elements.push(match i32::from_be_bytes(*length) {
+        elements.push(match rest.try_get_i32().map_err(|_| malformed(data_type))? {
             -1 => Datum::Null,
             length => {
                 let length = usize::try_from(length).map_err(|_| malformed(data_type))?;
-                let (value, after) = rest.split_at_checked(length).ok_or_else(|| malformed(data_type))?;
-                rest = after;
+                let value = rest.split_off(..length).ok_or_else(|| malformed(data_type))?;
                 super::decode(value, element.bare(), context)?
             }
         })?;
@@ -107,11 +101,7 @@ fn is_acceptable(oid: u32, expected: DataType) -> bool {
 
 /// Reads a value of a named row type. Its fields must obey their domains.
 pub(super) fn decode_record(mut rest: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
-    let next = |rest: &mut &[u8]| -> Result<i32> {
-        let (head, after) = rest.split_first_chunk().ok_or_else(|| malformed(data_type))?;
-        *rest = after;
-        Ok(i32::from_be_bytes(*head))
-    };
+    let next = |rest: &mut &[u8]| rest.try_get_i32().map_err(|_| malformed(data_type));
     alluvium_base::stack::check()?;
     let row_type = context.row_type(data_type)?;
     let count = next(&mut rest)?;

@@ -5,6 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use bytes::Buf;
 
 use super::malformed;
 use crate::functions::EvalContext;
@@ -19,19 +20,16 @@ const UPPER_UNBOUNDED: u8 = 16;
 
 /// Reads a length, and then that many bytes.
 fn take<'a>(rest: &mut &'a [u8], data_type: DataType) -> Result<&'a [u8]> {
-    let (length, behind) = rest.split_first_chunk::<4>().ok_or_else(|| malformed(data_type))?;
-    let (bytes, behind) =
-        behind.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or_else(|| malformed(data_type))?;
-    *rest = behind;
-    Ok(bytes)
+    let length = rest.try_get_u32().map_err(|_| malformed(data_type))?;
+    rest.split_off(..length as usize).ok_or_else(|| malformed(data_type))
 }
 
 pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let subtype = context.range_subtype(data_type)?;
     let mut spans = Vec::new();
     if data_type.base.is_multirange() {
-        let (count, mut rest) = bytes.split_first_chunk::<4>().ok_or_else(|| malformed(data_type))?;
-        for _ in 0..u32::from_be_bytes(*count) {
+        let mut rest = bytes;
+        for _ in 0..rest.try_get_u32().map_err(|_| malformed(data_type))? {
             spans.extend(decode_span(take(&mut rest, data_type)?, data_type, subtype, context)?);
         }
     } else {

@@ -2,6 +2,7 @@
 //! jsonb object of strings and nulls, whose keys have the same order.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use bytes::Buf;
 
 use crate::json::{Draft, JsonObject, JsonRef, Jsonb};
 
@@ -135,19 +136,15 @@ pub fn encode(value: JsonRef<'_>, out: &mut Vec<u8>) {
 
 /// Reads what [`encode`] writes; `None` if it is malformed.
 pub fn decode(bytes: &[u8]) -> Option<Draft<'_>> {
-    let (count, mut rest) = bytes.split_first_chunk::<4>()?;
+    let mut rest = bytes;
+    let count = rest.try_get_i32().ok()?;
     let mut text = || {
-        let (length, behind) = rest.split_first_chunk::<4>()?;
-        let Ok(length) = usize::try_from(i32::from_be_bytes(*length)) else {
-            rest = behind;
-            return Some(Draft::Null);
-        };
-        let (text, behind) = behind.split_at_checked(length)?;
-        rest = behind;
+        let Ok(length) = usize::try_from(rest.try_get_i32().ok()?) else { return Some(Draft::Null) };
+        let text = rest.split_off(..length)?;
         Some(Draft::String(std::str::from_utf8(text).ok().filter(|text| !text.contains('\0'))?.into()))
     };
     let mut pairs = Vec::new();
-    for _ in 0..i32::from_be_bytes(*count) {
+    for _ in 0..count {
         let Draft::String(key) = text()? else { return None };
         pairs.push((key, text()?));
     }
