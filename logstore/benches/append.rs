@@ -13,11 +13,11 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use alluvium_logstore::client::{LogClient, LogError};
 use alluvium_logstore::cluster::{LogMember, MemberConfig};
 use alluvium_logstore::grpc::RemoteLog;
 use alluvium_logstore::stream::Credentials;
 use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_logstore_api::client::{LogClient, LogError};
 use alluvium_storage::{BranchId, Lsn};
 use alluvium_transport::secret::Secret;
 use bytes::Bytes;

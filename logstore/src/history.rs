@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Every answer names the node's newest [`LogPosition`]. Every request names the newest one that its client has seen, and is refused
-//! with [`crate::client::LogError::RolledBack`] by a log that lacks it. The check therefore does not depend on timing.
+//! with [`alluvium_logstore_api::client::LogError::RolledBack`] by a log that lacks it. The check therefore does not depend on timing.
 //!
 //! A client that has seen nothing since the copy was made passes that check. But a copy can only begin with nodes that start from
 //! their disks. So terms form *runs*: a leader continues the run that it and its voters have seen at work, and otherwise begins a new one. In
@@ -18,10 +18,10 @@
 
 use std::collections::VecDeque;
 
+use alluvium_logstore_api::runs::run_id;
+use alluvium_logstore_api::wire::{Malformed, get_length, get_u64, put_u64};
 use alluvium_storage::LogPosition;
 use bytes::Bytes;
-
-use crate::wire::{Malformed, get_length, get_u64, put_u64};
 
 /// The number of recent terms that are kept individually. For older terms, only the last term of each run is kept.
 pub(crate) const MAX_TERMS: usize = 128;
@@ -94,14 +94,4 @@ pub(crate) fn term_id(seed: u64, term: u64, run: Option<u32>) -> u64 {
     const FACTOR: u64 = 0x9E37_79B9_7F4A_7C15;
     let random = seed.wrapping_mul(FACTOR).wrapping_add(term).wrapping_mul(FACTOR);
     run.map_or(random, |run| u64::from(run) << 32 | random >> 32)
-}
-
-/// The run of a command: the upper half of its term's id.
-pub fn run_id(position: LogPosition) -> u32 {
-    (position.term_id >> 32) as u32
-}
-
-/// The value with which a witness accepts the run of a command. Its length is fixed, so that a full map still takes it.
-pub fn witness_value(position: LogPosition) -> Bytes {
-    format!("{:010}", run_id(position)).into()
 }

@@ -1,4 +1,5 @@
-//! The log service: a Raft-replicated write-ahead log. It knows bytes, epochs and positions; never pages or SQL.
+//! The log service: a Raft-replicated write-ahead log. It knows bytes, epochs and positions; never pages or SQL. Its clients
+//! need only its contract, which is in `logstore/api`.
 //!
 //! ```text
 //!  LogClient ──► store (thread, queue) ──► node ──► core (Raft, no I/O)
@@ -35,13 +36,12 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod archive;
-pub mod client;
+mod client;
 pub mod cluster;
 pub mod core;
 pub mod disk;
-pub mod findings;
 pub mod grpc;
-pub mod history;
+mod history;
 pub mod liveness;
 pub mod node;
 pub mod segment;
@@ -49,12 +49,9 @@ pub mod state_machine;
 mod store;
 pub mod stream;
 pub mod survivor;
-pub mod time;
-mod wire;
 
 pub use node::ClusterView;
 pub use store::{LogStore, LogStoreConfig, OpenError};
-pub use wire::Malformed;
 
 #[cfg(test)]
 mod tests;

@@ -12,8 +12,9 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use alluvium_logstore_api::client::{LogClient, LogError, MetadataClient};
+use alluvium_objects::ObjectStore;
 use alluvium_storage::encryption::DataKeys;
-use alluvium_storage::object::ObjectStore;
 use futures::FutureExt;
 use metrics::histogram;
 use parking_lot::Mutex;
@@ -23,7 +24,6 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use crate::archive::LogState;
 use crate::client::local::LocalClient;
 use crate::client::subscription::to_log_error;
-use crate::client::{LogClient, LogError, MetadataClient};
 use crate::cluster::identity::{MAX_NODE_ID, raft_id};
 use crate::cluster::leader_placement::Writers;
 use crate::cluster::members::{Member, Members};

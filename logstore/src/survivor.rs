@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use alluvium_logstore_api::client::LogChunk;
 use alluvium_storage::encryption::DataKeys;
 use alluvium_storage::{BranchId, Lsn};
 
 use crate::archive::LogState;
-use crate::client::LogChunk;
 use crate::disk::Disk;
 use crate::disk::encrypted::with_keys;
 use crate::disk::local::LocalDisk;
@@ -25,7 +25,7 @@ pub struct Survivor {
     first: BTreeMap<BranchId, Lsn>,
 }
 
-fn malformed(source: crate::wire::Malformed) -> StoreError {
+fn malformed(source: alluvium_logstore_api::wire::Malformed) -> StoreError {
     StoreError::Io { location: "the surviving log".into(), doing: "decoding", source: std::io::Error::other(source) }
 }
 

@@ -4,18 +4,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use alluvium_directory::record::ShardKey;
+use alluvium_pageserver_api::client::PageError;
 use alluvium_storage::{BranchId, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-
-use crate::client::PageError;
-use crate::cluster::plan::ShardKey;
 
 /// The longest wait of a request for dormant shards.
 pub(crate) const WAKES_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum number of requested branches recorded between two passes of the agent. The limit is needed because a
 /// request can name any branch ID.
-const MAX_NOTED: usize = alluvium_logstore::state_machine::MAX_BRANCHES;
+const MAX_NOTED: usize = alluvium_logstore_api::limits::MAX_BRANCHES;
 
 /// A record of the branches that requests use on a page server. The agent uses it to detach the shards of unused
 /// branches, and to attach them again.

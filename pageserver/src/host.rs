@@ -4,12 +4,20 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use alluvium_logstore::client::branch_offset::ShiftedLog;
-use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_directory::DirectoryError;
+use alluvium_directory::branch_history::BranchHistory;
+use alluvium_layers::manifest::{Manifest, StoredManifest};
+use alluvium_logstore_api::client::branch_offset::ShiftedLog;
+use alluvium_logstore_api::client::{LogClient, LogError};
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver_api::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_pageserver_api::damage::{Damage, ShardCheck};
+use alluvium_pageserver_api::problem::ShardProblem;
+use alluvium_pageserver_api::scrub::ScrubReport;
+use alluvium_pageserver_api::usage::ShardUsage;
 use alluvium_storage::commit::Moment;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{Manifest, StoredManifest};
-use alluvium_storage::object::{ObjectError, ObjectStore};
+use alluvium_storage::object::ObjectError;
 use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -17,21 +25,16 @@ use futures::future::{BoxFuture, join_all};
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use crate::cluster::directory::DirectoryError;
 use crate::config::PageServerConfig;
-use crate::damage::scrub::ScrubReport;
-use crate::damage::{Damage, ShardCheck, branch_objects, branch_prefixes};
+use crate::damage::{branch_objects, branch_prefixes};
 use crate::demand::Demand;
 use crate::ingest::buffer_budget::GUARANTEED_BRANCH_BYTES;
 use crate::read::caches::Caches;
-use crate::server::{PageServer, ShardProblem, StartError};
+use crate::server::{PageServer, StartError};
 use crate::shard::Shard;
-use crate::shard::branch_history::BranchHistory;
 use crate::shard::error::{OwnerError, of_timeline};
 use crate::shard::secondary::Secondaries;
 use crate::shard::stand_in::StandIns;
-use crate::shard::usage::ShardUsage;
 use crate::tasks::consumer_name;
 
 /// Smallest buffer of a shard.
@@ -95,7 +98,7 @@ impl PageHost {
     }
 
     /// The retention that this server proposes for a database that has none.
-    pub(crate) fn retention_options(&self) -> crate::cluster::policy::RetentionOptions {
+    pub(crate) fn retention_options(&self) -> alluvium_directory::policy::RetentionOptions {
         self.config.retention_options
     }
 

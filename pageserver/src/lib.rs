@@ -1,4 +1,5 @@
-//! Page servers: replay the log into pages, keep them as layers on an object store, answer page@LSN.
+//! Page servers: replay the log into pages, keep them as layers on an object store, answer page@LSN. Their clients need
+//! only their contract, which is in `pageserver/api`. The records of branches are in `directory`.
 //!
 //! ```text
 //! log ─► decode ─► open buffer ─► frozen buffers ─► level-0 layers ─► runs ─► images
@@ -34,19 +35,19 @@
 //!   (`pageserver/src/commit_times/`).
 //! - An idle shard does not poll. Its process fetches the stream lengths and the directory once for all shards.
 //! - The shards of an unused branch are *dormant*: no server has them attached, and a request wakes them
-//!   (`pageserver/src/cluster/dormancy.rs`).
+//!   (`pageserver/directory/src/dormancy.rs`).
 //! - A branch starts with the layers of its parent's manifest, up to the branch point. A layer is deleted only when no
 //!   descendant's manifest names it, and nothing is deleted while a descendant has no manifest yet.
 //! - A deleted branch with descendants is hidden, then reduced to the layers that they name, then removed from their
 //!   ancestry (`pageserver/src/cluster/agent/retire.rs`).
 //! - A branch's number and history never change. A restore in place creates a branch and swaps two names
-//!   (`pageserver/src/cluster/names.rs`), then takes the old branch's epoch. A primary takes its epoch, then checks its
+//!   (`pageserver/directory/src/names.rs`), then takes the old branch's epoch. A primary takes its epoch, then checks its
 //!   name.
 //! - A split copies nothing: the new shards start with the old one's layers. A branch has at least its parent's shards.
 //! - A compactor writes layers under names that belong to one job. Only the owner changes the manifest, after it has
 //!   checked the result.
 //! - Damage stops no work. A block without an intact copy becomes a *hole*, a range of pages and LSNs that rewrites
-//!   preserve (`storage/src/layer/hole.rs`). A page in a hole is not served until a later record initializes it.
+//!   preserve (`storage/layers/src/layer/hole.rs`). A page in a hole is not served until a later record initializes it.
 //! - A secondary writes nothing to the object store and does not hold back trimming. Either copy may answer any read.
 //! - A server claims a shard only when it serves it already (`pageserver/src/cluster/agent/takeover.rs`). While the object store is away,
 //!   a *stand-in* serves a shard from local disk and the log. It writes to neither the store nor the log (`pageserver/src/shard/stand_in.rs`).
@@ -56,7 +57,6 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod admission;
-pub mod client;
 pub mod cluster;
 pub mod compaction;
 pub mod compactors;
@@ -81,3 +81,4 @@ mod tests;
 pub use config::PageServerConfig;
 pub use host::PageHost;
 pub use server::{PageServer, StartError};
+pub use tasks::consumer_name;

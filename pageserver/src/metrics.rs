@@ -66,9 +66,5 @@ pub const SCRUB_DAMAGES: &str = "alluvium_pageserver_scrub_damages_total";
 pub const DAMAGED_OBJECTS: &str = "alluvium_pageserver_damaged_objects_total";
 /// The corrupt entries of the disk cache that were repaired from the object store.
 pub const CACHE_REPAIRS: &str = "alluvium_pageserver_cache_repairs_total";
-/// Background work that failed and is repeated, by kind.
-pub const BACKGROUND_FAILURES: &str = "alluvium_pageserver_background_failures_total";
 /// Shards of which this server has a secondary.
 pub const SECONDARY_SHARDS: &str = "alluvium_pageserver_secondary_shards";
-/// Reads of a compute that were late and also went to another server, by the tier that was late.
-pub const HEDGED_READS: &str = "alluvium_hedged_reads_total";

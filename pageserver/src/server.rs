@@ -1,31 +1,34 @@
 //! A running page server: its tasks, its clients, its end.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use alluvium_logstore::client::LogClient;
+use alluvium_layers::layer::DiskCache;
+use alluvium_layers::manifest::Manifest;
+use alluvium_logstore_api::client::LogClient;
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver_api::client::{
+    CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority,
+};
+use alluvium_pageserver_api::damage::{Damage, ShardCheck};
+use alluvium_pageserver_api::problem::{ShardFault, ShardProblem};
+use alluvium_pageserver_api::scrub::ScrubReport;
+use alluvium_pageserver_api::usage::ShardUsage;
 use alluvium_storage::commit::Moment;
-use alluvium_storage::layer::DiskCache;
-use alluvium_storage::manifest::Manifest;
-use alluvium_storage::object::ObjectStore;
-use alluvium_storage::{BranchId, Lsn, PageNo, ShardId};
+use alluvium_storage::{BranchId, Lsn, PageNo};
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority};
 use crate::compaction::merge_lag;
 use crate::config::PageServerConfig;
 use crate::damage::coverage::Coverage;
-use crate::damage::scrub::ScrubReport;
-use crate::damage::{Damage, ShardCheck, scrub};
+use crate::damage::scrub;
 use crate::read::caches::Caches;
 use crate::shard::Shard;
 use crate::shard::error::OwnerError;
-use crate::shard::usage::ShardUsage;
 use crate::tasks;
 use crate::tasks::Compactor;
 
@@ -361,35 +364,5 @@ impl PageClient for LocalPageClient {
                 .filter(|_| self.shard.config.cache_disk_bytes > 0)
                 .map_or(0, DiskCache::shortage_bytes),
         })
-    }
-}
-
-/// A shard that this page server cannot serve.
-#[derive(Clone, Copy, Debug)]
-pub struct ShardProblem {
-    /// The branch of the shard.
-    pub branch: BranchId,
-    /// The shard's number within the branch.
-    pub shard: ShardId,
-    /// The reason why the shard is not served.
-    pub fault: ShardFault,
-}
-
-/// The reason of a [`ShardProblem`].
-#[derive(Clone, Copy, Debug)]
-pub enum ShardFault {
-    /// Another page server owns the shard now.
-    Lost,
-    /// The shard needs the log from this position on, and that log is gone.
-    Stranded(Lsn),
-}
-
-impl fmt::Display for ShardProblem {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shard = format!("shard {} of branch {}", self.shard, self.branch);
-        match self.fault {
-            ShardFault::Lost => write!(formatter, "another page server has taken {shard} over"),
-            ShardFault::Stranded(lsn) => write!(formatter, "{shard}: the WAL from {lsn} on has been trimmed (removed)"),
-        }
     }
 }

@@ -142,3 +142,27 @@ impl fmt::Display for TreeId {
         fmt::Display::fmt(&self.0, f)
     }
 }
+
+/// A layer's name within its shard: unique, because a generation belongs to one owner, which numbers its layers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LayerName {
+    /// The generation of the shard owner that wrote the layer.
+    pub generation: Generation,
+    /// The layer's sequence number within its generation, from zero.
+    pub sequence: u64,
+}
+
+impl fmt::Display for LayerName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:08x}-{:08x}", self.generation.0, self.sequence)
+    }
+}
+
+impl LayerName {
+    /// The name that [`LayerName`]'s `Display` printed.
+    pub fn parse(text: &str) -> Option<LayerName> {
+        let (generation, sequence) = text.split_once('-')?;
+        let number = |digits| u64::from_str_radix(digits, 16).ok();
+        Some(LayerName { generation: Generation(number(generation)?), sequence: number(sequence)? })
+    }
+}

@@ -1,5 +1,5 @@
-//! Storage formats and structures: IDs, pages, redo records, B+trees over a page source, key and row codecs, layer
-//! files, manifests, the object-store wrapper and encryption.
+//! Storage formats and structures: IDs, pages, redo records, B+trees over a page source, key and row codecs, spill
+//! files, local caches and encryption. Object stores are in `storage/objects`, and layer files in `storage/layers`.
 //!
 //! Nothing here opens a socket, reads a clock or knows SQL. What is persisted is defined in one file
 //! per format, each with its round-trip and rejection tests.
@@ -11,34 +11,26 @@
 //! - Every change goes through `redo`, which is pure and keeps the structure valid for any record. The writer and all
 //!   replayers therefore hold the same bytes.
 //! - `btree::prepare` checks all limits before the first record, so a page is never changed halfway.
-//! - An object is written once, or again with the same content by a repair. Manifests change only by `ObjectStore::swap`.
-//!   The local store is our own, because that of `object_store` has neither conditional updates nor fsync.
-//! - **Absent:** sibling pointers in trees, and any decision that depends on LIST.
+//! - **Absent:** sibling pointers in trees, an async runtime, and any client of an object store.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod batch;
-pub mod blocking;
 pub mod btree;
 pub mod bulk;
 pub mod commit;
 pub mod encryption;
-mod file_range;
 pub mod ids;
 pub mod key;
-pub mod layer;
 pub mod layout;
 pub mod local_cache;
-pub mod manifest;
 pub mod object;
 pub mod page;
 pub mod record;
-pub mod rotation;
 pub mod row;
 pub mod spill;
-pub mod stored_columns;
 pub mod testing;
 pub mod varint;
 
-pub use ids::{BranchId, Epoch, Generation, LogPosition, Lsn, PageNo, ShardId, TreeId};
+pub use ids::{BranchId, Epoch, Generation, LayerName, LogPosition, Lsn, PageNo, ShardId, TreeId};

@@ -9,6 +9,7 @@
 pub struct DecodeError(pub &'static str);
 
 /// Appends `value`.
+#[inline]
 pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 
-use alluvium_logstore::client::MetadataClient;
+use alluvium_logstore_api::client::MetadataClient;
 
 use super::{assert_refused, files, key_file, run, words};
 use crate::faults::damage::largest_file;

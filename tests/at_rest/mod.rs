@@ -1,5 +1,5 @@
 //! Data at rest, with processes: its encryption, and the stores of other providers.
-//! `storage/src/object/encrypted/tests.rs` has the tampering with objects.
+//! `storage/objects/src/encrypted/tests.rs` has the tampering with objects.
 
 mod keys;
 mod marker;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use alluvium_logstore::archive::{ArchivedRange, RANGE_PREFIX, archived_ranges};
-use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_logstore::grpc::RemoteLog;
+use alluvium_logstore_api::archive::{ArchivedRange, RANGE_PREFIX, archived_ranges};
+use alluvium_logstore_api::client::{LogClient, MetadataClient};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use alluvium_logstore::client::{LogClient, LogError, MetadataClient, SwapOutcome};
 use alluvium_logstore::grpc::{RemoteConfig, RemoteLog};
+use alluvium_logstore_api::client::{LogClient, LogError, MetadataClient, SwapOutcome};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -142,7 +142,8 @@ async fn a_wiped_node_comes_back_without_a_vote_and_catches_up() {
     writer.progress().await;
     nodes.start_node(wiped);
     writer.progress().await;
-    let incarnation = |status: &alluvium_logstore::grpc::ClusterStatus| status.nodes[wiped as usize - 1].incarnation;
+    let incarnation =
+        |status: &alluvium_logstore_api::nodes::ClusterStatus| status.nodes[wiped as usize - 1].incarnation;
     nodes.wait_for("the new incarnation", |status| incarnation(status) != incarnation(&before)).await;
     let (acknowledged, _) = writer.finish().await;
     let after = nodes.wait_in_sync(&[1, 2, 3]).await;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use alluvium_logstore::client::LogClient;
+use alluvium_logstore_api::client::LogClient;
 use alluvium_storage::BranchId;
 
 use crate::harness::cluster::Cluster;

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_storage::object::{
-    ObjectError, ObjectStore, ProbeError, RetryPolicy, S3Credentials, S3Options, SwapError,
-};
+use alluvium_objects::{ObjectStore, ProbeError, RetryPolicy, S3Credentials, S3Options, SwapError};
+use alluvium_storage::object::ObjectError;
 use bytes::Bytes;
 use s3::{Fault, Honesty, S3Server};
 

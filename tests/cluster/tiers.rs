@@ -7,10 +7,10 @@ use std::net::SocketAddr;
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
+use alluvium_cachenode::grpc::GrpcCacheClient;
 use alluvium_pagecache::Keyspace;
 use alluvium_pagecache::client::CacheClient;
-use alluvium_pagecache::grpc::GrpcCacheClient;
-use alluvium_pageserver::client::{GetPage, Priority};
+use alluvium_pageserver_api::client::{GetPage, Priority};
 use alluvium_storage::{Lsn, PageNo};
 use alluvium_transport::secret::Secret;
 use sha2::{Digest, Sha256};

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use alluvium_logstore::client::LogClient;
+use alluvium_logstore_api::client::LogClient;
 use alluvium_storage::BranchId;
 
 use crate::harness::cluster::{Cluster, admin_get, query, signal, wait_for_answer};

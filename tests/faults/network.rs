@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use alluvium_logstore::client::LogClient;
+use alluvium_logstore_api::client::LogClient;
 use alluvium_storage::BranchId;
 
 use crate::harness::cluster::{Cluster, admin_get, query, signal};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use alluvium_pageserver::client::{GetPage, PageClient, Priority};
 use alluvium_pageserver::grpc::GrpcPageClient;
+use alluvium_pageserver_api::client::{GetPage, PageClient, Priority};
 use alluvium_storage::btree::{Cursor, PageReader, SpaceCheck, TreeError, TreeVisitor, visit_dropped_tree};
 use alluvium_storage::page::Page;
 use alluvium_storage::page::meta::{META_PAGE, PENDING_FREES_TREE};
@@ -81,7 +81,7 @@ impl Pages {
             let request = GetPage { page, at, not_modified_since: at, priority: Priority::Foreground };
             match client.get_pages(branch, &[request]).await.remove(0) {
                 Ok(image) => Some(Page::open(&image.bytes, branch, page).expect("an intact page")),
-                Err(alluvium_pageserver::client::PageError::NotFound { .. }) => None,
+                Err(alluvium_pageserver_api::client::PageError::NotFound { .. }) => None,
                 Err(error) => panic!("{error}"),
             }
         };

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use alluvium_logstore::grpc::{ClusterStatus, NodeStatus, Operator, RemoteConfig, RemoteLog};
+use alluvium_logstore::grpc::{Operator, RemoteConfig, RemoteLog};
+use alluvium_logstore_api::nodes::{ClusterStatus, NodeStatus};
 use alluvium_transport::secret::Secret;
 use alluvium_transport::tls::Tls;
 

@@ -8,9 +8,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alluvium_logstore::client::filter::Filtering;
 use alluvium_logstore::grpc::LogServer;
 use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_logstore_api::client::filter::Filtering;
 use alluvium_pageserver::ingest::stream_filter::PageFiltering;
 
 /// How long a start may take before the test gives up.

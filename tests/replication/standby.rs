@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use alluvium_backup::{BackupKind, BackupStore, BackupWriter, Progress, Stores};
 use alluvium_cluster::write_stop::WriteStop;
 use alluvium_logstore::grpc::{RemoteConfig, RemoteLog};
-use alluvium_logstore::time::WallTime;
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_logstore_api::time::WallTime;
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::testing::master_key_text;
 
 use super::{error_of, run, wait_for_rows};

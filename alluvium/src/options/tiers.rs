@@ -4,14 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cachenode::discovery;
+use alluvium_cachenode::grpc::GrpcCacheClient;
 use alluvium_cluster::memory::{MIN_COMPUTE_BYTES, MemoryDirectory};
-use alluvium_cluster::{Refusal, RefusalKind};
 use alluvium_compute::{MemoryScale, TierConfig};
 use alluvium_frontend::disk_cache::LocalDisk;
-use alluvium_pagecache::client::CacheClient;
+use alluvium_pagecache::client::{CacheClient, CacheUnavailable};
 use alluvium_pagecache::disk::DiskCacheConfig;
 use alluvium_pagecache::encrypted::EncryptedClient;
-use alluvium_pagecache::grpc::GrpcCacheClient;
 use alluvium_pagecache::pool::CachePool;
 use alluvium_process::cluster::Cluster;
 use alluvium_process::disk::free_bytes;
@@ -93,9 +93,9 @@ impl TierArguments {
         let secret = cluster.secret.clone();
         let key = masters.map(|masters| masters.first());
         let index_keys = key.as_ref().map(|(_, keys)| keys.clone());
-        let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, Refusal> {
-            let endpoint = shell::endpoint(address, "a cache node")
-                .map_err(|error| Refusal::new(RefusalKind::InvalidArgument, error.to_string()))?;
+        let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, CacheUnavailable> {
+            let endpoint =
+                shell::endpoint(address, "a cache node").map_err(|error| CacheUnavailable(error.to_string()))?;
             let node = Arc::new(GrpcCacheClient::new(|| secret.channel(&endpoint), &secret));
             Ok(match key.clone() {
                 Some(key) => Arc::new(EncryptedClient::new(node, key)),
@@ -103,7 +103,7 @@ impl TierArguments {
             })
         };
         let pool = Arc::new(CachePool::new(self.zone.name(), self.cache_latency_target, connect));
-        tokio::spawn(pool.clone().follow(nodes));
+        tokio::spawn(discovery::follow(pool.clone(), nodes));
         Ok(TierConfig {
             disk: (capacity_bytes > 0).then_some(DiskCacheConfig { disk, capacity_bytes, index_keys }),
             cache_nodes: Some(pool),

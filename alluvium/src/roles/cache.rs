@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use alluvium_admin::AdminServer;
 use alluvium_admin::status::Tiers;
+use alluvium_cachenode::agent::CacheAgent;
 use alluvium_cluster::check_address;
 use alluvium_cluster::memory::{CacheRecord, MemoryDirectory};
 use alluvium_ctl::options::remote::ClusterArguments;
-use alluvium_pagecache::agent::CacheAgent;
 use alluvium_pagecache::node::CacheNode;
 use alluvium_process::{CommandError, command_error, say, shell, size, tokens};
 use alluvium_transport::listener::{incoming_calls, serve_calls};
@@ -77,7 +77,7 @@ async fn serve(arguments: CacheArguments) -> Result<(), CommandError> {
     let log = cluster.log()?;
 
     let node = Arc::new(CacheNode::new(memory_bytes));
-    let routes = alluvium_pagecache::grpc::routes(node.clone(), &cluster.secret);
+    let routes = alluvium_cachenode::grpc::routes(node.clone(), &cluster.secret);
     let serving = serve_calls(Server::builder(), routes, incoming_calls(listener, &cluster.secret));
     let mut serving = tokio::spawn(serving);
     let name = arguments.id.unwrap_or_else(|| address.clone());

@@ -8,11 +8,12 @@ use alluvium_admin::AdminServer;
 use alluvium_admin::status::Tiers;
 use alluvium_ctl::options::remote::ClusterArguments;
 use alluvium_ctl::options::store::StoreArguments;
-use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
-use alluvium_pageserver::cluster::record::MAX_TEXT_BYTES;
+use alluvium_directory::record::MAX_TEXT_BYTES;
+use alluvium_directory::{Directory, DirectoryError};
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver::cluster::store_identity::is_store;
 use alluvium_pageserver::compactors::{Discovery, SourceError, Worker};
 use alluvium_process::{CommandError, command_error, say, shell, tokens};
-use alluvium_storage::object::ObjectStore;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -85,7 +86,7 @@ pub async fn serve(
 /// Waits until page servers have joined, and checks that their object store is ours.
 async fn wait_for_servers(directory: &Directory, store: &ObjectStore) -> Result<(), CommandError> {
     loop {
-        match directory.is_store(store).await {
+        match is_store(directory, store).await {
             Ok(true) => return Ok(()),
             Ok(false) => tracing::info!("waiting for a page server to initialize the database"),
             Err(error @ DirectoryError::Mismatch(_)) => return Err(error.into()),

@@ -15,18 +15,19 @@ use alluvium_compute::{ComputeConfig, TierConfig};
 use alluvium_ctl::options::encryption::check_if_reachable;
 use alluvium_ctl::options::remote::ClusterArguments;
 use alluvium_ctl::options::store::{S3Arguments, probe_key};
+use alluvium_directory::record::MAIN_BRANCH;
+use alluvium_directory::{Directory, DirectoryError};
 use alluvium_failover::{Clients, ComputeNode, NodeConfig, RoleSource};
 use alluvium_frontend::resizer::Resizer;
 use alluvium_frontend::{BranchSettings, ComputeProcess, Port, PostgresHost, peer_port, run_node};
 use alluvium_logstore::liveness::attachments::MAX_ADDRESS_BYTES;
 use alluvium_node::JoinedTimeline;
-use alluvium_pageserver::client::PageClient;
-use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
-use alluvium_pageserver::cluster::record::MAIN_BRANCH;
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver::cluster::store_identity::is_store;
+use alluvium_pageserver_api::client::PageClient;
 use alluvium_process::directory::DataDirectory;
 use alluvium_process::shell::CLUSTER;
 use alluvium_process::{CommandError, command_error, load, say, shell, size, tokens};
-use alluvium_storage::object::ObjectStore;
 use alluvium_wire::Authentication;
 use clap::Args;
 use parking_lot::Mutex;
@@ -208,7 +209,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     let tiers = arguments.tiers.start(arguments.memory, &arguments.temp_dir, &remote, sizes.clone(), masters)?;
     let compute = ComputeConfig {
         name,
-        tiers: TierConfig { objects: objects.clone(), ..tiers },
+        tiers: TierConfig { objects: objects.clone().map(ObjectStore::into_handle), ..tiers },
         spill_directory: Some(temporary.clone()),
         spill_bound: arguments.front.spill_bound(),
         backpressure: arguments.backpressure.config(),
@@ -294,7 +295,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), CommandError> {
     // Copies of columns in another database's store would answer queries with that one's rows.
     if let Some(objects) = &objects {
         let directory = Directory::new(log.clone());
-        let is_own = timeout(STORE_ANSWERS_WITHIN, directory.is_store(objects));
+        let is_own = timeout(STORE_ANSWERS_WITHIN, is_store(&directory, objects));
         match tokio::join!(check_if_reachable(objects), is_own) {
             (_, Ok(Err(DirectoryError::Mismatch(reason)))) => return Err(CommandError::new(reason)),
             (key_check, _) => key_check?,

@@ -73,10 +73,10 @@ use alluvium_base::store::Interrupt;
 use alluvium_executor::OperatorMemory;
 use alluvium_executor::copy::CopyIn;
 use alluvium_executor::engine::{Engine, ExportFile, Listing, ParquetFile, StorePath};
+use alluvium_objects::ObjectStore;
 use alluvium_planner::plan::{OutputColumn, PartPlanner, Plan, PlannedPart};
 use alluvium_storage::Lsn;
 use alluvium_storage::local_cache::Headroom;
-use alluvium_storage::object::ObjectStore;
 use alluvium_types::functions::system::information::EngineTable;
 use copies::cache::{ColumnCache, ColumnDisk};
 use copies::tables::{Storing, Tables};
@@ -106,7 +106,7 @@ pub struct Columnar {
 
 impl Columnar {
     /// Starts the engine's threads. If `objects` is given, columnar copies are also saved there under
-    /// [`alluvium_storage::stored_columns::prefix`], for restarts and for the branch's other compute nodes.
+    /// [`alluvium_objects::stored_columns::prefix`], for restarts and for the branch's other compute nodes.
     pub fn new(limits: Limits, objects: Option<(ObjectStore, String)>) -> std::io::Result<Columnar> {
         let workers = Arc::new(execution::part::Workers::new(&limits)?);
         let Limits { memory_bytes, disk_bytes, directory, headroom, .. } = limits;
@@ -123,7 +123,7 @@ impl Columnar {
     /// Returns the object store of a path. If there is none, fails with 0A000, naming `command`.
     fn objects_for(&self, command: &str, path: StorePath<'_>) -> alluvium_base::error::Result<ObjectStore> {
         let own = || self.objects.as_ref().map(|objects| objects.below(files::export::DIRECTORY));
-        path.store.cloned().or_else(own).ok_or_else(|| {
+        path.store.map(ObjectStore::from_handle).or_else(own).ok_or_else(|| {
             SqlError::unsupported(format!("{command} the object store on a compute without one"))
                 .with_hint("Start it with --store.")
         })

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use alluvium_pageserver::config::WallClock;
+use alluvium_pageserver_api::clock::WallClock;
 use alluvium_storage::BranchId;
 use alluvium_storage::spill::FreeBytes;
 

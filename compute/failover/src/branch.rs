@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use alluvium_cluster::write_stop::WriteStop;
 use alluvium_compute::IsClosed;
-use alluvium_logstore::client::{LogClient, MetadataClient};
-use alluvium_pageserver::cluster::branches::log_of;
-use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
-use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
-use alluvium_pageserver::cluster::terms::{BranchKind, ResourceLimits};
+use alluvium_directory::branches::log_of;
+use alluvium_directory::record::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_directory::terms::{BranchKind, ResourceLimits};
+use alluvium_directory::{Directory, DirectoryError};
+use alluvium_logstore_api::client::{LogClient, MetadataClient};
 use alluvium_storage::BranchId;
 
 use crate::{Clients, NodeError};

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use alluvium_cluster::{Computes, InstanceStatus, InstanceType};
 use alluvium_compute::{Compute, ComputeConfig};
-use alluvium_pageserver::cluster::directory::Snapshot;
-use alluvium_pageserver::cluster::terms::BranchKind;
-use alluvium_pageserver::config::WallClock;
+use alluvium_directory::Snapshot;
+use alluvium_directory::terms::BranchKind;
+use alluvium_pageserver_api::clock::WallClock;
 use alluvium_storage::{BranchId, Epoch};
 use futures::future::join_all;
 use metrics::{counter, gauge};

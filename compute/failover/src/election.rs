@@ -12,9 +12,8 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogClient, LogError, MetadataClient, StatusCaller, SwapOutcome};
-use alluvium_logstore::liveness::HAS_LEFT;
-use alluvium_logstore::liveness::attachments::{Losses, Primary};
+use alluvium_logstore_api::client::{LogClient, LogError, MetadataClient, StatusCaller, SwapOutcome};
+use alluvium_logstore_api::liveness::{HAS_LEFT, Losses, Primary};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -193,7 +192,7 @@ pub(crate) async fn outlast_predecessors(log: &dyn LogClient, branch: BranchId, 
     let shortened = async {
         match log.status_for(branch, &StatusCaller::Writer(epoch)).await {
             Ok(status) if status.epoch == epoch => {
-                if status.predecessor_silence < lease && !alluvium_backup::is_first_epoch(epoch) {
+                if status.predecessor_silence < lease && !alluvium_logstore_api::archive::is_first_epoch(epoch) {
                     sleep(lease - status.predecessor_silence).await;
                 }
             }

@@ -7,10 +7,10 @@ use alluvium_cluster::health::{Problem, ProblemKind};
 use alluvium_cluster::log_service::log_status;
 use alluvium_cluster::{Computes, InstanceType, NodeState, Refusal, RefusalKind};
 use alluvium_compute::Compute;
-use alluvium_logstore::client::BranchStatus;
-use alluvium_pageserver::client::{PageClient, PageServerStatus};
-use alluvium_pageserver::cluster::record::MAIN_NAME;
-use alluvium_pageserver::server::{ShardFault, ShardProblem};
+use alluvium_directory::record::MAIN_NAME;
+use alluvium_logstore_api::client::BranchStatus;
+use alluvium_pageserver_api::client::{PageClient, PageServerStatus};
+use alluvium_pageserver_api::problem::{ShardFault, ShardProblem};
 use tokio::time::timeout;
 
 use crate::Served;

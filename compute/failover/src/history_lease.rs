@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_compute::{Compute, ComputeConfig};
-use alluvium_pageserver::cluster::branches::Branches;
-use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_directory::Directory;
+use alluvium_directory::branches::Branches;
 use alluvium_storage::Lsn;
 use tokio::time::{Instant, sleep};
 

@@ -8,9 +8,9 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use alluvium_compute::Compute;
-use alluvium_pageserver::cluster::branches::Branches;
-use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
-use alluvium_pageserver::config::WallClock;
+use alluvium_directory::branches::Branches;
+use alluvium_directory::{Directory, DirectoryError};
+use alluvium_pageserver_api::clock::WallClock;
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::{Instant, sleep};
 

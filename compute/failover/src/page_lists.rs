@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogError, MetadataClient};
-use alluvium_logstore::state_machine::command::MAX_VALUE_BYTES;
+use alluvium_blocking::blocking;
+use alluvium_directory::Directory;
+use alluvium_logstore_api::client::{LogError, MetadataClient};
+use alluvium_logstore_api::limits::MAX_VALUE_BYTES;
+use alluvium_objects::ObjectStore;
 use alluvium_pagecache::page_list::PageList;
-use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_storage::BranchId;
-use alluvium_storage::blocking::blocking;
-use alluvium_storage::object::ObjectStore;
 use bytes::Bytes;
 use tokio::time::timeout;
 

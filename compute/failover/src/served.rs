@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_compute::Compute;
-use alluvium_logstore::client::LogClient;
-use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_directory::record::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_logstore_api::client::LogClient;
 use alluvium_storage::BranchId;
 use tokio::sync::watch;
 

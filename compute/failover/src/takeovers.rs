@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use alluvium_cluster::health::events::{self, Event};
 use alluvium_cluster::{Computes, Node, NodeState, Verb};
-use alluvium_logstore::client::MetadataClient;
-use alluvium_pageserver::config::WallClock;
+use alluvium_logstore_api::client::MetadataClient;
+use alluvium_pageserver_api::clock::WallClock;
 use tokio::sync::watch;
 
 use crate::{Cause, Served};
@@ -45,7 +45,8 @@ pub async fn record<S>(
                     && matches!(operation.verb, Verb::Switchover | Verb::Failover)
                     && operation.ended_us.is_none_or(|ended_us| ended_us + CAUSE_WITHIN_US > now_us)
             });
-            let is_first = log.status(id).await.is_ok_and(|status| alluvium_backup::is_first_epoch(status.epoch));
+            let is_first =
+                log.status(id).await.is_ok_and(|status| alluvium_logstore_api::archive::is_first_epoch(status.epoch));
             let event = if before != NodeState::Standby || is_first {
                 Event::info("primary.started", &name, format!("{name} has started as the primary of {branch}"))
             } else if is_ordered {

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::archive::{LINEAGE_KEY, Lineage, RecoveryObject};
-use alluvium_logstore::client::change_signal::ChangeSignal;
-use alluvium_logstore::client::{LogError, MetadataClient};
-use alluvium_storage::object::ObjectStore;
+use alluvium_logstore_api::archive::{LINEAGE_KEY, Lineage};
+use alluvium_logstore_api::client::change_signal::ChangeSignal;
+use alluvium_logstore_api::client::{LogError, MetadataClient};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -38,11 +37,4 @@ pub async fn left(metadata: &dyn MetadataClient, own: &Lineage) -> String {
             Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
-}
-
-/// The timeline of a restore that has fenced this log; `None` if `store` shows none.
-pub async fn successor(metadata: &dyn MetadataClient, store: &ObjectStore) -> Option<u32> {
-    let own = Lineage::read(metadata).await.ok()?;
-    let (found, _) = RecoveryObject::read(store).await.ok()??;
-    (found.point.lineage.log == own.log && found.fence > own.timeline).then_some(found.fence)
 }

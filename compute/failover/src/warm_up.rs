@@ -7,12 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_blocking::blocking;
 use alluvium_compute::{Compute, ComputeConfig};
-use alluvium_logstore::client::MetadataClient;
+use alluvium_directory::Directory;
+use alluvium_logstore_api::client::MetadataClient;
+use alluvium_objects::ObjectStore;
 use alluvium_pagecache::page_list::PageList;
-use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_storage::PageNo;
-use alluvium_storage::blocking::blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::Clients;
@@ -77,7 +78,8 @@ async fn confirmed(database: Option<String>, metadata: &Arc<dyn MetadataClient>)
 }
 
 async fn keep_warm(compute: &Compute, metadata: &Arc<dyn MetadataClient>, config: &ComputeConfig) {
-    let place = |of_primary| ListPlace::new(metadata.clone(), config.tiers.objects.clone(), config.branch, of_primary);
+    let objects = config.tiers.objects.as_ref().map(ObjectStore::from_handle);
+    let place = |of_primary| ListPlace::new(metadata.clone(), objects.clone(), config.branch, of_primary);
     let own = place(!compute.is_replica());
     let primary = place(true);
     if compute.is_replica() && config.tiers.is_standby {

@@ -10,7 +10,7 @@ use alluvium_base::interrupt::Interrupt;
 use alluvium_protocol::client::{Client, ConnectionString, Network};
 use alluvium_session::{History, NamedStores};
 use alluvium_storage::Lsn;
-use alluvium_storage::object::ObjectStore;
+use alluvium_storage::object::StoreHandle;
 use alluvium_types::functions::system::ingest::StoreEntry;
 
 use crate::history::BranchHistory;
@@ -36,7 +36,7 @@ impl NamedStores for Confined {
         Ok(Vec::new())
     }
 
-    fn open(&self, _: &str) -> Result<Option<(StoreEntry, ObjectStore)>> {
+    fn open(&self, _: &str) -> Result<Option<(StoreEntry, StoreHandle)>> {
         Err(refused("use object stores"))
     }
 }

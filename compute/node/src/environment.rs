@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_objects::RetryPolicy;
 use alluvium_protocol::client::Network;
-use alluvium_storage::object::RetryPolicy;
 use futures::FutureExt;
 use futures::future::{AbortHandle, BoxFuture, abortable};
 use tokio::sync::oneshot;

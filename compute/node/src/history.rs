@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_cluster::{Refusal, RefusalKind, Storage};
 use alluvium_compute::blocking::block_on;
-use alluvium_pageserver::cluster::branches::BranchPoint;
+use alluvium_directory::branches::BranchPoint;
 use alluvium_session::History;
 use alluvium_storage::{BranchId, Lsn};
 use tokio::runtime::Handle;

@@ -35,9 +35,9 @@ use std::time::Duration;
 use alluvium_cluster::Storage;
 use alluvium_compute::Compute;
 use alluvium_compute::blocking::blocking;
+use alluvium_directory::terms::BranchKind;
 use alluvium_failover::{Branch, Clients, HostError};
 use alluvium_maintenance::AutoAnalyzeSettings;
-use alluvium_pageserver::cluster::terms::BranchKind;
 use alluvium_session::Server;
 
 pub use self::assembly::{ServiceOptions, with_services};

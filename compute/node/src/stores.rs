@@ -7,8 +7,9 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::unsupervised;
 use alluvium_cluster::{NamedStore, Refusal, Storage};
 use alluvium_compute::blocking::block_on;
+use alluvium_objects::{Bucket, ObjectStore, RetryPolicy};
 use alluvium_session::NamedStores;
-use alluvium_storage::object::{Bucket, ObjectStore, RetryPolicy};
+use alluvium_storage::object::StoreHandle;
 use alluvium_types::functions::system::ingest::StoreEntry;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -72,14 +73,14 @@ impl NamedStores for ClusterStores {
         Ok(stores.into_iter().filter_map(entry).collect())
     }
 
-    fn open(&self, name: &str) -> Result<Option<(StoreEntry, ObjectStore)>> {
+    fn open(&self, name: &str) -> Result<Option<(StoreEntry, StoreHandle)>> {
         let Some(store) = block_on(&self.runtime, self.storage.store(name))?.map_err(failed)? else { return Ok(None) };
         let Some(bucket) = store.bucket else {
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("store \"{name}\" has been removed")));
         };
         let entry = StoreEntry { name: store.name, id: store.created_us, url: bucket.url.clone() };
         let client = unsupervised(|| self.clients.lock().client(name, bucket, self.environment.retry_policy()))?;
-        Ok(Some((entry, client)))
+        Ok(Some((entry, client.into_handle())))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::SubscriptionHome;
 use alluvium_compute::blocking::block_on;
-use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_directory::Directory;
 use alluvium_protocol::client::{ConnectionString, Network};
 use alluvium_replication::SubscriptionHost;
 use alluvium_storage::BranchId;

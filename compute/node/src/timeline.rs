@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use alluvium_cluster::origin::Origin;
-use alluvium_logstore::archive::Lineage;
-use alluvium_logstore::client::MetadataClient;
+use alluvium_logstore_api::archive::Lineage;
+use alluvium_logstore_api::client::MetadataClient;
 
 /// The pause before the log is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(500);

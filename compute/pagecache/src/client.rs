@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use alluvium_pageserver::client::{GetPage, PageImage};
+use alluvium_pageserver_api::client::{GetPage, PageImage};
 use alluvium_storage::{Lsn, PageNo};
 use async_trait::async_trait;
 

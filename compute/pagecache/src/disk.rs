@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_pageserver::client::{GetPage, Priority};
+use alluvium_pageserver_api::client::{GetPage, Priority};
 use alluvium_storage::encryption::DataKeys;
 use alluvium_storage::local_cache::{Disk, IndexIdentity, LocalCache, Location};
 use alluvium_storage::page::PAGE_SIZE_BYTES;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use alluvium_pageserver::client::{GetPage, PageImage};
+use alluvium_pageserver_api::client::{GetPage, PageImage};
 use alluvium_storage::encryption::{DataKeys, Fingerprint, Purpose};
 use alluvium_storage::{Lsn, PageNo};
 use async_trait::async_trait;
@@ -83,7 +83,7 @@ mod tests {
         let node = Arc::new(CacheNode::new(1 << 20));
         let space = Keyspace(1);
         let client = |key| EncryptedClient::new(node.clone(), master_keys(&[key]).first());
-        let priority = alluvium_pageserver::client::Priority::default();
+        let priority = alluvium_pageserver_api::client::Priority::default();
         let request = |page| [GetPage { page: PageNo(page), at: Lsn(5), not_modified_since: Lsn(5), priority }];
         let validity = Validity { page_lsn: Lsn(5), valid_through: Lsn(5) };
         let page = CachedPage { page: PageNo(1), validity, bytes: vec![7; PAGE_SIZE_BYTES].into() };

@@ -1,6 +1,6 @@
 //! Cache entries, and the rule by which they answer requests.
 
-use alluvium_pageserver::client::GetPage;
+use alluvium_pageserver_api::client::GetPage;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
 

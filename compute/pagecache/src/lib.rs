@@ -9,7 +9,8 @@
 //! history never changes, so nothing is ever invalidated. An entry that is too old answers no request, and any entry may be lost.
 //!
 //! - [`disk`]: one file on the compute's local disk. A compute adopts the unchanged pages of the one before it.
-//! - [`node`]: the memory of an `alluvium cache` process, shared by all computes. [`pool`] is its client side.
+//! - [`node`]: the memory of an `alluvium cache` process, shared by all computes. [`pool`] is its client side. Its agent and its
+//!   gRPC service are in `compute/cachenode`.
 //! - [`encrypted`]: a client that gives a node only ciphertext.
 //! - [`page_list`]: the pages in use, from which other computes warm up.
 //!
@@ -27,12 +28,10 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-pub mod agent;
 pub mod client;
 pub mod disk;
 pub mod encrypted;
 mod entry;
-pub mod grpc;
 pub mod node;
 pub mod page_list;
 pub mod pool;

@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_pageserver::client::{GetPage, PageImage};
+use alluvium_pageserver_api::client::{GetPage, PageImage};
 use alluvium_storage::local_cache::Replacement;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{Lsn, PageNo};
@@ -101,7 +101,8 @@ impl CacheNode {
         (self.hits.load(Ordering::Relaxed), self.misses.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn read(&self, space: Keyspace, request: &GetPage) -> Option<PageImage> {
+    /// Returns the cached version that answers a request, or `None` for a miss.
+    pub fn read(&self, space: Keyspace, request: &GetPage) -> Option<PageImage> {
         let mut partition = self.partition(request.page).lock();
         let found = partition.read(&(space, request.page)).filter(|(validity, _)| validity.answers(request));
         let counter = if found.is_some() { &self.hits } else { &self.misses };
@@ -109,7 +110,8 @@ impl CacheNode {
         found.map(|(validity, content)| PageImage { bytes: content.bytes(), page_lsn: validity.page_lsn, seal: None })
     }
 
-    pub(crate) fn store(&self, space: Keyspace, CachedPage { page, validity, bytes }: CachedPage) {
+    /// Offers a version of a page to the cache.
+    pub fn store(&self, space: Keyspace, CachedPage { page, validity, bytes }: CachedPage) {
         let mut partition = self.partition(page).lock();
         let capacity = self.capacity_of(page.0 % PARTITIONS);
         match partition.peek(&(space, page)).map(|(known, _)| known.merge(validity)) {
@@ -123,7 +125,7 @@ impl CacheNode {
     }
 
     /// Extends the validity of entries according to a renewal. The time is proportional to the number of entries.
-    pub(crate) fn extend(&self, space: Keyspace, renewal: &Renewal) {
+    pub fn extend(&self, space: Keyspace, renewal: &Renewal) {
         let changed: HashMap<PageNo, Lsn> = renewal.changed.iter().copied().collect();
         for partition in &self.partitions {
             for ((of, page), (validity, _)) in partition.lock().iter_mut() {
@@ -144,7 +146,8 @@ impl CacheNode {
         *through = renewal.through.max(*through);
     }
 
-    pub(crate) fn last_renewal(&self, space: Keyspace) -> Option<Lsn> {
+    /// Returns the LSN up to which a keyspace's entries were last extended, or `None` if they never were.
+    pub fn last_renewal(&self, space: Keyspace) -> Option<Lsn> {
         self.renewed.lock().get(&space).copied()
     }
 }

@@ -3,28 +3,32 @@
 //! Stripes of pages are assigned by rendezvous hashing, weighted by the nodes' memory: a node that joins, shrinks or vanishes moves
 //! only its own share. Processes need not agree on the members, because a request to the wrong node is a miss.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::Refusal;
-use alluvium_cluster::memory::{CacheNodeStatus, MemoryDirectory};
-use alluvium_pageserver::client::breaker::CircuitBreaker;
+use alluvium_pageserver_api::client::breaker::CircuitBreaker;
 use alluvium_storage::PageNo;
 use alluvium_storage::layout::STRIPE_PAGES;
 use parking_lot::RwLock;
-use tokio::time::{Instant, sleep};
 
 use crate::client::{CacheClient, CacheUnavailable};
 use crate::entry::{Keyspace, hash_text, mix};
 
-/// Interval at which the directory is read.
-const REFRESH_EVERY: Duration = Duration::from_millis(500);
-/// The time for which a node remains a member without heartbeats, because a new log leader has not received any yet.
-const ABSENCE_GRACE: Duration = Duration::from_secs(1);
-
 /// Makes a client of the cache node at an address, which connects when it is first used.
-pub type Connect = dyn Fn(&str) -> Result<Arc<dyn CacheClient>, Refusal> + Send + Sync;
+pub type Connect = dyn Fn(&str) -> Result<Arc<dyn CacheClient>, CacheUnavailable> + Send + Sync;
+
+/// A cache node that a pool may use.
+#[derive(Clone, Debug)]
+pub struct PoolMember {
+    /// The node's name, which decides which stripes it gets.
+    pub name: String,
+    /// The address at which the node serves computes.
+    pub address: String,
+    /// The node's zone. It is empty if the node has none.
+    pub zone: String,
+    /// The memory that the node offers, which is its weight.
+    pub memory_bytes: u64,
+}
 
 /// The connection to a node, with its circuit breaker.
 pub(crate) struct Link {
@@ -100,7 +104,7 @@ impl CachePool {
     pub fn new(
         zone: &str,
         latency_target: Duration,
-        connect: impl Fn(&str) -> Result<Arc<dyn CacheClient>, Refusal> + Send + Sync + 'static,
+        connect: impl Fn(&str) -> Result<Arc<dyn CacheClient>, CacheUnavailable> + Send + Sync + 'static,
     ) -> CachePool {
         CachePool { connect: Box::new(connect), zone: zone.to_owned(), latency_target, members: RwLock::default() }
     }
@@ -119,46 +123,28 @@ impl CachePool {
     }
 
     /// Replaces the members. Nodes without memory are left out.
-    pub fn set_members(&self, nodes: &[CacheNodeStatus]) {
+    pub fn set_members(&self, nodes: &[PoolMember]) {
         let before = self.members();
-        let lending = || nodes.iter().filter(|node| node.record.memory_bytes > 0);
-        let has_near = !self.zone.is_empty() && lending().any(|node| node.record.zone == self.zone);
-        let member = |CacheNodeStatus { name, record, .. }: &CacheNodeStatus| {
-            let link = match before.links().find(|link| link.address == record.address) {
+        let lending = || nodes.iter().filter(|node| node.memory_bytes > 0);
+        let has_near = !self.zone.is_empty() && lending().any(|node| node.zone == self.zone);
+        let member = |node: &PoolMember| {
+            let link = match before.links().find(|link| link.address == node.address) {
                 Some(link) => link.clone(),
                 None => {
-                    let client = (self.connect)(&record.address);
+                    let client = (self.connect)(&node.address);
                     let client = client
                         .inspect_err(
-                            |reason| tracing::warn!(name, %reason, "cannot use a node of the shared page cache"),
+                            |reason| tracing::warn!(name = node.name, %reason, "cannot use a node of the shared page cache"),
                         )
                         .ok()?;
-                    Arc::new(Link { client, address: record.address.clone(), breaker: CircuitBreaker::default() })
+                    Arc::new(Link { client, address: node.address.clone(), breaker: CircuitBreaker::default() })
                 }
             };
-            let is_near = !has_near || record.zone == self.zone;
-            Some(Member { link, seed: hash_text(name), weight: record.memory_bytes as f64, is_near })
+            let is_near = !has_near || node.zone == self.zone;
+            Some(Member { link, seed: hash_text(&node.name), weight: node.memory_bytes as f64, is_near })
         };
         let members = Members(lending().filter_map(member).collect());
         metrics::gauge!("alluvium_cache_nodes").set(members.0.len() as f64);
         *self.members.write() = Arc::new(members);
-    }
-
-    /// Keeps the list of members up to date, and never returns. The list stays unchanged while the log is unavailable.
-    pub async fn follow(self: Arc<Self>, directory: MemoryDirectory) {
-        let mut seen: BTreeMap<String, Instant> = BTreeMap::new();
-        loop {
-            if let Ok(mut nodes) = directory.cache_nodes().await {
-                let now = Instant::now();
-                seen.extend(nodes.iter().filter(|node| node.is_present).map(|node| (node.name.clone(), now)));
-                seen.retain(|_, at| now - *at < ABSENCE_GRACE);
-                nodes.retain(|node| seen.contains_key(&node.name));
-                self.set_members(&nodes);
-            }
-            sleep(REFRESH_EVERY).await;
-            if seen.is_empty() {
-                directory.first_cache_node().await;
-            }
-        }
     }
 }

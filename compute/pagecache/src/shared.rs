@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use alluvium_pageserver::client::{GetPage, PageError, PageImage};
+use alluvium_pageserver_api::client::{GetPage, PageError, PageImage};
 use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -120,7 +120,7 @@ impl SharedCache {
             };
             return found.into_iter().map(answer).collect();
         }
-        metrics::counter!(alluvium_pageserver::metrics::HEDGED_READS, "tier" => "cache_node").increment(1);
+        metrics::counter!(alluvium_pageserver_api::metrics::HEDGED_READS, "tier" => "cache_node").increment(1);
         let mut hedge = pin!(page_servers(part.clone()));
         let found = tokio::select! {
             biased;

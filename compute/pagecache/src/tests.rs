@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use alluvium_cluster::memory::{CacheNodeStatus, CacheRecord};
-use alluvium_pageserver::client::{GetPage, PageImage, Priority};
+use alluvium_pageserver_api::client::{GetPage, PageImage, Priority};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use async_trait::async_trait;
@@ -16,7 +15,7 @@ use crate::client::{CacheClient, CacheUnavailable, MAX_CHANGES_PER_RENEWAL, Rene
 use crate::disk::{Demand, DiskCache, DiskCacheConfig, SavedAt};
 use crate::node::{CacheNode, ENTRY_BYTES};
 use crate::page_list::PageList;
-use crate::pool::CachePool;
+use crate::pool::{CachePool, PoolMember};
 use crate::shared::SharedCache;
 use crate::testing::MemoryDisk;
 use crate::{CachedPage, Keyspace, Validity};
@@ -220,17 +219,14 @@ fn databases_and_branches_have_keyspaces_of_their_own() {
     assert_eq!(std::collections::BTreeSet::from(spaces).len(), 4);
 }
 
-fn member(name: &str, zone: &str, memory_bytes: u64) -> CacheNodeStatus {
-    let address = name.to_owned();
-    let zone = zone.to_owned();
-    let record = CacheRecord { address, zone, memory_bytes, max_memory_bytes: memory_bytes, used_bytes: 0 };
-    CacheNodeStatus { name: name.to_owned(), record, is_present: true }
+fn member(name: &str, zone: &str, memory_bytes: u64) -> PoolMember {
+    PoolMember { name: name.to_owned(), address: name.to_owned(), zone: zone.to_owned(), memory_bytes }
 }
 
 #[test]
 fn stripes_follow_the_weights_and_move_only_with_their_node() {
     let pool = CachePool::new("here", Duration::ZERO, |_| Ok(Arc::new(CacheNode::new(0))));
-    let holders = |nodes: &[CacheNodeStatus]| {
+    let holders = |nodes: &[PoolMember]| {
         pool.set_members(nodes);
         (0..4000).map(|stripe| pool.members().holder(SPACE, PageNo(64 * stripe)).unwrap()).collect::<Vec<_>>()
     };

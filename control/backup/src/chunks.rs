@@ -8,7 +8,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use alluvium_storage::object::{ObjectStore, duplicated};
+use alluvium_objects::{ObjectStore, duplicated};
 use bytes::Bytes;
 use fastcdc::v2020::FastCDC;
 use sha2::{Digest, Sha256};

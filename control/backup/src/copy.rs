@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_storage::object::{ObjectError, ObjectStore, Transfers};
+use alluvium_objects::{ObjectStore, Transfers};
+use alluvium_storage::object::ObjectError;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::error::BackupError;

@@ -8,9 +8,9 @@
 //! Little-endian. A descriptor's parts are its entry in the catalog and the list of objects as JSON, the recovery object, and the
 //! manifests. The catalog has the same frame, with one part.
 
+use alluvium_layers::manifest::Manifest;
 use alluvium_logstore::archive::{RecoveryObject, Stage};
-use alluvium_storage::manifest::Manifest;
-use alluvium_storage::object::duplicated;
+use alluvium_objects::duplicated;
 use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 

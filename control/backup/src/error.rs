@@ -1,10 +1,11 @@
 //! Failures of restores and backups, named by what the caller must do.
 
+use alluvium_directory::DirectoryError;
 use alluvium_logstore::archive::{RECOVERY_OBJECT, ReadError, RecoveryError};
-use alluvium_logstore::client::LogError;
 use alluvium_logstore::segment::StoreError;
-use alluvium_pageserver::cluster::directory::DirectoryError;
-use alluvium_storage::object::{ObjectError, SwapError};
+use alluvium_logstore_api::client::LogError;
+use alluvium_objects::SwapError;
+use alluvium_storage::object::ObjectError;
 
 /// Why a restore or a backup did not complete.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

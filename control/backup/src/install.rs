@@ -6,15 +6,17 @@
 use std::time::Duration;
 
 use alluvium_cluster::health::events::{self, Event};
+use alluvium_directory::record::HorizonRecord;
 use alluvium_logstore::archive::{
-    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId, ArchivedRange, LINEAGE_KEY, Lineage, LogState, PIECE_BYTES, Piece,
-    RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, piece_key, range_key,
+    LogState, PIECE_BYTES, Piece, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, piece_key,
 };
 use alluvium_logstore::state_machine::BranchState;
-use alluvium_logstore::time::WallTime;
-use alluvium_pageserver::cluster::record::HorizonRecord;
-use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, SUPERSEDED, first_unused_number, identity_key};
-use alluvium_storage::object::{ObjectStore, SwapError, Transfers, Versioned};
+use alluvium_logstore_api::archive::{
+    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId, ArchivedRange, LINEAGE_KEY, Lineage, SKIPPED_EPOCHS, range_key,
+};
+use alluvium_logstore_api::time::WallTime;
+use alluvium_objects::{ObjectStore, SwapError, Transfers, Versioned};
+use alluvium_pageserver::cluster::store_identity::{IDENTITY_OBJECT, SUPERSEDED, first_unused_number, identity_key};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use uuid::Uuid;
@@ -26,9 +28,8 @@ use crate::image::{Image, write_manifest};
 use crate::log_source::LogSource;
 use crate::memory_metadata::MemoryMetadata;
 
-/// The number by which epochs, Raft log indexes and branch numbers are advanced for each new timeline. The old cluster
-/// used far fewer after its last recovery point.
-const SKIPPED_EPOCHS: u64 = 1_000_000;
+/// The number by which Raft log indexes and branch numbers are advanced for each new timeline. The old cluster used far fewer
+/// after its last recovery point.
 const SKIPPED_ENTRIES: u64 = 1 << 36;
 const SKIPPED_BRANCHES: u64 = 1_000;
 /// A branch or restore point that has expired, or would within this time after a restore, loses its expiry.
@@ -43,12 +44,6 @@ pub struct Renewal {
     pub archive: u64,
     /// The caller's wall clock.
     pub now: WallTime,
-}
-
-/// Whether the holder of `epoch` is the first primary of its branch, or the first one since a restore: it has replaced no other.
-/// A restore leaves each branch at a multiple of the epochs that it skips.
-pub fn is_first_epoch(epoch: Epoch) -> bool {
-    epoch.0 % SKIPPED_EPOCHS == 1
 }
 
 pub(crate) fn superseded() -> BackupError {

@@ -1,7 +1,7 @@
 //! Copying layers to the store of backups: for the backup under way, or in the background for a later one.
 
-use alluvium_storage::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
-use alluvium_storage::object::ObjectStore;
+use alluvium_layers::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
+use alluvium_objects::ObjectStore;
 use metrics::counter;
 use tokio::task::JoinHandle;
 

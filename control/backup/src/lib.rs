@@ -16,7 +16,7 @@
 //!
 //! - A recovery point is one state of the log's state machine, so it is consistent across branches and shards.
 //! - Layers may be ahead of the point: a restore hides their later records, as a branch does. Dropping history and
-//!   sweeping a deleted branch wait for the point (`pageserver/src/cluster/restored.rs`); commits and flushes never do.
+//!   sweeping a deleted branch wait for the point (`pageserver/directory/src/restored.rs`); commits and flushes never do.
 //! - A new timeline has a new archive, identity, generations, epochs and branch numbers. LSNs *are* reused, so a cache
 //!   that outlives a process must be keyed by the identity.
 //! - An empty log starts beside a used store only from a completed restore, which it claims by compare-and-swap.
@@ -61,14 +61,14 @@ mod scrub_tests;
 #[cfg(test)]
 mod tests;
 
-use alluvium_storage::object::ObjectStore;
+use alluvium_objects::ObjectStore;
 pub use catalog::{
     BackupStore, DeletedBackup, FIRST_RETENTION, Lease, Listing, RECOVERABLE_FOR, Removal, RetentionChange,
     Verification, describe_period, ignored_retention,
 };
 pub use copy::Progress;
 pub use error::BackupError;
-pub use install::{Renewal, is_first_epoch};
+pub use install::Renewal;
 pub use record::{BackupKind, BackupRecord};
 pub use restore::{BranchSummary, Restore, Source, Summary};
 pub use salvage::{DamagedBranch, Selection};

@@ -4,23 +4,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use alluvium_logstore::archive::{
-    ArchiveId, ArchivedRange, Lineage, LogState, Piece, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage,
-    piece_key,
-};
-use alluvium_logstore::client::{LogChunk, LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_directory::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
+use alluvium_layers::layer::format::LayerIdentity;
+use alluvium_layers::layer::{LayerKind, RunSettings, RunWriter};
+use alluvium_layers::manifest::Manifest;
+use alluvium_logstore::archive::{LogState, Piece, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, piece_key};
 use alluvium_logstore::survivor::Survivor;
-use alluvium_logstore::time::WallTime;
 use alluvium_logstore::{LogStore, LogStoreConfig};
-use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
-use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, is_paired};
-use alluvium_storage::layer::format::LayerIdentity;
-use alluvium_storage::layer::{LayerKind, LayerName, RunSettings, RunWriter};
+use alluvium_logstore_api::archive::{ArchiveId, ArchivedRange, Lineage};
+use alluvium_logstore_api::client::{LogChunk, LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_logstore_api::time::WallTime;
+use alluvium_objects::rotation::Rotation;
+use alluvium_objects::{ObjectStore, RetryPolicy};
+use alluvium_pageserver::cluster::store_identity::{IDENTITY_OBJECT, is_paired};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::Manifest;
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
-use alluvium_storage::rotation::Rotation;
-use alluvium_storage::{BranchId, Epoch, Generation, Lsn, PageNo, ShardId};
+use alluvium_storage::{BranchId, Epoch, Generation, LayerName, Lsn, PageNo, ShardId};
 use bytes::Bytes;
 use futures::future::pending;
 use futures::stream::BoxStream;
@@ -405,7 +403,7 @@ async fn a_clock_that_is_ahead_expires_no_backup() {
 #[tokio::test]
 async fn a_restore_gets_past_a_damaged_identity_and_a_missing_manifest() {
     let store = database(&[]).await;
-    let mut stored = alluvium_storage::manifest::StoredManifest::new(&store.objects, MAIN_BRANCH, ShardId(0));
+    let mut stored = alluvium_layers::manifest::StoredManifest::new(&store.objects, MAIN_BRANCH, ShardId(0));
     let found = stored.read(None).await.unwrap().unwrap();
     stored.keep_version(&found.manifest, &found.object.unwrap().bytes).await.unwrap();
     store.objects.delete(stored.key()).await.unwrap();

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use alluvium_directory::Directory;
 use alluvium_logstore::archive::LogState;
-use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
-use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_logstore_api::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use alluvium_logstore::archive::RecoveryPosition;
-use alluvium_logstore::time::WallTime;
+use alluvium_logstore_api::time::WallTime;
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of branches that a record names. The catalog holds all records, and every backup and every

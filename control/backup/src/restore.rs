@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use alluvium_logstore::archive::{
-    LINEAGE_KEY, Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, mark_fence,
-};
+use alluvium_directory::record::MAIN_BRANCH;
+use alluvium_logstore::archive::{RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, mark_fence};
 use alluvium_logstore::survivor::Survivor;
-use alluvium_logstore::time::WallTime;
-use alluvium_pageserver::cluster::record::MAIN_BRANCH;
-use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number, is_paired};
+use alluvium_logstore_api::archive::{LINEAGE_KEY, Lineage};
+use alluvium_logstore_api::time::WallTime;
+use alluvium_objects::{ObjectStore, SwapError, Versioned, stored_columns};
+use alluvium_pageserver::cluster::store_identity::{IDENTITY_OBJECT, first_unused_number, is_paired};
 use alluvium_pageserver::damage::branch_objects;
 use alluvium_storage::batch::BatchDecoder;
-use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
-use alluvium_storage::{BranchId, Lsn, ShardId, stored_columns};
+use alluvium_storage::object::ObjectError;
+use alluvium_storage::{BranchId, Lsn, ShardId};
 use futures::future::BoxFuture;
 
 use crate::Stores;
@@ -531,7 +531,7 @@ async fn own_log(
     if matches!(stage, Some(Stage::Restoring(_))) {
         // An interrupted restore may have replaced the current identity already.
         let identity = identity_of(&log.point).await?.unwrap_or_default();
-        target.objects.get(&alluvium_pageserver::cluster::restored::identity_key(&identity)).await?;
+        target.objects.get(&alluvium_pageserver::cluster::store_identity::identity_key(&identity)).await?;
     } else {
         check_pairing(&target.objects, &log.point).await?;
     }
@@ -690,7 +690,7 @@ async fn summarize(
 }
 
 /// The time of a manifest's last commit; `None` also if the recovery point lies within a time layer.
-fn last_commit_us(manifest: &alluvium_storage::manifest::Manifest) -> Option<u64> {
+fn last_commit_us(manifest: &alluvium_layers::manifest::Manifest) -> Option<u64> {
     let stored = || manifest.time_layers().last()?.last_commit();
     manifest.recent_commits.last().copied().or_else(stored).map(|commit| commit.time_us)
 }

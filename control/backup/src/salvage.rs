@@ -10,10 +10,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use alluvium_pageserver::cluster::directory::Snapshot;
-use alluvium_pageserver::cluster::record::MAIN_NAME;
-use alluvium_storage::layer::{LayerCache, LayerError, LayerKind, LayerReader};
-use alluvium_storage::object::{ObjectError, ObjectStore};
+use alluvium_directory::Snapshot;
+use alluvium_directory::record::MAIN_NAME;
+use alluvium_layers::layer::{LayerCache, LayerError, LayerKind, LayerReader};
+use alluvium_objects::ObjectStore;
+use alluvium_storage::object::ObjectError;
 use alluvium_storage::{BranchId, PageNo};
 
 use crate::error::BackupError;

@@ -1,16 +1,17 @@
 //! Damage in one branch stops no backup and no restore of another.
 
-use alluvium_logstore::archive::{ArchiveId, ArchivedRange, RecoveryObject};
-use alluvium_logstore::time::WallTime;
-use alluvium_pageserver::cluster::directory::Snapshot;
-use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH};
-use alluvium_storage::layer::format::LayerIdentity;
-use alluvium_storage::layer::{LayerKind, LayerName, RunSettings, RunWriter};
+use alluvium_directory::Snapshot;
+use alluvium_directory::record::{BranchRecord, MAIN_BRANCH};
+use alluvium_layers::layer::format::LayerIdentity;
+use alluvium_layers::layer::{LayerKind, RunSettings, RunWriter};
+use alluvium_layers::manifest::{Manifest, StoredManifest};
+use alluvium_logstore::archive::RecoveryObject;
+use alluvium_logstore_api::archive::{ArchiveId, ArchivedRange};
+use alluvium_logstore_api::time::WallTime;
+use alluvium_objects::rotation::Rotation;
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{Manifest, StoredManifest};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
-use alluvium_storage::rotation::Rotation;
-use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
+use alluvium_storage::{BranchId, Generation, LayerName, Lsn, PageNo, ShardId};
 use bytes::Bytes;
 
 use crate::image::key_of;

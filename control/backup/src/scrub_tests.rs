@@ -5,18 +5,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_cluster::health::damage::record_reports;
+use alluvium_directory::Directory;
+use alluvium_directory::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
+use alluvium_layers::manifest::Manifest;
 use alluvium_logstore::archive::{
     ArchiveConfig, Archiver, LogState, RECOVERY_OBJECT, RecoveryObject, Stage, mark_fence, request_check,
 };
-use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
-use alluvium_logstore::time::WallTime;
-use alluvium_logstore::{LogStore, LogStoreConfig, findings};
-use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
+use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_logstore_api::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_logstore_api::findings;
+use alluvium_logstore_api::time::WallTime;
+use alluvium_objects::{ObjectStore, RetryPolicy};
+use alluvium_pageserver::cluster::store_identity::join_store;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::Manifest;
 use alluvium_storage::object::finding::{Finding, Outcome};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::{Lsn, ShardId};
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -84,7 +86,7 @@ impl Database {
         let client = log.client();
         let metadata = log.metadata();
         let branches = Directory::new(metadata.clone());
-        branches.join_store(&store, &client, Uuid::from_u128(u128::MAX / 7)).await.unwrap();
+        join_store(&branches, &store, &client, Uuid::from_u128(u128::MAX / 7)).await.unwrap();
         let main = BranchRecord::new(MAIN_BRANCH, MAIN_NAME, ShardLayout::SINGLE);
         branches.change_branch(MAIN_BRANCH, &|_| Ok(Some(main.clone()))).await.unwrap();
         let manifest = Manifest::empty(MAIN_BRANCH, ShardId(0), ShardLayout::SINGLE);

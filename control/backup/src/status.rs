@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::archive::{ArchiveLagRecord, Lineage, RecoveryPointRecord, recoverable_end, recoverable_ends};
-use alluvium_logstore::client::{LogClient, LogError, MetadataClient};
-use alluvium_logstore::time::WallTime;
+use alluvium_logstore_api::archive::{
+    ArchiveLagRecord, Lineage, RecoveryPointRecord, recoverable_end, recoverable_ends,
+};
+use alluvium_logstore_api::client::{LogClient, LogError, MetadataClient};
+use alluvium_logstore_api::time::WallTime;
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::Instant;
 

@@ -2,14 +2,13 @@
 
 use std::collections::HashSet;
 
-use alluvium_logstore::archive::{
-    ArchiveId, ArchivedRange, Lineage, LogState, RecoveryObject, RecoveryPoint, RecoveryPosition, Stage,
-};
-use alluvium_logstore::client::MetadataValue;
+use alluvium_layers::manifest::Manifest;
+use alluvium_logstore::archive::{LogState, RecoveryObject, RecoveryPoint, RecoveryPosition, Stage};
 use alluvium_logstore::state_machine::BranchState;
-use alluvium_logstore::time::WallTime;
+use alluvium_logstore_api::archive::{ArchiveId, ArchivedRange, Lineage};
+use alluvium_logstore_api::client::MetadataValue;
+use alluvium_logstore_api::time::WallTime;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::Manifest;
 use alluvium_storage::{BranchId, Epoch, Lsn, ShardId};
 use bytes::Bytes;
 
@@ -93,7 +92,7 @@ fn a_descriptor_is_read_back_and_named_when_damaged_or_misplaced() {
 
 #[tokio::test]
 async fn the_next_descriptor_of_a_large_database_writes_and_reads_few_chunks() {
-    let store = alluvium_storage::object::ObjectStore::memory(alluvium_storage::object::RetryPolicy::none());
+    let store = alluvium_objects::ObjectStore::memory(alluvium_objects::RetryPolicy::none());
     let descriptor = |numbers: std::ops::Range<u64>| {
         let object = |number: u64| {
             let key = format!("branches/1/shards/0/layers/{number:016x}");

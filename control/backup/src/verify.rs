@@ -3,8 +3,9 @@
 use std::collections::HashSet;
 
 use alluvium_logstore::archive::RecoveryObject;
-use alluvium_storage::object::{ObjectError, ObjectStore};
-use alluvium_storage::rotation::Rotation;
+use alluvium_objects::ObjectStore;
+use alluvium_objects::rotation::Rotation;
+use alluvium_storage::object::ObjectError;
 use futures::future::BoxFuture;
 
 use crate::catalog::{BackupStore, MORE_SUSPECTS};

@@ -15,16 +15,17 @@ use std::time::Duration;
 
 use alluvium_cluster::health::events::Event;
 use alluvium_cluster::health::{ProblemKind, events};
+use alluvium_layers::layer::LayerDescriptor;
+use alluvium_layers::manifest::Manifest;
 use alluvium_logstore::archive::{
-    ArchivedRange, Lineage, Piece, PieceReader, RECOVERY_OBJECT, ReadError, RecoveryObject, RecoveryPoint, Stage,
-    piece_key, request_repair,
+    Piece, PieceReader, RECOVERY_OBJECT, ReadError, RecoveryObject, RecoveryPoint, Stage, piece_key, request_repair,
 };
-use alluvium_logstore::client::MetadataClient;
-use alluvium_logstore::time::{TwoClocks, WallTime};
-use alluvium_storage::layer::LayerDescriptor;
-use alluvium_storage::manifest::Manifest;
+use alluvium_logstore_api::archive::{ArchivedRange, Lineage};
+use alluvium_logstore_api::client::MetadataClient;
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
+use alluvium_objects::Transfers;
+use alluvium_storage::object::Finding;
 use alluvium_storage::object::finding::{ALTERED, MISSING};
-use alluvium_storage::object::{Finding, Transfers};
 use alluvium_storage::{BranchId, Lsn};
 use futures::future::BoxFuture;
 use metrics::counter;

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogClient, MetadataClient, MetadataSnapshot};
+use alluvium_logstore_api::client::{LogClient, MetadataClient, MetadataSnapshot};
 use async_trait::async_trait;
 use futures::StreamExt;
 use serde::{Deserialize, Serialize};

@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::LogStore;
-use alluvium_logstore::client::MetadataClient;
-use alluvium_logstore::client::change_signal::ChangeSignal;
+use alluvium_logstore_api::client::MetadataClient;
+use alluvium_logstore_api::client::change_signal::ChangeSignal;
+use alluvium_logstore_api::nodes::LocalNode;
+use alluvium_objects::{KeyRing, reload_master_keys};
 use alluvium_storage::encryption::MasterKeys;
-use alluvium_storage::object::KeyRing;
 use serde::{Deserialize, Serialize};
 
 use crate::RefusalKind;
@@ -85,17 +85,17 @@ pub struct Follower {
 
 impl Follower {
     /// Keeps the node's record published and follows rotations, until the node stops.
-    pub async fn run(self, store: Arc<LogStore>) {
+    pub async fn run(self, store: Arc<dyn LocalNode>) {
         let mut record = None;
         let mut changes = ChangeSignal::new(PREFIX);
-        while let Ok(view) = store.view().await {
-            let members: Vec<u64> = view.members.nodes().keys().copied().collect();
-            let is_member = view.leader.is_some() && members.contains(&self.node);
+        while let Ok(view) = store.local_status().await {
+            let members: Vec<u64> = view.members.into_iter().collect();
+            let is_member = view.has_leader && members.contains(&self.node);
             // Only the log can fail here, and its own monitoring reports that.
             let is_published = is_member && self.round(&mut record, &members).await.is_ok();
             let has_problem = record.as_ref().is_some_and(|record: &LogKeys| record.problem.is_some());
             if is_published && !has_problem {
-                changes.changed(&*store.metadata()).await;
+                changes.changed(&*store.local_metadata()).await;
                 continue;
             }
             let pause = if record.is_none() { FIRST_LOOK_EVERY } else { LOOK_EVERY };
@@ -133,7 +133,7 @@ impl Follower {
 
     async fn rotate(&self, master: &str) -> Result<(), Refusal> {
         let refuse = |reason: String| Refusal::new(RefusalKind::FailedPrecondition, reason);
-        self.masters.reload().await.map_err(|error| refuse(error.to_string()))?;
+        reload_master_keys(&self.masters).await.map_err(|error| refuse(error.to_string()))?;
         let first = self.masters.first().0.to_string();
         if first != master {
             return Err(refuse(format!("its first encryption key is {first}, not {master}")));

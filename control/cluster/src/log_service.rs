@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alluvium_logstore::LogStore;
-use alluvium_logstore::archive::{ARCHIVE_KEY, ArchiveId, RANGE_PREFIX, archived_ranges, give_up};
-use alluvium_logstore::client::{BranchStatus, LogClient, LogError};
-use alluvium_logstore::grpc::ClusterStatus;
-use alluvium_pageserver::cluster::branches::log_of;
+use alluvium_directory::branches::log_of;
+use alluvium_logstore_api::archive::{ARCHIVE_KEY, ArchiveId, RANGE_PREFIX, archived_ranges, give_up};
+use alluvium_logstore_api::client::{BranchStatus, LogClient, LogError};
+use alluvium_logstore_api::nodes::{ClusterStatus, LocalNode};
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::sleep;
 
@@ -50,22 +49,21 @@ pub async fn log_status(log: &dyn LogClient, branch: BranchId) -> Result<BranchS
 /// Whether a rolling restart may go on to the next log node: this one votes, and holds everything that the leader had committed when
 /// the check began. `ask` gets the view of the node at an address. The caller limits the time.
 pub async fn check_ready<F: Future<Output = Result<ClusterStatus, LogError>>>(
-    store: &LogStore,
+    store: &dyn LocalNode,
     ask: impl FnOnce(String) -> F,
 ) -> Result<(), &'static str> {
-    let mut view = store.view().await.map_err(|_| "stopped")?;
+    let mut view = store.local_status().await.map_err(|_| "stopped")?;
     if view.disk_is_full {
         return Err("the disk is full");
     }
-    let leader = view.members.nodes().values().find(|member| Some(member.raft_id) == view.leader);
-    let leader = leader.ok_or("no leader is known")?.address.clone();
+    let leader = view.leader_address.clone().ok_or("no leader is known")?;
     // A follower's own commit index never exceeds its log, so only the leader knows how much is missing.
     let target = ask(leader).await.map_err(|_| "the leader does not answer")?.committed_index;
     while view.committed_index < target {
         sleep(POLL_INTERVAL).await;
-        view = store.view().await.map_err(|_| "stopped")?;
+        view = store.local_status().await.map_err(|_| "stopped")?;
     }
-    if view.voters.contains(&view.raft_id) { Ok(()) } else { Err("not a voter yet") }
+    if view.is_voter { Ok(()) } else { Err("not a voter yet") }
 }
 
 fn malformed(error: impl ToString) -> Refusal {
@@ -137,7 +135,7 @@ impl Health {
 
 #[cfg(test)]
 mod tests {
-    use alluvium_logstore::grpc::NodeStatus;
+    use alluvium_logstore_api::nodes::NodeStatus;
 
     use super::*;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::LogStore;
-use alluvium_logstore::client::MetadataClient;
+use alluvium_logstore_api::client::MetadataClient;
+use alluvium_logstore_api::nodes::LocalNode;
 use serde::{Deserialize, Serialize};
 
 use crate::instances::operation::Refusal;
@@ -36,16 +36,14 @@ pub async fn load(metadata: &dyn MetadataClient) -> Result<BTreeMap<u64, LogZone
 }
 
 /// Keeps the zone of a log node published, without end.
-pub async fn keep_published(node: u64, zone: String, store: Arc<LogStore>, log: Arc<dyn MetadataClient>) {
+pub async fn keep_published(node: u64, zone: String, store: Arc<dyn LocalNode>, log: Arc<dyn MetadataClient>) {
     let mut pause = RETRY_AFTER;
     loop {
         tokio::time::sleep(pause).await;
-        let Ok(view) = store.view().await else { return };
-        let members = view.members.nodes().keys().copied().collect();
+        let Ok(view) = store.local_status().await else { return };
         // A node that has not joined yet knows no members.
-        let is_done = view.leader.is_some()
-            && view.members.nodes().contains_key(&node)
-            && publish(&*log, node, &zone, &members).await.is_ok();
+        let is_done =
+            view.has_leader && view.members.contains(&node) && publish(&*log, node, &zone, &view.members).await.is_ok();
         pause = if is_done { PUBLISH_EVERY } else { RETRY_AFTER };
     }
 }

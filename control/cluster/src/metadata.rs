@@ -1,6 +1,6 @@
 //! Values of the metadata map as JSON.
 
-use alluvium_logstore::client::{LogError, MetadataClient, MetadataValue, SwapOutcome};
+use alluvium_logstore_api::client::{LogError, MetadataClient, MetadataValue, SwapOutcome};
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -5,9 +5,9 @@
 //! cluster for good, so its restore records the identity that the new timeline continues. The record names that timeline, so any later
 //! restore outdates it.
 
-use alluvium_logstore::archive::Lineage;
-use alluvium_logstore::client::MetadataClient;
-use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_directory::Directory;
+use alluvium_logstore_api::archive::Lineage;
+use alluvium_logstore_api::client::MetadataClient;
 use serde::{Deserialize, Serialize};
 
 use crate::Refusal;

@@ -1,9 +1,9 @@
 //! Operations on shards: their placement, splits, moves and checks.
 
-use alluvium_pageserver::cluster::directory::DirectoryError;
-use alluvium_pageserver::cluster::handover::across_handover;
-use alluvium_pageserver::cluster::record::BranchRecord;
-use alluvium_pageserver::damage::scrub::ScrubReport;
+use alluvium_directory::DirectoryError;
+use alluvium_directory::handover::across_handover;
+use alluvium_directory::record::BranchRecord;
+use alluvium_pageserver_api::scrub::ScrubReport;
 use alluvium_storage::ShardId;
 
 use crate::storage::live;

@@ -2,8 +2,8 @@
 //!
 //! A removed store leaves its name behind. Otherwise `store://NAME/…` would silently come to mean a directory of the server's own store.
 
-use alluvium_logstore::client::SwapOutcome;
-use alluvium_storage::object::{Bucket, RetryPolicy};
+use alluvium_logstore_api::client::SwapOutcome;
+use alluvium_objects::{Bucket, RetryPolicy};
 use serde::{Deserialize, Serialize};
 
 use crate::health::events::Event;

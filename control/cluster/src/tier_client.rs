@@ -1,7 +1,7 @@
 //! [`TierClient`]: the requests of an operator that go to particular processes, and not to the metadata map.
 
-use alluvium_logstore::grpc::ClusterStatus;
-use alluvium_pageserver::compactors::{CompactorInfo, QueuedJobStatus};
+use alluvium_logstore_api::nodes::ClusterStatus;
+use alluvium_pageserver_api::compaction::{CompactorInfo, QueuedJobStatus};
 use async_trait::async_trait;
 
 use crate::{Refusal, RefusalKind};

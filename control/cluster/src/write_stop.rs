@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogError, MetadataClient, SwapOutcome};
+use alluvium_logstore_api::client::{LogError, MetadataClient, SwapOutcome};
 use bytes::Bytes;
 use futures::StreamExt;
 use tokio::time::sleep;

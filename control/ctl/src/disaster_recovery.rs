@@ -7,7 +7,7 @@ use std::sync::Arc;
 use alluvium_backup::{BackupError, DamagedBranch, Progress, Restore, Selection, Source, Summary, repair_archive};
 use alluvium_control::admin::{DisasterRecovery, DisasterRecoveryRequest};
 use alluvium_logstore::survivor::Survivor;
-use alluvium_logstore::time::WallTime;
+use alluvium_logstore_api::time::WallTime;
 use alluvium_process::directory::DataDirectory;
 use alluvium_process::shell::renewal;
 use alluvium_process::{CommandError, Context, command_error, shell};

@@ -2,9 +2,10 @@
 
 use alluvium_control::admin::{Branches, percent_encoded};
 use alluvium_control::console::Repair;
+use alluvium_objects::ObjectStore;
 use alluvium_pageserver::damage::STAGED_PREFIX;
 use alluvium_process::{CommandError, command_error};
-use alluvium_storage::object::{ObjectError, ObjectStore};
+use alluvium_storage::object::ObjectError;
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;

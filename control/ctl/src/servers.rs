@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use alluvium_backup::BackupStore;
+use alluvium_objects::rotation::Rotation;
 use alluvium_process::CommandError;
 use alluvium_process::cluster::Cluster;
-use alluvium_storage::rotation::Rotation;
 use axum::Router;
 use futures::future::LocalBoxFuture;
 

@@ -4,13 +4,13 @@ use std::net::{ToSocketAddrs, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogError, MetadataClient};
+use alluvium_directory::{ACCEPTED_RUN, Directory};
 use alluvium_logstore::grpc::{Operator, RemoteConfig, RemoteLog};
-use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use alluvium_pageserver::cluster::directory::{ACCEPTED_RUN, Directory};
+use alluvium_logstore_api::client::{LogError, MetadataClient};
 use alluvium_pageserver::cluster::routes::RoutedPages;
 use alluvium_pageserver::compactors::JobSource;
 use alluvium_pageserver::grpc::{GrpcJobs, GrpcPageClient};
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use alluvium_storage::BranchId;
 use alluvium_transport::secret::Secret;
 use async_trait::async_trait;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use alluvium_directory::record::Identity;
+use alluvium_directory::{Directory, DirectoryError};
 use alluvium_logstore::LogStore;
+use alluvium_objects::ObjectStore;
 use alluvium_pageserver::cluster::agent::Agent;
 use alluvium_pageserver::cluster::descendants::RegisteredDescendants;
-use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
-use alluvium_pageserver::cluster::record::Identity;
 use alluvium_pageserver::{PageHost, PageServerConfig};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::object::ObjectStore;
 use futures::future::BoxFuture;
 use tokio::task::JoinHandle;
 use uuid::Uuid;

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use alluvium_backup::Renewal;
-use alluvium_logstore::time::WallTime;
-use alluvium_storage::object::RetryPolicy;
+use alluvium_logstore_api::time::WallTime;
+use alluvium_objects::RetryPolicy;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;

@@ -7,8 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use alluvium_logstore_api::archive::{
+    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId, ArchivedRange, RANGE_PREFIX, archived_ranges, range_key,
+};
+use alluvium_logstore_api::client::{LogClient, LogError, MetadataClient, SwapOutcome};
+use alluvium_logstore_api::findings::report;
+use alluvium_objects::ProbeError;
 use alluvium_storage::object::finding::{ALTERED, MISSING};
-use alluvium_storage::object::{Finding, ObjectError, ProbeError};
+use alluvium_storage::object::{Finding, ObjectError};
 use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -25,14 +31,9 @@ use super::repair::serve_request;
 use super::rest::Rest;
 use super::retention::delete_old_pieces;
 use super::round::ArchiveRoundError;
-use super::{
-    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchiveId, ArchivedRange, RANGE_PREFIX, RecoveryObject,
-    archived_ranges, identity_key, range_key,
-};
+use super::{ArchiveConfig, RecoveryObject, identity_key};
 use crate::LogStore;
 use crate::client::local::LocalClient;
-use crate::client::{LogClient, LogError, MetadataClient, SwapOutcome};
-use crate::findings::report;
 use crate::node::{ClusterView, Read};
 
 /// Branches that are archived concurrently. A recovery point waits for all of them.

@@ -2,12 +2,13 @@
 //!
 //! No restore needs it: page servers drop a stream only once the newest recovery point has the branch as deleted.
 
+use alluvium_logstore_api::archive::{ArchiveId, range_key};
+use alluvium_logstore_api::client::MetadataClient;
 use alluvium_storage::BranchId;
 use futures::future::try_join_all;
 
 use super::round::ArchiveRoundError;
-use super::{ArchiveConfig, ArchiveId, branch_folder, range_key};
-use crate::client::MetadataClient;
+use super::{ArchiveConfig, branch_folder};
 use crate::client::local::LocalClient;
 
 /// The number of archive objects that one call deletes concurrently. The archiver's next pass waits for these

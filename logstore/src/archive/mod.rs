@@ -26,12 +26,10 @@
 mod archiver;
 mod dropped;
 mod hedge;
-mod notes;
 mod peer_cuts;
 mod piece;
 mod piece_reader;
 mod piece_writer;
-mod range;
 mod reader;
 mod recorder;
 mod recovery_point;
@@ -44,15 +42,14 @@ mod scrub;
 
 use std::time::Duration;
 
-use alluvium_storage::object::ObjectStore;
+use alluvium_logstore_api::archive::{ArchiveId, CUT_BYTES, Lineage};
+use alluvium_logstore_api::client::MetadataClient;
+use alluvium_objects::ObjectStore;
 use alluvium_storage::{BranchId, Lsn};
 pub use archiver::Archiver;
-pub use notes::{ArchiveLagRecord, LINEAGE_KEY, Lineage, RecoveryPointRecord, recoverable_end, recoverable_ends};
 pub(crate) use peer_cuts::PeerCuts;
 pub use piece::{MAX_PIECE_BYTES, Piece, PieceError};
 pub use piece_reader::PieceReader;
-pub(crate) use range::archived_range;
-pub use range::{ArchiveId, ArchivedRange, archived_ranges};
 pub(crate) use reader::ArchiveReader;
 pub use reader::{ReadError, find_piece};
 pub use recovery_point::{
@@ -64,20 +61,10 @@ pub use round::ArchiveRoundError;
 pub use scrub::{PieceCheck, check_piece};
 
 use crate::LogStore;
-use crate::client::{LogClient, LogError, MetadataClient};
 use crate::cluster::members::Members;
-
-/// The archive's name among the consumers of a branch.
-pub const ARCHIVE_CONSUMER: &str = "archive";
-/// Metadata key that exists while the log is archived: names the archive.
-pub const ARCHIVE_KEY: &str = "log/archive";
-/// The prefix of the metadata keys that record the archived range of each branch.
-pub const RANGE_PREFIX: &str = "log/archive/";
 
 /// The amount of log at which a piece (one object of the archive) is closed.
 pub const PIECE_BYTES: usize = 8 << 20;
-/// The distance between the fixed cuts, at which every piece ends. It is part of the archive's format.
-pub const CUT_BYTES: u64 = 4 << 20;
 /// The base-2 logarithm of the amount of log whose pieces share a folder. This bounds the result of one LIST request.
 const STRETCH_BITS: u32 = 30;
 
@@ -134,11 +121,6 @@ impl ArchiveConfig {
     }
 }
 
-/// Returns the metadata key that holds a branch's archived LSN range.
-pub fn range_key(branch: BranchId) -> String {
-    format!("{RANGE_PREFIX}{:016x}", branch.0)
-}
-
 /// The object that proves that a store holds this archive.
 pub fn identity_key(archive: ArchiveId) -> String {
     format!("log/{archive}/identity")
@@ -166,21 +148,6 @@ pub fn parse_piece_key(key: &str) -> Option<Lsn> {
     u64::from_str_radix(name, 16).ok().map(Lsn)
 }
 
-/// Abandons the archive, so that it no longer holds back the trimming of the log. Its objects are kept. No node may
-/// still be archiving, or that node starts a new archive.
-pub async fn give_up(log: &dyn LogClient, metadata: &dyn MetadataClient) -> Result<(), LogError> {
-    // The ranges last: a repetition finds them again. `ARCHIVE_KEY` is a prefix of all keys.
-    if let Some(noted) = metadata.get(ARCHIVE_KEY).await? {
-        metadata.compare_and_swap(ARCHIVE_KEY, Some(noted.version), None).await?;
-    }
-    for found in archived_ranges(&metadata.list(RANGE_PREFIX).await?) {
-        let (branch, _, version) = found.map_err(|error| LogError::Corrupt { reason: error.to_string() })?;
-        log.report_consumer(branch, ARCHIVE_CONSUMER, Lsn::MAX).await?;
-        metadata.compare_and_swap(&range_key(branch), Some(version), None).await?;
-    }
-    Ok(())
-}
-
 /// Bootstraps a single-node log that was opened without peers and is still blank. The log starts from a restored state
 /// if `archive` has one.
 pub async fn begin_alone(log: &LogStore, archive: Option<&ObjectStore>) -> Result<(), BeginError> {
@@ -192,4 +159,11 @@ pub async fn begin_alone(log: &LogStore, archive: Option<&ObjectStore>) -> Resul
         log.bootstrap(Members::default(), restored).await?;
     }
     Ok(())
+}
+
+/// The timeline of a restore that has fenced this log; `None` if `store` shows none.
+pub async fn successor(metadata: &dyn MetadataClient, store: &ObjectStore) -> Option<u32> {
+    let own = Lineage::read(metadata).await.ok()?;
+    let (found, _) = RecoveryObject::read(store).await.ok()??;
+    (found.point.lineage.log == own.log && found.fence > own.timeline).then_some(found.fence)
 }

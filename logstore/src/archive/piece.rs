@@ -11,11 +11,10 @@
 //! Little-endian. The checksum covers which archive, branch and position the bytes belong to, so that an object in
 //! another's place is noticed.
 
+use alluvium_logstore_api::archive::ArchiveId;
+use alluvium_logstore_api::client::LogChunk;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::{Buf, Bytes};
-
-use super::range::ArchiveId;
-use crate::client::LogChunk;
 
 const MAGIC: [u8; 4] = *b"ALAP";
 const VERSION: u8 = 1;

@@ -5,11 +5,12 @@
 
 use std::collections::VecDeque;
 
-use alluvium_storage::object::{ObjectStore, Transfers};
+use alluvium_logstore_api::archive::{ArchiveId, ArchivedRange};
+use alluvium_objects::{ObjectStore, Transfers};
 use alluvium_storage::{BranchId, Lsn};
 
 use super::reader::{ReadError, find_piece, read_piece};
-use super::{ArchiveId, ArchivedRange, Piece, STRETCH_BITS, parse_piece_key, stretch_folder};
+use super::{Piece, STRETCH_BITS, parse_piece_key, stretch_folder};
 
 /// The number of consecutive pieces after which a reader lists and reads ahead. Most readers need only one or two.
 const PIECES_BEFORE_LISTING: u32 = 2;

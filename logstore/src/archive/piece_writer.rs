@@ -16,7 +16,9 @@
 
 use std::sync::Arc;
 
-use alluvium_storage::object::{SwapError, Transfers};
+use alluvium_logstore_api::archive::ArchiveId;
+use alluvium_logstore_api::client::{LogChunk, LogError};
+use alluvium_objects::{SwapError, Transfers};
 use alluvium_storage::{BranchId, Lsn};
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -26,9 +28,8 @@ use tokio::sync::Semaphore;
 use super::hedge::hedged_in_turn;
 use super::reader::{ReadError, read_piece};
 use super::round::{ArchiveRoundError, ends_at_fixed_cut, next_piece};
-use super::{ArchiveConfig, ArchiveId, Piece, piece_key};
+use super::{ArchiveConfig, Piece, piece_key};
 use crate::client::local::LocalClient;
-use crate::client::{LogChunk, LogError};
 
 /// The outcome of an upload.
 struct Stored {

@@ -1,14 +1,13 @@
 //! Reading a branch's stream back from the archive, piece by piece.
 
-use alluvium_storage::object::{ObjectError, ObjectStore};
+use alluvium_logstore_api::archive::{ArchiveId, ArchivedRange, archived_range, range_key};
+use alluvium_logstore_api::client::{LogChunk, LogError, MetadataClient};
+use alluvium_objects::ObjectStore;
+use alluvium_storage::object::ObjectError;
 use alluvium_storage::{BranchId, Lsn};
 
-use super::{
-    ArchiveId, ArchivedRange, Piece, PieceReader, STRETCH_BITS, archived_range, parse_piece_key, piece_key, range_key,
-    stretch_folder,
-};
+use super::{Piece, PieceReader, STRETCH_BITS, parse_piece_key, piece_key, stretch_folder};
 use crate::client::local::LocalClient;
-use crate::client::{LogChunk, LogError, MetadataClient};
 
 /// A reader of one branch's archived log.
 pub(crate) struct ArchiveReader {

@@ -7,8 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore_api::archive::{
+    ArchiveId, ArchiveLagRecord, ArchivedRange, LATE_KEY, LINEAGE_KEY, Lineage, POINT_KEY, RecoveryPointRecord,
+    decode_end, encode_end, end_key,
+};
+use alluvium_logstore_api::client::{LogError, MetadataClient, SwapOutcome};
+use alluvium_logstore_api::findings::report;
+use alluvium_logstore_api::time::WallTime;
+use alluvium_objects::{SwapError, Versioned};
+use alluvium_storage::object::Finding;
 use alluvium_storage::object::finding::{ALTERED, MISSING};
-use alluvium_storage::object::{Finding, SwapError, Versioned};
 use alluvium_storage::{BranchId, Lsn};
 use bytes::Bytes;
 use metrics::gauge;
@@ -16,20 +24,15 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::hedge::hedged;
-use super::notes::{LATE_KEY, POINT_KEY, decode_end, encode_end, end_key};
 use super::recovery_point::fence_key;
 use super::relief::{REACHED_WITHIN, UNREACHABLE, reaches_store};
 use super::rest::Rest;
 use super::round::ArchiveRoundError;
 use super::{
-    ArchiveConfig, ArchiveId, ArchiveLagRecord, ArchivedRange, LINEAGE_KEY, Lineage, LogState, RECOVERY_OBJECT,
-    RecoveryError, RecoveryObject, RecoveryPoint, RecoveryPointRecord, Stage, identity_key,
+    ArchiveConfig, LogState, RECOVERY_OBJECT, RecoveryError, RecoveryObject, RecoveryPoint, Stage, identity_key,
 };
 use crate::client::local::LocalClient;
-use crate::client::{LogError, MetadataClient, SwapOutcome};
-use crate::findings::report;
 use crate::node::Read;
-use crate::time::WallTime;
 
 /// The number of recovery points written per [`ArchiveConfig::max_lag`]. The remaining time allows for slow requests
 /// and a leader change.

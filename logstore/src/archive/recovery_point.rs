@@ -14,19 +14,20 @@
 
 use std::collections::BTreeMap;
 
-use alluvium_storage::object::duplicated::{has_both_copies, sound_copy};
-use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
+use alluvium_logstore_api::archive::{ArchiveId, ArchivedRange, Lineage};
+use alluvium_logstore_api::client::MetadataValue;
+use alluvium_logstore_api::limits::MAX_BRANCHES;
+use alluvium_logstore_api::time::WallTime;
+use alluvium_logstore_api::wire::{Malformed, get_length, get_u8, get_u32, get_u64, put_u64};
+use alluvium_objects::duplicated::{has_both_copies, sound_copy};
+use alluvium_objects::{ObjectStore, SwapError, Versioned};
+use alluvium_storage::object::ObjectError;
 use alluvium_storage::{BranchId, Lsn};
 use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
-use super::notes::Lineage;
-use super::{ArchiveId, ArchivedRange};
-use crate::client::MetadataValue;
 use crate::cluster::members::Members;
-use crate::state_machine::{BranchState, MAX_BRANCHES, StateMachine};
-use crate::time::WallTime;
-use crate::wire::{Malformed, get_length, get_u8, get_u32, get_u64, put_u64};
+use crate::state_machine::{BranchState, StateMachine};
 
 /// Key of the object.
 pub const RECOVERY_OBJECT: &str = "log/recovery";
@@ -285,7 +286,7 @@ pub enum BeginError {
     Claim(#[from] SwapError),
     /// Stop: the log itself does not work.
     #[error(transparent)]
-    Log(#[from] crate::client::LogError),
+    Log(#[from] alluvium_logstore_api::client::LogError),
     /// Tell the operator: the store belongs to another log.
     #[error(
         "the object store holds a database, and this log is empty: put the log's disks back, or run `alluvium ctl disaster-recovery`"

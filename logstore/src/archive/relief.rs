@@ -1,15 +1,15 @@
 //! Leadership transfer away from a leader that alone cannot reach the object store.
 //!
-//! A leader whose archive is late tries the store, and says in its [`super::ArchiveLagRecord`] if that fails. A follower that sees this note,
+//! A leader whose archive is late tries the store, and says in its [`alluvium_logstore_api::archive::ArchiveLagRecord`] if that fails. A follower that sees this note,
 //! and reaches the store itself, asks for the leadership. While no node reaches the store, the leader stays.
 
 use std::time::Duration;
 
+use alluvium_logstore_api::archive::{ArchiveLagRecord, LATE_KEY};
 use alluvium_storage::object::ObjectError;
 use tokio::time::{sleep, timeout};
 
-use super::notes::LATE_KEY;
-use super::{ArchiveConfig, ArchiveLagRecord, RECOVERY_OBJECT};
+use super::{ArchiveConfig, RECOVERY_OBJECT};
 use crate::client::local::LocalClient;
 use crate::cluster::identity::node_id;
 use crate::node::Read;

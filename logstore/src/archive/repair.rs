@@ -5,14 +5,15 @@
 
 use std::time::Duration;
 
+use alluvium_logstore_api::archive::ArchivedRange;
+use alluvium_logstore_api::client::{LogError, MetadataClient, SwapOutcome};
+use alluvium_logstore_api::wire::{get_u64, put_u64};
 use alluvium_storage::{BranchId, Lsn};
 
 use super::reader::{ReadError, listed_after, walk_to};
 use super::round::{ArchiveRoundError, next_piece};
-use super::{ArchiveConfig, ArchivedRange, piece_key};
+use super::{ArchiveConfig, piece_key};
 use crate::client::local::LocalClient;
-use crate::client::{LogError, MetadataClient, SwapOutcome};
-use crate::wire::{get_u64, put_u64};
 
 /// The metadata key of the repair request. Its value is a branch and a position (each a `u64`), or [`CHECK`].
 const REQUEST_KEY: &str = "log/repair";

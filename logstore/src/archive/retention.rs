@@ -5,18 +5,16 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_logstore_api::archive::{ARCHIVE_CONSUMER, ArchivedRange, RANGE_PREFIX, archived_ranges, range_key};
+use alluvium_logstore_api::client::{MetadataClient, SwapOutcome};
 use alluvium_storage::{BranchId, Lsn};
 use metrics::Counter;
 use tokio::time::Instant;
 
 use super::rest::Rest;
 use super::round::ArchiveRoundError;
-use super::{
-    ARCHIVE_CONSUMER, ArchiveConfig, ArchivedRange, RANGE_PREFIX, archived_ranges, branch_folder, parse_piece_key,
-    range_key,
-};
+use super::{ArchiveConfig, branch_folder, parse_piece_key};
 use crate::client::local::LocalClient;
-use crate::client::{MetadataClient, SwapOutcome};
 use crate::node::Read;
 
 /// The fraction (1/n) of the retention size that must be deletable before pieces are listed.

@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
+use alluvium_logstore_api::client::{LogChunk, LogError};
 use alluvium_storage::object::ObjectError;
 use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 
 use super::{ArchiveConfig, Piece};
-use crate::client::{LogChunk, LogError};
 
 /// The overhead charged for each group in addition to its bytes, so that a piece cannot hold millions of tiny groups.
 const GROUP_OVERHEAD_BYTES: usize = 64;
@@ -39,8 +39,8 @@ impl From<ObjectError> for ArchiveRoundError {
     }
 }
 
-impl From<crate::wire::Malformed> for ArchiveRoundError {
-    fn from(error: crate::wire::Malformed) -> ArchiveRoundError {
+impl From<alluvium_logstore_api::wire::Malformed> for ArchiveRoundError {
+    fn from(error: alluvium_logstore_api::wire::Malformed) -> ArchiveRoundError {
         ArchiveRoundError::Store(error.to_string())
     }
 }

@@ -1,12 +1,14 @@
 //! The check of one piece of the archive, with its repair from the log or from a copy.
 
+use alluvium_logstore_api::archive::{ARCHIVE_CONSUMER, ArchivedRange, archived_range, range_key};
+use alluvium_logstore_api::client::{LogClient, LogError, MetadataClient};
+use alluvium_objects::ObjectStore;
 use alluvium_storage::object::finding::{ALTERED, MISSING, Outcome};
-use alluvium_storage::object::{Finding, ObjectError, ObjectStore};
+use alluvium_storage::object::{Finding, ObjectError};
 use alluvium_storage::{BranchId, Lsn};
 
 use super::reader::{ReadError, listed_after, read_piece};
-use super::{ARCHIVE_CONSUMER, ArchivedRange, Piece, archived_range, piece_key, range_key, request_repair};
-use crate::client::{LogClient, LogError, MetadataClient};
+use super::{Piece, piece_key, request_repair};
 
 const LASTING: &str = "a disaster recovery and new backups need it until page servers have stored its commits. Keep the log's disks until then";
 const UNNEEDED: &str = "page servers have stored its commits, so no recovery needs it and nothing is to be done";

@@ -3,7 +3,13 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
-use alluvium_storage::object::ObjectStore;
+use alluvium_logstore_api::archive::{ArchivedRange, archived_range, range_key};
+use alluvium_logstore_api::client::{
+    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataChanges, MetadataClient, MetadataSnapshot,
+    MetadataValue, StatusCaller, StreamLengths, SwapOutcome,
+};
+use alluvium_logstore_api::liveness::group::Group;
+use alluvium_objects::ObjectStore;
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -12,14 +18,9 @@ use futures::stream::{BoxStream, StreamExt, unfold};
 use metrics::Histogram;
 use tokio::sync::{oneshot, watch};
 
-use crate::archive::{ArchiveReader, ArchivedRange, PeerCuts, archived_range, range_key};
+use crate::archive::{ArchiveReader, PeerCuts};
 use crate::client::subscription::{subscribe, to_log_error};
-use crate::client::{
-    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataChanges, MetadataClient, MetadataSnapshot,
-    MetadataValue, StatusCaller, StreamLengths, SwapOutcome,
-};
 use crate::history::MAX_RUNS;
-use crate::liveness::group::Group;
 use crate::liveness::leases::Leases;
 use crate::liveness::participants::Participants;
 use crate::node::Read;

@@ -5,13 +5,13 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use alluvium_storage::blocking::blocking;
+use alluvium_blocking::blocking;
+use alluvium_logstore_api::client::{LogChunk, LogError};
 use alluvium_storage::{BranchId, Lsn};
 use futures::stream::{BoxStream, StreamExt, unfold};
 use tokio::sync::watch;
 
 use crate::archive::ArchiveReader;
-use crate::client::{LogChunk, LogError};
 use crate::node::committed_tail::{BranchTail, CommittedTail};
 use crate::segment::{BranchCursor, SegmentSet, StoreError};
 

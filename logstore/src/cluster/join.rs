@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_logstore_api::client::LogError;
 use alluvium_storage::encryption::Fingerprint;
 
-use crate::client::LogError;
 use crate::cluster::identity::node_id;
 use crate::cluster::members::{Member, Members};
 use crate::node::ClusterView;

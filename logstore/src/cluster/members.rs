@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use alluvium_logstore_api::client::LogError;
+use alluvium_logstore_api::wire::{Malformed, get_length, get_string, get_u64, put_bytes, put_u64};
 use bytes::Bytes;
 
-use crate::client::LogError;
 use crate::cluster::identity::{MAX_NODE_ID, node_id};
-use crate::wire::{Malformed, get_length, get_string, get_u64, put_bytes, put_u64};
 
 /// The maximum number of nodes in a log cluster.
 pub const MAX_MEMBERS: usize = 16;

@@ -21,9 +21,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use alluvium_logstore_api::client::LogError;
+use alluvium_logstore_api::client::filter::Filtering;
+use alluvium_objects::ObjectStore;
 use alluvium_proto::logstore as wire;
 use alluvium_proto::logstore::raft_service_client::RaftServiceClient;
-use alluvium_storage::object::ObjectStore;
 use alluvium_transport::listener::Incoming;
 use alluvium_transport::secret::{Secret, SecretSender};
 use tokio::net::TcpListener;
@@ -35,8 +37,6 @@ use tonic::transport::{Channel, Endpoint};
 
 use self::join::{JoinAction, PeerAnswer, PeerError};
 use crate::archive::starting_state;
-use crate::client::LogError;
-use crate::client::filter::Filtering;
 use crate::grpc::{LogServer, RaftServer, from_failure};
 use crate::node::ClusterView;
 use crate::store::{LogStore, LogStoreConfig, OpenError};

@@ -1,6 +1,6 @@
 //! Which term each log index has, kept as runs: one element per election, not per entry.
 
-use crate::wire::{Malformed, get_length, get_u64, put_u64};
+use alluvium_logstore_api::wire::{Malformed, get_length, get_u64, put_u64};
 use bytes::Bytes;
 
 /// The maximum number of runs of entries with the same term. Each election adds at most one, and trimming removes them.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use alluvium_logstore_api::liveness::{Losses, Primary};
 use alluvium_proto::logstore as wire;
 use alluvium_storage::BranchId;
 use futures::future::join_all;
@@ -11,7 +12,7 @@ use tonic::Streaming;
 
 use super::convert::{from_primary, to_primary};
 use super::endpoints::{Endpoints, NodeClient};
-use crate::liveness::attachments::{Losses, Primary, of_majority};
+use crate::liveness::attachments::of_majority;
 
 /// The initial delay before reconnecting. It is far shorter than a read lease, so that a primary reconnects before a
 /// standby may act on the loss.
@@ -41,7 +42,7 @@ impl Backoff {
 }
 
 /// Keeps a connection from the primary to every log node until the future is dropped. Implements
-/// [`crate::client::LogClient::attach`].
+/// [`alluvium_logstore_api::client::LogClient::attach`].
 pub(super) async fn attach(endpoints: &Endpoints, branch: BranchId, primary: Primary) {
     let request = &wire::AttachRequest { branch: branch.0, primary: Some(to_primary(primary)) };
     let hold = |(_, mut client): (String, NodeClient)| async move {
@@ -58,7 +59,7 @@ pub(super) async fn attach(endpoints: &Endpoints, branch: BranchId, primary: Pri
 }
 
 /// Returns a stream that reports a primary when a majority of the nodes has lost its connections. Implements
-/// [`crate::client::LogClient::losses`].
+/// [`alluvium_logstore_api::client::LogClient::losses`].
 pub(super) fn losses(endpoints: &Endpoints, branch: BranchId) -> Losses {
     let of_node = |(_, client)| {
         let watcher = Watcher { client, branch, stream: None, backoff: Backoff::new() };

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use alluvium_logstore_api::client::LogError;
 use tokio::time::Instant;
-
-use crate::client::LogError;
 
 /// Retry backoff with a deadline.
 pub(super) struct Attempts {

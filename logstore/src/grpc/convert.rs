@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use alluvium_logstore_api::client::{LogError, MetadataValue, ReplicaReport, ReplicaStatus, StatusCaller};
+use alluvium_logstore_api::liveness::Primary;
 use alluvium_proto::logstore::failure::Kind;
 use alluvium_proto::logstore::{Failure, Position, Replica, StatusRequest};
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
-
-use crate::client::{LogError, MetadataValue, ReplicaReport, ReplicaStatus, StatusCaller};
-use crate::liveness::attachments::Primary;
 
 pub(crate) fn to_position(LogPosition { term_id, index }: LogPosition) -> Position {
     Position { term_id, index }

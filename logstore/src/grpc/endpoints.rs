@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use alluvium_logstore_api::client::LogError;
 use alluvium_proto::logstore::log_service_client::LogServiceClient;
 use alluvium_transport::secret::{Secret, SecretSender};
 use parking_lot::Mutex;
@@ -14,7 +15,6 @@ use tonic::transport::{Channel, Endpoint};
 use super::MAX_MESSAGE_BYTES;
 use super::seen::Seen;
 use super::versions::{Versioned, telling};
-use crate::client::LogError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval of keep-alive pings. A node that stops without closing its connections is detected after this interval

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore_api::client::filter::{FilteredChunk, Pieces, StreamFilter, StreamPiece};
+use alluvium_logstore_api::client::{LogChunk, LogError};
 use alluvium_proto::logstore as wire;
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use futures::stream::{StreamExt, unfold};
@@ -12,8 +14,6 @@ use tonic::Streaming;
 use super::attempts::Attempts;
 use super::convert::{from_failure, from_position, to_position, unavailable};
 use super::endpoints::Endpoints;
-use crate::client::filter::{FilteredChunk, Pieces, StreamFilter, StreamPiece};
-use crate::client::{LogChunk, LogError};
 
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
 pub(super) const LAST_PAUSE: Duration = Duration::from_millis(500);

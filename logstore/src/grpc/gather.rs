@@ -3,12 +3,11 @@
 
 use std::time::Duration;
 
+use alluvium_logstore_api::client::{LogChunk, LogError};
 use bytes::BytesMut;
 use futures::stream::{BoxStream, Peekable, StreamExt, unfold};
 use futures::{FutureExt, Stream};
 use tokio::time::Instant;
-
-use crate::client::{LogChunk, LogError};
 
 /// The pause between two messages to a reader that is up to date. It only delays the read of a page that changed this
 /// recently and that the compute has already evicted.

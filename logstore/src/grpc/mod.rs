@@ -17,7 +17,7 @@ pub(crate) mod versions;
 mod watch;
 
 pub(crate) use convert::{from_failure, from_position, to_failure, to_position};
-pub use operator::{ClusterStatus, NodeStatus, Operator};
+pub use operator::Operator;
 pub use raft_server::RaftServer;
 pub use remote::{RemoteConfig, RemoteLog};
 pub(crate) use seen::Seen;

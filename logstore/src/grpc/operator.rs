@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use alluvium_logstore_api::client::LogError;
+use alluvium_logstore_api::nodes::{ClusterStatus, NodeStatus};
 use alluvium_proto::logstore as wire;
 use alluvium_transport::secret::Secret;
 
 use super::from_failure;
-use crate::client::LogError;
 use crate::cluster::{ask_view, peer_client};
 use crate::stream::Credentials;
 
@@ -15,38 +16,6 @@ const HAND_OVER_ATTEMPTS: usize = 100;
 const HAND_OVER_PAUSE: Duration = Duration::from_millis(50);
 /// The number of retries of a refused removal. A healthy node occasionally appears unresponsive for an instant.
 const REFUSALS_REPEATED: u32 = 8;
-
-/// A node as its cluster's leader sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeStatus {
-    /// The number by which operators identify the node.
-    pub node_id: u64,
-    /// The node's listen address.
-    pub address: String,
-    /// `leader`, `voter`, `learner`, or `absent` while it is not in Raft's membership.
-    pub role: &'static str,
-    /// The node's incarnation, which changes when the node loses its disk.
-    pub incarnation: u64,
-    /// The number of entries by which the node lags behind the leader.
-    pub lag_entries: u64,
-    /// Whether the node was heard from within the last election timeout.
-    pub is_active: bool,
-}
-
-/// A cluster as its leader sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterStatus {
-    /// Raft's term.
-    pub term: u64,
-    /// The leader's number.
-    pub leader: u64,
-    /// Last index in the leader's log.
-    pub last_index: u64,
-    /// Last committed index.
-    pub committed_index: u64,
-    /// The nodes by number.
-    pub nodes: Vec<NodeStatus>,
-}
 
 /// A client for administrative requests to a log cluster.
 pub struct Operator {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alluvium_logstore_api::client::LogError;
 use alluvium_proto::logstore as wire;
 use alluvium_proto::logstore::raft_service_server::{RaftService, RaftServiceServer};
 use alluvium_storage::BranchId;
@@ -10,7 +11,6 @@ use tonic::{Request, Response, Status};
 use super::MAX_MESSAGE_BYTES;
 use super::convert::to_failure;
 use crate::LogStore;
-use crate::client::LogError;
 use crate::cluster::identity::node_id;
 use crate::cluster::join::{Admission, admit};
 use crate::cluster::members::Member;

@@ -9,6 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use alluvium_logstore_api::client::filter::{Pieces, StreamFilter, StreamPiece};
+use alluvium_logstore_api::client::{
+    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataChanges, MetadataClient, MetadataSnapshot,
+    MetadataValue, StatusCaller, StreamLengths, SwapOutcome,
+};
+use alluvium_logstore_api::liveness::{Losses, Primary};
+use alluvium_logstore_api::runs::witness_value;
 use alluvium_proto::logstore as wire;
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use alluvium_transport::secret::Secret;
@@ -27,13 +34,6 @@ use super::follow::follow;
 use super::leader_search::LeaderSearch;
 use super::seen::Seen;
 use super::watch::watch;
-use crate::client::filter::{Pieces, StreamFilter, StreamPiece};
-use crate::client::{
-    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataChanges, MetadataClient, MetadataSnapshot,
-    MetadataValue, StatusCaller, StreamLengths, SwapOutcome,
-};
-use crate::history::witness_value;
-use crate::liveness::attachments::{Losses, Primary};
 use crate::stream::{Append, AppendStream, Queued, Writer};
 
 /// The default time for which a call looks for a node that can answer it.

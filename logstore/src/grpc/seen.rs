@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
+use alluvium_logstore_api::client::LogError;
+use alluvium_logstore_api::runs::run_id;
 use alluvium_storage::LogPosition;
 use parking_lot::Mutex;
-
-use crate::client::LogError;
-use crate::history::run_id;
 
 /// The newest log position that a client has seen, shared by all its calls and streams. All accepted responses belong
 /// to one history, which ends at this position. The default value tracks nothing and accepts every response.

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use alluvium_logstore_api::client::filter::{
+    FilteredChunk, Filtering, Pieces, StreamFilter, StreamPiece, filtered, unfiltered,
+};
+use alluvium_logstore_api::client::{LogChunk, LogClient, LogError, MetadataChanges, MetadataClient, SwapOutcome};
 use alluvium_proto::logstore as wire;
 use alluvium_proto::logstore::log_service_server::{LogService, LogServiceServer};
 use alluvium_storage::{BranchId, Lsn};
@@ -15,9 +19,7 @@ use super::convert::{
 use super::gather::gather;
 use super::versions::{Versioned, checking};
 use crate::LogStore;
-use crate::client::filter::{FilteredChunk, Filtering, Pieces, StreamFilter, StreamPiece, filtered, unfiltered};
 use crate::client::local::LocalClient;
-use crate::client::{LogChunk, LogClient, LogError, MetadataChanges, MetadataClient, SwapOutcome};
 use crate::liveness::attachments::{Attachments, MAX_ADDRESS_BYTES};
 
 /// Serves a log and its metadata map.

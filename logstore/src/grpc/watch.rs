@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore_api::client::{LogError, MetadataSnapshot};
 use alluvium_proto::logstore as wire;
 use alluvium_storage::LogPosition;
 use futures::stream::{BoxStream, StreamExt, unfold};
@@ -12,7 +13,6 @@ use super::attempts::Attempts;
 use super::convert::{from_failure, from_position, from_value, to_position, unavailable};
 use super::endpoints::Endpoints;
 use super::follow::{FIRST_PAUSE, LAST_PAUSE};
-use crate::client::{LogError, MetadataSnapshot};
 
 struct Watcher {
     endpoints: Arc<Endpoints>,

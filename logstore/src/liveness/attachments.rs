@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
+use alluvium_logstore_api::liveness::{Losses, Primary};
 use alluvium_storage::{BranchId, Epoch};
-use futures::stream::{BoxStream, StreamExt, select_all, unfold};
+use futures::stream::{StreamExt, select_all, unfold};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -16,21 +16,6 @@ use tokio::time::Instant;
 const MAX_LOST: usize = 256;
 /// Longest address of a primary.
 pub const MAX_ADDRESS_BYTES: usize = 512;
-
-/// A primary, as it describes itself to the log nodes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Primary {
-    /// The epoch that the primary holds.
-    pub epoch: Epoch,
-    /// The time after a heartbeat during which the primary may start statements.
-    pub lease: Duration,
-    /// An address (`host:port`) that stays open for as long as the primary's process runs.
-    pub address: String,
-}
-
-/// A stream that yields the primary whose connection is lost, or `None`. It yields the current state, and then every
-/// change.
-pub type Losses = BoxStream<'static, Option<Primary>>;
 
 /// The newest primary of a branch.
 struct Attached {
@@ -116,6 +101,8 @@ fn changes(states: impl futures::Stream<Item = Option<Primary>> + Send + 'static
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use futures::FutureExt;
 
     use super::*;

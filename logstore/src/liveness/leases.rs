@@ -7,11 +7,10 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use alluvium_logstore_api::client::StatusCaller;
 use alluvium_storage::{BranchId, Epoch};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::client::StatusCaller;
 
 /// The time for which heartbeats are remembered. It is also the longest silence that is reported.
 const REMEMBERED_FOR: Duration = Duration::from_secs(60);

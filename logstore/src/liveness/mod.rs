@@ -3,12 +3,9 @@
 //! ```text
 //!   primary ──heartbeats──► leader        silence (`participants`), and the read leases of earlier epochs (`leases`)
 //!      └──one idle call──► every node ──► standby: a majority has lost that call ([`attachments`])
-//!   other processes ──heartbeats──► leader        the members of each [`group`]
+//!   other processes ──heartbeats──► leader        the members of each group
 //! ```
 
 pub mod attachments;
-pub mod group;
 pub(crate) mod leases;
 pub(crate) mod participants;
-
-pub use participants::HAS_LEFT;

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use alluvium_logstore_api::client::{BranchStatus, ReplicaReport, ReplicaStatus, StatusCaller};
+use alluvium_logstore_api::liveness::HAS_LEFT;
 use alluvium_storage::{BranchId, Epoch};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::client::{BranchStatus, ReplicaReport, ReplicaStatus, StatusCaller};
 
 /// The time without requests after which a node assumes that it was not the leader, and so cannot know what the writer
 /// did meanwhile.
@@ -17,8 +17,6 @@ const UNOBSERVED_AFTER: Duration = Duration::from_millis(500);
 const GONE_AFTER: Duration = Duration::from_secs(10);
 /// The maximum number of replicas that are tracked for a branch.
 const MAX_REPLICAS: usize = 1000;
-/// The time since the last heartbeat that is reported for a primary that has shut down.
-pub const HAS_LEFT: Duration = Duration::from_secs(3600);
 /// Longest name of a replica.
 const MAX_NAME_BYTES: usize = 256;
 

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
+use alluvium_logstore_api::client::{LogChunk, LogError};
 use alluvium_storage::{BranchId, Lsn};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
 use super::journal::Journal;
-use crate::client::{LogChunk, LogError};
 use crate::history::History;
 
 /// The memory overhead charged for each chunk in addition to its bytes.

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use alluvium_logstore_api::client::LogError;
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, HardState};
 
 use super::Node;
 use crate::archive::LogState;
-use crate::client::LogError;
 use crate::cluster::identity::node_id;
 use crate::cluster::members::{Members, Step};
 use crate::cluster::transport::Transport;

@@ -2,10 +2,9 @@
 
 use std::time::Instant;
 
+use alluvium_logstore_api::limits::MAX_METADATA_BYTES;
 use alluvium_storage::{BranchId, Lsn};
 use metrics::{Gauge, Histogram, gauge, histogram};
-
-use crate::state_machine::MAX_METADATA_BYTES;
 
 /// The metric handles of a log node, created once.
 pub(crate) struct NodeMetrics {

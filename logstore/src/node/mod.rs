@@ -20,6 +20,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
+use alluvium_logstore_api::client::{LogChunk, LogError};
+use alluvium_logstore_api::limits::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use alluvium_logstore_api::runs::run_id;
 use alluvium_storage::{BranchId, Lsn};
 use futures::stream::BoxStream;
 pub use membership::ClusterView;
@@ -34,17 +37,14 @@ use tokio::sync::oneshot;
 use self::committed_tail::CommittedTail;
 use self::metrics::NodeMetrics;
 use crate::client::subscription::subscribe;
-use crate::client::{LogChunk, LogError};
 use crate::cluster::identity::node_id;
 use crate::cluster::members::MAX_ADDRESS_BYTES;
 use crate::cluster::transport::Transport;
 use crate::core::{Core, CoreConfig, FetchRequest, LogIndex, ProposeError, Work};
 use crate::disk::Disk;
-use crate::history::{run_id, term_id};
+use crate::history::term_id;
 use crate::segment::{Checkpoint, SegmentConfig, SegmentLog, SegmentSet, Spare, StoreError, read_entries};
-use crate::state_machine::command::{
-    Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, split_term_id, with_term_id,
-};
+use crate::state_machine::command::{Command, MAX_CONSUMER_BYTES, split_term_id, with_term_id};
 use crate::state_machine::{Outcome, StateMachine};
 
 /// The configuration of a log node.
@@ -214,7 +214,7 @@ impl Node {
         &self.committed_tail
     }
 
-    /// Follows a branch as [`crate::client::LogClient::subscribe`] does, without the archive. The stream does not notice a node that is
+    /// Follows a branch as [`alluvium_logstore_api::client::LogClient::subscribe`] does, without the archive. The stream does not notice a node that is
     /// dropped without being closed.
     pub fn subscribe(
         &self,

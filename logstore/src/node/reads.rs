@@ -4,15 +4,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use alluvium_logstore_api::client::{
+    BranchStatus, LogError, MetadataChanges, MetadataSnapshot, MetadataValue, NAMES_KEY, StreamLengths,
+};
+use alluvium_logstore_api::liveness::group::Group;
 use alluvium_storage::{BranchId, LogPosition, Lsn};
 use tokio::sync::oneshot;
 
 use super::{ClusterView, Node};
 use crate::archive::LogState;
-use crate::client::{
-    BranchStatus, LogError, MetadataChanges, MetadataSnapshot, MetadataValue, NAMES_KEY, StreamLengths,
-};
-use crate::liveness::group::Group;
 
 /// The number of ticks after a ReadIndex request for which its confirmation also serves the heartbeats of groups. A leader that is
 /// cut off then stops answering them, so their senders look for the new leader long before they count as gone.

@@ -27,7 +27,7 @@ pub(crate) struct Running {
 }
 
 impl SharedNode {
-    /// Writes and syncs an append on the calling thread, for [`crate::client::LogClient::append_now`]. Returns the
+    /// Writes and syncs an append on the calling thread, for [`alluvium_logstore_api::client::LogClient::append_now`]. Returns the
     /// duration if the append is durable.
     pub(crate) fn append(&self, command: &Command) -> Option<Duration> {
         let mut slot = self.0.try_lock()?;

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_logstore_api::archive::ARCHIVE_KEY;
+use alluvium_logstore_api::client::LogError;
 use raft::eraftpb::{Entry, Message, MessageType};
 
 use super::Node;
-use crate::archive::ARCHIVE_KEY;
-use crate::client::LogError;
 use crate::client::subscription::to_log_error;
 use crate::cluster::identity::node_id;
 use crate::segment::StoreError;

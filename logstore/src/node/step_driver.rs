@@ -3,12 +3,12 @@
 
 use std::sync::{Arc, Weak};
 
+use alluvium_logstore_api::client::{LogClient, LogError, MetadataClient};
 use alluvium_storage::{BranchId, Lsn};
 use metrics::Histogram;
 
 use crate::archive::{ArchiveConfig, Archiver, PeerCuts};
 use crate::client::local::LocalClient;
-use crate::client::{LogClient, LogError, MetadataClient};
 use crate::node::Node;
 use crate::state_machine::command::Command;
 use crate::store::{Inbox, Request};

@@ -1,11 +1,11 @@
 //! The state machine, membership and terms as of one index: what a segment begins with.
 
+use alluvium_logstore_api::wire::{Malformed, get_bytes, get_u8, put_bytes};
 use bytes::Bytes;
 use protobuf::Message as _;
 use raft::eraftpb::{ConfState, Snapshot};
 
 use crate::core::TermRuns;
-use crate::wire::{Malformed, get_bytes, get_u8, put_bytes};
 
 const VERSION: u8 = 1;
 const MAX_CONF_STATE_BYTES: usize = 64 << 10;

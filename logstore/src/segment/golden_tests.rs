@@ -7,13 +7,14 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_logstore_api::archive::{ArchiveId, ArchivedRange};
+use alluvium_logstore_api::client::LogChunk;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use raft::eraftpb::ConfState;
 
 use super::format::{Damage, RECORD_HEADER_BYTES, RecordKind, RecordPosition, decode_header, put_record, record_bytes};
-use crate::archive::{ArchiveId, ArchivedRange, Piece, PieceError};
-use crate::client::LogChunk;
+use crate::archive::{Piece, PieceError};
 use crate::cluster::members::{Member, Members};
 use crate::core::TermRuns;
 use crate::segment::Checkpoint;

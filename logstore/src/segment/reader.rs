@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alluvium_logstore_api::client::LogChunk;
 use alluvium_storage::encryption::DataKeys;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
@@ -9,7 +10,6 @@ use raft::eraftpb::{Entry, EntryType};
 
 use super::format::{self, Damage, RECORD_HEADER_BYTES, RecordKind, decode_header, record_bytes, split_entry};
 use super::{ReadStop, Record, Segment, SegmentSet, StoreError};
-use crate::client::LogChunk;
 use crate::disk::DiskFile;
 use crate::state_machine::check_append;
 use crate::state_machine::command::Command;

@@ -1,18 +1,15 @@
 //! Commands of the Raft log, one per entry. The fields travel in the entry's context and the payload in its data, so
 //! that an append's bytes are never copied to be framed.
 
+use alluvium_logstore_api::limits::MAX_KEY_BYTES;
+use alluvium_logstore_api::wire::{Malformed, get_bytes, get_string, get_u8, get_u64, put_bytes, put_u64};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 
 use crate::cluster::members::{MAX_ADDRESS_BYTES, Member};
-use crate::wire::{Malformed, get_bytes, get_string, get_u8, get_u64, put_bytes, put_u64};
 
 /// Longest name of a consumer.
 pub const MAX_CONSUMER_BYTES: usize = 256;
-/// Longest key of the metadata map.
-pub const MAX_KEY_BYTES: usize = 1024;
-/// Longest value of the metadata map.
-pub const MAX_VALUE_BYTES: usize = 256 << 10;
 
 const VERSION: u8 = 1;
 /// The prefix of an entry context that carries a term id. It is followed by that id, and then by the command's own

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_logstore_api::limits::MAX_BRANCHES;
+use alluvium_logstore_api::wire::{Malformed, get_length, get_u64, put_u64};
 use alluvium_storage::BranchId;
 use bytes::Bytes;
-
-use crate::state_machine::MAX_BRANCHES;
-use crate::wire::{Malformed, get_length, get_u64, put_u64};
 
 /// The maximum number of ranges of dropped branches. Beyond it, the lowest range is forgotten. Ranges are separated by
 /// existing branches and by numbers that were never used.

@@ -8,24 +8,21 @@ pub(crate) mod dropped;
 
 use std::collections::BTreeMap;
 
+use alluvium_logstore_api::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY};
+use alluvium_logstore_api::client::{EpochGrant, LogError, MetadataValue};
+use alluvium_logstore_api::limits::{MAX_BRANCHES, MAX_KEY_BYTES, MAX_METADATA_BYTES, MAX_VALUE_BYTES};
+use alluvium_logstore_api::wire::{Malformed, get_bytes, get_length, get_string, get_u8, get_u64, put_bytes, put_u64};
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use bytes::Bytes;
 
-use self::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use self::command::{Command, MAX_CONSUMER_BYTES};
 use self::dropped::DroppedBranches;
-use crate::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY};
-use crate::client::{EpochGrant, LogError, MetadataValue};
 use crate::cluster::members::Members;
 use crate::history::History;
-use crate::wire::{Malformed, get_bytes, get_length, get_string, get_u8, get_u64, put_bytes, put_u64};
 
-/// Branches that one log cluster serves at a time. Bounds a checkpoint's size.
-pub const MAX_BRANCHES: usize = 16_384;
 /// The maximum number of consumers of one branch. They are its shards, the archive, and the shards of new descendants
 /// until their first flush.
 pub const MAX_CONSUMERS: usize = 16_384;
-/// The maximum total size of the keys and values in the metadata map.
-pub const MAX_METADATA_BYTES: usize = 4 << 20;
 
 /// The first byte of the encoding. No other version is read.
 pub(crate) const VERSION: u8 = 11;

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore_api::client::LogError;
 use alluvium_proto::logstore as wire;
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use alluvium_transport::secret::Secret;
@@ -22,7 +23,6 @@ use super::frame::{FrameReader, Kind, MAX_PAYLOAD_BYTES, decode, put_frame, put_
 use super::peers::greet;
 use super::send_buffer::SendBuffer;
 use super::{CLIENT_VERSIONS, CONNECT_TIMEOUT, HELLO_TIMEOUT, open};
-use crate::client::LogError;
 use crate::grpc::{Seen, from_failure, from_position, to_position};
 
 /// The maximum total size of unanswered appends. Further appends wait.

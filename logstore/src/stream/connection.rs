@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alluvium_logstore_api::client::{LogClient, LogError};
 use alluvium_proto::logstore as wire;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use alluvium_transport::admission::Admission;
@@ -18,7 +19,6 @@ use super::handshake_error::HandshakeError;
 use super::versions::NODE_AND_CLIENT;
 use super::{CLIENT_VERSIONS, Credentials, HELLO_TIMEOUT, PEER_VERSIONS, PREFACE, prepare};
 use crate::client::local::LocalClient;
-use crate::client::{LogClient, LogError};
 use crate::cluster::identity::node_id;
 use crate::cluster::leader_placement::Writers;
 use crate::grpc::{from_position, to_failure, to_position};

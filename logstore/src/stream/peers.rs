@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_objects::KeyRing;
 use alluvium_proto::logstore as wire;
 use alluvium_storage::encryption::{Fingerprint, MasterKeys};
-use alluvium_storage::object::KeyRing;
 use alluvium_transport::secret::Secret;
 use alluvium_transport::tls::{ReadHalf, TierStream, WriteHalf};
 use alluvium_transport::versions::{Parties, Versions};

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore_api::client::{LogClient, LogError};
+use alluvium_objects::{KeyRing, ObjectStore, RetryPolicy};
 use alluvium_proto::logstore as wire;
-use alluvium_storage::object::{KeyRing, ObjectStore, RetryPolicy};
 use alluvium_storage::testing::master_keys;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use alluvium_transport::secret::Secret;
@@ -19,7 +20,6 @@ use tokio::net::{TcpListener, TcpStream};
 use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, MAX_PAYLOAD_BYTES, decode, put_frame, put_message};
 use super::peers::greet;
 use super::*;
-use crate::client::{LogClient, LogError};
 use crate::cluster::transport::Transport;
 use crate::grpc::{RemoteConfig, RemoteLog};
 use crate::{LogStore, LogStoreConfig};

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_storage::object::faults::{Fate, FaultyStore};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_logstore_api::archive::recoverable_end;
+use alluvium_objects::faults::{Fate, FaultyStore};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::{BranchId, Lsn};
 use object_store::memory::InMemory;
 use object_store::path::Path;
@@ -14,7 +15,7 @@ use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use super::archive_tests::{config, range, wait_for};
 use super::store_tests::{BRANCH, fill, pattern, small};
 use crate::LogStore;
-use crate::archive::{ArchiveConfig, Archiver, recoverable_end};
+use crate::archive::{ArchiveConfig, Archiver};
 
 const NEVER: Duration = Duration::from_secs(3600);
 

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_storage::object::faults::{Fate, FaultyStore};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_logstore_api::archive::{ArchiveId, ArchivedRange};
+use alluvium_logstore_api::client::LogChunk;
+use alluvium_objects::faults::{Fate, FaultyStore};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::{Epoch, Lsn};
 use object_store::memory::InMemory;
 use object_store::path::Path;
@@ -15,11 +17,7 @@ use tokio::time::Instant;
 use super::archive_tests::{config, range, wait_for};
 use super::store_tests::{BRANCH, check_read, fill, pattern, small};
 use crate::LogStore;
-use crate::archive::{
-    ArchiveConfig, ArchiveId, ArchivedRange, Archiver, PeerCuts, Piece, PieceReader, ReadError, parse_piece_key,
-    piece_key,
-};
-use crate::client::LogChunk;
+use crate::archive::{ArchiveConfig, Archiver, PeerCuts, Piece, PieceReader, ReadError, parse_piece_key, piece_key};
 use crate::cluster::members::{Member, Members};
 
 const ARCHIVE: ArchiveId = ArchiveId(77);

@@ -4,20 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use alluvium_logstore_api::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchivedRange, RANGE_PREFIX, archived_ranges};
+use alluvium_logstore_api::client::{LogError, SwapOutcome};
+use alluvium_objects::faults::{Fate, FaultyStore};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::Lsn;
-use alluvium_storage::object::faults::{Fate, FaultyStore};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::testing::Random;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 
 use super::node_tests::Cluster;
 use super::store_tests::{BRANCH, check_read, fill, pattern, small};
-use crate::archive::{
-    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchivedRange, Archiver, RANGE_PREFIX, archived_ranges, find_piece,
-    piece_key, request_repair,
-};
-use crate::client::{LogError, SwapOutcome};
+use crate::archive::{ArchiveConfig, Archiver, find_piece, piece_key, request_repair};
 use crate::node::step_driver::StepDriver;
 use crate::{LogStore, LogStoreConfig};
 
@@ -350,7 +348,7 @@ async fn an_archive_is_given_up() {
     end = fill(&*client, epoch, end, 300, 1000).await;
     client.report_consumer(BRANCH, "shard", end).await.expect("report");
     assert!(log.disk_bytes() > 4 * small_segment(), "nobody archives");
-    crate::archive::give_up(&*client, &*log.metadata()).await.expect("given up");
+    alluvium_logstore_api::archive::give_up(&*client, &*log.metadata()).await.expect("given up");
     client.report_consumer(BRANCH, "shard", end).await.expect("report");
     assert!(log.disk_bytes() <= 3 * small_segment(), "{}", log.disk_bytes());
     assert_eq!(log.metadata().list(ARCHIVE_KEY).await, Ok(vec![]));

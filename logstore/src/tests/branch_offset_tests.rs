@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_logstore_api::client::branch_offset::ShiftedLog;
+use alluvium_logstore_api::client::{LogClient, LogError};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
 
-use crate::client::branch_offset::ShiftedLog;
-use crate::client::{LogClient, LogError};
 use crate::{LogStore, LogStoreConfig};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

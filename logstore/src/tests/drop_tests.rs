@@ -1,6 +1,7 @@
 //! Streams of deleted branches leave nothing behind.
 
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_logstore_api::limits::MAX_BRANCHES;
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 
 use super::archive_tests::{config, range, wait_for};
@@ -8,7 +9,7 @@ use super::store_tests::{BRANCH, small};
 use crate::LogStore;
 use crate::archive::{ArchiveConfig, Archiver};
 use crate::state_machine::command::Command;
-use crate::state_machine::{MAX_BRANCHES, MAX_CONSUMERS, StateMachine};
+use crate::state_machine::{MAX_CONSUMERS, StateMachine};
 
 fn apply(machine: &mut StateMachine, command: &Command) -> bool {
     machine.apply(machine.applied_index() + 1, Some(command)).is_ok()

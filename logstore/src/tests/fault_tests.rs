@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore_api::client::{LogClient, LogError};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::Lsn;
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::testing::Random;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -15,7 +16,6 @@ use super::node_tests::{
 };
 use super::serve;
 use crate::archive::{ArchiveConfig, Archiver};
-use crate::client::{LogClient, LogError};
 use crate::cluster::members::Member;
 use crate::cluster::transport::NoPeers;
 use crate::disk::Disk;

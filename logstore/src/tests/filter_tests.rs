@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_logstore_api::client::branch_offset::ShiftedLog;
+use alluvium_logstore_api::client::filter::{
+    ChunkFilter, FilteredChunk, Filtering, FilteringError, MAX_FILTER_BYTES, StreamFilter, StreamPiece,
+};
+use alluvium_logstore_api::client::{LogChunk, LogClient, LogError};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
 
 use super::serve;
 use crate::archive::{ArchiveConfig, Archiver};
-use crate::client::branch_offset::ShiftedLog;
-use crate::client::filter::{
-    ChunkFilter, FilteredChunk, Filtering, FilteringError, MAX_FILTER_BYTES, StreamFilter, StreamPiece,
-};
-use crate::client::{LogChunk, LogClient, LogError};
 use crate::grpc::RemoteLog;
 use crate::{LogStore, LogStoreConfig};
 

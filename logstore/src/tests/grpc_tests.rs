@@ -1,5 +1,6 @@
 //! The gRPC client and server, over a loopback socket.
 
+use alluvium_logstore_api::client::{LogClient, LogError, MetadataClient, SwapOutcome};
 use alluvium_proto::logstore as wire;
 use alluvium_proto::logstore::log_service_client::LogServiceClient;
 use alluvium_storage::{BranchId, Epoch, Lsn};
@@ -10,7 +11,6 @@ use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 
 use super::serve;
-use crate::client::{LogClient, LogError, MetadataClient, SwapOutcome};
 use crate::grpc::{LogServer, RaftServer, RemoteConfig, RemoteLog};
 use crate::stream::{CLIENT_VERSIONS, Credentials, PEER_VERSIONS};
 use crate::{LogStore, LogStoreConfig};
@@ -84,7 +84,7 @@ async fn every_call_and_every_refusal_crosses_the_wire() {
 
     // A watch shows the present state, then changes; what does not concern it is not shown.
     let mut states = log.watch("k").await.expect("watch");
-    let keys = |state: Option<Result<crate::client::MetadataSnapshot, LogError>>| {
+    let keys = |state: Option<Result<alluvium_logstore_api::client::MetadataSnapshot, LogError>>| {
         let state = state.expect("without end").expect("a state");
         state.values.into_iter().map(|(key, value)| (key, value.bytes)).collect::<Vec<_>>()
     };

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use alluvium_logstore_api::client::{LogClient, StatusCaller};
+use alluvium_logstore_api::liveness::Primary;
 use alluvium_proto::logstore as wire;
 use alluvium_proto::logstore::log_service_client::LogServiceClient;
 use alluvium_storage::{BranchId, Epoch, Lsn};
@@ -11,8 +13,7 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use super::{connect, serve};
-use crate::client::{LogClient, StatusCaller};
-use crate::liveness::attachments::{MAX_ADDRESS_BYTES, Primary};
+use crate::liveness::attachments::MAX_ADDRESS_BYTES;
 use crate::{LogStore, LogStoreConfig};
 
 const BRANCH: BranchId = BranchId(3);

@@ -1,9 +1,9 @@
 //! Changes of the log cluster's membership, while nodes stop, start and lead.
 
+use alluvium_logstore_api::client::LogError;
 use raft::eraftpb::{EntryType, Message};
 
 use super::node_tests::Cluster;
-use crate::client::LogError;
 use crate::cluster::transport::NoPeers;
 use crate::state_machine::command::Command;
 

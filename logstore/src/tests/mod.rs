@@ -26,11 +26,11 @@ mod trim_tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore_api::client::filter::Filtering;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 use crate::LogStore;
-use crate::client::filter::Filtering;
 use crate::grpc::{LogServer, RemoteConfig, RemoteLog};
 
 /// A client that gives up after `patience`.

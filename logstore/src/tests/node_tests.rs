@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use alluvium_logstore_api::client::{LogChunk, LogError};
 use alluvium_storage::testing::Random;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use raft::eraftpb::{Entry, Message, MessageType};
 use tokio::sync::oneshot;
 
-use crate::client::{LogChunk, LogError};
 use crate::cluster::members::{Member, Members};
 use crate::cluster::transport::{NoPeers, Transport};
 use crate::core::CoreConfig;

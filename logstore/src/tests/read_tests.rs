@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
+use alluvium_logstore_api::client::{BranchStatus, LogError};
 use alluvium_storage::{BranchId, LogPosition};
 use raft::eraftpb::{Message, MessageType};
 use tokio::sync::oneshot;
 
 use super::node_tests::{BRANCH, Cluster};
-use crate::client::{BranchStatus, LogError};
 use crate::node::Read;
 use crate::node::journal::MAX_CHANGES;
 use crate::{LogStore, LogStoreConfig};

@@ -3,15 +3,16 @@
 use std::path::Path;
 use std::time::Duration;
 
+use alluvium_logstore_api::client::{LogClient, LogError, MetadataClient};
+use alluvium_logstore_api::runs::{run_id, witness_value};
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
 
 use super::node_tests::Cluster;
 use super::serve;
-use crate::client::{LogClient, LogError, MetadataClient};
 use crate::grpc::{RemoteConfig, RemoteLog, Seen};
-use crate::history::{History, MAX_RUNS, MAX_TERMS, run_id, term_id, witness_value};
+use crate::history::{History, MAX_RUNS, MAX_TERMS, term_id};
 use crate::segment::parse_file_name;
 use crate::{LogStore, LogStoreConfig};
 

@@ -1,9 +1,9 @@
 //! Full disks in a cluster of three.
 
+use alluvium_logstore_api::client::LogError;
 use alluvium_storage::{Epoch, Lsn};
 
 use super::node_tests::{BRANCH, Cluster, content};
-use crate::client::LogError;
 use crate::state_machine::Outcome;
 use crate::state_machine::command::Command;
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore_api::client::{LogChunk, LogClient, LogError, SwapOutcome};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
 
-use crate::client::{LogChunk, LogClient, LogError, SwapOutcome};
 use crate::{LogStore, LogStoreConfig, OpenError};
 
 pub(super) const BRANCH: BranchId = BranchId(7);

@@ -1,5 +1,6 @@
 //! Nodes and callers with certificates, without, and with those of another authority.
 
+use alluvium_logstore_api::client::LogClient;
 use alluvium_storage::BranchId;
 use alluvium_transport::secret::Secret;
 use alluvium_transport::tls::Tls;
@@ -7,7 +8,6 @@ use alluvium_transport::tls::trial::{TrialCertificates, make};
 use bytes::Bytes;
 use tokio::net::TcpListener;
 
-use crate::client::LogClient;
 use crate::grpc::{RemoteConfig, RemoteLog};
 use crate::stream::{Credentials, incoming};
 use crate::{LogStore, LogStoreConfig};

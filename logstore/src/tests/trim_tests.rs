@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_logstore_api::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId};
 use alluvium_storage::testing::Random;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 
 use super::node_tests::{BRANCH, Cluster};
-use crate::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId};
 use crate::cluster::members::Members;
 use crate::state_machine::command::Command;
 use crate::state_machine::{Outcome, StateMachine};

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
+use alluvium_logstore_api::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -107,7 +107,7 @@ impl LogClient for FileLog {
         Ok(())
     }
 
-    async fn stream_lengths(&self) -> Result<alluvium_logstore::client::StreamLengths, LogError> {
+    async fn stream_lengths(&self) -> Result<alluvium_logstore_api::client::StreamLengths, LogError> {
         Err(LogError::Invalid { reason: "this log has one stream, whose branch it does not know".to_owned() })
     }
 

@@ -23,10 +23,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alluvium_pageserver::client::{GetPage, Priority};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_pageserver::{PageServer, PageServerConfig};
+use alluvium_pageserver_api::client::{GetPage, Priority};
 use alluvium_storage::layout::{STRIPE_PAGES, ShardLayout};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::testing::Random;
 use alluvium_storage::{BranchId, Lsn};
 
@@ -88,7 +88,7 @@ fn config() -> PageServerConfig {
     let fan_in = setting("ALLUVIUM_BENCH_FAN_IN", config.compaction.fan_in as u64);
     config.compaction.fan_in = usize::try_from(fan_in).expect("a small number");
     // The workload's commits are of 1970.
-    config.compaction.retention = alluvium_pageserver::compaction::Retention { bytes: 1 << 30, time_us: 0 };
+    config.compaction.retention = alluvium_pageserver_api::retention::Retention { bytes: 1 << 30, time_us: 0 };
     PageServerConfig { wait_timeout: Duration::from_secs(600), ..config }
 }
 

@@ -6,20 +6,20 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_pageserver::client::{GetPage, Priority};
+use alluvium_layers::layer::format::LayerIdentity;
+use alluvium_layers::layer::{LayerDescriptor, LayerKind, RunSettings, RunWriter, shard_prefix};
+use alluvium_layers::manifest::{Manifest, manifest_key};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_pageserver::layer_map::LayerMap;
 use alluvium_pageserver::{PageServer, PageServerConfig};
+use alluvium_pageserver_api::client::{GetPage, Priority};
 use alluvium_storage::batch::{BatchEncoder, MIN_PART_BYTES};
-use alluvium_storage::layer::format::LayerIdentity;
-use alluvium_storage::layer::{LayerDescriptor, LayerKind, LayerName, RunSettings, RunWriter, shard_prefix};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{Manifest, manifest_key};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::page::Page;
 use alluvium_storage::record::redo::redo;
 use alluvium_storage::record::{Record, RedoOp};
 use alluvium_storage::testing::Random;
-use alluvium_storage::{Generation, Lsn, PageNo, ShardId, TreeId};
+use alluvium_storage::{Generation, LayerName, Lsn, PageNo, ShardId, TreeId};
 
 use super::log::FileLog;
 use super::meters::cpu_seconds;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use alluvium_pageserver::PageServer;
-use alluvium_pageserver::client::{GetPage, PageClient, Priority};
 use alluvium_pageserver::grpc::{GrpcPageClient, PageService};
+use alluvium_pageserver_api::client::{GetPage, PageClient, Priority};
 use alluvium_storage::testing::Random;
 use alluvium_storage::{Lsn, PageNo};
 use alluvium_transport::secret::Secret;

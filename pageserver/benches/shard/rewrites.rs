@@ -5,11 +5,11 @@ use std::collections::HashSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use alluvium_layers::layer::{LayerCache, LayerDescriptor, LayerReader};
+use alluvium_layers::manifest::Manifest;
 use alluvium_pageserver::compaction::{Job, JobContext, image_job, plan_merge, run_job};
 use alluvium_pageserver::layer_map::LayerMap;
-use alluvium_storage::Generation;
-use alluvium_storage::layer::{LayerCache, LayerDescriptor, LayerName, LayerReader};
-use alluvium_storage::manifest::Manifest;
+use alluvium_storage::{Generation, LayerName};
 
 use super::meters::cpu_seconds;
 use super::{MIB, config, open};

@@ -13,11 +13,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use alluvium_pageserver_api::client::Priority;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
-use crate::client::Priority;
 use crate::metrics as names;
 
 #[cfg(test)]

@@ -4,20 +4,17 @@ use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::time::Duration;
 
-use alluvium_logstore::time::{TwoClocks, WallTime};
-use alluvium_storage::layer::LayerName;
-use alluvium_storage::manifest::{Manifest, StoredManifest};
-use alluvium_storage::object::ObjectStore;
-use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
+use alluvium_directory::record::{BranchRecord, HorizonRecord, ShardKey};
+use alluvium_directory::sharing::{Parent, SharingEvent, SharingRecord};
+use alluvium_directory::{Directory, DirectoryError, Snapshot};
+use alluvium_layers::manifest::{Manifest, StoredManifest};
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver_api::clock::WallClock;
+use alluvium_pageserver_api::retention::Retention;
+use alluvium_storage::{BranchId, Generation, LayerName, Lsn, ShardId};
 use async_trait::async_trait;
 use parking_lot::Mutex;
-
-use super::directory::{Directory, DirectoryError, Snapshot};
-use super::plan::ShardKey;
-use super::record::{BranchRecord, HorizonRecord};
-use super::sharing::{Parent, SharingEvent, SharingRecord};
-use crate::compaction::Retention;
-use crate::config::WallClock;
 
 /// A source of limits on garbage collection: the data that must be kept although its own branch no longer needs it.
 #[async_trait]
@@ -90,7 +87,7 @@ impl Kept {
                 "this server's clock is ahead of a log node's; using the earlier time for the retention \
                  of old page versions"
             );
-            metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "clock").increment(1);
+            metrics::counter!(alluvium_pageserver_api::metrics::BACKGROUND_FAILURES, "work" => "clock").increment(1);
         }
         own.alone().including(log_time)
     }
@@ -194,7 +191,7 @@ impl Descendants for RegisteredDescendants {
         // A restore must be able to go back to the recovery point.
         let recoverable = self.directory.recoverable_lsn(&snapshot, branch).await.ok()?;
         kept.leases.extend(recoverable.map(|lsn| (lsn, WallTime::NEVER)));
-        kept.log_time = self.directory.metadata.remote_time_us().await.ok()?.map(WallTime::from_unix_us);
+        kept.log_time = self.directory.metadata().remote_time_us().await.ok()?.map(WallTime::from_unix_us);
         Some(kept)
     }
 

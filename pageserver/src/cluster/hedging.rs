@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use alluvium_pageserver_api::client::breaker::CircuitBreaker;
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, PageImage, is_long_scan};
+use alluvium_pageserver_api::metrics::HEDGED_READS;
 use alluvium_storage::BranchId;
 use tokio::time::{Instant, timeout};
-
-use crate::client::breaker::CircuitBreaker;
-use crate::client::{GetPage, PageClient, PageError, PageImage, is_long_scan};
-use crate::metrics as names;
 
 /// A read is hedged after this multiple of the server's usual latency, within the limits below.
 const USUAL_TIMES: u32 = 3;
@@ -94,7 +93,7 @@ pub(super) async fn read(
         Ok(answers) if answers.iter().all(is_final) => return answers,
         Ok(answers) => (answers, hedge.await),
         Err(_) => {
-            metrics::counter!(names::HEDGED_READS, "tier" => "page_server").increment(1);
+            metrics::counter!(HEDGED_READS, "tier" => "page_server").increment(1);
             tokio::select! {
                 biased;
                 answers = &mut asked => match answers.iter().all(is_final) {

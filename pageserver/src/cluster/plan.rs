@@ -3,12 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use alluvium_storage::{BranchId, ShardId};
-
-use super::record::{BranchRecord, Placement};
-
-/// A shard of a branch.
-pub type ShardKey = (BranchId, ShardId);
+use alluvium_directory::record::{BranchRecord, Placement, ShardKey};
+use alluvium_storage::BranchId;
 
 /// A shard placement action that a server has decided to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]

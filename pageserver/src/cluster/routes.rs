@@ -5,8 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_directory::{Directory, Snapshot};
+use alluvium_layers::layer::LayerDescriptor;
+use alluvium_pageserver_api::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_pageserver_api::damage::Damage;
+use alluvium_pageserver_api::scrub::ScrubReport;
+use alluvium_pageserver_api::usage::ShardUsage;
 use alluvium_storage::commit::Moment;
-use alluvium_storage::layer::LayerDescriptor;
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use async_trait::async_trait;
@@ -15,14 +20,10 @@ use futures::future::join_all;
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
-use super::directory::{Directory, Snapshot};
 use super::hedging::{self, Connection};
-use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use crate::damage::scrub::ScrubReport;
-use crate::damage::{Damage, LayerCopies};
+use crate::damage::LayerCopies;
 use crate::demand::WAKES_WITHIN;
 use crate::host::scatter;
-use crate::shard::usage::ShardUsage;
 
 /// The time after which the route of an unanswered request is checked again, because its shard may have moved.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -152,7 +153,7 @@ impl RoutedPages {
             let id = others.max_by_key(|id| snapshot.heartbeat_versions.get(*id))?;
             Some((address(id), is_near(id) && !is_near(owner)))
         };
-        let route = |record: &super::record::BranchRecord| Route {
+        let route = |record: &alluvium_directory::record::BranchRecord| Route {
             secondaries: record
                 .shards()
                 .map(|(shard, placed)| secondary((record.branch, shard), &placed.owner))

@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use alluvium_directory::record::{Identity, MAX_SECONDARIES, ShardKey, ZoneRecord};
+use alluvium_directory::{Directory, DirectoryError, Snapshot};
+use alluvium_pageserver_api::metrics::BACKGROUND_FAILURES;
 use alluvium_storage::Lsn;
 use alluvium_storage::layout::ShardLayout;
 use futures::future::join_all;
 use tokio::time::timeout;
 
-use super::directory::{Directory, DirectoryError, Snapshot};
-use super::plan::ShardKey;
-use super::record::{Identity, MAX_SECONDARIES, ZoneRecord};
 use crate::host::PageHost;
 use crate::metrics as names;
 use crate::shard::secondary::Secondary;
@@ -21,39 +21,6 @@ use crate::shard::secondary::Secondary;
 /// The timeout for starting a secondary. The start is then retried in the next round, so that the agent can do other
 /// work.
 const START_WITHIN: Duration = Duration::from_secs(2);
-
-impl Snapshot {
-    /// The record of a server's zone, if its running process has published one.
-    pub fn zone_of(&self, server: &str) -> Option<&ZoneRecord> {
-        let incarnation = self.servers.get(server)?.incarnation;
-        self.zones.get(server).filter(|record| record.incarnation == incarnation)
-    }
-
-    /// The servers that have a secondary of a shard, ready for reads.
-    pub fn secondaries_of(&self, key: ShardKey) -> impl Iterator<Item = &String> {
-        let has = move |id: &&String| self.zone_of(id).is_some_and(|zone| zone.secondaries.contains(&key));
-        self.zones.keys().filter(has)
-    }
-
-    /// For each shard with a secondary on a live server, that server.
-    pub(super) fn live_secondaries(&self, alive: &BTreeSet<String>) -> BTreeMap<ShardKey, String> {
-        let zones = alive.iter().filter_map(|id| Some((id, self.zone_of(id)?)));
-        zones.flat_map(|(id, zone)| zone.secondaries.iter().map(move |key| (*key, id.clone()))).collect()
-    }
-
-    /// The server that should have a shard's secondary; none without a live server in another zone than the owner's.
-    pub fn chosen_secondary<'a>(&self, key: ShardKey, owner: &str, alive: &'a BTreeSet<String>) -> Option<&'a String> {
-        let owner_zone = &self.zone_of(owner)?.zone;
-        let is_apart = |zone: &ZoneRecord| zone.takes_secondaries && zone.zone != *owner_zone;
-        let score = |id: &&String| {
-            // CRC is linear: without the multiplication, the order of two servers would hardly depend on the shard.
-            let mixed = u64::from(crc32fast::hash(id.as_bytes())) << 32 ^ key.0.0 << 8 ^ key.1.0;
-            let mixed = mixed.wrapping_mul(0x9E37_79B9_7F4A_7C15);
-            (mixed ^ mixed >> 32).wrapping_mul(0xBF58_476D_1CE4_E5B9)
-        };
-        alive.iter().filter(|id| self.zone_of(id).is_some_and(is_apart)).max_by_key(score)
-    }
-}
 
 /// The part of an agent that deals with its zone.
 pub(super) struct Zoning {
@@ -143,7 +110,7 @@ async fn start(host: &PageHost, snapshot: &Snapshot, key: ShardKey, layout: Shar
             Some((key, target))
         }
         Err(error) => {
-            metrics::counter!(names::BACKGROUND_FAILURES, "work" => "secondary").increment(1);
+            metrics::counter!(BACKGROUND_FAILURES, "work" => "secondary").increment(1);
             tracing::warn!(
                 branch = %key.0, shard = %key.1, %error,
                 "cannot start a read-only copy of a storage shard; retrying"

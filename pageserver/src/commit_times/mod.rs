@@ -15,26 +15,21 @@
 
 mod plan;
 mod search;
-pub(crate) mod steady_clock;
 #[cfg(test)]
 mod tests;
 mod write;
 
-use alluvium_logstore::time::TwoClocks;
+use alluvium_layers::layer::{LayerDescriptor, LayerError, LayerReader};
+use alluvium_logstore_api::time::TwoClocks;
+use alluvium_pageserver_api::client::CommitAt;
 use alluvium_storage::Lsn;
 use alluvium_storage::commit::{Commit, Moment, Neighbours};
-use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerReader};
 
 pub(crate) use self::plan::{expire, plan_merge};
 pub(crate) use self::search::{Probe, probe_commits};
 pub(crate) use self::write::merge;
-use crate::client::CommitAt;
 use crate::shard::Shard;
 use crate::shard::version::ShardVersion;
-
-/// A commit time that lies further in the future than this, in microseconds, is ahead of the clock. Clocks of machines may differ
-/// by less.
-pub const CLOCKS_DIFFER_US: u64 = 60 * 1_000_000;
 
 /// The commit timestamps that are no longer in the in-memory buffers, in log order.
 #[derive(Clone, Debug, Default)]

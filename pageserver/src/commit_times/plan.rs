@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
+use alluvium_layers::layer::{LayerDescriptor, LayerId};
+use alluvium_layers::manifest::Manifest;
 use alluvium_storage::Lsn;
-use alluvium_storage::layer::{LayerDescriptor, LayerId};
-use alluvium_storage::manifest::Manifest;
 
 /// The number of time layers of one level that are merged into one layer of the next level.
 const MERGED_TOGETHER: usize = 8;

@@ -1,10 +1,9 @@
 //! Combines the search results of single LSN ranges into one for the whole history. Pure.
 
+use alluvium_pageserver_api::client::CommitAt;
+use alluvium_pageserver_api::clock::CLOCKS_DIFFER_US;
 use alluvium_storage::Lsn;
 use alluvium_storage::commit::{Commit, Moment, Neighbours};
-
-use super::CLOCKS_DIFFER_US;
-use crate::client::CommitAt;
 
 /// The result of searching for a moment in one sequence of commits with ascending times.
 #[derive(Clone, Copy, Debug)]

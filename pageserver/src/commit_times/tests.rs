@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_storage::layer::{LayerCache, LayerName};
+use alluvium_layers::layer::LayerCache;
+use alluvium_layers::manifest::Manifest;
+use alluvium_objects::faults::{Fate, FaultyStore};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::Manifest;
-use alluvium_storage::object::faults::{Fate, FaultyStore};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::testing::Random;
-use alluvium_storage::{BranchId, Generation, ShardId};
+use alluvium_storage::{BranchId, Generation, LayerName, ShardId};
 use object_store::path::Path;
 
 use super::search::{resolve, retained_from};

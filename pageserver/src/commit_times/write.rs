@@ -1,7 +1,7 @@
 //! Writing and merging time layers.
 
+use alluvium_layers::layer::{LayerDescriptor, LayerError, LayerKind, LayerReader};
 use alluvium_storage::commit::Commit;
-use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerKind, LayerReader};
 use alluvium_storage::{Lsn, PageNo};
 
 use super::StoredTimes;

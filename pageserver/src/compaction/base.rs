@@ -9,9 +9,9 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use alluvium_layers::layer::{COLLAPSED_LEVEL, LayerKind};
+use alluvium_layers::manifest::Manifest;
 use alluvium_storage::Lsn;
-use alluvium_storage::layer::{COLLAPSED_LEVEL, LayerKind};
-use alluvium_storage::manifest::Manifest;
 
 use crate::layer_map::{LayerMap, Run};
 

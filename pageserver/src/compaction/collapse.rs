@@ -10,14 +10,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use alluvium_storage::layer::{APPENDED_LEVEL, COLLAPSED_LEVEL, LayerDescriptor, LayerError, LayerKind, LayerReader};
-use alluvium_storage::manifest::Manifest;
+use alluvium_layers::layer::{APPENDED_LEVEL, COLLAPSED_LEVEL, LayerDescriptor, LayerError, LayerKind, LayerReader};
+use alluvium_layers::manifest::Manifest;
+use alluvium_pageserver_api::compaction::JobKind;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{Lsn, PageNo};
 
 use super::base::{above_base, base_end};
 use super::expiry::{expired_layers, holds_too_much};
-use super::plan::{ALL_PAGES, Floor, Job, JobKind, image_job_at, runs_of};
+use super::plan::{ALL_PAGES, Floor, Job, image_job_at, runs_of};
 use super::tiling::{Tile, Tiling};
 use super::{CompactionSettings, JobContext, JobError, LsnRange, ReconstructedPages};
 use crate::read::replay::image_record;

@@ -16,23 +16,18 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerKind, LayerReader, UNSPLIT_LEVEL};
-use alluvium_storage::manifest::Manifest;
+use alluvium_layers::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerKind, LayerReader, UNSPLIT_LEVEL};
+use alluvium_layers::manifest::Manifest;
+use alluvium_pageserver_api::compaction::JobKind;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::record::Record;
 use alluvium_storage::{Lsn, PageNo};
 
 use super::collapse::has_expired_changes;
-use super::plan::{ALL_PAGES, Job, JobKind, floors, runs_of};
+use super::plan::{ALL_PAGES, Job, floors, runs_of};
 use super::tiling::{Tile, Tiling};
-use super::{CompactionSettings, Retention, bounded_image_job};
+use super::{CompactionSettings, bounded_image_job};
 
-/// The number of expiry passes per retention window. History outlasts the window by at most one step, unless a pass is
-/// postponed. A page range that is written constantly is rewritten once per pass.
-pub(crate) const STEPS: u64 = 8;
-/// The minimum step by which the history expiry cutoff advances, and the cutoff's minimum age, in microseconds. Older
-/// snapshots are protected by leases.
-const MIN_STEP_US: u64 = 5_000_000;
 /// The maximum number of tiles (page ranges with one image) in a job. Each tile may add runs of layers, and each run
 /// takes memory.
 const MAX_JOB_TILES: usize = 64;
@@ -40,27 +35,6 @@ const MAX_JOB_TILES: usize = 64;
 const SMALL_TILE: u64 = 8;
 /// The most that a large pass may rewrite for each byte that it removes, unless it is overdue.
 const MAX_REWRITE_RATIO: u64 = 2;
-
-impl Retention {
-    /// Returns the time between two expiry passes, in microseconds.
-    pub fn step_us(&self) -> u64 {
-        (self.time_us / STEPS).max(MIN_STEP_US)
-    }
-
-    /// Returns the age beyond which history is removed, in microseconds. This cutoff advances in steps, which `phase`
-    /// offsets so that shards do not all start expiry at once.
-    pub fn cutoff_age_us(&self, now_us: u64, phase: u64) -> u64 {
-        let window_us = self.time_us.max(MIN_STEP_US);
-        let step_us = self.step_us();
-        window_us.saturating_add(now_us.saturating_sub(window_us).wrapping_add(phase % step_us) % step_us)
-    }
-
-    /// Returns the highest expiry cutoff that the retention by log size allows.
-    pub fn cutoff_by_bytes(&self, durable_lsn: Lsn) -> Lsn {
-        let kept_from = durable_lsn.0.saturating_sub(self.bytes);
-        Lsn(kept_from - kept_from % (self.bytes / STEPS).max(1))
-    }
-}
 
 /// The delta layers that may have records at or below `cutoff`.
 pub fn expired_layers(manifest: &Manifest, cutoff: Lsn) -> impl Iterator<Item = &LayerDescriptor> {

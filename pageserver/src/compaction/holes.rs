@@ -1,6 +1,6 @@
 //! Carrying holes through a rewrite. Pure.
 
-use alluvium_storage::layer::Hole;
+use alluvium_layers::layer::Hole;
 use alluvium_storage::{Lsn, PageNo};
 
 use super::Job;

@@ -2,7 +2,7 @@
 //!
 //! A tile has no bound of its own. All pages above the last image are one tile, and so is a shard that has only loaded layers.
 
-use alluvium_storage::manifest::Manifest;
+use alluvium_layers::manifest::Manifest;
 use alluvium_storage::{Lsn, PageNo};
 
 use super::plan::{Job, image_job_at};

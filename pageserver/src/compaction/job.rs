@@ -2,19 +2,19 @@
 
 use std::ops::RangeInclusive;
 
-use alluvium_storage::blocking::runs_alone;
-use alluvium_storage::layer::format::LayerIdentity;
-use alluvium_storage::layer::{
-    Hole, LayerDescriptor, LayerError, LayerKind, LayerName, LayerReader, LayerScan, PageEntries, RunSettings,
-    RunWriter,
+use alluvium_blocking::runs_alone;
+use alluvium_layers::layer::format::LayerIdentity;
+use alluvium_layers::layer::{
+    Hole, LayerDescriptor, LayerError, LayerKind, LayerReader, LayerScan, PageEntries, RunSettings, RunWriter,
 };
-use alluvium_storage::object::ObjectStore;
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver_api::compaction::JobKind;
 use alluvium_storage::page::{PAGE_SIZE_BYTES, image_entry};
-use alluvium_storage::{BranchId, Lsn, PageNo, ShardId};
+use alluvium_storage::{BranchId, LayerName, Lsn, PageNo, ShardId};
 use bytes::Bytes;
 
 use super::holes::{ImageHoles, needed};
-use super::{Job, JobKind, Throttle};
+use super::{Job, Throttle};
 use crate::read::replay::{Replay, ReplayError, initializes_page};
 
 /// The LSNs of the layers of a run. Both fields have the meaning that they have in a [`LayerIdentity`].
@@ -28,7 +28,7 @@ pub struct JobContext<'a> {
     /// The object store to which new layers are written.
     pub store: &'a ObjectStore,
     /// The local disk cache that new layers are written through to.
-    pub disk: Option<&'a alluvium_storage::layer::DiskCache>,
+    pub disk: Option<&'a alluvium_layers::layer::DiskCache>,
     /// The reader of the input layers.
     pub reader: &'a LayerReader,
     pub branch: BranchId,

@@ -5,7 +5,7 @@
 //! later records outweigh it, or once when it leaves the retention window. The contents of pages that have been freed by then are never
 //! written again.
 
-use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerReader};
+use alluvium_layers::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerReader};
 use alluvium_storage::{Lsn, PageNo};
 
 use super::base::is_settled;

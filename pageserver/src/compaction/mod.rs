@@ -13,7 +13,7 @@
 //!
 //! A *tile* is a part of the page space with one newest image. For reading a page, only records above its tile's image count:
 //! [`depth`] is the most that any tile has. It stays below `fan_in` for each level while merges keep up. Flushes never wait
-//! for a merge, so the depth grows if merges lag, and computes then slow their writers ([`crate::client::MergeLag`]). Reads of
+//! for a merge, so the depth grows if merges lag, and computes then slow their writers ([`alluvium_pageserver_api::client::MergeLag`]). Reads of
 //! older LSNs start from an older image and see no more runs than were there at that time.
 //!
 //! Cost: each byte of records is written once by its flush, about once for each level by merges, and
@@ -24,6 +24,9 @@
 //!
 //! Planning is pure; a job is a function from layers to layers, which any node can run. Damage does not end a job on the
 //! shard's owner: the result has holes there ([`crate::damage`]).
+
+use alluvium_pageserver_api::compaction::JobKind;
+use alluvium_pageserver_api::retention::Retention;
 
 mod base;
 mod collapse;
@@ -46,7 +49,6 @@ mod tests;
 pub use base::{above_base, base_end, runs_to_merge};
 pub use collapse::{ExpiredChanges, expired_changes, plan_remainders};
 pub(crate) use collapse::{collapse_pages, page_groups};
-pub(crate) use expiry::STEPS;
 pub use expiry::{expired_layers, has_expired_history, is_worth_a_pass, plan_expiry_images, plan_trim, stale_ranges};
 pub(crate) use image_size::bounded_image_job;
 pub(crate) use job::LsnRange;
@@ -54,7 +56,7 @@ pub use job::{JobContext, JobError, ReconstructedPages, apart, run_job};
 pub(crate) use loads::loaded_bytes;
 pub use loads::tile_loads;
 pub use plan::{
-    ALL_PAGES, Floor, Garbage, Job, JobKind, TileLoad, depth, image_job, keep_from, plan_garbage, plan_images, runs_of,
+    ALL_PAGES, Floor, Garbage, Job, TileLoad, depth, image_job, keep_from, plan_garbage, plan_images, runs_of,
 };
 pub use rebase::{Rebase, plan_cut, plan_rebase};
 pub use remake::{fill_holes, remake_image};
@@ -93,27 +95,8 @@ pub struct CompactionSettings {
     /// An image layer is closed at the first page boundary after this many bytes.
     pub layer_target_bytes: u64,
     /// The retention of a shard that runs without a directory, as in a test. By default it keeps everything.
-    /// A shard with a directory ignores this, and follows the stored [policy](crate::cluster::policy).
+    /// A shard with a directory ignores this, and follows the stored [policy](alluvium_directory::policy).
     pub retention: Retention,
-}
-
-/// The extent of the history that stays readable. An LSN is kept as long as either limit requires it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retention {
-    /// The retention by log size, in bytes.
-    pub bytes: u64,
-    /// The time for which a state is kept after a newer commit, in microseconds.
-    pub time_us: u64,
-}
-
-impl Retention {
-    /// The retention that removes no history.
-    pub const EVERYTHING: Retention = Retention { bytes: u64::MAX, time_us: u64::MAX };
-
-    /// Whether this keeps all history that `other` keeps.
-    pub fn covers(&self, other: Retention) -> bool {
-        self.bytes >= other.bytes && self.time_us >= other.time_us
-    }
 }
 
 impl CompactionSettings {

@@ -4,25 +4,17 @@ use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use alluvium_logstore::time::{TwoClocks, WallTime};
-use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerId, LayerKind};
+use alluvium_layers::layer::{APPENDED_LEVEL, LayerDescriptor, LayerId, LayerKind};
+use alluvium_layers::manifest::Manifest;
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
+use alluvium_pageserver_api::compaction::JobKind;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::Manifest;
 use alluvium_storage::{Lsn, PageNo, ShardId};
 
 use super::tiling::{Tile, Tiling};
 use super::{CompactionSettings, bounded_image_job};
 
 pub const ALL_PAGES: RangeInclusive<PageNo> = PageNo(0)..=PageNo(u64::MAX);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum JobKind {
-    /// A merge of several runs of delta layers into one run, which replaces them.
-    Merge,
-    /// The creation of image layers at the end LSN of the records. They replace nothing, and history stays until it is
-    /// dropped.
-    Image,
-}
 
 /// An LSN up to which the records of a page range are no longer needed.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,13 +8,14 @@
 
 use std::collections::{HashMap, HashSet};
 
+use alluvium_layers::layer::{LayerDescriptor, LayerId, LayerKind};
+use alluvium_layers::manifest::Manifest;
+use alluvium_pageserver_api::compaction::JobKind;
 use alluvium_storage::Lsn;
-use alluvium_storage::layer::{LayerDescriptor, LayerId, LayerKind};
-use alluvium_storage::manifest::Manifest;
 
 use super::CompactionSettings;
 use super::base::base_end;
-use super::plan::{ALL_PAGES, Job, JobKind, floors, plan_garbage, runs_of};
+use super::plan::{ALL_PAGES, Job, floors, plan_garbage, runs_of};
 use super::tiling::Tiling;
 
 /// A change of a manifest that leaves all its readable states as they are.

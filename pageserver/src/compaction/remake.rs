@@ -1,8 +1,8 @@
 //! Repair by compaction: rebuilds an image from older history, or fills a hole of records from its source.
 
+use alluvium_layers::layer::{Hole, LayerDescriptor, LayerKind};
+use alluvium_layers::manifest::Manifest;
 use alluvium_storage::Lsn;
-use alluvium_storage::layer::{Hole, LayerDescriptor, LayerKind};
-use alluvium_storage::manifest::Manifest;
 
 use super::plan::image_job_at;
 use super::{Job, JobContext, JobError, LsnRange, Tile, Tiling};

@@ -2,11 +2,11 @@
 
 use std::collections::HashSet;
 
-use alluvium_logstore::time::{TwoClocks, WallTime};
-use alluvium_storage::layer::{LayerDescriptor, LayerKind, LayerName};
+use alluvium_layers::layer::{LayerDescriptor, LayerKind};
+use alluvium_layers::manifest::Manifest;
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::Manifest;
-use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
+use alluvium_storage::{BranchId, Generation, LayerName, Lsn, PageNo, ShardId};
 
 use super::*;
 use crate::layer_map::LayerMap;
@@ -141,7 +141,7 @@ fn merges() {
     let covered = [('d', 0, (5, 9), 0, 1, 9), flush(2), ('i', 1, (0, 99), 2, 2, 9), flush(3), flush(4)];
     check(&covered, &[], "nothing");
     // Appended pages are not merged, and take no place.
-    let appended = ('d', alluvium_storage::layer::APPENDED_LEVEL, (900, 999), 2, 3, 9);
+    let appended = ('d', alluvium_layers::layer::APPENDED_LEVEL, (900, 999), 2, 3, 9);
     check(&[flush(1), flush(2), flush(3), appended], &[], "nothing");
     check(&[flush(1), flush(2), flush(3), appended, flush(4)], &[], "Merge of 0.. up to 4 from 0 1 2 4 at 1");
     // A branch point hides an image, so runs from within a merged one count again. A large run is not rewritten for them.
@@ -193,7 +193,7 @@ fn images() {
 /// All loaded layers lie in one tile without an image.
 #[test]
 fn the_expiry_of_a_large_load_is_done_in_small_jobs() {
-    let level = alluvium_storage::layer::APPENDED_LEVEL;
+    let level = alluvium_layers::layer::APPENDED_LEVEL;
     let loads: Vec<_> =
         (0..100).map(|number| ('d', level, (number * 10, number * 10 + 9), number, number + 1, 30)).collect();
     let mut manifest = Manifest { horizon: Lsn(100), ..manifest(&loads) };
@@ -227,7 +227,7 @@ fn depth_is_the_deepest_tile() {
     ];
     check(&layers, 3);
     check(&layers[..2], 1);
-    let appended = alluvium_storage::layer::APPENDED_LEVEL;
+    let appended = alluvium_layers::layer::APPENDED_LEVEL;
     check(&[('d', appended, (0, 9), 0, 2, 9), ('d', appended, (10, 19), 2, 5, 9), layers[3]], 2);
     check(&[layers[0], layers[3], ('i', 1, ALL, 7, 7, 1)], 0);
 }
@@ -328,7 +328,7 @@ fn the_cutoff_follows_the_window_in_steps() {
 fn loaded_layers_count_toward_a_split_by_the_pages_of_the_shard() {
     let sizes = |shards, entries| -> Vec<u64> {
         let layout = ShardLayout::new(shards, 4).unwrap();
-        let sketch = ('d', alluvium_storage::layer::APPENDED_LEVEL, (3, 1002), 0, 1, 100_000);
+        let sketch = ('d', alluvium_layers::layer::APPENDED_LEVEL, (3, 1002), 0, 1, 100_000);
         let size = |shard| {
             let mut manifest = Manifest { shard, layout, ..manifest(&[sketch]) };
             manifest.layers = [LayerDescriptor { entries, ..layer(0, &sketch) }].into_iter().collect();

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
-use alluvium_storage::manifest::LayerSet;
+use alluvium_layers::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
+use alluvium_layers::manifest::LayerSet;
 use alluvium_storage::{Lsn, PageNo};
 
 /// Neighbouring pages with the same newest image.

@@ -10,11 +10,12 @@
 //! shard, a merge leaves out. A worker runs this program; one that means to deceive, page by page, is not kept from it. The
 //! scrubber later replays every page and finds records that do not fit each other.
 
-use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerKind, LayerName};
-use alluvium_storage::{Lsn, PageNo};
+use alluvium_layers::layer::{LayerDescriptor, LayerError, LayerKind};
+use alluvium_pageserver_api::compaction::{JobKind, LeaseId};
+use alluvium_storage::{LayerName, Lsn, PageNo};
 
-use super::{Assignment, LeaseId};
-use crate::compaction::{Floor, JobKind, SampleError};
+use super::Assignment;
+use crate::compaction::{Floor, SampleError};
 
 /// The reason why a page server refuses a compactor's output.
 #[derive(Debug, thiserror::Error)]

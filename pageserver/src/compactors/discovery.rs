@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_directory::{Directory, DirectoryError};
+use alluvium_pageserver_api::compaction::{CompactorInfo, LeaseId, QueuedJobStatus};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Assignment, CompactorInfo, JobOutcome, JobSource, JobSources, LeaseId, QueuedJobStatus, SourceError};
-use crate::cluster::directory::{Directory, DirectoryError};
+use super::{Assignment, JobOutcome, JobSource, JobSources, SourceError};
 
 /// The interval at which the directory is polled.
 const LOOK: Duration = Duration::from_secs(2);

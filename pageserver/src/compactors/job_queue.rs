@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_storage::layer::LayerDescriptor;
+use alluvium_layers::layer::LayerDescriptor;
+use alluvium_pageserver_api::compaction::{CompactorInfo, JobKind, LeaseId, QueuedJobStatus};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::{Assignment, CompactorInfo, JobOutcome, JobSource, LeaseId, QueuedJobStatus, ReportedFailure, SourceError};
-use crate::compaction::JobKind;
+use super::{Assignment, JobOutcome, JobSource, ReportedFailure, SourceError};
 use crate::metrics as names;
 
 /// The time after which a worker that has not renewed its lease loses its job.

@@ -26,10 +26,9 @@ mod worker;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
-
-use alluvium_storage::layer::{LayerDescriptor, LayerName};
-use alluvium_storage::{BranchId, ShardId};
+use alluvium_layers::layer::LayerDescriptor;
+use alluvium_pageserver_api::compaction::{CompactorInfo, LeaseId, QueuedJobStatus};
+use alluvium_storage::LayerName;
 use async_trait::async_trait;
 pub(crate) use check::{OutputError, check};
 pub use discovery::Discovery;
@@ -42,21 +41,6 @@ use crate::compaction::Job;
 pub const VERSION: u32 = 1;
 /// The maximum number of layers that one job may write.
 pub const NAMES_OF_LEASE: u64 = 1 << 20;
-
-/// The unique id of a job's lease. It identifies both the shard's owner and the job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LeaseId {
-    pub branch: BranchId,
-    pub shard: ShardId,
-    /// The first of the layer names that are reserved for the lease.
-    pub first_name: LayerName,
-}
-
-impl fmt::Display for LeaseId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}/{}", self.branch, self.shard, self.first_name)
-    }
-}
 
 /// A compaction job as it is sent to a worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,28 +73,6 @@ impl Assignment {
         let images = self.job.base.iter().filter_map(|tile| tile.image.as_ref());
         self.job.runs.iter().flatten().chain(images).map(|layer| layer.size_bytes).sum()
     }
-}
-
-/// A compaction worker that has contacted the server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CompactorInfo {
-    pub name: String,
-    /// The time since the worker was last heard from, in milliseconds.
-    pub silent_ms: u64,
-}
-
-/// The status of a queued or running compaction job.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QueuedJobStatus {
-    /// The lease that identifies the job.
-    pub lease: LeaseId,
-    pub kind: crate::compaction::JobKind,
-    /// The size of the layers that the job reads.
-    pub input_bytes: u64,
-    /// The time since the job was offered, in milliseconds.
-    pub age_ms: u64,
-    /// The worker that has taken the job. Empty if none has yet.
-    pub worker: String,
 }
 
 /// The server could not be asked, or its answer makes no sense: ask again later.

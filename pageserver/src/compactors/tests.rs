@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use alluvium_storage::layer::{LayerDescriptor, LayerKind, LayerName, layer_key, shard_prefix};
+use alluvium_layers::layer::{LayerDescriptor, LayerKind, layer_key, shard_prefix};
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver_api::compaction::JobKind;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::object::ObjectStore;
 use alluvium_storage::testing::Random;
-use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
+use alluvium_storage::{BranchId, Generation, LayerName, Lsn, PageNo, ShardId};
 use alluvium_transport::secret::Secret;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Endpoint, Server};
 
 use super::*;
-use crate::compaction::{ALL_PAGES, Floor, JobKind, Tile};
+use crate::compaction::{ALL_PAGES, Floor, Tile};
 use crate::config::PageServerConfig;
 use crate::grpc::{GrpcJobs, JobService};
 use crate::server::PageServer;

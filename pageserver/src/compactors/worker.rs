@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_storage::layer::{LayerCache, LayerDescriptor, LayerName, LayerReader};
-use alluvium_storage::object::ObjectStore;
+use alluvium_layers::layer::{LayerCache, LayerDescriptor, LayerReader};
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver_api::compaction::LeaseId;
+use alluvium_storage::LayerName;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::job_queue::LEASE;
-use super::{Assignment, JobOutcome, JobSource, LeaseId, ReportedFailure, SourceError};
+use super::{Assignment, JobOutcome, JobSource, ReportedFailure, SourceError};
 use crate::compaction::{JobContext, JobError, apart, run_job};
 use crate::metrics as names;
 
@@ -169,9 +171,9 @@ impl Worker {
     }
 
     async fn discard(&self, lease: LeaseId, written: impl Iterator<Item = LayerName>) {
-        let prefix = alluvium_storage::layer::shard_prefix(lease.branch, lease.shard);
+        let prefix = alluvium_layers::layer::shard_prefix(lease.branch, lease.shard);
         for name in written {
-            if let Err(error) = self.store.delete(&alluvium_storage::layer::layer_key(&prefix, name)).await {
+            if let Err(error) = self.store.delete(&alluvium_layers::layer::layer_key(&prefix, name)).await {
                 tracing::warn!(%lease, %error, "cannot delete an unused compaction output file");
                 return;
             }

@@ -8,14 +8,14 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_storage::PageNo;
-use alluvium_storage::layer::{LayerDescriptor, LayerId, LayerName};
-use alluvium_storage::manifest::Manifest;
-use alluvium_storage::rotation::Rotation;
+use alluvium_layers::layer::{LayerDescriptor, LayerId};
+use alluvium_layers::manifest::Manifest;
+use alluvium_objects::rotation::Rotation;
+use alluvium_pageserver_api::client::PageError;
+use alluvium_storage::{LayerName, PageNo};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::client::PageError;
 use crate::compaction::{ALL_PAGES, Tiling, expired_changes, page_groups};
 use crate::shard::Shard;
 use crate::tasks;

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_storage::layer::{LayerDescriptor, Recovery};
-use alluvium_storage::object::{Finding, ObjectStore};
+use alluvium_layers::layer::{LayerDescriptor, Recovery};
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver_api::damage::{Damage, ScrubPosition, ShardCheck};
+use alluvium_storage::object::Finding;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
@@ -15,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use super::{Damage, LayerCopies, STAGED_PREFIX, ScrubPosition, ShardCheck};
+use super::{LayerCopies, STAGED_PREFIX};
 use crate::metrics as names;
 
 /// Layers that wait for an inspection. Further ones are reported again by their next read.
@@ -207,13 +209,6 @@ impl Findings {
         let lasting = state.lasting.values().flatten().take(MAX_PUBLISHED);
         let damage = lasting.chain(state.repaired.iter().map(|(_, damage)| damage)).cloned().collect();
         ShardCheck { scrub: state.scrub.clone(), damage }
-    }
-}
-
-impl ScrubPosition {
-    /// Returns the position of a scrubber that waits for `pause`, starting now.
-    pub(crate) fn after(now_us: u64, pause: Duration) -> ScrubPosition {
-        ScrubPosition::Wait(now_us.saturating_add(u64::try_from(pause.as_micros()).unwrap_or(u64::MAX)))
     }
 }
 

@@ -7,22 +7,23 @@
 //! ```
 //!
 //! The other copies are the local disk, [`LayerCopies`], and objects that an operator has put below [`STAGED_PREFIX`].
-//! A hole ([`alluvium_storage::layer::Hole`]) fails the reads of its pages and nothing else.
+//! A hole ([`alluvium_layers::layer::Hole`]) fails the reads of its pages and nothing else.
 
 pub(crate) mod coverage;
 mod findings;
-mod record;
+mod inspection;
 pub mod scrub;
 
 use std::ops::Range;
 
+use alluvium_layers::layer::LayerDescriptor;
+use alluvium_objects::ObjectStore;
 use alluvium_storage::BranchId;
-use alluvium_storage::layer::LayerDescriptor;
-use alluvium_storage::object::{ObjectError, ObjectStore};
+use alluvium_storage::object::ObjectError;
 use async_trait::async_trait;
 use bytes::Bytes;
 pub(crate) use findings::Findings;
-pub use record::{Damage, ScrubPosition, ShardCheck};
+pub(crate) use inspection::damage_of;
 
 /// An object whose key is this prefix and a layer's key counts as a copy of that layer.
 pub const STAGED_PREFIX: &str = "repair/";

@@ -7,62 +7,29 @@
 //!
 //! A layer that fails is handed to the repair task, which records the damage ([`crate::damage`]).
 
-use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerKind};
+use alluvium_layers::layer::{LayerDescriptor, LayerError, LayerKind};
+use alluvium_objects::stored_columns;
+use alluvium_pageserver_api::client::{GetPage, PageError, Priority};
+use alluvium_pageserver_api::damage::{Damage, ScrubPosition};
+use alluvium_pageserver_api::scrub::ScrubReport;
 use alluvium_storage::object::ObjectError;
 use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
 use alluvium_storage::record::Record;
-use alluvium_storage::{Lsn, PageNo, ShardId, TreeId, stored_columns};
+use alluvium_storage::{Lsn, PageNo, ShardId};
 
-use crate::client::{GetPage, PageError, Priority};
 use crate::compaction::{ALL_PAGES, JobError, ReconstructedPages, Tile, bounded_image_job};
 use crate::damage::coverage::Coverage;
-use crate::damage::{Damage, ScrubPosition};
 use crate::metrics as names;
 use crate::shard::Shard;
 
-/// Damages that a report lists; more are only counted.
-const MAX_LISTED: usize = 100;
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ScrubReport {
-    /// Layers read.
-    pub layers: u64,
-    /// The size of the layers read.
-    pub bytes: u64,
-    /// The number of pages reconstructed and compared.
-    pub pages: u64,
-    /// Damages found.
-    pub damages: u64,
-    /// Descriptions of the first hundred faults.
-    pub damaged: Vec<String>,
-    /// The trees to which the checked pages belong. Only a caller in the same process gets them.
-    pub trees: BTreeSet<TreeId>,
-}
-
-impl ScrubReport {
-    fn note(&mut self, damage: String) {
-        metrics::counter!(names::SCRUB_DAMAGES).increment(1);
-        tracing::error!(damage, "the storage integrity check found damage");
-        self.damages += 1;
-        if self.damaged.len() < MAX_LISTED {
-            self.damaged.push(damage);
-        }
-    }
-
-    /// Adds the report of another shard to this report.
-    pub fn add(&mut self, other: ScrubReport) {
-        self.layers += other.layers;
-        self.bytes += other.bytes;
-        self.pages += other.pages;
-        self.damages += other.damages;
-        self.damaged.extend(other.damaged);
-        self.trees.extend(other.trees);
-        self.damaged.truncate(MAX_LISTED);
-    }
+/// Logs a fault and adds it to the report.
+fn note(report: &mut ScrubReport, damage: String) {
+    metrics::counter!(names::SCRUB_DAMAGES).increment(1);
+    tracing::error!(damage, "the storage integrity check found damage");
+    report.add_damage(damage);
 }
 
 /// Checks the shard. At most so many bytes a second are read from the object store. An error means that the check could not
@@ -118,7 +85,7 @@ pub(crate) async fn check_shard(
                 return Err(PageError::Unavailable { reason: error.to_string() });
             }
             Err(error) => {
-                report.note(error.to_string());
+                note(report, error.to_string());
                 shard.findings.inspect_later([layer.key()]);
             }
         }
@@ -167,7 +134,7 @@ async fn check_columns(shard: &Shard, bytes_per_second: u64, report: &mut ScrubR
     let goes_on = |bytes| async move { pace(shard, bytes, bytes_per_second).await.is_ok() };
     let found = stored_columns::scrub(&shard.store, &prefix, goes_on).await;
     for finding in found.map_err(|error| PageError::Unavailable { reason: error.to_string() })? {
-        report.note(finding.to_string());
+        note(report, finding.to_string());
         shard.findings.note_repaired(finding, shard.config.clock.now().to_unix_us());
     }
     Ok(())
@@ -262,18 +229,21 @@ async fn check_tile(
             report.pages += 1;
             match Page::open(&bytes, shard.config.branch, page) {
                 Ok(opened) => drop(report.trees.insert(opened.tree())),
-                Err(damage) => report.note(format!("page {page} at {lsn}: {damage}")),
+                Err(damage) => note(report, format!("page {page} at {lsn}: {damage}")),
             }
             let request = GetPage { page, at, not_modified_since: at, priority: Priority::Background };
             match shard.own_page(request).await {
                 Ok(answer) if answer.bytes == bytes && answer.page_lsn == lsn => {}
                 Ok(answer) => {
                     let found = answer.page_lsn;
-                    report.note(format!("page {page} as of {at}: served at LSN {found}, differs from replay at {lsn}"));
+                    note(
+                        report,
+                        format!("page {page} as of {at}: served at LSN {found}, differs from replay at {lsn}"),
+                    );
                 }
                 // History has been dropped meanwhile, or the store is away: nothing is known of this page.
                 Err(error) if error.is_transient() || matches!(error, PageError::BelowHorizon { .. }) => {}
-                Err(error) => report.note(error.to_string()),
+                Err(error) => note(report, error.to_string()),
             }
         }
         Ok(())
@@ -285,7 +255,7 @@ async fn check_tile(
         Err(JobError::Layer(LayerError::Object(error))) => {
             return Err(PageError::Unavailable { reason: error.to_string() });
         }
-        Err(error) => report.note(format!("pages {first_page}..={last_page}: {error}")),
+        Err(error) => note(report, format!("pages {first_page}..={last_page}: {error}")),
     }
     // A check of a few pages reads only a small part of its layers.
     let span_bytes = (last_page.0 - first_page.0).saturating_add(1).saturating_mul(PAGE_SIZE_BYTES as u64);

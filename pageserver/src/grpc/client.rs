@@ -8,6 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use alluvium_pageserver_api::client::{
+    CommitAt, GetPage, MergeLag, PageClient, PageError, PageImage, PageServerStatus, is_long_scan,
+};
+use alluvium_pageserver_api::damage::{Damage, ShardCheck};
+use alluvium_pageserver_api::scrub::ScrubReport;
+use alluvium_pageserver_api::usage::ShardUsage;
 use alluvium_proto::pageserver::page_service_client::PageServiceClient;
 use alluvium_proto::pageserver::{
     CommitAtRequest, CommitAtResponse, CommitTime, GetPagesRequest, GetPagesResponse, PageAnswer, ProbeRequest,
@@ -27,10 +33,6 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
 use super::MAX_PAGES_PER_REQUEST;
-use crate::client::{CommitAt, GetPage, MergeLag, PageClient, PageError, PageImage, PageServerStatus, is_long_scan};
-use crate::damage::scrub::ScrubReport;
-use crate::damage::{Damage, ShardCheck};
-use crate::shard::usage::ShardUsage;
 
 /// Requests handed to the stream and not yet sent. More wait at the caller.
 const UNSENT_REQUESTS: usize = 64;

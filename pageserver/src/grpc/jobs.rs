@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_layers::layer::LayerDescriptor;
+use alluvium_layers::manifest::{ManifestError, decode_layers, encode_layers};
+use alluvium_pageserver_api::compaction::{CompactorInfo, JobKind, LeaseId, QueuedJobStatus};
 use alluvium_proto::compaction as wire;
 use alluvium_proto::compaction::compaction_service_client::CompactionServiceClient;
 use alluvium_proto::compaction::compaction_service_server::{self, CompactionServiceServer};
-use alluvium_storage::layer::{LayerDescriptor, LayerName};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{ManifestError, decode_layers, encode_layers};
-use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
+use alluvium_storage::{BranchId, Generation, LayerName, Lsn, PageNo, ShardId};
 use alluvium_transport::secret::{Secret, SecretSender};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -17,10 +18,8 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use crate::compaction::{Floor, Job, JobKind, Tile};
-use crate::compactors::{
-    Assignment, CompactorInfo, JobOutcome, JobSource, LeaseId, QueuedJobStatus, ReportedFailure, SourceError, VERSION,
-};
+use crate::compaction::{Floor, Job, Tile};
+use crate::compactors::{Assignment, JobOutcome, JobSource, ReportedFailure, SourceError, VERSION};
 
 /// The maximum message size. A job lists every layer that it reads, and these cannot exceed what a manifest holds.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;

@@ -12,6 +12,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, PageImage, Priority};
 use alluvium_proto::pageserver::page_answer::Outcome;
 use alluvium_proto::pageserver::{
     PageAnswer, PageAsked, PageFailure, PageFound, Priority as WirePriority, page_failure,
@@ -23,7 +24,6 @@ pub use jobs::{GrpcJobs, JobService};
 pub use server::PageService;
 use tonic::service::Routes;
 
-use crate::client::{GetPage, PageClient, PageError, PageImage, Priority};
 use crate::compactors::JobSource;
 
 /// Most pages in one request, so that its answer stays well below gRPC's limit of 4 MiB for a message.

@@ -3,6 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use alluvium_pageserver_api::client::{CommitAt, GetPage, PageClient, PageError, Priority};
+use alluvium_pageserver_api::damage::ShardCheck;
+use alluvium_pageserver_api::scrub::ScrubReport;
+use alluvium_pageserver_api::usage::ShardUsage;
 use alluvium_proto::pageserver::page_service_server::{self, PageServiceServer};
 use alluvium_proto::pageserver::{
     CommitAtRequest, CommitAtResponse, CommitTime, GetPagesRequest, GetPagesResponse, ProbeRequest, ProbeResponse,
@@ -17,10 +21,6 @@ use tokio::task::JoinSet;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::MAX_PAGES_PER_REQUEST;
-use crate::client::{CommitAt, GetPage, PageClient, PageError, Priority};
-use crate::damage::ShardCheck;
-use crate::damage::scrub::ScrubReport;
-use crate::shard::usage::ShardUsage;
 
 /// The maximum number of admitted but unanswered pages of one stream, by the highest priority in each message. This
 /// bounds the memory of responses to a client that does not read. Further messages are rejected as overloaded, so that

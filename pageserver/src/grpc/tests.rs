@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_pageserver_api::client::{PageClient, PageServerStatus};
 use alluvium_transport::secret::Secret;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -13,7 +14,6 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Endpoint, Server};
 
 use super::*;
-use crate::client::{PageClient, PageServerStatus};
 
 /// Answers by page number: each kind of outcome in turn.
 struct Oracle;
@@ -48,7 +48,7 @@ impl PageClient for Oracle {
             horizon_lsn: Lsn(3),
             layers: 4,
             store_fails: true,
-            merge_lag: crate::client::MergeLag { bytes: 5, limit_bytes: 6 },
+            merge_lag: alluvium_pageserver_api::client::MergeLag { bytes: 5, limit_bytes: 6 },
             cache_shortage_bytes: 5,
         })
     }

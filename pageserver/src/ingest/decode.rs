@@ -1,6 +1,6 @@
 //! Decodes log chunks into batches of records by page. Pure.
 
-use alluvium_logstore::client::filter::{FilteredChunk, StreamPiece};
+use alluvium_logstore_api::client::filter::{FilteredChunk, StreamPiece};
 use alluvium_storage::batch::{Batch, BatchDecoder, BatchError, FilteredLog};
 use alluvium_storage::{Lsn, PageNo};
 use smallvec::SmallVec;

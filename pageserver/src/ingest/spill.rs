@@ -9,10 +9,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use alluvium_layers::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
+use alluvium_objects::{ObjectStore, Scratch};
 use alluvium_storage::Lsn;
-use alluvium_storage::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
 use alluvium_storage::local_cache::Headroom;
-use alluvium_storage::object::{ObjectError, ObjectStore, Scratch};
+use alluvium_storage::object::ObjectError;
 
 use crate::commit_times::StoredTimes;
 use crate::compaction::JobError;

@@ -1,8 +1,8 @@
 //! A shard's log filter: [`filter_of`] builds it, and log nodes apply it through [`PageFiltering`] without knowing the
 //! page format.
 
-use alluvium_logstore::client::LogChunk;
-use alluvium_logstore::client::filter::{
+use alluvium_logstore_api::client::LogChunk;
+use alluvium_logstore_api::client::filter::{
     ChunkFilter, FilteredChunk, Filtering, FilteringError, StreamFilter, StreamPiece,
 };
 use alluvium_storage::batch::{BatchFilter, FilterError, FilteredLog, PageFilter};
@@ -10,7 +10,8 @@ use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{Lsn, ShardId};
 
 /// Every layout's filter fits.
-const _: () = assert!(alluvium_storage::batch::MAX_FILTER_BYTES <= alluvium_logstore::client::filter::MAX_FILTER_BYTES);
+const _: () =
+    assert!(alluvium_storage::batch::MAX_FILTER_BYTES <= alluvium_logstore_api::client::filter::MAX_FILTER_BYTES);
 
 /// Returns the log filter for a shard's pages, or `None` if the shard holds all pages.
 pub fn filter_of(layout: ShardLayout, shard: ShardId) -> Option<StreamFilter> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogClient, LogError, StreamLengths};
+use alluvium_logstore_api::client::{LogClient, LogError, StreamLengths};
 use alluvium_storage::BranchId;
 use tokio::sync::Mutex;
 use tokio::time::Instant;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_storage::layer::LayerDescriptor;
+use alluvium_layers::layer::LayerDescriptor;
 use alluvium_storage::{Lsn, PageNo};
 
 /// An immutable segment tree of layers by page range. Each layer is listed in O(log n) nodes, and a lookup visits O(log

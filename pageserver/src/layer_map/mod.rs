@@ -12,9 +12,9 @@ mod tests;
 use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
 
-use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
+use alluvium_layers::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
+use alluvium_layers::manifest::{LayerSet, Manifest};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{LayerSet, Manifest};
 use alluvium_storage::{Lsn, PageNo, ShardId};
 
 use self::interval_index::IntervalIndex;

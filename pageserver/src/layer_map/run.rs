@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_storage::layer::LayerDescriptor;
+use alluvium_layers::layer::LayerDescriptor;
 use alluvium_storage::{Lsn, PageNo};
 
 /// Delta layers of one LSN range and one level without a page in common.

@@ -1,8 +1,7 @@
 //! The layer map against a search of all layers.
 
-use alluvium_storage::layer::LayerName;
 use alluvium_storage::testing::Random;
-use alluvium_storage::{BranchId, Generation};
+use alluvium_storage::{BranchId, Generation, LayerName};
 
 use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use alluvium_storage::layer::{DiskCache, LayerCache};
-use alluvium_storage::object::ObjectStore;
+use alluvium_layers::layer::{DiskCache, LayerCache};
+use alluvium_objects::ObjectStore;
 use tokio::sync::Semaphore;
 
 use crate::admission::Admission;

@@ -14,7 +14,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use alluvium_storage::layer::{Hole, LayerDescriptor, LayerEntry, LayerError, LayerId, LayerKind, LayerReader, Wanted};
+use alluvium_layers::layer::{Hole, LayerDescriptor, LayerEntry, LayerError, LayerId, LayerKind, LayerReader, Wanted};
+use alluvium_pageserver_api::client::{GetPage, PageError, PageImage, Priority, is_long_scan};
 use alluvium_storage::object::ObjectError;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
@@ -23,7 +24,6 @@ use futures::future::try_join_all;
 
 use self::page_cache::CachedPage;
 use self::replay::{Replay, initializes_page};
-use crate::client::{GetPage, PageError, PageImage, Priority, is_long_scan};
 use crate::ingest::buffer::RecordBuffer;
 use crate::ingest::spill::is_gone;
 use crate::shard::Shard;

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use alluvium_pageserver_api::client::PageImage;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use moka::sync::Cache;
 use parking_lot::Mutex;
-
-use crate::client::PageImage;
 
 /// A page's state: right for every LSN in `[page_lsn, known_until]`, and a base for later ones.
 #[derive(Clone, Debug)]

@@ -1,12 +1,11 @@
 //! Page reconstruction: applies redo records to an earlier version. Pure.
 
+use alluvium_pageserver_api::client::PageImage;
 use alluvium_storage::page::Page;
 use alluvium_storage::record::redo::redo;
 use alluvium_storage::record::{Record, RedoOp};
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
-
-use crate::client::PageImage;
 
 /// The reason why a page cannot be reconstructed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

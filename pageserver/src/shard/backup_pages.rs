@@ -8,20 +8,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use alluvium_logstore::client::LogClient;
-use alluvium_logstore::client::branch_offset::ShiftedLog;
+use alluvium_directory::branch_history::BranchHistory;
+use alluvium_layers::manifest::Manifest;
+use alluvium_logstore_api::client::LogClient;
+use alluvium_logstore_api::client::branch_offset::ShiftedLog;
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver_api::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use alluvium_storage::commit::Moment;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::Manifest;
-use alluvium_storage::object::ObjectStore;
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use async_trait::async_trait;
 use parking_lot::{Mutex, RwLock};
 use tokio::task::JoinSet;
 
 use super::Shard;
-use super::branch_history::BranchHistory;
-use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use crate::config::PageServerConfig;
 use crate::host::scatter;
 use crate::layer_map::LayerMap;

@@ -1,8 +1,8 @@
 //! Why a shard's manifest cannot be used or changed, and the check of its timeline.
 
-use alluvium_logstore::client::LogError;
+use alluvium_layers::manifest::{Found, Manifest, ManifestError, ReadError};
+use alluvium_logstore_api::client::LogError;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{Found, Manifest, ManifestError, ReadError};
 use alluvium_storage::object::ObjectError;
 use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use uuid::Uuid;

@@ -1,9 +1,8 @@
 //! [`Following`]: how far a shard has followed the layers of its parent.
 
+use alluvium_directory::sharing::Parent;
 use alluvium_storage::Lsn;
 use parking_lot::Mutex;
-
-use crate::cluster::sharing::Parent;
 
 /// All that can make another rebase worthwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

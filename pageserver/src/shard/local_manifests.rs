@@ -7,16 +7,17 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use alluvium_storage::blocking::blocking;
-use alluvium_storage::layer::DiskRecords;
-use alluvium_storage::manifest::Manifest;
-use alluvium_storage::object::{KeyRing, ObjectError, ObjectStore};
+use alluvium_blocking::blocking;
+use alluvium_directory::record::ShardKey;
+use alluvium_layers::layer::DiskRecords;
+use alluvium_layers::manifest::Manifest;
+use alluvium_objects::{KeyRing, ObjectStore};
+use alluvium_pageserver_api::metrics::BACKGROUND_FAILURES;
+use alluvium_storage::object::ObjectError;
 use alluvium_storage::{BranchId, Generation, ShardId};
 use parking_lot::Mutex;
 
-use crate::cluster::plan::ShardKey;
 use crate::config::PageServerConfig;
-use crate::metrics as names;
 
 /// The fraction (1/n) of the layer cache's size that local copies of manifests may use, in addition to that cache.
 const CACHE_SHARE: u64 = 64;
@@ -39,7 +40,7 @@ fn name_of(database: &str, key: ShardKey) -> String {
 }
 
 fn note_failure(error: &std::io::Error) {
-    metrics::counter!(names::BACKGROUND_FAILURES, "work" => "local copies").increment(1);
+    metrics::counter!(BACKGROUND_FAILURES, "work" => "local copies").increment(1);
     tracing::warn!(%error, "cannot write to the disk cache; after a restart, reads will need the object store");
 }
 

@@ -1,10 +1,10 @@
 //! One shard being served: its view, its manifest, and what readers and background tasks share.
 
 pub mod backup_pages;
-pub mod branch_history;
 pub mod error;
 pub(crate) mod following;
 mod gauges;
+mod initial_manifest;
 pub(crate) mod local_manifests;
 pub mod owner;
 pub(crate) mod secondary;
@@ -19,12 +19,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use alluvium_logstore::client::LogClient;
+use alluvium_layers::layer::{DiskCache, LayerDescriptor, LayerId, LayerReader, shard_prefix};
+use alluvium_layers::manifest::{KEPT_VERSIONS, Manifest};
+use alluvium_logstore_api::client::LogClient;
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver_api::compaction::LeaseId;
+use alluvium_pageserver_api::usage::ShardUsage;
 use alluvium_storage::batch::BatchError;
-use alluvium_storage::layer::{DiskCache, LayerDescriptor, LayerId, LayerName, LayerReader, shard_prefix};
-use alluvium_storage::manifest::{KEPT_VERSIONS, Manifest};
-use alluvium_storage::object::ObjectStore;
-use alluvium_storage::{Generation, Lsn, PageNo};
+use alluvium_storage::{Generation, LayerName, Lsn, PageNo};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore, watch};
 use uuid::Uuid;
@@ -33,11 +35,11 @@ use self::error::OwnerError;
 use self::following::Following;
 use self::gauges::ShardGauges;
 use self::owner::{ManifestOwner, WriterIdentity};
-use self::usage::{ShardUsage, size_for_split};
+use self::usage::size_for_split;
 use self::version::ShardVersion;
 use crate::admission::Admission;
 use crate::compaction::{Demand, Job, JobContext, Throttle, ThrottleBudget, runs_to_merge, waiting_runs};
-use crate::compactors::{Assignment, LeaseId, NAMES_OF_LEASE};
+use crate::compactors::{Assignment, NAMES_OF_LEASE};
 use crate::config::PageServerConfig;
 use crate::damage::Findings;
 use crate::damage::coverage::CheckedLayers;
@@ -332,7 +334,7 @@ impl Shard {
         let manifest = self.manifest().await;
         let map = self.view().layers().updated(&manifest);
         self.split_size_bytes.store(size_for_split(&map), Ordering::Relaxed);
-        let usage = ShardUsage::of(&manifest, &map);
+        let usage = usage::usage_of(&manifest, &map);
         self.gauges.of_kind(names::STORED_BYTES, "present").set(usage.present_bytes as f64);
         self.gauges.of_kind(names::STORED_BYTES, "history").set(usage.history_bytes as f64);
         self.gauges.of_kind(names::STORED_BYTES, "own").set(usage.own_bytes as f64);
@@ -557,8 +559,7 @@ impl Shard {
     /// Whether a running job reads a layer, or a repair may still need it.
     pub fn is_in_use(&self, layer: LayerId) -> bool {
         let is_read = self.in_use.lock().readers.contains_key(&layer);
-        is_read
-            || self.findings.is_source(&alluvium_storage::layer::layer_key(&shard_prefix(layer.0, layer.1), layer.2))
+        is_read || self.findings.is_source(&alluvium_layers::layer::layer_key(&shard_prefix(layer.0, layer.1), layer.2))
     }
 
     /// Whether a running merge will replace a layer.
@@ -600,7 +601,7 @@ impl Shard {
                 branch = %self.config.branch, %reason,
                 "cannot upload a storage shard's file list (manifest) to the object store; retrying"
             );
-            metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "manifest").increment(1);
+            metrics::counter!(alluvium_pageserver_api::metrics::BACKGROUND_FAILURES, "work" => "manifest").increment(1);
             self.note_store_failure();
             self.pause(self.config.retry_pause).await;
             !self.stopping()
@@ -725,7 +726,7 @@ impl Shard {
 
     /// Object key of a layer.
     pub fn layer_key(&self, name: LayerName) -> String {
-        alluvium_storage::layer::layer_key(&self.prefix, name)
+        alluvium_layers::layer::layer_key(&self.prefix, name)
     }
 
     /// Prefix of all layers' keys.

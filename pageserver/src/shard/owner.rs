@@ -2,19 +2,21 @@
 
 use std::future::Future;
 
-use alluvium_logstore::client::{LogClient, LogError};
-use alluvium_storage::layer::{LayerName, shard_prefix};
+use alluvium_directory::branch_history::BranchHistory;
+use alluvium_layers::layer::shard_prefix;
+use alluvium_layers::manifest::{Head, Manifest, ManifestError, StoredManifest};
+use alluvium_logstore_api::client::{LogClient, LogError};
+use alluvium_objects::{ObjectStore, SwapError, Versioned};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{Head, Manifest, ManifestError, StoredManifest};
 use alluvium_storage::object::finding::{ALTERED, MISSING};
-use alluvium_storage::object::{Finding, ObjectError, ObjectStore, SwapError, Versioned};
-use alluvium_storage::{BranchId, Generation, ShardId};
+use alluvium_storage::object::{Finding, ObjectError};
+use alluvium_storage::{BranchId, Generation, LayerName, ShardId};
 use bytes::Bytes;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
-use crate::shard::branch_history::{self, BranchHistory};
 use crate::shard::error::{OwnerError, of_timeline};
+use crate::shard::initial_manifest::{initial_manifest, origin};
 
 /// The number of generations that an owner skips when it starts from a retained version of the manifest. The unreadable
 /// manifest may come from a later attempt to attach.
@@ -101,7 +103,7 @@ impl ManifestOwner {
             let mut manifest = match of_timeline(found, first)? {
                 // The shard has had an owner: this is a restart, a move or a takeover.
                 Some(found) => split_in_place(store, checked(found).await?, layout).await?,
-                None => match branch_history::origin((store, first), branch, shard, layout).await? {
+                None => match origin((store, first), branch, shard, layout).await? {
                     // The shard results from a split, and the shard that it comes from has not been split yet.
                     Some(origin) => {
                         let origin = checked(origin).await?;
@@ -110,7 +112,7 @@ impl ManifestOwner {
                         origin.split(shard, layout)
                     }
                     // The branch is new.
-                    None => checked(branch_history.initial_manifest((store, first), shard, layout).await?).await?,
+                    None => checked(initial_manifest(branch_history, (store, first), shard, layout).await?).await?,
                 },
             };
             if (manifest.branch, manifest.shard) != (branch, shard) {

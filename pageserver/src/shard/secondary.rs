@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::LogClient;
+use alluvium_directory::record::ShardKey;
+use alluvium_layers::manifest::{Manifest, StoredManifest};
+use alluvium_logstore_api::client::LogClient;
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver_api::client::PageClient;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{Manifest, StoredManifest};
-use alluvium_storage::object::ObjectStore;
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use parking_lot::RwLock;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::client::PageClient;
-use crate::cluster::plan::ShardKey;
 use crate::config::PageServerConfig;
 use crate::read::caches::Caches;
 use crate::server::LocalPageClient;

@@ -3,18 +3,18 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use alluvium_logstore::client::LogClient;
-use alluvium_logstore::time::WallTime;
+use alluvium_directory::dormancy::DormantShard;
+use alluvium_layers::manifest::Manifest;
+use alluvium_logstore_api::client::LogClient;
+use alluvium_logstore_api::time::WallTime;
+use alluvium_pageserver_api::damage::ScrubPosition;
 use alluvium_storage::Lsn;
 use alluvium_storage::commit::Moment;
-use alluvium_storage::manifest::Manifest;
 
 use super::Shard;
 use super::following::Followed;
 use crate::cluster::descendants::Kept;
-use crate::cluster::dormancy::DormantShard;
 use crate::compaction::has_expired_history;
-use crate::damage::ScrubPosition;
 use crate::tasks;
 
 /// The factor by which the scrub interval of a dormant shard exceeds that of an attached shard.

@@ -8,16 +8,16 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use alluvium_logstore::client::LogClient;
-use alluvium_storage::layer::APPENDED_LEVEL;
-use alluvium_storage::manifest::Manifest;
-use alluvium_storage::object::ObjectStore;
+use alluvium_directory::record::ShardKey;
+use alluvium_layers::layer::APPENDED_LEVEL;
+use alluvium_layers::manifest::Manifest;
+use alluvium_logstore_api::client::LogClient;
+use alluvium_objects::ObjectStore;
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use parking_lot::RwLock;
 
 use super::gauges::ShardGauges;
 use super::{LayersInUse, Shard};
-use crate::cluster::plan::ShardKey;
 use crate::config::PageServerConfig;
 use crate::layer_map::LayerMap;
 use crate::read::caches::Caches;

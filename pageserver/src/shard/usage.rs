@@ -2,50 +2,29 @@
 
 use std::collections::HashSet;
 
-use alluvium_storage::Lsn;
-use alluvium_storage::layer::{LayerDescriptor, LayerId, UNSPLIT_LEVEL};
-use alluvium_storage::manifest::Manifest;
+use alluvium_layers::layer::{LayerDescriptor, LayerId, UNSPLIT_LEVEL};
+use alluvium_layers::manifest::Manifest;
+use alluvium_pageserver_api::usage::ShardUsage;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 
 use crate::compaction::loaded_bytes;
 use crate::layer_map::LayerMap;
 
-/// Sizes of a shard's layers, in bytes as stored.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ShardUsage {
-    /// The size of the layers that are needed to read the newest state.
-    pub present_bytes: u64,
-    /// The size of the layers that are not needed to read the newest state.
-    pub history_bytes: u64,
-    /// The part of `present_bytes` and `history_bytes` that this branch has written itself.
-    pub own_bytes: u64,
-    /// The number of layers.
-    pub layers: u64,
-    /// Objects that wait for deletion, or that only other branches read.
-    pub garbage_objects: u64,
-    /// The LSN up to which all records are stored in layers.
-    pub durable_lsn: Lsn,
-    /// The oldest LSN that can be read.
-    pub horizon_lsn: Lsn,
-}
-
-impl ShardUsage {
-    /// Computes the usage from a manifest and its layer map. A layer from before a split counts in each shard that
-    /// reads it.
-    pub fn of(manifest: &Manifest, map: &LayerMap) -> ShardUsage {
-        let present = present_layers(map);
-        let bytes = |counts: &dyn Fn(&LayerDescriptor) -> bool| {
-            manifest.layers.iter().filter(|layer| counts(layer)).map(|layer| layer.size_bytes).sum()
-        };
-        ShardUsage {
-            present_bytes: bytes(&|layer| present.contains(&layer.id())),
-            history_bytes: bytes(&|layer| !present.contains(&layer.id())),
-            own_bytes: bytes(&|layer| layer.branch == manifest.branch),
-            layers: manifest.layers.len() as u64,
-            garbage_objects: manifest.garbage.len() as u64,
-            durable_lsn: manifest.durable_lsn,
-            horizon_lsn: manifest.horizon,
-        }
+/// Computes the usage from a manifest and its layer map. A layer from before a split counts in each shard that
+/// reads it.
+pub fn usage_of(manifest: &Manifest, map: &LayerMap) -> ShardUsage {
+    let present = present_layers(map);
+    let bytes = |counts: &dyn Fn(&LayerDescriptor) -> bool| {
+        manifest.layers.iter().filter(|layer| counts(layer)).map(|layer| layer.size_bytes).sum()
+    };
+    ShardUsage {
+        present_bytes: bytes(&|layer| present.contains(&layer.id())),
+        history_bytes: bytes(&|layer| !present.contains(&layer.id())),
+        own_bytes: bytes(&|layer| layer.branch == manifest.branch),
+        layers: manifest.layers.len() as u64,
+        garbage_objects: manifest.garbage.len() as u64,
+        durable_lsn: manifest.durable_lsn,
+        horizon_lsn: manifest.horizon,
     }
 }
 

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use alluvium_layers::manifest::Manifest;
 use alluvium_storage::commit::Moment;
-use alluvium_storage::manifest::Manifest;
 use alluvium_storage::{Lsn, PageNo};
 
 use crate::commit_times::{Probe, StoredTimes};

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use alluvium_layers::layer::LayerDescriptor;
+use alluvium_layers::manifest::Manifest;
 use alluvium_storage::Lsn;
-use alluvium_storage::layer::LayerDescriptor;
-use alluvium_storage::manifest::Manifest;
 
 use super::compact::{has_unchanged, rewrite};
 use super::garbage::discard;

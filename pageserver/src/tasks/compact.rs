@@ -3,15 +3,16 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use alluvium_storage::layer::{Hole, LayerDescriptor, LayerId};
-use alluvium_storage::manifest::Manifest;
+use alluvium_layers::layer::{Hole, LayerDescriptor, LayerId};
+use alluvium_layers::manifest::Manifest;
+use alluvium_pageserver_api::compaction::JobKind;
 
 use super::garbage::{discard, drop_due_history, kept_of_late};
 use super::local_copies::copy_new;
 use super::repair::{holes_of, note_holes};
 use super::{AGING, after_failure, next_review};
 use crate::compaction::{
-    Job, JobContext, JobError, JobKind, apart, compare_samples, plan_images, plan_merge, run_job, tile_loads,
+    Job, JobContext, JobError, apart, compare_samples, plan_images, plan_merge, run_job, tile_loads,
 };
 use crate::compactors::{Assignment, Handed, OutputError, check};
 use crate::metrics as names;

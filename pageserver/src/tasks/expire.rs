@@ -5,10 +5,14 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_directory::sharing::SharingEvent;
+use alluvium_layers::layer::{LayerDescriptor, LayerError};
+use alluvium_layers::manifest::Manifest;
+use alluvium_objects::stored_columns;
+use alluvium_pageserver_api::damage::Damage;
+use alluvium_pageserver_api::retention::STEPS;
 use alluvium_storage::commit::Moment;
-use alluvium_storage::layer::{LayerDescriptor, LayerError};
-use alluvium_storage::manifest::Manifest;
-use alluvium_storage::{Lsn, PageNo, stored_columns};
+use alluvium_storage::{Lsn, PageNo};
 use tokio::time::Instant;
 
 use super::collapse::{self, Collapse};
@@ -17,13 +21,11 @@ use super::garbage::{discard, kept, kept_of_late};
 use super::rebase::tell;
 use super::{AGING, after_failure, repair};
 use crate::cluster::descendants::Kept;
-use crate::cluster::sharing::SharingEvent;
 use crate::commit_times;
 use crate::compaction::{
-    JobError, STEPS, above_base, apart, base_end, expired_layers, has_expired_history, is_worth_a_pass, keep_from,
+    JobError, above_base, apart, base_end, expired_layers, has_expired_history, is_worth_a_pass, keep_from,
     plan_expiry_images, plan_trim, stale_ranges,
 };
-use crate::damage::Damage;
 use crate::shard::Shard;
 
 /// The minimum interval between two checks of the expiry cutoff.

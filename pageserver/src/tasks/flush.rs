@@ -3,17 +3,18 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use alluvium_logstore::client::{LogClient, LogError};
-use alluvium_logstore::history::run_id;
-use alluvium_storage::layer::LayerDescriptor;
-use alluvium_storage::manifest::Manifest;
+use alluvium_layers::layer::LayerDescriptor;
+use alluvium_layers::manifest::Manifest;
+use alluvium_logstore_api::client::{LogClient, LogError};
+use alluvium_logstore_api::runs::run_id;
+use alluvium_pageserver_api::compaction::JobKind;
 use alluvium_storage::{BranchId, LogPosition, Lsn, ShardId};
 
 use super::local_copies::copy_new;
 use super::write_buffer::write_buffer;
 use super::{AGING, after_failure};
 use crate::commit_times::StoredTimes;
-use crate::compaction::{ALL_PAGES, Job, JobError, JobKind, run_job};
+use crate::compaction::{ALL_PAGES, Job, JobError, run_job};
 use crate::ingest::buffer::RecordBuffer;
 use crate::ingest::spill::{SpilledBuffer, is_gone};
 use crate::metrics as names;
@@ -175,7 +176,7 @@ pub(crate) async fn report(shard: &Shard, log: &dyn LogClient, durable_lsn: Lsn)
 }
 
 /// Name of a shard as a consumer of a log: its own branch's, or an ancestor's.
-pub(crate) fn consumer_name(stream: BranchId, branch: BranchId, shard: ShardId) -> String {
+pub fn consumer_name(stream: BranchId, branch: BranchId, shard: ShardId) -> String {
     if stream == branch { format!("pageserver/{shard}") } else { format!("pageserver/{branch}/{shard}") }
 }
 

@@ -4,11 +4,11 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::LogClient;
-use alluvium_logstore::time::TwoClocks;
-use alluvium_storage::Lsn;
-use alluvium_storage::layer::{LayerDescriptor, LayerId, LayerName};
-use alluvium_storage::manifest::Manifest;
+use alluvium_layers::layer::{LayerDescriptor, LayerId};
+use alluvium_layers::manifest::Manifest;
+use alluvium_logstore_api::client::LogClient;
+use alluvium_logstore_api::time::TwoClocks;
+use alluvium_storage::{LayerName, Lsn};
 use tokio::time::Instant;
 
 use super::{after_failure, consumer_name};

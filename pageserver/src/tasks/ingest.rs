@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use alluvium_logstore::client::filter::unfiltered;
-use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_layers::layer::DiskCache;
+use alluvium_logstore_api::client::filter::unfiltered;
+use alluvium_logstore_api::client::{LogClient, LogError};
 use alluvium_storage::Lsn;
 use alluvium_storage::batch::BatchError;
-use alluvium_storage::layer::DiskCache;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use tokio::time::Instant;
 

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerId, LayerKind, Recovery};
+use alluvium_layers::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerId, LayerKind, Recovery};
 use futures::StreamExt;
 use tokio::time::Instant;
 

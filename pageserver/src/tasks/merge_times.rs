@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use alluvium_storage::layer::{LayerDescriptor, LayerError};
-use alluvium_storage::manifest::Manifest;
+use alluvium_layers::layer::{LayerDescriptor, LayerError};
+use alluvium_layers::manifest::Manifest;
 
 use super::after_failure;
 use super::garbage::discard;

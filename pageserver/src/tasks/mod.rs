@@ -20,14 +20,15 @@ mod write_buffer;
 
 use std::time::Duration;
 
+use alluvium_pageserver_api::metrics::BACKGROUND_FAILURES;
 use tokio::sync::watch;
 
-use crate::metrics as names;
 use crate::shard::Shard;
 
 pub(crate) use compact::{Compactor, compact};
 pub(crate) use expire::expire;
-pub(crate) use flush::{consumer_name, flush, report, try_report};
+pub use flush::consumer_name;
+pub(crate) use flush::{flush, report, try_report};
 pub(crate) use garbage::{delete_garbage, kept};
 pub(crate) use ingest::ingest;
 pub(crate) use inherited::tell_inherited;
@@ -68,6 +69,6 @@ async fn next_review(shard: &Shard, changes: &mut watch::Receiver<u64>, seen: u6
 /// Logs the failure of background work, and pauses before the next attempt.
 pub(crate) async fn after_failure(shard: &Shard, work: &'static str, error: &(dyn std::fmt::Display + Sync)) {
     tracing::warn!(branch = %shard.config.branch, work, %error, "a page server background task failed; retrying");
-    metrics::counter!(names::BACKGROUND_FAILURES, "work" => work).increment(1);
+    metrics::counter!(BACKGROUND_FAILURES, "work" => work).increment(1);
     shard.pause(shard.config.retry_pause).await;
 }

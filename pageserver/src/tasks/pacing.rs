@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::client::LogError;
-use alluvium_logstore::client::filter::{Pieces, StreamPiece};
+use alluvium_logstore_api::client::LogError;
+use alluvium_logstore_api::client::filter::{Pieces, StreamPiece};
 use alluvium_storage::Lsn;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::watch;
@@ -111,7 +111,7 @@ pub(crate) async fn end_pauses(awaited: &watch::Sender<Lsn>) {
 mod tests {
     use std::collections::BTreeSet;
 
-    use alluvium_logstore::client::LogChunk;
+    use alluvium_logstore_api::client::LogChunk;
     use alluvium_storage::Epoch;
 
     use super::*;

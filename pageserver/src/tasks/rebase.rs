@@ -1,17 +1,17 @@
-//! The task that keeps a branch on the present layers of its parent. [`crate::cluster::sharing`] explains why that is safe.
+//! The task that keeps a branch on the present layers of its parent. [`alluvium_directory::sharing`] explains why that is safe.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_storage::layer::LayerKind;
-use alluvium_storage::manifest::{Manifest, StoredManifest};
+use alluvium_directory::sharing::{Parent, SharingEvent};
+use alluvium_layers::layer::LayerKind;
+use alluvium_layers::manifest::{Manifest, StoredManifest};
 use tokio::time::Instant;
 
 use super::after_failure;
 use super::compact::compact_once;
 use super::garbage::{discard, kept, kept_of_late, retained_from};
 use super::repair::holes_of;
-use crate::cluster::sharing::{Parent, SharingEvent};
 use crate::compaction::{plan_cut, plan_rebase};
 use crate::metrics as names;
 use crate::shard::Shard;

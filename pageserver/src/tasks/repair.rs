@@ -8,8 +8,9 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_storage::layer::{Hole, Inspection, LayerDescriptor, LayerError, LayerId, LayerKind};
-use alluvium_storage::manifest::Manifest;
+use alluvium_layers::layer::{Hole, Inspection, LayerDescriptor, LayerError, LayerId, LayerKind};
+use alluvium_layers::manifest::Manifest;
+use alluvium_pageserver_api::damage::Damage;
 use alluvium_storage::object::ObjectError;
 use tokio::time::{Instant, sleep_until};
 
@@ -17,7 +18,7 @@ use super::after_failure;
 use super::compact::has_unchanged;
 use super::garbage::discard;
 use crate::compaction::{JobError, apart, fill_holes, remake_image, run_job};
-use crate::damage::Damage;
+use crate::damage::damage_of;
 use crate::shard::Shard;
 
 /// The interval between attempts to repair lasting damage. Each attempt reads the damaged layers.
@@ -128,7 +129,7 @@ fn note(shard: &Shard, layer: &LayerDescriptor, found: &Inspection, remedy: &str
     let clock = &shard.config.clock;
     shard.findings.set(
         &layer.key(),
-        Damage::of(layer, found, clock.raw().to_unix_us()),
+        damage_of(layer, found, clock.raw().to_unix_us()),
         remedy,
         clock.now().to_unix_us(),
     );

@@ -1,19 +1,20 @@
 //! Periodic scrubbing of the shard. The position is in the shard's record, so restarts and moves do not begin anew.
 //!
 //! A pass reads the layers that this owner has written since its last pass, and the part of the older data that is due in the
-//! [rotation](alluvium_storage::rotation).
+//! [rotation](alluvium_objects::rotation).
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_storage::layer::LayerName;
-use alluvium_storage::rotation::{Rotation, SCRUB_PERCENT, budget_bytes};
+use alluvium_objects::rotation::{Rotation, SCRUB_PERCENT, budget_bytes};
+use alluvium_pageserver_api::client::PageError;
+use alluvium_pageserver_api::damage::ScrubPosition;
+use alluvium_pageserver_api::scrub::ScrubReport;
+use alluvium_storage::LayerName;
 
-use crate::client::PageError;
-use crate::damage::ScrubPosition;
 use crate::damage::coverage::Coverage;
-use crate::damage::scrub::{ScrubReport, check_shard};
+use crate::damage::scrub::check_shard;
 use crate::metrics as names;
 use crate::shard::Shard;
 use crate::shard::settled::SCRUB_PAUSES;

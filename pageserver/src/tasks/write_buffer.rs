@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use alluvium_layers::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
 use alluvium_storage::PageNo;
-use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
 use tokio::time::Instant;
 
 use crate::compaction::{ALL_PAGES, JobContext, JobError, LsnRange};

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_logstore::client::branch_offset::ShiftedLog;
+use alluvium_directory::branch_history::BranchHistory;
+use alluvium_logstore_api::client::branch_offset::ShiftedLog;
+use alluvium_pageserver_api::clock::WallClock;
+use alluvium_pageserver_api::retention::Retention;
 use alluvium_storage::commit::{Commit, Moment};
 use alluvium_storage::{BranchId, Lsn};
 
 use super::workload::BRANCH;
 use super::{Fixture, config, eventually};
-use crate::compaction::Retention;
-use crate::config::{PageServerConfig, WallClock};
+use crate::config::PageServerConfig;
 use crate::server::PageServer;
-use crate::shard::branch_history::BranchHistory;
 
 async fn at(server: &PageServer, time_us: u64) -> (Option<Commit>, bool) {
     let found = server.client().commit_at(server.config().branch, Moment::Time(time_us)).await.expect("known");

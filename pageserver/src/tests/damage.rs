@@ -2,7 +2,9 @@
 
 use std::collections::HashSet;
 
-use alluvium_storage::layer::LayerDescriptor;
+use alluvium_layers::layer::LayerDescriptor;
+use alluvium_pageserver_api::client::{GetPage, PageError, Priority};
+use alluvium_pageserver_api::scrub::ScrubReport;
 use alluvium_storage::testing::Random;
 use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
@@ -10,9 +12,7 @@ use bytes::Bytes;
 use super::repair::without_rewrites;
 use super::workload::BRANCH;
 use super::{Fixture, config, eventually};
-use crate::client::{GetPage, PageError, Priority};
 use crate::commit_times::plan_merge;
-use crate::damage::scrub::ScrubReport;
 use crate::{PageServer, PageServerConfig};
 
 async fn scrub(server: &PageServer) -> ScrubReport {
@@ -92,10 +92,10 @@ async fn damaged_objects_are_named_and_never_shown() {
         let (server, layers) = at_rest(&fixture).await;
         server.shutdown().await;
         let layer = &layers[random.below(layers.len() as u64) as usize];
-        let prefix = alluvium_storage::layer::shard_prefix(BRANCH, alluvium_storage::ShardId(0));
-        let key = alluvium_storage::layer::layer_key(&prefix, layer.name);
+        let prefix = alluvium_layers::layer::shard_prefix(BRANCH, alluvium_storage::ShardId(0));
+        let key = alluvium_layers::layer::layer_key(&prefix, layer.name);
         let mut bytes = fixture.store.get(&key).await.expect("it was written").to_vec();
-        let at = alluvium_storage::layer::format::HEAD_BYTES as u64;
+        let at = alluvium_layers::layer::format::HEAD_BYTES as u64;
         let byte = (at + random.below(bytes.len() as u64 - at)) as usize;
         bytes[byte] ^= 1 << random.below(8);
         fixture.store.delete(&key).await.expect("deleted");

@@ -1,13 +1,13 @@
 //! History leaves the object store once the window has passed, also while nothing is written.
 
-use alluvium_storage::layer::{APPENDED_LEVEL, LayerKind};
+use alluvium_layers::layer::{APPENDED_LEVEL, LayerKind};
+use alluvium_pageserver_api::client::{GetPage, PageError, Priority};
+use alluvium_pageserver_api::damage::ScrubPosition;
 use alluvium_storage::page::EntryBytes;
 use alluvium_storage::record::RedoOp;
 
 use super::*;
-use crate::client::{GetPage, PageError, Priority};
 use crate::cluster::descendants::Kept;
-use crate::damage::ScrubPosition;
 
 const WINDOW_US: u64 = 80_000_000;
 

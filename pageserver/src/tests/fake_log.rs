@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use alluvium_logstore::client::filter::{Filtering, Pieces, StreamFilter, StreamPiece, filtered};
-use alluvium_logstore::client::{
+use alluvium_logstore_api::client::filter::{Filtering, Pieces, StreamFilter, StreamPiece, filtered};
+use alluvium_logstore_api::client::{
     BranchStatus, EpochGrant, LogChunk, LogClient, LogError, ReplicaReport, ReplicaStatus, StatusCaller,
 };
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
@@ -200,7 +200,7 @@ impl LogClient for FakeLog {
         Ok(())
     }
 
-    async fn stream_lengths(&self) -> Result<alluvium_logstore::client::StreamLengths, LogError> {
+    async fn stream_lengths(&self) -> Result<alluvium_logstore_api::client::StreamLengths, LogError> {
         self.requests.fetch_add(1, Ordering::SeqCst);
         Ok(self.streams.lock().iter().map(|(branch, stream)| (*branch, stream.end.borrow().0)).collect())
     }

@@ -1,10 +1,10 @@
 //! The reads of long scans: their pages are those of direct replay, and do not enter the cache of pages.
 
+use alluvium_pageserver_api::client::{GetPage, PageError, Priority};
 use alluvium_storage::PageNo;
 
 use super::workload::BRANCH;
 use super::{Fixture, config, eventually};
-use crate::client::{GetPage, PageError, Priority};
 use crate::read::caches::Caches;
 use crate::server::PageServer;
 

@@ -1,8 +1,8 @@
 //! A damaged or missing manifest, with and without an owner.
 
-use alluvium_logstore::client::branch_offset::ShiftedLog;
+use alluvium_layers::manifest::Head;
+use alluvium_logstore_api::client::branch_offset::ShiftedLog;
 use alluvium_storage::BranchId;
-use alluvium_storage::manifest::Head;
 
 use super::*;
 use crate::shard::owner::WriterIdentity;
@@ -226,7 +226,7 @@ async fn the_scrubber_replaces_every_damaged_kept_version() {
         let mut fixture = Fixture::new(7, 30);
         let server = fixture.start(config()).await;
         flushed(&mut fixture, &server).await;
-        for slot in 0..alluvium_storage::manifest::KEPT_VERSIONS {
+        for slot in 0..alluvium_layers::manifest::KEPT_VERSIONS {
             let key = format!("{KEY}-versions/{slot}");
             damage(&fixture.store, &key, deletes).await;
             server.scrub(u64::MAX).await.unwrap();

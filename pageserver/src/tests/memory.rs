@@ -1,7 +1,7 @@
 //! The memory of buffers and of jobs.
 
+use alluvium_layers::layer::{LayerDescriptor, LayerKind};
 use alluvium_storage::BranchId;
-use alluvium_storage::layer::{LayerDescriptor, LayerKind};
 
 use super::*;
 use crate::ingest::buffer_budget::{BufferBudget, BufferLimits};

@@ -19,8 +19,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_storage::object::faults::{Fate, FaultyStore};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_objects::faults::{Fate, FaultyStore};
+use alluvium_objects::{ObjectStore, RetryPolicy};
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, Priority};
+use alluvium_pageserver_api::clock::WallClock;
+use alluvium_pageserver_api::retention::Retention;
 use alluvium_storage::testing::Random;
 use alluvium_storage::{Lsn, PageNo};
 use object_store::path::Path;
@@ -28,9 +31,7 @@ use object_store::path::Path;
 use self::fake_log::FakeLog;
 use self::workload::{BRANCH, Workload};
 use crate::admission::AdmissionSettings;
-use crate::client::{GetPage, PageClient, PageError, Priority};
-use crate::compaction::Retention;
-use crate::config::{PageServerConfig, WallClock};
+use crate::config::PageServerConfig;
 use crate::server::PageServer;
 
 /// Small limits, so that little log makes many layers.
@@ -49,7 +50,7 @@ pub(crate) fn config() -> PageServerConfig {
     config.compaction.hot_page_records = 4;
     // The workload's commits are of 1970.
     config.compaction.retention =
-        Retention { bytes: 1 << 30, ..crate::cluster::policy::HistoryPolicy::DEFAULT.retention };
+        Retention { bytes: 1 << 30, ..alluvium_directory::policy::HistoryPolicy::DEFAULT.retention };
     config.retention_options = config.compaction.retention.into();
     config.recent_commits = 16;
     config
@@ -483,9 +484,9 @@ async fn leftovers_of_earlier_owners_are_deleted() {
     fixture.check(server.client().as_ref(), 20).await;
     server.shutdown().await;
     // As if a rewrite had been cut off before its manifest.
-    let prefix = alluvium_storage::layer::shard_prefix(BRANCH, alluvium_storage::ShardId(0));
-    let stray = alluvium_storage::layer::LayerName { generation: alluvium_storage::Generation(1), sequence: 1 << 20 };
-    let key = alluvium_storage::layer::layer_key(&prefix, stray);
+    let prefix = alluvium_layers::layer::shard_prefix(BRANCH, alluvium_storage::ShardId(0));
+    let stray = alluvium_storage::LayerName { generation: alluvium_storage::Generation(1), sequence: 1 << 20 };
+    let key = alluvium_layers::layer::layer_key(&prefix, stray);
     fixture.store.put(&key, bytes::Bytes::from_static(b"half a layer")).await.expect("put");
     let server = fixture.start(config()).await;
     eventually("the stray is deleted", async || fixture.store.get(&key).await.is_err()).await;

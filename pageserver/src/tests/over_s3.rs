@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_storage::object::{ObjectStore, RetryPolicy, S3Credentials, S3Options};
+use alluvium_objects::{ObjectStore, RetryPolicy, S3Credentials, S3Options};
 use alluvium_storage::testing::Random;
 
 use self::s3::{Fault, Honesty, S3Server};

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_storage::layer::{LayerDescriptor, LayerKind};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_layers::layer::{LayerDescriptor, LayerKind};
+use alluvium_objects::{ObjectStore, RetryPolicy};
+use alluvium_pageserver_api::client::{GetPage, PageError, Priority};
+use alluvium_pageserver_api::damage::{ScrubPosition, ShardCheck};
+use alluvium_pageserver_api::retention::Retention;
 use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
 
 use super::workload::BRANCH;
 use super::{Fixture, config, eventually};
-use crate::client::{GetPage, PageError, Priority};
-use crate::compaction::Retention;
-use crate::damage::{STAGED_PREFIX, ScrubPosition, ShardCheck};
+use crate::damage::STAGED_PREFIX;
 use crate::{PageServer, PageServerConfig};
 
 const PAGES: u64 = 30;
@@ -203,7 +204,7 @@ async fn the_scrubber_repairs_a_header_from_the_footer() {
     let (fixture, layer) = written(522, LayerKind::Delta).await;
     let server = fixture.start(without_rewrites()).await;
     let sound = fixture.store.get(&layer.key()).await.expect("written");
-    for byte in 0..alluvium_storage::layer::format::HEAD_BYTES {
+    for byte in 0..alluvium_layers::layer::format::HEAD_BYTES {
         let mut flipped = sound.to_vec();
         flipped[byte] ^= 1;
         fixture.store.put(&layer.key(), flipped.into()).await.expect("memory");

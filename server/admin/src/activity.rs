@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_cluster::health::Problem;
 use alluvium_cluster::{Computes, NodeState};
 use alluvium_control::status::{ActivityStatus, ClusterStatus, ColumnarStatus, StatementStatus};
-use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_directory::record::MAIN_NAME;
 use alluvium_process::http;
 use alluvium_session::Server;
 use alluvium_transport::secret::Secret;

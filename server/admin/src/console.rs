@@ -11,10 +11,10 @@ use alluvium_control::admin::{Admin, ErrorBody};
 use alluvium_control::console::{Backend, Console, Question, SqlStream, SqlTarget};
 use alluvium_control::status::{Assignment, ClusterStatus, Role, StatusSource};
 use alluvium_logstore::LogStore;
-use alluvium_logstore::client::{LogError, MetadataClient};
-use alluvium_logstore::grpc::{ClusterStatus as LogClusterStatus, NodeStatus};
-use alluvium_pageserver::compactors::{CompactorInfo, QueuedJobStatus};
-use alluvium_pageserver::config::WallClock;
+use alluvium_logstore_api::client::{LogError, MetadataClient};
+use alluvium_logstore_api::nodes::{ClusterStatus as LogClusterStatus, NodeStatus};
+use alluvium_pageserver_api::clock::WallClock;
+use alluvium_pageserver_api::compaction::{CompactorInfo, QueuedJobStatus};
 use alluvium_process::cluster::Cluster;
 use async_trait::async_trait;
 use serde_json::Value;
@@ -136,7 +136,7 @@ impl TierClient for ClusterTiers {
 impl Backend for ClusterTiers {
     async fn inspect(&self) -> Health {
         let others = async { timeout(ANSWER_WITHIN, self.log_members()).await.ok()?.ok().filter(|_| !self.is_local()) };
-        let late = timeout(ANSWER_WITHIN, alluvium_logstore::archive::ArchiveLagRecord::read(&*self.metadata));
+        let late = timeout(ANSWER_WITHIN, alluvium_logstore_api::archive::ArchiveLagRecord::read(&*self.metadata));
         let (mut status, log, late) = tokio::join!(self.tiers.status(), others, late);
         if let Ok(Ok(Some(_))) = late {
             let message = "the log archive is late: disaster recovery would lose more than --archive-within of commits";

@@ -36,7 +36,7 @@ pub fn of_log_node(store: Arc<LogStore>, credentials: Credentials) -> Router {
         move |leader| async move { Operator::new(credentials.cluster, credentials.token, vec![leader]).status().await };
     Router::new().route(
         "/readyz",
-        get(move || answer(async move { alluvium_cluster::log_service::check_ready(&store, ask).await })),
+        get(move || answer(async move { alluvium_cluster::log_service::check_ready(&*store, ask).await })),
     )
 }
 

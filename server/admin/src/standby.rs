@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_backup::region::{Follower, FollowerState};
 use alluvium_control::status;
 use alluvium_control::status::{Assignment, ClusterStatus, RegionalStandbyStatus, StatusSource};
-use alluvium_logstore::time::WallTime;
+use alluvium_logstore_api::time::WallTime;
 use async_trait::async_trait;
 
 use crate::status::Tiers;

@@ -10,11 +10,11 @@ use alluvium_control::status::{
     Assignment, ClusterStatus, ComputeStatus, LimitStatus, LogStatus, PageReadsStatus, PageServerStatus, Role,
     StatusSource,
 };
+use alluvium_directory::record::MAIN_BRANCH;
 use alluvium_failover::health::Assessment;
-use alluvium_logstore::client::LogClient;
-use alluvium_pageserver::client::PageClient;
-use alluvium_pageserver::cluster::record::MAIN_BRANCH;
-use alluvium_pageserver::server::ShardProblem;
+use alluvium_logstore_api::client::LogClient;
+use alluvium_pageserver_api::client::PageClient;
+use alluvium_pageserver_api::problem::ShardProblem;
 use alluvium_session::Server;
 use alluvium_storage::BranchId;
 use alluvium_transport::secret::Secret;

@@ -1,8 +1,8 @@
 //! The part of the backup service in a process that knows no object store. That service only reports the state of the log's archive.
 
 use alluvium_backup::{BackupError, Inspector, Renewal};
+use alluvium_objects::rotation::Rotation;
 use alluvium_process::shell;
-use alluvium_storage::rotation::Rotation;
 use async_trait::async_trait;
 
 /// The inspector of a service that has no backups to inspect.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use alluvium_cluster::Computes;
 use alluvium_columnar::{Columnar, Limits};
 use alluvium_failover::HostError;
+use alluvium_objects::stored_columns;
 use alluvium_process::disk::free_bytes;
 use alluvium_session::Server;
 use alluvium_storage::local_cache::Headroom;
-use alluvium_storage::stored_columns;
 
 use crate::process::{ComputeProcess, ServerSettings};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use alluvium_node::Environment;
+use alluvium_objects::RetryPolicy;
 use alluvium_process::shell;
 use alluvium_protocol::client::{Network, Tcp};
-use alluvium_storage::object::RetryPolicy;
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 

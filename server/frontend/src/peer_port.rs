@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use alluvium_admin::Observatory;
 use alluvium_admin::status::Served;
-use alluvium_logstore::archive::Lineage;
+use alluvium_logstore_api::archive::Lineage;
 use alluvium_process::{CommandError, command_error, shell};
 use alluvium_proto::analytics::analytics_service_server::{AnalyticsService, AnalyticsServiceServer};
 use alluvium_proto::analytics::{ReportTransactionsRequest, ReportTransactionsResponse, RunStatementRequest};

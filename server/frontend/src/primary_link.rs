@@ -7,7 +7,7 @@ use alluvium_admin::Observatory;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::persistence::transaction_number::TransactionReport;
 use alluvium_compute::blocking::block_on;
-use alluvium_logstore::archive::Lineage;
+use alluvium_logstore_api::archive::Lineage;
 use alluvium_process::shell;
 use alluvium_proto::analytics::analytics_service_client::AnalyticsServiceClient;
 use alluvium_proto::analytics::{ReportTransactionsRequest, ReportTransactionsResponse};

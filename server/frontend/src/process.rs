@@ -7,13 +7,13 @@ use alluvium_admin::Observatory;
 use alluvium_budgets::Scheduler;
 use alluvium_cluster::Computes;
 use alluvium_compute::Compute;
+use alluvium_directory::terms::BranchKind;
 use alluvium_failover::{Branch, Clients, HostError};
 use alluvium_node::{JoinedTimeline, Node};
-use alluvium_pageserver::cluster::terms::BranchKind;
-use alluvium_pageserver::config::WallClock;
+use alluvium_objects::ObjectStore;
+use alluvium_pageserver_api::clock::WallClock;
 use alluvium_process::disk::free_bytes;
 use alluvium_session::{AccessFile, Server};
-use alluvium_storage::object::ObjectStore;
 use alluvium_transport::secret::Secret;
 use tokio::runtime::Handle;
 

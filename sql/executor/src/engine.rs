@@ -8,7 +8,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_planner::plan::{OutputColumn, PartOptions, PartPlanner, Plan, PlannedPart};
 use alluvium_storage::Lsn;
-use alluvium_storage::object::{ForeignObject, ObjectStore};
+use alluvium_storage::object::{ForeignObject, StoreHandle};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::EngineTable;
 use alluvium_types::{Datum, Row};
@@ -38,7 +38,7 @@ pub trait Engine: PartPlanner {
 #[derive(Clone, Copy)]
 pub struct StorePath<'a> {
     /// A named store; `None` for `exports/` in the server's own.
-    pub store: Option<&'a ObjectStore>,
+    pub store: Option<&'a StoreHandle>,
     /// The rest of the URL. The engine refuses one that could lead out of the store.
     pub path: &'a str,
 }

@@ -33,7 +33,8 @@ pub struct DataKeys {
 }
 
 impl DataKeys {
-    pub(crate) fn new(keys: Vec<Key>, random: Random) -> DataKeys {
+    /// Creates a set of data keys, which are numbered from one.
+    pub fn new(keys: Vec<Key>, random: Random) -> DataKeys {
         DataKeys { keys: Arc::new(RwLock::new(keys)), random }
     }
 
@@ -49,7 +50,7 @@ impl DataKeys {
 
     /// Adopts the keys read from a key ring, unless they are an older state of the ring. Returns false if they belong
     /// to a different ring.
-    pub(crate) fn extend(&self, found: Vec<Key>) -> bool {
+    pub fn extend(&self, found: Vec<Key>) -> bool {
         let mut keys = self.keys.write();
         let is_same_ring = keys.iter().zip(&found).all(|(known, found)| known.bytes() == found.bytes());
         if is_same_ring && found.len() > keys.len() {
@@ -65,14 +66,14 @@ impl DataKeys {
     }
 
     /// Returns the key number, salt and cipher for encrypting a new write. At least one data key must be loaded.
-    pub(crate) fn begin(&self, purpose: Purpose, name: &[u8]) -> (u32, [u8; SALT_BYTES], Cipher) {
+    pub fn begin(&self, purpose: Purpose, name: &[u8]) -> (u32, [u8; SALT_BYTES], Cipher) {
         let number = self.count();
         let salt = self.salt();
         (number, salt, self.cipher(number, purpose, &salt, name).expect("the key ring has been read"))
     }
 
     /// The cipher of an earlier write; `None` if there is no such key.
-    pub(crate) fn cipher(&self, number: u32, purpose: Purpose, salt: &[u8; SALT_BYTES], name: &[u8]) -> Option<Cipher> {
+    pub fn cipher(&self, number: u32, purpose: Purpose, salt: &[u8; SALT_BYTES], name: &[u8]) -> Option<Cipher> {
         Some(self.keys.read().get(number.checked_sub(1)? as usize)?.cipher(purpose, salt, name))
     }
 

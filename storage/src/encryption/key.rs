@@ -6,8 +6,10 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, Tag, UnboundKey};
 use ring::hmac;
 
 pub(super) const KEY_BYTES: usize = 32;
-pub(crate) const SALT_BYTES: usize = 16;
-pub(crate) const TAG_BYTES: usize = 16;
+/// The length of the random salt from which the key of one write is derived.
+pub const SALT_BYTES: usize = 16;
+/// The length of an authentication tag.
+pub const TAG_BYTES: usize = 16;
 
 /// Fills a buffer from a cryptographically secure generator.
 pub type Random = fn(&mut [u8]);
@@ -35,7 +37,7 @@ pub enum Purpose {
 
 /// 256 secret bits. `Debug` does not show them.
 #[derive(Clone)]
-pub(crate) struct Key {
+pub struct Key {
     bytes: [u8; KEY_BYTES],
     derivation: hmac::Key,
 }
@@ -47,17 +49,19 @@ impl fmt::Debug for Key {
 }
 
 impl Key {
+    /// Creates a key with these bytes.
     pub fn new(bytes: [u8; KEY_BYTES]) -> Key {
         Key { bytes, derivation: hmac::Key::new(hmac::HMAC_SHA256, &bytes) }
     }
 
+    /// Creates a random key.
     pub fn generate(random: Random) -> Key {
         let mut bytes = [0; KEY_BYTES];
         random(&mut bytes);
         Key::new(bytes)
     }
 
-    pub fn bytes(&self) -> &[u8; KEY_BYTES] {
+    pub(super) fn bytes(&self) -> &[u8; KEY_BYTES] {
         &self.bytes
     }
 
@@ -79,7 +83,7 @@ impl Key {
 
 /// AES-256-GCM for the numbered pieces of one write.
 #[derive(Debug)]
-pub(crate) struct Cipher(LessSafeKey);
+pub struct Cipher(LessSafeKey);
 
 fn nonce(piece: u64) -> Nonce {
     let mut nonce = [0; 12];

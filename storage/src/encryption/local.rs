@@ -22,7 +22,7 @@ pub fn new_keys() -> Option<DataKeys> {
 
 /// The key of one file.
 #[derive(Clone, Debug)]
-pub(crate) struct FileKey(Box<Key>);
+pub struct FileKey(Box<Key>);
 
 impl FileKey {
     /// Generates a key for a file. Returns `None` unless [`enable`] has been called.
@@ -30,6 +30,7 @@ impl FileKey {
         RANDOM.get().copied().map(FileKey::generate)
     }
 
+    /// Creates a random key.
     pub fn generate(random: Random) -> FileKey {
         FileKey(Box::new(Key::generate(random)))
     }

@@ -5,11 +5,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use super::key::KEY_BYTES;
 use super::{DataKeys, Key, Purpose, Random, SALT_BYTES};
-use crate::blocking::blocking;
 
 /// The maximum number of master keys that the operator may supply.
 pub const MAX_MASTER_KEYS: usize = 16;
@@ -61,7 +60,7 @@ pub struct MasterKeys {
     /// The master keys. There is always at least one.
     keys: Arc<RwLock<Vec<Key>>>,
     /// Held while the source is read, so that one command runs at a time.
-    reading: Arc<tokio::sync::Mutex<()>>,
+    reading: Arc<Mutex<()>>,
     random: Random,
 }
 
@@ -101,12 +100,10 @@ impl MasterKeys {
         Ok(MasterKeys { source: Arc::new(source), keys, reading: Arc::default(), random })
     }
 
-    /// Reads the source again. After an error the keys stay as they were.
-    pub async fn reload(&self) -> Result<(), MasterKeyError> {
-        let _reading = self.reading.lock().await;
-        let source = self.source.clone();
-        let text = blocking(move || source()).await.ok_or(MasterKeyError::ShuttingDown)?;
-        let text = text.map_err(MasterKeyError::Source)?;
+    /// Reads the source again, which may block. After an error the keys stay as they were.
+    pub fn reload(&self) -> Result<(), MasterKeyError> {
+        let _reading = self.reading.lock();
+        let text = (self.source)().map_err(MasterKeyError::Source)?;
         *self.keys.write() = parse(&text)?;
         Ok(())
     }
@@ -128,7 +125,8 @@ impl MasterKeys {
         Some(DataKeys::new(vec![key], self.random))
     }
 
-    pub(crate) fn random(&self) -> Random {
+    /// Returns the source of random bytes for new keys and salts.
+    pub fn random(&self) -> Random {
         self.random
     }
 }

@@ -19,14 +19,13 @@ pub mod local;
 mod data_keys;
 mod key;
 mod master;
-pub(crate) mod ring;
+pub mod ring;
 mod series;
 #[cfg(test)]
 mod tests;
 
 pub use data_keys::{DataKeys, SEAL_BYTES, UnsealError};
-pub(crate) use key::{Cipher, Key, SALT_BYTES, TAG_BYTES};
-pub use key::{Purpose, Random};
+pub use key::{Cipher, Key, Purpose, Random, SALT_BYTES, TAG_BYTES};
 pub use master::{Fingerprint, KeySourceError, MAX_MASTER_KEYS, MasterKeyError, MasterKeys};
 pub use series::Series;
 

@@ -15,11 +15,11 @@ const MAGIC: &[u8; 4] = b"ALKR";
 const VERSION: u8 = 1;
 const HEAD_BYTES: usize = 17;
 /// The maximum number of data keys in a key ring. It allows a daily rotation for 44 years.
-pub(crate) const MAX_DATA_KEYS: usize = 16_384;
+pub const MAX_DATA_KEYS: usize = 16_384;
 
 /// The reason why a key ring with a valid checksum cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RingError {
+pub enum RingError {
     #[error("its key ring has format {version}, of a newer release")]
     NewerFormat { version: u8 },
     #[error("wrong encryption key: it needs the key {needed}, and was given {}", comma_separated(.given))]
@@ -34,7 +34,7 @@ fn comma_separated(fingerprints: &[Fingerprint]) -> String {
 
 /// An encrypted key ring whose checksum has been verified.
 #[derive(Clone, Debug)]
-pub(crate) struct SealedRing {
+pub struct SealedRing {
     pub bytes: Bytes,
     pub master: Fingerprint,
     pub count: u32,

@@ -54,7 +54,7 @@ impl LocalFile {
 /// Reads without waiting for the device, and returns whether that has filled `bytes`. Returns `None` where the system cannot tell
 /// whether a read would wait.
 #[cfg(target_os = "linux")]
-pub(crate) fn read_cached(file: &File, bytes: &mut [u8], offset: u64) -> Option<bool> {
+pub fn read_cached(file: &File, bytes: &mut [u8], offset: u64) -> Option<bool> {
     let part = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: bytes.len() };
     // SAFETY: the descriptor is open, and the one buffer is `bytes`, which is borrowed for the call.
     let read = unsafe { libc::preadv2(file.as_raw_fd(), &part, 1, offset.try_into().ok()?, libc::RWF_NOWAIT) };
@@ -65,7 +65,7 @@ pub(crate) fn read_cached(file: &File, bytes: &mut [u8], offset: u64) -> Option<
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn read_cached(_: &File, _: &mut [u8], _: u64) -> Option<bool> {
+pub fn read_cached(_: &File, _: &mut [u8], _: u64) -> Option<bool> {
     None
 }
 
@@ -111,7 +111,7 @@ impl Disk for LocalFile {
 }
 
 /// Starts to pass the written bytes of a file on to the device.
-pub(crate) fn start_writeback(_file: &File) {
+pub fn start_writeback(_file: &File) {
     #[cfg(target_os = "linux")]
     // SAFETY: the descriptor is open. The call changes no content, and failing leaves the writeback to the kernel.
     let _ = unsafe { libc::sync_file_range(_file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };

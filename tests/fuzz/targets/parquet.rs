@@ -8,7 +8,7 @@ use std::sync::Arc;
 use alluvium_columnar::{Columnar, Limits};
 use alluvium_compute::testing::empty_store;
 use alluvium_node::testing::open_server;
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 
 use super::session::{attempt, connect};
 use super::{SEPARATOR, header_and_body, split_at_mark};

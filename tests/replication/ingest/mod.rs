@@ -8,7 +8,7 @@ mod stores;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use alluvium_storage::object::{Bucket, ObjectStore, RetryPolicy};
+use alluvium_objects::{Bucket, ObjectStore, RetryPolicy};
 
 use crate::harness::s3::S3Server;
 use crate::harness::{Program, binary};

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, give_up};
-use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_logstore::archive::ArchiveConfig;
 use alluvium_logstore::cluster::identity::node_id;
 use alluvium_logstore::node::step_driver::StepDriver;
+use alluvium_logstore_api::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY, give_up};
+use alluvium_logstore_api::client::{LogClient, LogError};
 use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;
 

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use alluvium_logstore::client::{BranchStatus, LogError, MetadataValue, StatusCaller};
 use alluvium_logstore::state_machine::Outcome;
 use alluvium_logstore::state_machine::command::Command;
+use alluvium_logstore_api::client::{BranchStatus, LogError, MetadataValue, StatusCaller};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 
@@ -39,7 +39,7 @@ pub enum Asked {
     Outcome(Outcome),
     Value(Option<MetadataValue>),
     Status(BranchStatus),
-    Lengths(alluvium_logstore::client::StreamLengths),
+    Lengths(alluvium_logstore_api::client::StreamLengths),
     List(Vec<(String, MetadataValue)>),
 }
 

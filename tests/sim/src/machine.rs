@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 
-use alluvium_logstore::client::{BranchStatus, LogError, MetadataValue};
 use alluvium_logstore::cluster::identity::raft_id;
 use alluvium_logstore::cluster::members::Members;
 use alluvium_logstore::cluster::transport::Transport;
@@ -16,6 +15,7 @@ use alluvium_logstore::node::{Node, NodeConfig, Read, SyncRequest};
 use alluvium_logstore::segment::{Spare, StoreError};
 use alluvium_logstore::state_machine::Outcome;
 use alluvium_logstore::state_machine::command::Command;
+use alluvium_logstore_api::client::{BranchStatus, LogError, MetadataValue};
 use alluvium_storage::{BranchId, Lsn};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -80,7 +80,7 @@ enum Waiting {
     Status(Pending<BranchStatus>),
     /// A call of the node's own client, polled after each round.
     Call(BoxFuture<'static, Result<BranchStatus, LogError>>),
-    Lengths(Pending<alluvium_logstore::client::StreamLengths>),
+    Lengths(Pending<alluvium_logstore_api::client::StreamLengths>),
     List(Pending<Vec<(String, MetadataValue)>>),
 }
 

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use alluvium_logstore::client::LogError;
 use alluvium_logstore::state_machine::Outcome;
 use alluvium_logstore::state_machine::command::Command;
+use alluvium_logstore_api::client::LogError;
 use bytes::Bytes;
 
 use crate::clients::{Ask, Asked, Reply, Request};

@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use alluvium_logstore::archive::{
-    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId, ArchivedRange, Piece, RANGE_PREFIX, archived_ranges,
-};
+use alluvium_logstore::archive::Piece;
 use alluvium_logstore::state_machine::StateMachine;
+use alluvium_logstore_api::archive::{
+    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId, ArchivedRange, RANGE_PREFIX, archived_ranges,
+};
 use alluvium_storage::{BranchId, Lsn};
 use bytes::Bytes;
 

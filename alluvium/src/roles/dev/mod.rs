@@ -22,20 +22,22 @@ use alluvium_compute::ComputeConfig;
 use alluvium_control::admin::{Access, Admin, Restart};
 use alluvium_ctl::options::archive::{self, Archive, ArchiveArguments};
 use alluvium_ctl::options::backup::BackupArguments;
+use alluvium_directory::Directory;
+use alluvium_directory::record::MAIN_BRANCH;
 use alluvium_failover::{Clients, register_local_primary};
 use alluvium_frontend::local_primary::Primary;
 use alluvium_frontend::local_replicas::{MAX_REPLICAS, ReplicaSettings};
 use alluvium_frontend::{BranchSettings, ComputeProcess, Port, PostgresHost};
-use alluvium_logstore::archive::{begin_alone, give_up};
+use alluvium_logstore::archive::begin_alone;
 use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_logstore_api::archive::give_up;
 use alluvium_node::JoinedTimeline;
+use alluvium_objects::ObjectStore;
 use alluvium_pageserver::PageServerConfig;
-use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::cluster::record::MAIN_BRANCH;
-use alluvium_pageserver::config::WallClock;
+use alluvium_pageserver::cluster::store_identity::join_store;
+use alluvium_pageserver_api::clock::WallClock;
 use alluvium_process::directory::DataDirectory;
 use alluvium_process::{CommandError, Context, command_error, local_pages, say, shell, tokens};
-use alluvium_storage::object::ObjectStore;
 use alluvium_transport::secret::Secret;
 use alluvium_wire::Authentication;
 use clap::Args;
@@ -195,11 +197,11 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
     let timeline = JoinedTimeline::join(&*log.metadata()).await;
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
     let identity = Uuid::new_v4();
-    if let Err(error) = Directory::new(log.metadata()).join_store(&objects, &log.client(), identity).await {
+    if let Err(error) = join_store(&Directory::new(log.metadata()), &objects, &log.client(), identity).await {
         let store = stores.store.as_deref().unwrap_or("objects/");
         let shown = arguments.data_dir.display();
         let recovery_store = archive.as_ref().map_or(&objects, Archive::store);
-        return Err(match alluvium_failover::timeline::successor(&*log.metadata(), recovery_store).await {
+        return Err(match alluvium_logstore::archive::successor(&*log.metadata(), recovery_store).await {
             Some(timeline) => command_error!(
                 "{shown} is fenced: the database in {store} was restored elsewhere as timeline {timeline}, and this log cannot be \
                  used again; connect to the restored database, or if that has not been started yet, start it with an empty --data-dir"
@@ -225,7 +227,7 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
         page_config.copies.push(Arc::new(backups.store.objects().clone()));
     }
     // Only a distant object store is worth a cache on disk.
-    if alluvium_storage::object::is_bucket_url(&url) {
+    if alluvium_objects::is_bucket_url(&url) {
         page_config.cache_dir = Some(directory.sub("layers")?);
         page_config.spill_disk_bytes = page_config.cache_disk_bytes / 2;
     }

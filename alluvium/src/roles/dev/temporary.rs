@@ -5,9 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use alluvium_control::admin::{Access, Scope, Token};
+use alluvium_directory::policy::{HistoryPolicy, PolicyOrigin};
 use alluvium_logstore::{LogStore, LogStoreConfig, OpenError};
-use alluvium_pageserver::cluster::policy::{HistoryPolicy, PolicyOrigin};
-use alluvium_pageserver::compaction::Retention;
+use alluvium_pageserver_api::retention::Retention;
 use alluvium_process::temporary::{Owner, TemporaryDirectory, random_digits, remove_abandoned};
 use alluvium_process::{CommandError, Context, command_error, say, shell};
 use serde_json::json;
@@ -46,7 +46,7 @@ pub(super) fn run(mut arguments: DevArguments, blocking_threads: usize) -> Resul
     if arguments.replicas.is_some_and(|replicas| replicas > REPLICAS) {
         return Err(command_error!("a temporary server has at most {REPLICAS} read replica"));
     }
-    alluvium_storage::object::forbid_buckets();
+    alluvium_objects::forbid_buckets();
     remove_abandoned();
     // After a failure, the directory is removed only when the runtime has stopped writing to it.
     let mut directory = None;

@@ -6,7 +6,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::handoff::Supervisor;
 use alluvium_base::store::Interrupt;
 use alluvium_executor::engine::ExportFile;
-use alluvium_storage::object::{ObjectError, ObjectStore, Upload};
+use alluvium_objects::{ObjectStore, Upload};
+use alluvium_storage::object::ObjectError;
 
 use crate::execution::pool::Pool;
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use alluvium_storage::object::RetryPolicy;
+use alluvium_objects::RetryPolicy;
 
 use super::*;
 

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_logstore_api::client::{LogClient, LogError};
 use alluvium_storage::batch::{Batch, BatchDecoder};
 use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;

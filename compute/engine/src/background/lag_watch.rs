@@ -5,9 +5,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_base::store::LogLimit;
-use alluvium_logstore::archive::ARCHIVE_CONSUMER;
-use alluvium_logstore::client::LogClient;
-use alluvium_pageserver::client::{PageClient, PageServerStatus};
+use alluvium_logstore_api::archive::ARCHIVE_CONSUMER;
+use alluvium_logstore_api::client::LogClient;
+use alluvium_pageserver_api::client::{PageClient, PageServerStatus};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use metrics::gauge;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::LogClient;
+use alluvium_logstore_api::client::LogClient;
 use alluvium_storage::Epoch;
 use futures::future::BoxFuture;
 use tokio::time::{sleep, timeout};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogClient, ReplicaReport, StatusCaller};
+use alluvium_logstore_api::client::{LogClient, ReplicaReport, StatusCaller};
 use alluvium_storage::Lsn;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};

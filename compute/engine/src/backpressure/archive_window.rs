@@ -14,7 +14,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use alluvium_logstore::archive::CUT_BYTES;
+use alluvium_logstore_api::archive::CUT_BYTES;
 
 use super::control::LIMIT_DELAY_PS;
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use alluvium_logstore::archive::CUT_BYTES;
+use alluvium_logstore_api::archive::CUT_BYTES;
 
 use super::archive_window::{ArchiveWindow, MAX_SAMPLES};
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use alluvium_base::page_reads::Tier;
 use alluvium_pagecache::disk::Demand;
-use alluvium_pageserver::client::{PageError, PageImage, Priority};
+use alluvium_pageserver_api::client::{PageError, PageImage, Priority};
 use alluvium_storage::btree::{self, Depth, MAX_LEAVES_AHEAD};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use futures::StreamExt;

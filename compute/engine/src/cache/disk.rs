@@ -6,7 +6,7 @@
 
 use alluvium_base::page_reads::Tier;
 use alluvium_pagecache::disk::Found;
-use alluvium_pageserver::client::Priority;
+use alluvium_pageserver_api::client::Priority;
 use alluvium_storage::{Lsn, PageNo};
 use tokio::time::Instant;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_logstore_api::client::{LogClient, LogError};
 use alluvium_storage::batch::BatchDecoder;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use futures::StreamExt;

@@ -1,7 +1,7 @@
 //! Page read errors and their SQLSTATEs.
 
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_pageserver::client::PageError;
+use alluvium_pageserver_api::client::PageError;
 use alluvium_storage::btree::TreeError;
 use alluvium_storage::{Lsn, PageNo};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use alluvium_base::page_reads::Tier;
 use alluvium_base::supervision::check_interrupt;
-use alluvium_pageserver::client::{GetPage, PageError, PageImage, Priority};
+use alluvium_pageserver_api::client::{GetPage, PageError, PageImage, Priority};
 use alluvium_storage::page::{Page, PageDamage};
 use alluvium_storage::{Lsn, PageNo};
 use hashbrown::HashMap;

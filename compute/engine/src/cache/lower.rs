@@ -8,7 +8,7 @@ use alluvium_base::page_reads::Tier;
 use alluvium_pagecache::disk::{Demand, DiskCache};
 use alluvium_pagecache::shared::{Answer, SharedCache};
 use alluvium_pagecache::{CachedPage, Validity};
-use alluvium_pageserver::client::{GetPage, PageClient, PageImage};
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageImage};
 use alluvium_storage::page::Page;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;

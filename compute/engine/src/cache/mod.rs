@@ -47,9 +47,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-use alluvium_logstore::client::EpochGrant;
+use alluvium_logstore_api::client::EpochGrant;
 use alluvium_pagecache::disk::DiskCache;
-use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver_api::client::PageClient;
 use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
 use alluvium_storage::{BranchId, Lsn, PageNo, TreeId};
 pub(crate) use directory::MAX_PAGES;

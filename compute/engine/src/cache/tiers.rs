@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_pagecache::disk::DiskCacheConfig;
 use alluvium_pagecache::pool::CachePool;
-use alluvium_storage::object::ObjectStore;
+use alluvium_storage::object::StoreHandle;
 
 /// Settings of the tiers below memory. The default has none.
 #[derive(Clone, Debug, Default)]
@@ -17,7 +17,7 @@ pub struct TierConfig {
     /// Whether the compute publishes its pages in use, and warms up from those of others.
     pub warms_up: bool,
     /// The object store, for lists of pages in use that are too long for the metadata map.
-    pub objects: Option<ObjectStore>,
+    pub objects: Option<StoreHandle>,
     /// A replica that may become the primary: it applies the log to the pages of its disk cache, too.
     pub is_standby: bool,
     /// The factor that scales the compute's memory while it runs.

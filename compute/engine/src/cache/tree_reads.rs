@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_pageserver::client::PageError;
+use alluvium_pageserver_api::client::PageError;
 use alluvium_storage::btree::{self, PageReader, TreeError};
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;

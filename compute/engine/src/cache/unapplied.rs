@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use alluvium_base::interrupt::Wait;
 use alluvium_base::supervision::check_interrupt;
-use alluvium_pageserver::client::PageError;
+use alluvium_pageserver_api::client::PageError;
 use alluvium_storage::{Lsn, PageNo};
 use tokio::time::Instant;
 

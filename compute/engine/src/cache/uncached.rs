@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use alluvium_pageserver::client::{PageImage, Priority};
+use alluvium_pageserver_api::client::{PageImage, Priority};
 use alluvium_storage::btree::{MAX_LEAVES_AHEAD, PageReader};
 use alluvium_storage::page::Page;
 use alluvium_storage::{Lsn, PageNo};

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use alluvium_pagecache::page_list::{MAX_LISTED_DISK_PAGES, PageList};
-use alluvium_pageserver::client::{GetPage, PageImage, Priority};
+use alluvium_pageserver_api::client::{GetPage, PageImage, Priority};
 use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
 use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;

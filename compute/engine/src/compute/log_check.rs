@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::client::LogClient;
-use alluvium_pageserver::client::PageClient;
+use alluvium_logstore_api::client::LogClient;
+use alluvium_pageserver_api::client::PageClient;
 use alluvium_storage::BranchId;
 use tokio::time::{Instant, sleep, timeout};
 

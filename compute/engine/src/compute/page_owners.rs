@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use alluvium_base::error::Result;
-use alluvium_pageserver::client::PageError;
+use alluvium_pageserver_api::client::PageError;
 use alluvium_storage::btree::PageReader;
 use alluvium_storage::page::{EntryValue, FLAG_OVERFLOW, Page};
 use alluvium_storage::{Lsn, PageNo, TreeId};

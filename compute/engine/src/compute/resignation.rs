@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use alluvium_base::error::Result;
-use alluvium_logstore::client::StatusCaller;
+use alluvium_logstore_api::client::StatusCaller;
 use tokio::time::{sleep, timeout};
 
 use super::{Compute, FAREWELL_WITHIN};

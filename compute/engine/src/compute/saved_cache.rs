@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::LogClient;
+use alluvium_blocking::blocking;
+use alluvium_logstore_api::client::LogClient;
 use alluvium_pagecache::disk::SavedAt;
-use alluvium_storage::blocking::blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::compute::Compute;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::LogClient;
+use alluvium_blocking::blocking;
+use alluvium_logstore_api::client::LogClient;
 use alluvium_pagecache::Keyspace;
 use alluvium_pagecache::page_list::PageList;
 use alluvium_pagecache::shared::SharedCache;
 use alluvium_storage::Lsn;
-use alluvium_storage::blocking::blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::compute::Compute;

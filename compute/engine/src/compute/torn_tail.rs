@@ -7,7 +7,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver_api::client::PageClient;
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::sleep;
 

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_logstore::client::{BranchStatus, LogClient, LogError, StatusCaller};
+use alluvium_logstore_api::client::{BranchStatus, LogClient, LogError, StatusCaller};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;

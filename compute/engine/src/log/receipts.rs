@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::FoundReceipts;
-use alluvium_logstore::client::LogError;
+use alluvium_logstore_api::client::LogError;
 use alluvium_storage::Lsn;
 use alluvium_storage::batch::{BatchDecoder, MAX_BATCH_BYTES};
 use futures::StreamExt;

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::unsupervised;
-use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_logstore_api::client::{LogClient, LogError};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use metrics::{Histogram, histogram};

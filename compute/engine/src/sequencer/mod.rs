@@ -35,7 +35,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::CatalogDelta;
-use alluvium_pageserver::config::WallClock;
+use alluvium_pageserver_api::clock::WallClock;
 use alluvium_storage::batch::BatchEncoder;
 use alluvium_storage::btree::TreeError;
 use alluvium_storage::{Lsn, PageNo, TreeId};

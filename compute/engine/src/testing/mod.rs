@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::SqlError;
-use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
-use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_logstore_api::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use alluvium_storage::batch::BatchDecoder;
 use alluvium_storage::page::Page;
 use alluvium_storage::record::Record;
@@ -234,7 +234,7 @@ impl LogClient for MemoryLog {
         Ok(())
     }
 
-    async fn stream_lengths(&self) -> Result<alluvium_logstore::client::StreamLengths, LogError> {
+    async fn stream_lengths(&self) -> Result<alluvium_logstore_api::client::StreamLengths, LogError> {
         Err(LogError::Invalid { reason: "this log has one stream, whose branch it does not know".to_owned() })
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::PageProblem;
-use alluvium_pageserver::client::PageError;
+use alluvium_pageserver_api::client::PageError;
 use alluvium_storage::btree::{self, Cursor, PageReader, SpaceCheck, TreeError, TreeVisitor};
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::page::{Page, safe_snapshot};

@@ -1,6 +1,6 @@
 //! Claims of the next epoch.
 
-use alluvium_pageserver::cluster::record::MAIN_BRANCH;
+use alluvium_directory::record::MAIN_BRANCH;
 use alluvium_storage::{BranchId, Epoch};
 
 use super::fixture::Cluster;

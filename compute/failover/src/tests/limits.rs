@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use alluvium_cluster::NodeState;
 use alluvium_compute::{Compute, ComputeConfig};
-use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
+use alluvium_directory::Directory;
+use alluvium_directory::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
 use alluvium_storage::BranchId;
 use alluvium_storage::layout::ShardLayout;
 use tokio::task::JoinSet;

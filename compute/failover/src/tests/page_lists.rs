@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use alluvium_logstore::state_machine::command::MAX_VALUE_BYTES;
+use alluvium_directory::record::MAIN_BRANCH;
+use alluvium_logstore_api::limits::MAX_VALUE_BYTES;
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_pagecache::page_list::PageList;
-use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_storage::PageNo;
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
 
 use super::fixture::Cluster;
 use crate::page_lists::ListPlace;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use alluvium_cluster::instances::agent::{Agent, PRIMARY};
 use alluvium_cluster::{Instance, InstanceType, NodeState, Request, RoleKind, Verb};
 use alluvium_compute::Compute;
-use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_directory::record::{MAIN_BRANCH, MAIN_NAME};
 
 use super::fixture::{Call, Cluster, DRAIN_TIMEOUT, Running, commit, until};
 use crate::{Cause, LocalPool, NodeError, RoleSource};

@@ -2,7 +2,7 @@
 
 use alluvium_cluster::branches::deleted::{Deleted, Kind};
 use alluvium_cluster::health::actor;
-use alluvium_pageserver::cluster::policy::HistoryPolicy;
+use alluvium_directory::policy::HistoryPolicy;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode};

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use alluvium_pageserver::cluster::terms::ResourceLimits;
+use alluvium_directory::terms::ResourceLimits;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;

@@ -72,7 +72,7 @@ pub struct Retention {
 }
 
 impl Retention {
-    fn of(found: alluvium_pageserver::compaction::Retention) -> Retention {
+    fn of(found: alluvium_pageserver_api::retention::Retention) -> Retention {
         Retention { bytes: Some(found.bytes), time: Some(format!("{}s", found.time_us / 1_000_000)) }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use alluvium_cluster::branches::policy::PolicyChange;
-use alluvium_pageserver::cluster::policy::{HistoryPolicy, PolicyOrigin, RetentionOptions};
+use alluvium_directory::policy::{HistoryPolicy, PolicyOrigin, RetentionOptions};
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;

@@ -1,7 +1,7 @@
 //! Named stores over HTTP. Credentials occur only in the type of the request.
 
 use alluvium_cluster::NamedStore;
-use alluvium_storage::object::Bucket;
+use alluvium_objects::Bucket;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;

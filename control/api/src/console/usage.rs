@@ -1,7 +1,7 @@
 //! The space in the object store, and the state of each shard, over HTTP.
 
 use alluvium_cluster::branches::usage::ShardState;
-use alluvium_pageserver::shard::usage::ShardUsage;
+use alluvium_pageserver_api::usage::ShardUsage;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use serde::{Deserialize, Serialize};

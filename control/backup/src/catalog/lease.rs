@@ -9,7 +9,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use alluvium_logstore::time::{TwoClocks, WallTime};
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 

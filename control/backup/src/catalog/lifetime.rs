@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use alluvium_logstore::time::{TwoClocks, WallTime};
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use alluvium_logstore::time::WallTime;
+use alluvium_logstore_api::time::WallTime;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

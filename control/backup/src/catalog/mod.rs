@@ -23,11 +23,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use alluvium_logstore::archive::{Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
-use alluvium_pageserver::cluster::restored::IDENTITY_OBJECT;
-use alluvium_storage::object::duplicated::has_both_copies;
+use alluvium_logstore::archive::{RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
+use alluvium_logstore_api::archive::Lineage;
+use alluvium_objects::duplicated::has_both_copies;
+use alluvium_objects::{ObjectStore, SwapError, Versioned};
+use alluvium_pageserver::cluster::store_identity::IDENTITY_OBJECT;
+use alluvium_storage::object::Finding;
 use alluvium_storage::object::finding::{ALTERED, MISSING};
-use alluvium_storage::object::{Finding, ObjectStore, SwapError, Versioned};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

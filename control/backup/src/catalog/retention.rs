@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use alluvium_cluster::health::events::{self, Event};
-use alluvium_logstore::archive::{Lineage, LogState};
-use alluvium_logstore::client::{MetadataClient, MetadataValue, SwapOutcome};
-use alluvium_logstore::time::{TwoClocks, WallTime};
+use alluvium_logstore::archive::LogState;
+use alluvium_logstore_api::archive::Lineage;
+use alluvium_logstore_api::client::{MetadataClient, MetadataValue, SwapOutcome};
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_cluster::health::events;
+use alluvium_directory::record::{BranchRecord, MAIN_BRANCH};
 use alluvium_logstore::archive::{LogState, RecoveryObject, RecoveryPoint, RecoveryPosition};
-use alluvium_logstore::time::{TwoClocks, WallTime};
-use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH};
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::{BranchId, ShardId};
 use tokio::time::sleep;
 
@@ -274,7 +274,7 @@ async fn a_backup_on_demand_leaves_the_objects_that_a_standby_reads() {
 
 /// The requests to both stores of twenty continuous backups, after the first ones, beside so many unused branches.
 async fn requests_beside(branches: u64) -> u64 {
-    use alluvium_storage::object::faults::{Fate, FaultyStore};
+    use alluvium_objects::faults::{Fate, FaultyStore};
     let requests = Arc::new(AtomicU64::new(0));
     let counted = || {
         let requests = requests.clone();

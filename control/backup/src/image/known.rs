@@ -11,13 +11,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alluvium_logstore::archive::{Lineage, RecoveryPoint};
-use alluvium_pageserver::cluster::directory::Snapshot;
-use alluvium_pageserver::cluster::record::BranchRecord;
-use alluvium_pageserver::shard::branch_history::BranchHistory;
-use alluvium_storage::layer::LayerDescriptor;
+use alluvium_directory::Snapshot;
+use alluvium_directory::branch_history::BranchHistory;
+use alluvium_directory::record::BranchRecord;
+use alluvium_layers::layer::LayerDescriptor;
+use alluvium_layers::manifest::Manifest;
+use alluvium_logstore::archive::RecoveryPoint;
+use alluvium_logstore_api::archive::Lineage;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::Manifest;
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use tokio::time::Instant;
 

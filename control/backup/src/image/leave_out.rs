@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use alluvium_pageserver::cluster::record::BranchRecord;
-use alluvium_storage::manifest::Manifest;
+use alluvium_directory::record::BranchRecord;
+use alluvium_layers::manifest::Manifest;
 use alluvium_storage::{BranchId, Lsn};
 
 use super::{Image, begin_of, protect_shared_layers};

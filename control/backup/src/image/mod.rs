@@ -9,16 +9,16 @@ mod shards;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use alluvium_directory::Snapshot;
+use alluvium_directory::branch_history::BranchHistory;
+use alluvium_directory::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
+use alluvium_layers::layer::{LayerId, shard_prefix};
+use alluvium_layers::manifest::{Found, Head, Manifest, ReadError, StoredManifest, manifest_key};
 use alluvium_logstore::archive::RecoveryPoint;
-use alluvium_pageserver::cluster::directory::Snapshot;
-use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
-use alluvium_pageserver::cluster::restored::consumer_name;
-use alluvium_pageserver::shard::branch_history::BranchHistory;
+use alluvium_objects::{ObjectStore, RetryPolicy, SwapError};
+use alluvium_pageserver::consumer_name;
 use alluvium_pageserver::shard::owner::{ManifestOwner, WriterIdentity};
-use alluvium_storage::layer::{LayerId, shard_prefix};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{Found, Head, Manifest, ReadError, StoredManifest, manifest_key};
-use alluvium_storage::object::{ObjectStore, RetryPolicy, SwapError};
 use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use uuid::Uuid;
 
@@ -184,7 +184,7 @@ impl Image {
     }
 
     /// Keys and sizes of all layers. Those that compaction will replace soonest come last.
-    pub(crate) fn layers(&self) -> Vec<&alluvium_storage::layer::LayerDescriptor> {
+    pub(crate) fn layers(&self) -> Vec<&alluvium_layers::layer::LayerDescriptor> {
         let layers = self.manifests.iter().flat_map(|manifest| &manifest.layers);
         let sorted: BTreeMap<_, _> = layers.map(|layer| ((layer.end_lsn, layer.id()), layer)).collect();
         sorted.into_values().collect()

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_layers::manifest::Manifest;
 use alluvium_storage::ShardId;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::Manifest;
 
 use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::error::BackupError;

@@ -6,15 +6,14 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use alluvium_logstore::archive::{
-    ArchivedRange, LINEAGE_KEY, Lineage, LogState, PIECE_BYTES, PieceReader, RecoveryPoint, archived_ranges,
-};
-use alluvium_logstore::client::LogChunk;
+use alluvium_directory::Snapshot;
+use alluvium_directory::record::BranchRecord;
+use alluvium_logstore::archive::{LogState, PIECE_BYTES, PieceReader, RecoveryPoint};
 use alluvium_logstore::survivor::Survivor;
-use alluvium_pageserver::cluster::directory::Snapshot;
-use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_logstore_api::archive::{ArchivedRange, LINEAGE_KEY, Lineage, archived_ranges};
+use alluvium_logstore_api::client::LogChunk;
+use alluvium_objects::ObjectStore;
 use alluvium_storage::batch::BatchDecoder;
-use alluvium_storage::object::ObjectStore;
 use alluvium_storage::{BranchId, Lsn};
 
 use crate::VOLATILE_PREFIXES;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::time::WallTime;
+use alluvium_directory::Directory;
+use alluvium_directory::policy::HistoryPolicy;
+use alluvium_directory::record::{LeaseRecord, MAIN_BRANCH, MAIN_NAME};
 use alluvium_logstore::{LogStore, LogStoreConfig};
-use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::cluster::policy::HistoryPolicy;
-use alluvium_pageserver::cluster::record::{LeaseRecord, MAIN_BRANCH, MAIN_NAME};
-use alluvium_pageserver::compaction::Retention;
+use alluvium_logstore_api::time::WallTime;
+use alluvium_pageserver_api::retention::Retention;
 use alluvium_storage::layout::ShardLayout;
 use serde_json::json;
 

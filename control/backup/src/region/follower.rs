@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::archive::Lineage;
-use alluvium_logstore::client::{LogClient, MetadataClient};
-use alluvium_logstore::time::WallTime;
+use alluvium_logstore_api::archive::Lineage;
+use alluvium_logstore_api::client::{LogClient, MetadataClient};
+use alluvium_logstore_api::time::WallTime;
 use alluvium_pageserver::PageServerConfig;
-use alluvium_pageserver::client::PageClient;
-use alluvium_pageserver::config::WallClock;
 use alluvium_pageserver::shard::backup_pages::BackupPages;
+use alluvium_pageserver_api::client::PageClient;
+use alluvium_pageserver_api::clock::WallClock;
 use alluvium_storage::BranchId;
 use futures::future::BoxFuture;
 use metrics::{counter, gauge};

@@ -4,8 +4,9 @@
 //! the object, and lets replication slots, subscriptions and jobs go on in the new region.
 
 use alluvium_cluster::origin::{Origin, restore_of};
-use alluvium_logstore::archive::{Lineage, RecoveryPoint};
-use alluvium_storage::object::ObjectStore;
+use alluvium_logstore::archive::RecoveryPoint;
+use alluvium_logstore_api::archive::Lineage;
+use alluvium_objects::ObjectStore;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_logstore::archive::LogState;
-use alluvium_logstore::client::{LogClient, StreamLengths};
-use alluvium_logstore::time::WallTime;
+use alluvium_logstore_api::client::{LogClient, StreamLengths};
+use alluvium_logstore_api::time::WallTime;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 

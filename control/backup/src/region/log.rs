@@ -7,10 +7,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::archive::{ArchiveId, ArchivedRange, Piece, ReadError, RecoveryPoint, find_piece};
-use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StatusCaller, StreamLengths};
+use alluvium_logstore::archive::{Piece, ReadError, RecoveryPoint, find_piece};
+use alluvium_logstore_api::archive::{ArchiveId, ArchivedRange};
+use alluvium_logstore_api::client::{
+    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StatusCaller, StreamLengths,
+};
+use alluvium_objects::ObjectStore;
 use alluvium_pageserver::shard::backup_pages::BackupPages;
-use alluvium_storage::object::ObjectStore;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;

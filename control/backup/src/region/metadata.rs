@@ -1,7 +1,8 @@
 //! The metadata map of a regional standby: that of the newest backup, and the volatile keys of this process.
 
-use alluvium_logstore::archive::{LINEAGE_KEY, RecoveryPoint};
-use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_logstore::archive::RecoveryPoint;
+use alluvium_logstore_api::archive::LINEAGE_KEY;
+use alluvium_logstore_api::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt, unfold};

@@ -4,8 +4,8 @@
 //! store is otherwise unchanged, so the last point can still be backed up.
 
 use alluvium_logstore::archive::{LogState, RECOVERY_OBJECT, RecoveryObject, Stage, mark_fence};
-use alluvium_logstore::time::WallTime;
-use alluvium_storage::object::{SwapError, Versioned};
+use alluvium_logstore_api::time::WallTime;
+use alluvium_objects::{SwapError, Versioned};
 
 use crate::Stores;
 use crate::catalog::BackupStore;

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::write_stop::WriteStop;
-use alluvium_logstore::archive::{Lineage, LogState};
-use alluvium_logstore::client::{LogClient, MetadataClient};
-use alluvium_logstore::time::WallTime;
-use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_directory::Directory;
+use alluvium_logstore::archive::LogState;
+use alluvium_logstore_api::archive::Lineage;
+use alluvium_logstore_api::client::{LogClient, MetadataClient};
+use alluvium_logstore_api::time::WallTime;
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -4,10 +4,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::archive::{ArchiveId, ArchivedRange, Piece, RecoveryPoint, piece_key};
-use alluvium_logstore::client::{LogChunk, LogClient, LogError, MetadataClient, MetadataValue};
-use alluvium_logstore::time::WallTime;
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_logstore::archive::{Piece, RecoveryPoint, piece_key};
+use alluvium_logstore_api::archive::{ArchiveId, ArchivedRange};
+use alluvium_logstore_api::client::{LogChunk, LogClient, LogError, MetadataClient, MetadataValue};
+use alluvium_logstore_api::time::WallTime;
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use alluvium_logstore::archive::{RECOVERY_OBJECT, RecoveryError, RecoveryObject, Stage};
-use alluvium_pageserver::cluster::restored::IDENTITY_OBJECT;
+use alluvium_objects::duplicated::has_both_copies;
+use alluvium_pageserver::cluster::store_identity::IDENTITY_OBJECT;
 use alluvium_storage::object::Finding;
-use alluvium_storage::object::duplicated::has_both_copies;
 use alluvium_storage::object::finding::{ALTERED, MISSING, Outcome};
 use bytes::Bytes;
 

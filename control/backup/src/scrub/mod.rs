@@ -9,7 +9,7 @@
 //! | descriptors and their chunks | their sound half |
 //! | the markers of a store of backups | its catalog |
 //!
-//! Each finding is reported at once ([`alluvium_logstore::findings`]). A report is withdrawn only by a pass that has checked its object,
+//! Each finding is reported at once ([`alluvium_logstore_api::findings`]). A report is withdrawn only by a pass that has checked its object,
 //! or when no process checks the backups any more.
 
 mod backups;
@@ -20,14 +20,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::health::damage::record_reports;
+use alluvium_directory::{Directory, DirectoryError};
 use alluvium_logstore::archive::{
-    ARCHIVE_KEY, ArchiveId, Lineage, RANGE_PREFIX, RECOVERY_OBJECT, RecoveryError, RecoveryObject, RecoveryPointRecord,
-    archived_ranges, check_piece, identity_key, parse_piece_key, piece_key, request_check,
+    RECOVERY_OBJECT, RecoveryError, RecoveryObject, check_piece, identity_key, parse_piece_key, piece_key,
+    request_check,
 };
-use alluvium_logstore::client::{LogClient, LogError, MetadataClient};
-use alluvium_logstore::findings::{self, Report};
-use alluvium_logstore::time::WallTime;
-use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
+use alluvium_logstore_api::archive::{
+    ARCHIVE_KEY, ArchiveId, Lineage, RANGE_PREFIX, RecoveryPointRecord, archived_ranges,
+};
+use alluvium_logstore_api::client::{LogClient, LogError, MetadataClient};
+use alluvium_logstore_api::findings::{self, Report};
+use alluvium_logstore_api::time::WallTime;
+use alluvium_pageserver::cluster::store_identity::repair_identity;
 use alluvium_pageserver::damage::STAGED_PREFIX;
 use alluvium_storage::object::Finding;
 use alluvium_storage::object::finding::{ALTERED, MISSING, Outcome};
@@ -148,7 +152,7 @@ impl Pass<'_> {
 
     async fn check_identity(&mut self) -> Result<(), BackupError> {
         let Scrubber { metadata, stores, .. } = self.scrubber;
-        let repaired = Directory::new(metadata.clone()).repair_identity(&stores.objects).await;
+        let repaired = repair_identity(&Directory::new(metadata.clone()), &stores.objects).await;
         let repaired = repaired.map_err(|error| match error {
             DirectoryError::Mismatch(reason) => BackupError::Refused(reason),
             error => BackupError::Unavailable(error.to_string()),
@@ -164,7 +168,7 @@ impl Pass<'_> {
     async fn check_archive(&mut self) -> Result<bool, BackupError> {
         let metadata = &self.scrubber.metadata;
         let Some(noted) = metadata.get(ARCHIVE_KEY).await? else { return Ok(true) };
-        let corrupt = |error: alluvium_logstore::Malformed| LogError::Corrupt { reason: error.to_string() };
+        let corrupt = |error: alluvium_logstore_api::Malformed| LogError::Corrupt { reason: error.to_string() };
         if !self.check_point(ArchiveId::decode(noted.bytes).map_err(corrupt)?).await? {
             return Ok(false);
         }

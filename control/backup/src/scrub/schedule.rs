@@ -4,9 +4,9 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogError, MetadataClient, SwapOutcome};
-use alluvium_logstore::findings::{self, Report};
-use alluvium_logstore::time::WallTime;
+use alluvium_logstore_api::client::{LogError, MetadataClient, SwapOutcome};
+use alluvium_logstore_api::findings::{self, Report};
+use alluvium_logstore_api::time::WallTime;
 use alluvium_storage::{BranchId, Lsn};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use alluvium_cluster::health::events::{Event, Severity};
 use alluvium_cluster::health::{Problem, ProblemKind};
-use alluvium_logstore::archive::Lineage;
+use alluvium_logstore_api::archive::Lineage;
 use futures::future::BoxFuture;
 use metrics::gauge;
 use tokio::time::{Instant, sleep, timeout};

@@ -3,7 +3,8 @@
 //! Each hour is one object, `console/history/<hours since 1970>`. The admin API gets this type and not the whole store, so it cannot reach
 //! the objects of any tier.
 
-use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
+use alluvium_objects::{ObjectStore, SwapError, Versioned};
+use alluvium_storage::object::ObjectError;
 
 const PREFIX: &str = "console/history";
 

@@ -7,11 +7,11 @@
 //! A deleted branch is a state of its record in the page servers' directory. A deleted restore point has a record of its own here, and
 //! keeps its lease. The restore points of a branch are deleted, brought back and purged with it.
 
-use alluvium_logstore::client::MetadataClient;
-use alluvium_logstore::time::{TwoClocks, WallTime};
-use alluvium_pageserver::cluster::directory::Snapshot;
-use alluvium_pageserver::cluster::policy::HistoryPolicy;
-use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_NAME};
+use alluvium_directory::Snapshot;
+use alluvium_directory::policy::HistoryPolicy;
+use alluvium_directory::record::{BranchRecord, MAIN_NAME};
+use alluvium_logstore_api::client::MetadataClient;
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
 use alluvium_storage::{BranchId, Lsn};
 use serde::{Deserialize, Serialize};
 

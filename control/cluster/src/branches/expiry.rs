@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::change_signal::ChangeSignal;
-use alluvium_logstore::client::{MetadataClient, SwapOutcome};
-use alluvium_logstore::time::{TwoClocks, WallTime};
-use alluvium_pageserver::cluster::branches::refuse_protected;
-use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_directory::branches::refuse_protected;
+use alluvium_directory::record::MAIN_NAME;
+use alluvium_logstore_api::client::change_signal::ChangeSignal;
+use alluvium_logstore_api::client::{MetadataClient, SwapOutcome};
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
 use alluvium_storage::BranchId;
 use futures::future::BoxFuture;
 use tokio::time::Instant;

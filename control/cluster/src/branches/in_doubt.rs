@@ -12,12 +12,12 @@
 //! Each later step of a purge is proposed only after the first one has been committed. Such a step is therefore not in doubt, and
 //! it is not taken back: the objects may be gone.
 
-use alluvium_logstore::client::MetadataClient;
-use alluvium_logstore::time::WallTime;
-use alluvium_pageserver::cluster::directory::{Directory, Snapshot};
-use alluvium_pageserver::cluster::policy::HistoryPolicy;
-use alluvium_pageserver::cluster::record::{BranchRecord, LeaseRecord, MAIN_NAME, Trashed};
-use alluvium_pageserver::compaction::Retention;
+use alluvium_directory::policy::HistoryPolicy;
+use alluvium_directory::record::{BranchRecord, LeaseRecord, MAIN_NAME, Trashed};
+use alluvium_directory::{Directory, Snapshot};
+use alluvium_logstore_api::client::MetadataClient;
+use alluvium_logstore_api::time::WallTime;
+use alluvium_pageserver_api::retention::Retention;
 use alluvium_storage::BranchId;
 
 use crate::branches::deleted::{DELETED_POINTS, DeletedPoint};

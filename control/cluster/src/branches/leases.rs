@@ -1,6 +1,6 @@
 //! Leases, which keep a branch's history beyond its retention.
 
-use alluvium_logstore::time::WallTime;
+use alluvium_logstore_api::time::WallTime;
 use alluvium_storage::Lsn;
 
 use crate::branches::restore_points::LEASE_PREFIX;

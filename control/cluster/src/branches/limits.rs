@@ -1,7 +1,7 @@
 //! Changes of the limits of a branch. Its computes read them from its record.
 
-use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_NAME};
-use alluvium_pageserver::cluster::terms::ResourceLimits;
+use alluvium_directory::record::{BranchRecord, MAIN_NAME};
+use alluvium_directory::terms::ResourceLimits;
 
 use crate::health::events::Event;
 use crate::instances::operation::{Refusal, RefusalKind};

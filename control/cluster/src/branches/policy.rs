@@ -1,12 +1,12 @@
-//! Changes of the [policy](alluvium_pageserver::cluster::policy) for history and deletions, and what each would remove.
+//! Changes of the [policy](alluvium_directory::policy) for history and deletions, and what each would remove.
 
 use std::time::Duration;
 
-use alluvium_logstore::time::WallTime;
-use alluvium_pageserver::cluster::directory::Snapshot;
-use alluvium_pageserver::cluster::policy::{HistoryPolicy, PolicyOrigin, RetentionOptions};
-use alluvium_pageserver::cluster::record::BranchRecord;
-use alluvium_pageserver::compaction::Retention;
+use alluvium_directory::Snapshot;
+use alluvium_directory::policy::{HistoryPolicy, PolicyOrigin, RetentionOptions};
+use alluvium_directory::record::BranchRecord;
+use alluvium_logstore_api::time::WallTime;
+use alluvium_pageserver_api::retention::Retention;
 use futures::future::join_all;
 
 use crate::branches::deleted::Deleted;

@@ -1,8 +1,8 @@
 //! The place of each branch's replication slots in the metadata map. Computes define the value
 //! (`sql/decoding/src/slots/table.rs`).
 
-use alluvium_logstore::client::{LogClient, LogError};
-use alluvium_logstore::liveness::group::Group;
+use alluvium_logstore_api::client::{LogClient, LogError};
+use alluvium_logstore_api::liveness::group::Group;
 use alluvium_storage::BranchId;
 use serde_json::{Value, json};
 

@@ -8,10 +8,10 @@
 //! and may have cleared the expiry of the branch that was to be restored. A restore that undoes another one makes no new branch for the name
 //! (`undo.rs`).
 
-use alluvium_pageserver::cluster::branches::{refuse_other_kind, refuse_protected};
-use alluvium_pageserver::cluster::directory::{DirectoryError, Snapshot};
-use alluvium_pageserver::cluster::record::BranchRecord;
-use alluvium_pageserver::cluster::terms::Terms;
+use alluvium_directory::branches::{refuse_other_kind, refuse_protected};
+use alluvium_directory::record::BranchRecord;
+use alluvium_directory::terms::Terms;
+use alluvium_directory::{DirectoryError, Snapshot};
 use alluvium_storage::{Epoch, Lsn};
 use tokio::time::{sleep, timeout};
 

@@ -3,10 +3,10 @@
 //! The lease has no end, and stays while the point is [deleted](super::deleted) and can be brought back. A record is written before
 //! the lease and removed after it, so no lease exists that operators cannot see.
 
-use alluvium_logstore::client::{MetadataClient, SwapOutcome};
-use alluvium_logstore::time::WallTime;
-use alluvium_pageserver::cluster::branches::BranchPoint;
-use alluvium_pageserver::cluster::record::LeaseRecord;
+use alluvium_directory::branches::BranchPoint;
+use alluvium_directory::record::LeaseRecord;
+use alluvium_logstore_api::client::{MetadataClient, SwapOutcome};
+use alluvium_logstore_api::time::WallTime;
 use alluvium_storage::{BranchId, Lsn};
 use serde::{Deserialize, Serialize};
 

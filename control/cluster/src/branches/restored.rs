@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::client::MetadataClient;
-use alluvium_logstore::time::{TwoClocks, WallTime};
-use alluvium_pageserver::cluster::directory::{Directory, Snapshot};
-use alluvium_pageserver::cluster::record::{BranchRecord, LeaseRecord};
+use alluvium_directory::record::{BranchRecord, LeaseRecord};
+use alluvium_directory::{Directory, Snapshot};
+use alluvium_logstore_api::client::MetadataClient;
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
 
 use crate::branches::deleted::restamp_points;
 use crate::instances::operation::Refusal;

@@ -11,10 +11,10 @@
 //!   restore       main            main-before-2   saved
 //! ```
 
-use alluvium_pageserver::cluster::branches::BranchPoint;
-use alluvium_pageserver::cluster::directory::Snapshot;
-use alluvium_pageserver::cluster::record::BranchRecord;
-use alluvium_pageserver::cluster::terms::Terms;
+use alluvium_directory::Snapshot;
+use alluvium_directory::branches::BranchPoint;
+use alluvium_directory::record::BranchRecord;
+use alluvium_directory::terms::Terms;
 use alluvium_storage::BranchId;
 
 use crate::metadata::{change, decode};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use alluvium_pageserver::cluster::directory::Snapshot;
-use alluvium_pageserver::cluster::record::{BranchRecord, Placement};
-use alluvium_pageserver::shard::usage::ShardUsage;
+use alluvium_directory::Snapshot;
+use alluvium_directory::record::{BranchRecord, Placement};
+use alluvium_pageserver_api::usage::ShardUsage;
 use alluvium_storage::ShardId;
 use futures::{StreamExt, stream};
 use tokio::time::timeout;

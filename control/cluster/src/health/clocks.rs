@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::client::MetadataClient;
-use alluvium_logstore::time::WallTime;
-use alluvium_pageserver::config::WallClock;
+use alluvium_logstore_api::client::MetadataClient;
+use alluvium_logstore_api::time::WallTime;
+use alluvium_pageserver_api::clock::WallClock;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 

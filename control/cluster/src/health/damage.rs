@@ -3,11 +3,11 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogError, MetadataClient};
-use alluvium_logstore::findings;
-use alluvium_pageserver::client::PageError;
-use alluvium_pageserver::cluster::record::BranchRecord;
-use alluvium_pageserver::damage::{Damage, ShardCheck};
+use alluvium_directory::record::BranchRecord;
+use alluvium_logstore_api::client::{LogError, MetadataClient};
+use alluvium_logstore_api::findings;
+use alluvium_pageserver_api::client::PageError;
+use alluvium_pageserver_api::damage::{Damage, ShardCheck};
 use alluvium_storage::object::finding::Outcome;
 use alluvium_storage::{BranchId, PageNo, ShardId};
 use serde::{Deserialize, Serialize};

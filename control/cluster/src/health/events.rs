@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogError, MetadataClient, MetadataValue};
+use alluvium_logstore_api::client::{LogError, MetadataClient, MetadataValue};
 use serde::{Deserialize, Serialize};
 
 use crate::health::actor::Actor;

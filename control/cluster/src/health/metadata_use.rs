@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::client::MetadataClient;
-use alluvium_logstore::state_machine::MAX_METADATA_BYTES;
+use alluvium_logstore_api::client::MetadataClient;
+use alluvium_logstore_api::limits::MAX_METADATA_BYTES;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

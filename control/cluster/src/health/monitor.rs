@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::{MetadataClient, SwapOutcome};
-use alluvium_pageserver::cluster::record::MAIN_NAME;
-use alluvium_pageserver::config::WallClock;
+use alluvium_directory::record::MAIN_NAME;
+use alluvium_logstore_api::client::{MetadataClient, SwapOutcome};
+use alluvium_pageserver_api::clock::WallClock;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};

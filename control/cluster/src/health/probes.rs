@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alluvium_logstore::client::LogClient;
-use alluvium_logstore::client::branch_offset::ShiftedLog;
-use alluvium_pageserver::cluster::directory::Snapshot;
-use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_directory::Snapshot;
+use alluvium_directory::record::BranchRecord;
+use alluvium_logstore_api::client::LogClient;
+use alluvium_logstore_api::client::branch_offset::ShiftedLog;
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use futures::future::join_all;
 use parking_lot::Mutex;

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use alluvium_logstore::client::LogClient;
-use alluvium_logstore::liveness::group::{Group, Members};
+use alluvium_logstore_api::client::LogClient;
+use alluvium_logstore_api::liveness::group::{Group, Members};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogClient, LogError, MetadataClient, MetadataSnapshot};
-use alluvium_pageserver::config::WallClock;
+use alluvium_logstore_api::client::{LogClient, LogError, MetadataClient, MetadataSnapshot};
+use alluvium_pageserver_api::clock::WallClock;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use tokio::sync::watch;

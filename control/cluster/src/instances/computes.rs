@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::change_signal::ChangeSignal;
-use alluvium_logstore::client::{LogClient, MetadataClient, SwapOutcome};
-use alluvium_pageserver::cluster::directory::{Directory, Snapshot as BranchDirectory};
-use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
-use alluvium_pageserver::config::WallClock;
+use alluvium_directory::record::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_directory::{Directory, Snapshot as BranchDirectory};
+use alluvium_logstore_api::client::change_signal::ChangeSignal;
+use alluvium_logstore_api::client::{LogClient, MetadataClient, SwapOutcome};
+use alluvium_pageserver_api::clock::WallClock;
 use alluvium_storage::BranchId;
 use alluvium_storage::object::FindingSink;
 use tokio::time::Instant;
@@ -72,7 +72,7 @@ impl Computes {
         let runtime = tokio::runtime::Handle::current();
         FindingSink(Arc::new(move |finding| {
             let metadata = metadata.clone();
-            runtime.spawn(async move { alluvium_logstore::findings::report(&*metadata, &finding).await });
+            runtime.spawn(async move { alluvium_logstore_api::findings::report(&*metadata, &finding).await });
         }))
     }
 

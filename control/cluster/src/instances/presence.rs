@@ -4,8 +4,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogClient, LogError};
-use alluvium_logstore::liveness::group::Group;
+use alluvium_logstore_api::client::{LogClient, LogError};
+use alluvium_logstore_api::liveness::group::Group;
 use tokio::time::Instant;
 
 /// The interval between a node's heartbeats.

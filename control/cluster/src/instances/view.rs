@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use alluvium_logstore::client::ReplicaStatus;
+use alluvium_logstore_api::client::ReplicaStatus;
 use alluvium_storage::BranchId;
 
 use crate::instances::operation::{Operation, Progress};

@@ -16,9 +16,9 @@ pub mod sizer;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::change_signal::ChangeSignal;
-use alluvium_logstore::client::{LogClient, MetadataClient};
-use alluvium_logstore::liveness::group::Group;
+use alluvium_logstore_api::client::change_signal::ChangeSignal;
+use alluvium_logstore_api::client::{LogClient, MetadataClient};
+use alluvium_logstore_api::liveness::group::Group;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_logstore::{LogStore, LogStoreConfig};
-use alluvium_pageserver::config::WallClock;
+use alluvium_pageserver_api::clock::WallClock;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;

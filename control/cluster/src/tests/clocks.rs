@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_pageserver::cluster::branches::BranchPoint;
-use alluvium_pageserver::cluster::record::MAIN_NAME;
-use alluvium_pageserver::config::WallClock;
+use alluvium_directory::branches::BranchPoint;
+use alluvium_directory::record::MAIN_NAME;
+use alluvium_pageserver_api::clock::WallClock;
 use futures::FutureExt;
 
 use super::world::{DAY_US, World, now_of};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::time::WallTime;
-use alluvium_pageserver::cluster::branches::BranchPoint;
-use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::cluster::policy::RetentionOptions;
-use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_directory::Directory;
+use alluvium_directory::branches::BranchPoint;
+use alluvium_directory::policy::RetentionOptions;
+use alluvium_directory::record::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_logstore_api::time::WallTime;
 
 use super::world::{DAY_US, EXPIRES, World, now_of};
 use crate::branches::deleted::Kind;

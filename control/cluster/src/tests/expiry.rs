@@ -1,9 +1,9 @@
 //! Expiry of branches, alone and against requests that arrive at each of its steps.
 
-use alluvium_logstore::time::WallTime;
-use alluvium_pageserver::cluster::branches::BranchPoint;
-use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_directory::Directory;
+use alluvium_directory::branches::BranchPoint;
+use alluvium_directory::record::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_logstore_api::time::WallTime;
 use bytes::Bytes;
 
 use super::world::{DAY_US, EXPIRES, LATER_US, World, now_of};

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
-use alluvium_logstore::time::WallTime;
+use alluvium_directory::Directory;
+use alluvium_directory::branches::BranchPoint;
+use alluvium_directory::policy::HistoryPolicy;
+use alluvium_directory::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
 use alluvium_logstore::{LogStore, LogStoreConfig};
-use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use alluvium_pageserver::cluster::branches::BranchPoint;
-use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::cluster::policy::HistoryPolicy;
-use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
+use alluvium_logstore_api::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_logstore_api::time::WallTime;
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, Lsn};
 use async_trait::async_trait;

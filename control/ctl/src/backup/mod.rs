@@ -14,10 +14,10 @@ use alluvium_control::admin::{
     BackupJob, BackupResource, BackupRetentionChange, BackupRetentionRequest, BackupsResource,
 };
 use alluvium_logstore::archive::RecoveryPosition;
-use alluvium_logstore::client::MetadataClient;
+use alluvium_logstore_api::client::MetadataClient;
+use alluvium_objects::rotation::Rotation;
 use alluvium_process::shell::{now, renewal};
 use alluvium_process::{CommandError, Context, command_error};
-use alluvium_storage::rotation::Rotation;
 use axum::http::Method;
 use bytesize::ByteSize;
 use clap::{Args, Subcommand};

@@ -9,7 +9,7 @@ use alluvium_control::admin::{Branch, percent_encoded};
 use alluvium_control::console::{
     DiffRequest, Endpoints, Explain, Health, Login, SchemaDiff, Session, Signal, SqlAnswer, SqlFailure, SqlRequest,
 };
-use alluvium_pageserver::cluster::agent::DEAD_AFTER;
+use alluvium_directory::record::DEAD_AFTER;
 use alluvium_process::{CommandError, command_error, size};
 use axum::http::Method;
 use clap::{Args, Subcommand};

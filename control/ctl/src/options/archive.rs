@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use alluvium_backup::{Stores, VOLATILE_PREFIXES};
 use alluvium_logstore::LogStore;
-use alluvium_logstore::archive::{ARCHIVE_KEY, ArchiveConfig, ArchiveRoundError, Archiver};
+use alluvium_logstore::archive::{ArchiveConfig, ArchiveRoundError, Archiver};
+use alluvium_logstore_api::archive::ARCHIVE_KEY;
+use alluvium_objects::ObjectStore;
 use alluvium_process::{CommandError, Context, command_error, shell, size};
-use alluvium_storage::object::ObjectStore;
 use clap::Args;
 use futures::future::BoxFuture;
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use alluvium_backup::{BackupError, BackupStore, Backups, Inspector, Renewal, Service, Stores};
 use alluvium_cluster::check_address;
-use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_logstore_api::client::{LogClient, MetadataClient};
+use alluvium_objects::rotation::Rotation;
 use alluvium_process::cluster::Cluster;
 use alluvium_process::shell::renewal;
 use alluvium_process::{CommandError, command_error, http, size};
-use alluvium_storage::rotation::Rotation;
 use async_trait::async_trait;
 use clap::Args;
 

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use alluvium_backup::BackupError;
+use alluvium_objects::{KeyRing, ObjectStore};
 use alluvium_storage::encryption::Fingerprint;
-use alluvium_storage::object::{KeyRing, ObjectStore};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -72,7 +72,7 @@ impl KeyCheck {
 
 #[cfg(test)]
 mod tests {
-    use alluvium_storage::object::RetryPolicy;
+    use alluvium_objects::RetryPolicy;
     use alluvium_storage::testing::master_key_text;
 
     use super::*;

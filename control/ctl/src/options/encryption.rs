@@ -9,9 +9,10 @@ use std::time::Duration;
 use alluvium_cluster::{Refusal, RefusalKind, log_keys};
 use alluvium_logstore::grpc::RemoteLog;
 use alluvium_logstore::segment::parse_file_name;
+use alluvium_objects::{KeyRing, ObjectStore, RING_OBJECTS};
 use alluvium_process::{CommandError, Context, command_error, shell};
 use alluvium_storage::encryption::{MasterKeys, local};
-use alluvium_storage::object::{KeyRing, ObjectError, ObjectStore, RING_OBJECTS};
+use alluvium_storage::object::ObjectError;
 use clap::Args;
 use futures::future::BoxFuture;
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 use alluvium_cluster::health::processes::Process;
 use alluvium_cluster::key_hosts::{KeyHost, Publisher};
 use alluvium_cluster::{Refusal, RefusalKind};
-use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_logstore_api::client::{LogClient, MetadataClient};
+use alluvium_objects::KeyRing;
 use alluvium_process::CommandError;
-use alluvium_storage::object::{KeyRing, ObjectError};
+use alluvium_storage::object::ObjectError;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 

@@ -4,12 +4,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use alluvium_directory::DirectoryError;
+use alluvium_objects::{Bucket, ObjectStore, ProbeError, S3Credentials, S3Options, create_bucket, is_bucket_url};
 use alluvium_pageserver::cluster::agent::StoreCheck;
-use alluvium_pageserver::cluster::directory::DirectoryError;
 use alluvium_process::{CommandError, Context, command_error, shell};
-use alluvium_storage::object::{
-    Bucket, ObjectStore, ProbeError, S3Credentials, S3Options, create_bucket, is_bucket_url,
-};
 use clap::Args;
 use futures::future::BoxFuture;
 

@@ -9,8 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use alluvium_base::scram::hmac;
+use alluvium_objects::S3Credentials;
 use alluvium_process::{CommandError, Context, command_error, http, shell};
-use alluvium_storage::object::S3Credentials;
 use reqwest::{Client, Url};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use serde_json::{Value, json};
@@ -249,7 +249,7 @@ mod tests {
         let columns = |timeline| {
             format!(
                 "bucket/database/{}/manifest",
-                alluvium_storage::stored_columns::prefix(alluvium_pageserver::cluster::record::MAIN_BRANCH, timeline)
+                alluvium_objects::stored_columns::prefix(alluvium_directory::record::MAIN_BRANCH, timeline)
             )
         };
         for (object, readers, writers) in [

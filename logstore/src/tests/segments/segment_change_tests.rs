@@ -6,10 +6,10 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 
+use alluvium_logstore_api::client::LogError;
 use alluvium_storage::testing::Random;
 use alluvium_storage::{Epoch, Lsn};
 
-use crate::client::LogError;
 use crate::cluster::transport::NoPeers;
 use crate::disk::simulated::SimulatedDisk;
 use crate::disk::{Disk, DiskFile};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use alluvium_logstore_api::client::LogError;
 use alluvium_storage::Lsn;
 use alluvium_storage::testing::Random;
 
-use crate::client::LogError;
 use crate::cluster::transport::NoPeers;
 use crate::disk::Disk;
 use crate::disk::simulated::SimulatedDisk;

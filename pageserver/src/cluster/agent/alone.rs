@@ -1,12 +1,12 @@
 //! The agent of a page server that shares its process with the log service. No other server can join, so it sends no heartbeats,
 //! and an idle database writes nothing.
 
+use alluvium_directory::DirectoryError;
+use alluvium_directory::record::Placement;
 use alluvium_storage::layout::ShardLayout;
 use futures::future::BoxFuture;
 
 use super::Agent;
-use crate::cluster::directory::DirectoryError;
-use crate::cluster::record::Placement;
 
 impl Agent {
     /// Attaches the shards of the branch `main`, which a new database gets with `layout`. Returns the task that serves the other

@@ -15,15 +15,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogClient, LogError, SwapOutcome};
-use alluvium_logstore::liveness::group::{Group, Members};
+use alluvium_directory::record::{DEAD_AFTER, Identity, ServerRecord};
+use alluvium_directory::{Directory, DirectoryError, Snapshot};
+use alluvium_logstore_api::client::{LogClient, LogError, SwapOutcome};
+use alluvium_logstore_api::liveness::group::{Group, Members};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
-use super::{BEAT, DEAD_AFTER, failed, rounds};
-use crate::cluster::directory::{Directory, DirectoryError, Snapshot};
-use crate::cluster::record::{Identity, ServerRecord};
+use super::{BEAT, failed, rounds};
 
 /// The time for which heartbeats are stored after a change among the servers or the log nodes.
 const UNSETTLED_FOR: Duration = Duration::from_secs(5);

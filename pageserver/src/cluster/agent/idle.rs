@@ -1,19 +1,19 @@
-//! The agent's part in [dormancy](crate::cluster::dormancy): it makes unused shards dormant, and wakes those that are needed.
+//! The agent's part in [dormancy](alluvium_directory::dormancy): it makes unused shards dormant, and wakes those that are needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use alluvium_directory::dormancy::DormantShard;
+use alluvium_directory::record::{BranchRecord, ShardKey};
+use alluvium_directory::{DirectoryError, Snapshot};
+use alluvium_pageserver_api::damage::ShardCheck;
+use alluvium_pageserver_api::usage::ShardUsage;
 use alluvium_storage::BranchId;
 use futures::future::{join_all, try_join_all};
 use tokio::time::{Instant, timeout};
 
 use super::{Agent, BEAT};
-use crate::cluster::descendants::kept_in;
-use crate::cluster::directory::{DirectoryError, Snapshot};
-use crate::cluster::dormancy::DormantShard;
-use crate::cluster::plan::ShardKey;
-use crate::cluster::record::BranchRecord;
-use crate::damage::ShardCheck;
+use crate::cluster::descendants::{Heir, kept_in, shards_that_come_from};
 use crate::metrics as names;
 use crate::shard::Shard;
 use crate::shard::settled::SCRUB_PAUSES;
@@ -138,7 +138,7 @@ impl Agent {
         let Some(kept) = kept_in(snapshot, key).filter(|_| !is_damaged(snapshot, key)) else { return };
         let log = self.host.log_of(&shard.config.branch_history);
         let Some(settled) = shard.settled(&*log, &kept).await else { return };
-        let record = DormantShard { basis: snapshot.basis_of(key, &settled.usage), ..settled };
+        let record = DormantShard { basis: basis_of(snapshot, key, &settled.usage), ..settled };
         if let Err(error) = self.directory.set_dormant(key, Some(record)).await {
             tracing::warn!(branch = %key.0, shard = %key.1, %error, "cannot detach an unused storage shard; retrying");
         }
@@ -165,7 +165,7 @@ impl Agent {
             } else if snapshot.dormancy(*key).is_none()
                 || is_damaged(snapshot, *key)
                 || !waiting.contains(&record.due.trusting_clocks())
-                || record.basis != snapshot.basis_of(*key, &record.usage)
+                || record.basis != basis_of(snapshot, *key, &record.usage)
             {
                 with_work.push((record.due.trusting_clocks(), *key));
             }
@@ -178,4 +178,26 @@ impl Agent {
         self.idleness.reviewed_at = Some(Instant::now());
         Ok(())
     }
+}
+
+/// Returns a checksum of the directory records that determine what a shard with this usage may delete or rewrite.
+fn basis_of(snapshot: &Snapshot, key: ShardKey, usage: &ShardUsage) -> u32 {
+    let (branch, shard) = key;
+    let mut hasher = crc32fast::Hasher::new();
+    let mut add = |numbers: &[u64]| numbers.iter().for_each(|number| hasher.update(&number.to_le_bytes()));
+    if let Some(kept) = kept_in(snapshot, key) {
+        add(&[kept.retention.bytes, kept.retention.time_us]);
+        kept.leases.iter().for_each(|(lsn, until)| add(&[lsn.0, until.to_unix_us()]));
+        add(&[u64::from(kept.is_deleted), u64::from(kept.is_rebasing)]);
+        kept.parent
+            .iter()
+            .for_each(|parent| add(&[parent.version.unwrap_or(u64::MAX), u64::from(parent.allows_rebase)]));
+    }
+    // Its garbage is kept only for other shards, and can go when they change.
+    if usage.garbage_objects > 0 {
+        for Heir { key: (heir, part), inherited, sharing } in shards_that_come_from(snapshot, branch, shard) {
+            add(&[heir.0, part.0, inherited.unwrap_or(u64::MAX), sharing.serial]);
+        }
+    }
+    hasher.finalize()
 }

@@ -12,8 +12,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use alluvium_logstore::client::LogError;
-use alluvium_logstore::history::run_id;
+use alluvium_directory::names::WATCH_AGAIN;
+use alluvium_directory::record::{
+    BranchRecord, DEAD_AFTER, Identity, MAIN_BRANCH, MAIN_NAME, Placement, ServerRecord, ShardKey, ZoneRecord,
+};
+use alluvium_directory::{BRANCHES, Directory, DirectoryError, Snapshot};
+use alluvium_logstore_api::client::LogError;
+use alluvium_logstore_api::runs::run_id;
+use alluvium_pageserver_api::metrics::BACKGROUND_FAILURES;
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;
@@ -26,12 +32,10 @@ use self::idle::{Idleness, dormant_of_active};
 pub use self::outage::StoreCheck;
 use self::retire::Retirements;
 use self::takeover::Backlog;
-use super::directory::{BRANCHES, Directory, DirectoryError, Snapshot};
-use super::names::WATCH_AGAIN;
-use super::plan::{PlacementView, ShardKey, Step, steps};
-use super::record::{BranchRecord, Identity, MAIN_BRANCH, MAIN_NAME, Placement, ServerRecord, ZoneRecord};
+use super::plan::{PlacementView, Step, steps};
 use super::store_identity::other_log;
 use super::zones::Zoning;
+use crate::cluster::store_identity::{accept_run, join_store, set_refusal};
 use crate::host::PageHost;
 use crate::metrics as names;
 use crate::server::StartError;
@@ -39,8 +43,6 @@ use crate::shard::error::OwnerError;
 
 /// The interval at which a server sends its heartbeat and checks those of other servers.
 pub const BEAT: Duration = Duration::from_millis(500);
-/// The time without a heartbeat after which a server is considered dead, and other servers take over its shards.
-pub const DEAD_AFTER: Duration = Duration::from_millis(2_500);
 
 /// A page server's cluster agent. It sends heartbeats, watches those of other servers, and attaches the shards assigned
 /// to its server.
@@ -70,7 +72,7 @@ pub struct Agent {
 }
 
 fn failed(error: &DirectoryError) {
-    metrics::counter!(names::BACKGROUND_FAILURES, "work" => "cluster").increment(1);
+    metrics::counter!(BACKGROUND_FAILURES, "work" => "cluster").increment(1);
     tracing::warn!(%error, "this page server cannot access the cluster metadata; retrying");
 }
 
@@ -105,7 +107,7 @@ async fn witness(directory: Directory, host: Arc<PageHost>) -> DirectoryError {
         if accepted.is_some_and(|(known, at): (_, Instant)| known == run && at.elapsed() < DEAD_AFTER) {
             continue;
         }
-        let outcome = directory.accept_run(host.store(), host.log()).await;
+        let outcome = accept_run(&directory, host.store(), host.log()).await;
         accepted = outcome.is_ok().then(|| (run, Instant::now()));
         if let Some(mismatch) = mismatch_of(outcome) {
             return mismatch;
@@ -158,7 +160,7 @@ impl Agent {
 
     /// A task without end that makes the agent serve a new branch at once, instead of in its next round.
     pub fn watch_branches(&self) -> BoxFuture<'static, ()> {
-        let metadata = self.directory.metadata.clone();
+        let metadata = self.directory.metadata().clone();
         let demand = self.host.demand().clone();
         Box::pin(async move {
             let mut known = Vec::new();
@@ -187,7 +189,7 @@ impl Agent {
         Box::pin(async move {
             let outcome = self.take_part(layout, stop).await;
             if let Err(DirectoryError::Mismatch(reason)) = &outcome {
-                if let Err(error) = self.refusals.set_refusal(Some(reason)).await {
+                if let Err(error) = set_refusal(&self.refusals, Some(reason)).await {
                     tracing::warn!(
                         %error,
                         "the WAL does not match this page server's data, and reporting that to the cluster failed"
@@ -249,7 +251,7 @@ impl Agent {
                 let log = self.host.log();
                 // Before the identity: should a restore come between the two, the shards are refused.
                 self.host.set_first_generation(self.directory.lineage().await?.first_generation());
-                let database = self.directory.join_store(store, log, self.identity.incarnation).await?;
+                let database = join_store(&self.directory, store, log, self.identity.incarnation).await?;
                 self.directory.change_server(&self.identity.id, &|_| Ok(Some(server.clone()))).await?;
                 if self.directory.load().await?.branches.is_empty() {
                     self.directory
@@ -296,7 +298,7 @@ impl Agent {
             return Err(other_log(&format!("the store holds database {database}, of which the log has no record")));
         }
         if snapshot.refusal.is_some() {
-            self.directory.set_refusal(None).await?;
+            set_refusal(&self.directory, None).await?;
         }
         let snapshot = self.wake_used(snapshot).await?;
         self.hold_requests(&snapshot);
@@ -625,7 +627,7 @@ impl Agent {
             Ok(()) => Some(Ok((key, target))),
             Err(StartError { source: OwnerError::Log(error @ LogError::RolledBack { .. }), .. }) => Some(Err(error)),
             Err(error) => {
-                metrics::counter!(names::BACKGROUND_FAILURES, "work" => "attach").increment(1);
+                metrics::counter!(BACKGROUND_FAILURES, "work" => "attach").increment(1);
                 self.host.note_attach_failure(key, error.to_string());
                 tracing::warn!(
                     branch = %key.0, shard = %key.1, %error,

@@ -15,18 +15,19 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_directory::branch_history::BranchHistory;
+use alluvium_directory::record::ShardKey;
+use alluvium_directory::{DirectoryError, Snapshot};
+use alluvium_layers::manifest::Manifest;
 use alluvium_storage::Lsn;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::Manifest;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::takeover::{is_orphan, placed_shards};
 use super::{Agent, BEAT};
-use crate::cluster::directory::{DirectoryError, Snapshot};
-use crate::cluster::plan::ShardKey;
-use crate::shard::branch_history::BranchHistory;
+use crate::cluster::store_identity::check_log_end;
 use crate::shard::local_manifests::LocalManifests;
 use crate::shard::owner::check_log_position;
 use crate::shard::stand_in::is_on_disk;
@@ -264,7 +265,7 @@ impl LocalService {
         if lacks_ancestor || log.status(stream).await?.first_lsn > manifest.durable_lsn {
             return Ok(None);
         }
-        self.agent.directory.check_log_end(host.log(), &history, manifest.durable_lsn).await?;
+        check_log_end(&self.agent.directory, host.log(), &history, manifest.durable_lsn).await?;
         check_log_position(&*log, &manifest).await?;
         let log_end = log.status(manifest.branch).await?.durable_lsn;
         Ok(Some(Reopening { manifest, history, log_end }))

@@ -13,16 +13,16 @@
 
 use std::collections::{HashMap, HashSet};
 
-use alluvium_storage::layer::{LayerDescriptor, shard_prefix};
-use alluvium_storage::manifest::{Head, Manifest, manifest_key};
+use alluvium_directory::record::{BranchRecord, DEAD_AFTER, MAIN_NAME};
+use alluvium_directory::{DirectoryError, Snapshot};
+use alluvium_layers::layer::{LayerDescriptor, shard_prefix};
+use alluvium_layers::manifest::{Head, Manifest, manifest_key};
 use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Agent, DEAD_AFTER};
+use super::Agent;
 use crate::cluster::descendants::{DependentShards, Heir, manifests_of, may_have_gained};
-use crate::cluster::directory::{DirectoryError, Snapshot};
-use crate::cluster::record::{BranchRecord, MAIN_NAME};
 use crate::damage::{STAGED_PREFIX, branch_objects};
 
 /// One server's progress in cleaning up each deleted branch that still has descendants.

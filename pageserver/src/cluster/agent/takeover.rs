@@ -6,16 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use alluvium_logstore::client::LogError;
+use alluvium_directory::Snapshot;
+use alluvium_directory::record::{BranchRecord, Placement, ShardKey};
+use alluvium_logstore_api::client::LogError;
 use alluvium_storage::{BranchId, Lsn};
 use futures::future::{join, join_all};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::{Agent, BEAT};
-use crate::cluster::directory::Snapshot;
-use crate::cluster::plan::{ShardKey, Step};
-use crate::cluster::record::{BranchRecord, Placement};
+use crate::cluster::plan::Step;
 use crate::shard::error::OwnerError;
 
 /// The time after which every server tries to take over a shard whose owner is dead. The designated successor may be

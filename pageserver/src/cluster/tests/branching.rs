@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_storage::manifest::StoredManifest;
+use alluvium_directory::branches::{BranchPoint, NewBranch};
+use alluvium_layers::manifest::StoredManifest;
+use alluvium_pageserver_api::client::PageClient;
 use alluvium_storage::{BranchId, Lsn, ShardId};
 
 use super::servers::{Cluster, wait_until_served};
-use crate::client::PageClient;
-use crate::cluster::branches::{BranchPoint, NewBranch};
 use crate::cluster::descendants::{Heir, RegisteredDescendants};
 use crate::tests::workload::{BRANCH, Workload};
 use crate::tests::{check_pages, eventually};
@@ -106,8 +106,7 @@ async fn what_is_refused_and_what_goes() {
     check_pages(&mut workload, &client, 50).await;
 
     let admin = cluster.branches();
-    let told =
-        |outcome: Result<(), crate::cluster::directory::DirectoryError>| outcome.expect_err("refused").to_string();
+    let told = |outcome: Result<(), alluvium_directory::DirectoryError>| outcome.expect_err("refused").to_string();
     let (grandchild, _) = create(&cluster, "grand", "timed", BranchPoint::Now).await.expect("made");
     wait_until_served(&client, grandchild).await;
     assert!(told(admin.delete("main").await).contains("cannot be deleted"));
@@ -149,7 +148,7 @@ async fn a_time_is_exact_to_the_commit() {
         for pair in commits.windows(2) {
             for time_us in [pair[0].1, pair[1].1 - 1] {
                 let found = admin.locate(&snapshot, record, BranchPoint::Time(time_us), time_us).await;
-                let expected = crate::cluster::times::Located { lsn: pair[0].0, commit_us: Some(pair[0].1) };
+                let expected = alluvium_directory::times::Located { lsn: pair[0].0, commit_us: Some(pair[0].1) };
                 assert_eq!(found, Ok(expected), "branch {} at {time_us}", record.name);
             }
         }
@@ -237,7 +236,7 @@ async fn branches_leave_room_in_the_metadata() {
     cluster.start("a");
     wait_until_served(&cluster.client(), BRANCH).await;
     cluster.fixture.workload.run(&cluster.fixture.log, 5);
-    let filled = cluster.directory.metadata.compare_and_swap("filler", None, Some(vec![0; 3 << 20].into())).await;
+    let filled = cluster.directory.metadata().compare_and_swap("filler", None, Some(vec![0; 3 << 20].into())).await;
     filled.expect("there is room");
     let refused = create(&cluster, "more", "main", BranchPoint::Now).await.expect_err("refused");
     assert!(refused.contains("delete some branches"), "{refused}");
@@ -308,9 +307,9 @@ async fn a_missing_manifest_of_a_child_holds_only_the_layers_that_it_named() {
     let mut config = crate::tests::config();
     config.layout = cluster.directory.load().await.expect("readable").branches[&BRANCH].layout;
     // The cluster's directory would keep the last snapshot of the killed agent, with the former retention.
-    let directory = crate::cluster::directory::Directory::new(cluster.metadata.clone());
+    let directory = alluvium_directory::Directory::new(cluster.metadata.clone());
     config.descendants = Some(Arc::new(RegisteredDescendants::new(directory, store.clone())));
-    let retention = crate::compaction::Retention { bytes: 0, ..config.compaction.retention };
+    let retention = alluvium_pageserver_api::retention::Retention { bytes: 0, ..config.compaction.retention };
     cluster.branches().retain("main", Some(retention)).await.expect("set");
     let parent = cluster.fixture.start(config).await;
     cluster.fixture.workload.run(&cluster.fixture.log, 600);

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::time::WallTime;
+use alluvium_directory::branches::BranchPoint;
+use alluvium_directory::dormancy::DormantShard;
+use alluvium_logstore_api::time::WallTime;
+use alluvium_pageserver_api::damage::{Damage, ShardCheck};
+use alluvium_pageserver_api::retention::Retention;
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use tokio::time::sleep;
 
 use super::branching::create;
 use super::servers::{Cluster, wait_until_served};
 use crate::cluster::agent::idle::SHARDS_AT_ONCE;
-use crate::cluster::branches::BranchPoint;
-use crate::cluster::dormancy::DormantShard;
-use crate::compaction::Retention;
-use crate::damage::{Damage, ShardCheck};
 use crate::tests::check_pages;
 use crate::tests::workload::{BRANCH, Workload};
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use alluvium_directory::record::{DEAD_AFTER, ServerRecord};
 use tokio::time::sleep;
 
 use super::servers::Cluster;
-use crate::cluster::agent::{BEAT, DEAD_AFTER};
-use crate::cluster::record::ServerRecord;
+use crate::cluster::agent::BEAT;
 use crate::tests::workload::BRANCH;
 
 const SETTLES_WITHIN: Duration = Duration::from_secs(15);

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::time::{TwoClocks, WallTime};
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
+use alluvium_pageserver_api::client::PageClient;
+use alluvium_pageserver_api::clock::WallClock;
+use alluvium_pageserver_api::retention::Retention;
 use alluvium_storage::Lsn;
 
 use super::servers::{Cluster, wait_until_served};
-use crate::client::PageClient;
-use crate::compaction::Retention;
-use crate::config::WallClock;
 use crate::tests::eventually;
 use crate::tests::workload::BRANCH;
 
@@ -62,7 +62,7 @@ async fn a_lease_holds_history_and_its_end_lets_it_go() {
     drops_history_before(&mut cluster, &client, held).await;
     // Too late, too long, for nothing.
     let told = |outcome: Result<(), _>| {
-        let error: crate::cluster::directory::DirectoryError = outcome.expect_err("refused");
+        let error: alluvium_directory::DirectoryError = outcome.expect_err("refused");
         error.to_string()
     };
     assert!(told(admin.lease("late", "main", held, now.after(HOUR), clocks).await).contains("is not kept"));

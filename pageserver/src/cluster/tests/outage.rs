@@ -4,10 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use alluvium_directory::DirectoryError;
+use alluvium_directory::branches::{BranchPoint, Branches, NewBranch};
+use alluvium_directory::record::Identity;
+use alluvium_objects::faults::{Fate, FaultyStore};
+use alluvium_objects::{ObjectStore, RetryPolicy};
+use alluvium_pageserver_api::client::PageClient;
 use alluvium_storage::encryption::MasterKeys;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::object::faults::{Fate, FaultyStore};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::testing::{insecure_random, master_key_text};
 use alluvium_storage::{BranchId, ShardId};
 use object_store::memory::InMemory;
@@ -18,11 +22,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::servers::Cluster;
-use crate::client::PageClient;
 use crate::cluster::agent::Agent;
-use crate::cluster::branches::{BranchPoint, Branches, NewBranch};
-use crate::cluster::directory::DirectoryError;
-use crate::cluster::record::Identity;
 use crate::config::PageServerConfig;
 use crate::host::PageHost;
 use crate::tests::workload::BRANCH;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_directory::policy::{HistoryPolicy, RetentionOptions};
+use alluvium_pageserver_api::client::PageClient;
+use alluvium_pageserver_api::retention::Retention;
 use alluvium_storage::Lsn;
 
 use super::servers::{Cluster, wait_until_served};
-use crate::client::PageClient;
 use crate::cluster::descendants::RegisteredDescendants;
-use crate::cluster::policy::{HistoryPolicy, RetentionOptions};
-use crate::compaction::Retention;
 use crate::config::PageServerConfig;
 use crate::tests::config;
 use crate::tests::workload::BRANCH;

@@ -4,7 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_directory::Directory;
+use alluvium_directory::branches::Branches;
+use alluvium_directory::record::{BranchRecord, Identity};
+use alluvium_logstore_api::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_pageserver_api::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use alluvium_storage::commit::Moment;
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, ShardId};
@@ -16,12 +20,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use crate::cluster::agent::Agent;
-use crate::cluster::branches::Branches;
 use crate::cluster::descendants::RegisteredDescendants;
-use crate::cluster::directory::Directory;
-use crate::cluster::record::{BranchRecord, Identity};
 use crate::cluster::routes::RoutedPages;
 use crate::config::PageServerConfig;
 use crate::host::PageHost;
@@ -111,7 +111,11 @@ impl PageClient for Reached {
         self.host()?.commit_at(branch, moment).await
     }
 
-    async fn usage(&self, branch: BranchId, shard: ShardId) -> Result<crate::shard::usage::ShardUsage, PageError> {
+    async fn usage(
+        &self,
+        branch: BranchId,
+        shard: ShardId,
+    ) -> Result<alluvium_pageserver_api::usage::ShardUsage, PageError> {
         self.host()?.usage(branch, shard).await
     }
 
@@ -286,7 +290,7 @@ async fn siblings_hold_the_log_of_a_branch_that_begins_later() {
     // The parent's log is let go by the flush of its last batch.
     let config = PageServerConfig { buffer_age: Duration::from_millis(100), ..config() };
     let host = PageHost::new(config, fixture.store.clone(), fixture.log.clone());
-    let parent = crate::shard::branch_history::BranchHistory::root(BRANCH);
+    let parent = alluvium_directory::branch_history::BranchHistory::root(BRANCH);
     for shard in layout.ids() {
         host.attach(&parent, shard, layout).await.expect("free");
     }
@@ -310,7 +314,7 @@ async fn siblings_hold_the_log() {
     let mut fixture = Fixture::new(402, 40);
     let layout = ShardLayout::new(3, 1).expect("within the limits");
     let host = PageHost::new(config(), fixture.store.clone(), fixture.log.clone());
-    let branch_history = crate::shard::branch_history::BranchHistory::root(BRANCH);
+    let branch_history = alluvium_directory::branch_history::BranchHistory::root(BRANCH);
     host.attach(&branch_history, ShardId(1), layout).await.expect("free");
     fixture.workload.run(&fixture.log, 200);
     eventually("the shard reports", async || fixture.log.consumers(BRANCH).len() == 3).await;

@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alluvium_logstore::time::{TwoClocks, WallTime};
-use alluvium_storage::layer::{COLLAPSED_LEVEL, LayerKind};
-use alluvium_storage::manifest::{Manifest, StoredManifest};
+use alluvium_directory::branches::BranchPoint;
+use alluvium_directory::record::ServerRecord;
+use alluvium_directory::sharing::SharingEvent;
+use alluvium_layers::layer::{COLLAPSED_LEVEL, LayerKind};
+use alluvium_layers::manifest::{Manifest, StoredManifest};
+use alluvium_logstore_api::time::{TwoClocks, WallTime};
+use alluvium_pageserver_api::client::{GetPage, PageClient, Priority};
+use alluvium_pageserver_api::retention::Retention;
 use alluvium_storage::{BranchId, Generation, PageNo, ShardId};
 use tokio::time::sleep;
 
 use super::branching::create;
 use super::servers::{Cluster, wait_until_served};
-use crate::client::{GetPage, PageClient, Priority};
-use crate::cluster::branches::BranchPoint;
 use crate::cluster::descendants::{Descendants, RegisteredDescendants};
-use crate::cluster::record::ServerRecord;
-use crate::cluster::sharing::SharingEvent;
-use crate::compaction::Retention;
 use crate::tests::workload::{BRANCH, Workload};
 
 /// Long enough for a flush, an expiry pass, the rebases of dormant branches, and the deletion of garbage.

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use alluvium_storage::layer::shard_prefix;
+use alluvium_directory::branch_history::BranchHistory;
+use alluvium_directory::branches::{BranchPoint, NewBranch};
+use alluvium_layers::layer::shard_prefix;
+use alluvium_layers::manifest::{Head, Manifest, manifest_key};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{Head, Manifest, manifest_key};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use uuid::Uuid;
 
 use super::servers::{Cluster, wait_until_served};
-use crate::cluster::branches::{BranchPoint, NewBranch};
-use crate::shard::branch_history::BranchHistory;
 use crate::shard::owner::{ManifestOwner, WriterIdentity};
 use crate::tests::workload::{BRANCH, Workload};
 use crate::tests::{check_pages, eventually};
@@ -185,6 +185,6 @@ async fn shards_split_by_themselves_as_they_grow_and_no_further() {
     }
     // 1.5 MB in the end, in 8 MB of page numbers.
     assert!(shards[0] == 1 && shards[1] > 1 && (8..=64).contains(&shards[2]) && shards[3] == shards[2], "{shards:?}");
-    let usage = crate::client::PageClient::usage(&client, BRANCH, ShardId(0)).await.expect("served");
+    let usage = alluvium_pageserver_api::client::PageClient::usage(&client, BRANCH, ShardId(0)).await.expect("served");
     assert!(usage.present_bytes > 0 && usage.own_bytes == usage.present_bytes + usage.history_bytes, "{usage:?}");
 }

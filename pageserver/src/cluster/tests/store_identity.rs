@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use alluvium_logstore::client::LogClient;
-use alluvium_storage::layer::shard_prefix;
+use alluvium_directory::record::{BranchRecord, MAIN_BRANCH};
+use alluvium_directory::{ACCEPTED_RUN, Directory, DirectoryError};
+use alluvium_layers::layer::shard_prefix;
+use alluvium_layers::manifest::{Manifest, manifest_key};
+use alluvium_logstore_api::client::LogClient;
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{Manifest, manifest_key};
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::{BranchId, Epoch, Generation, Lsn, ShardId};
 use uuid::Uuid;
 
 use super::servers::Metadata;
-use crate::cluster::directory::{ACCEPTED_RUN, Directory, DirectoryError};
-use crate::cluster::record::{BranchRecord, MAIN_BRANCH};
+use crate::cluster::store_identity::{accept_run, is_store, join_store};
 use crate::tests::fake_log::FakeLog;
 
 fn store() -> ObjectStore {
@@ -46,7 +47,7 @@ async fn put_manifest(store: &ObjectStore, branch: u64, shard: u64, lsn: u64) {
 /// Joins; a refusal must contain the expected text and leave no trace.
 async fn check(directory: &Directory, store: &ObjectStore, lengths: &[usize], refusal: Option<&str>) {
     let before = (directory.load().await, store.list("identity").await);
-    match (directory.join_store(store, &log(lengths), Uuid::new_v4()).await, refusal) {
+    match (join_store(directory, store, &log(lengths), Uuid::new_v4()).await, refusal) {
         (Ok(_), None) => {}
         (Err(DirectoryError::Mismatch(reason)), Some(expected)) if reason.contains(expected) => {
             assert_eq!((directory.load().await, store.list("identity").await), before);
@@ -91,14 +92,14 @@ async fn a_new_run_is_accepted_only_if_it_has_the_stores_positions() {
     for (run, index, accepted) in [(1, 20, 1), (1, 19, 1), (2, 19, 1), (3, 21, 3)] {
         *fake.run.lock() = run;
         *fake.newest_index.lock() = Some(index);
-        assert_eq!(directory.accept_run(&store, &log).await.is_ok(), run == accepted, "run {run}");
-        assert_eq!(directory.metadata.get(ACCEPTED_RUN).await.unwrap().unwrap().bytes, format!("{accepted:010}"));
+        assert_eq!(accept_run(&directory, &store, &log).await.is_ok(), run == accepted, "run {run}");
+        assert_eq!(directory.metadata().get(ACCEPTED_RUN).await.unwrap().unwrap().bytes, format!("{accepted:010}"));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_run_is_accepted_while_the_store_hangs_or_fails() {
-    use alluvium_storage::object::faults::{Fate, FaultyStore};
+    use alluvium_objects::faults::{Fate, FaultyStore};
     use object_store::throttle::{ThrottleConfig, ThrottledStore};
     let fake = Arc::new(FakeLog::new());
     *fake.newest_index.lock() = Some(1);
@@ -110,8 +111,8 @@ async fn a_new_run_is_accepted_while_the_store_hangs_or_fails() {
         let store = ObjectStore::new(Arc::new(FaultyStore::new(slow, move |_| fate)), "".into(), RetryPolicy::none());
         let directory = empty_directory();
         let begun = tokio::time::Instant::now();
-        directory.accept_run(&store, &log).await.unwrap();
-        assert!(begun.elapsed().as_secs() < 3 && directory.metadata.get(ACCEPTED_RUN).await.unwrap().is_some());
+        accept_run(&directory, &store, &log).await.unwrap();
+        assert!(begun.elapsed().as_secs() < 3 && directory.metadata().get(ACCEPTED_RUN).await.unwrap().is_some());
     }
 }
 
@@ -126,7 +127,7 @@ async fn a_log_that_lacks_a_manifests_position_is_not_joined() {
     for index in [19, 20] {
         let log = FakeLog::new();
         *log.newest_index.lock() = Some(index);
-        let joined = directory.join_store(&store, &(Arc::new(log) as Arc<dyn LogClient>), Uuid::nil()).await;
+        let joined = join_store(&directory, &store, &(Arc::new(log) as Arc<dyn LogClient>), Uuid::nil()).await;
         assert_eq!(joined.is_ok(), index == 20, "{joined:?}");
     }
 }
@@ -157,13 +158,13 @@ async fn only_the_first_servers_store_is_joined() {
     let directory = Directory::new(Arc::new(Metadata::default()));
     let ours = store();
     let other = store();
-    assert_eq!(directory.is_store(&ours).await, Ok(false));
-    assert_eq!(directory.join_store(&ours, &log(&[]), Uuid::from_u128(1)).await.map(drop), Ok(()));
-    assert_eq!(directory.join_store(&ours, &log(&[]), Uuid::from_u128(2)).await.map(drop), Ok(()));
-    assert_eq!(directory.is_store(&ours).await, Ok(true));
+    assert_eq!(is_store(&directory, &ours).await, Ok(false));
+    assert_eq!(join_store(&directory, &ours, &log(&[]), Uuid::from_u128(1)).await.map(drop), Ok(()));
+    assert_eq!(join_store(&directory, &ours, &log(&[]), Uuid::from_u128(2)).await.map(drop), Ok(()));
+    assert_eq!(is_store(&directory, &ours).await, Ok(true));
     for refused in [
-        directory.join_store(&other, &log(&[]), Uuid::from_u128(3)).await.map(drop),
-        directory.is_store(&other).await.map(drop),
+        join_store(&directory, &other, &log(&[]), Uuid::from_u128(3)).await.map(drop),
+        is_store(&directory, &other).await.map(drop),
     ] {
         assert!(matches!(&refused, Err(DirectoryError::Mismatch(reason)) if reason.contains("--store")), "{refused:?}");
     }
@@ -195,7 +196,7 @@ async fn a_truncated_identity_is_repaired_and_reported_unless_the_store_is_anoth
         ours.put("identity/current", sound.slice(..length)).await.unwrap();
         check(&directory, &ours, &[], None).await;
         assert_eq!(ours.get("identity/current").await.unwrap(), sound);
-        let reports = alluvium_logstore::findings::reports(&*metadata).await.unwrap();
+        let reports = alluvium_logstore_api::findings::reports(&*metadata).await.unwrap();
         assert!(reports[0].finding.object == "identity/current" && reports[0].remove(&*metadata).await.unwrap());
     }
     let other = store();
@@ -211,7 +212,7 @@ async fn a_truncated_identity_is_repaired_and_reported_unless_the_store_is_anoth
 
 #[tokio::test]
 async fn a_lost_current_identity_does_not_pair_a_restored_store_with_its_old_log() {
-    use crate::cluster::restored::{SUPERSEDED, identity_key, is_paired};
+    use crate::cluster::store_identity::{SUPERSEDED, identity_key, is_paired};
 
     let store = store();
     store.put(&identity_key("old"), "old".into()).await.unwrap();

@@ -4,6 +4,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_directory::Directory;
+use alluvium_directory::record::{BranchRecord, Placement, ServerRecord};
+use alluvium_directory::times::find_commit;
+use alluvium_pageserver_api::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use alluvium_storage::commit::{Commit, Moment, Neighbours};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, Lsn};
@@ -12,11 +16,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::servers::Metadata;
-use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use crate::cluster::directory::Directory;
-use crate::cluster::record::{BranchRecord, Placement, ServerRecord};
 use crate::cluster::routes::RoutedPages;
-use crate::cluster::times::find_commit;
 
 const BRANCH: BranchId = BranchId(1);
 

@@ -3,9 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_directory::Directory;
+use alluvium_directory::branch_history::BranchHistory;
+use alluvium_directory::branches::{BranchPoint, Branches, NewBranch};
+use alluvium_directory::record::{BranchRecord, HorizonRecord};
+use alluvium_layers::manifest::StoredManifest;
+use alluvium_logstore_api::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_pageserver_api::retention::Retention;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::StoredManifest;
 use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -14,14 +19,10 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 
 use super::servers::{Cluster, Metadata, wait_until_served};
-use crate::cluster::branches::{BranchPoint, Branches, NewBranch};
 use crate::cluster::descendants::{Descendants, Kept, RegisteredDescendants};
-use crate::cluster::directory::Directory;
-use crate::cluster::record::{BranchRecord, HorizonRecord};
-use crate::compaction::{Retention, plan_garbage};
+use crate::compaction::plan_garbage;
 use crate::config::PageServerConfig;
 use crate::host::PageHost;
-use crate::shard::branch_history::BranchHistory;
 use crate::tests::workload::BRANCH;
 use crate::tests::{Fixture, config, eventually};
 
@@ -198,7 +199,7 @@ impl Descendants for Held {
         &self,
         branch: BranchId,
         shard: ShardId,
-    ) -> Option<std::collections::HashSet<alluvium_storage::layer::LayerName>> {
+    ) -> Option<std::collections::HashSet<alluvium_storage::LayerName>> {
         self.inner.named(branch, shard).await
     }
 
@@ -207,7 +208,7 @@ impl Descendants for Held {
         branch: BranchId,
         shard: ShardId,
         generation: Generation,
-        event: crate::cluster::sharing::SharingEvent,
+        event: alluvium_directory::sharing::SharingEvent,
     ) -> bool {
         self.inner.tell_sharing(branch, shard, generation, event).await
     }
@@ -281,14 +282,14 @@ async fn no_branch_begins_with_history_that_a_new_owner_drops() {
     let made = admin.create(&wanted("child", "main", BranchPoint::At(early))).await;
     held.goes_on.send_replace(true);
     eventually("history is dropped", async || {
-        crate::client::PageClient::status(&*new, BRANCH).await.expect("served").horizon_lsn > early
+        alluvium_pageserver_api::client::PageClient::status(&*new, BRANCH).await.expect("served").horizon_lsn > early
     })
     .await;
     let made = made.map(|record| record.branch);
     assert!(made.is_err(), "branch {made:?} begins at {early}, and history from there has gone");
     // What was told is what is true, once it is known; a lease there is possible, and one before is not.
     eventually("the horizon is told", async || {
-        let status = crate::client::PageClient::status(&*new, BRANCH).await.expect("served");
+        let status = alluvium_pageserver_api::client::PageClient::status(&*new, BRANCH).await.expect("served");
         directory.load().await.expect("readable").horizon(BRANCH) == status.horizon_lsn
     })
     .await;

@@ -1,10 +1,10 @@
 //! Secondaries: their placement, their pages through flushes and compactions, and the loss of an owner.
 
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use alluvium_storage::{BranchId, ShardId};
 use async_trait::async_trait;
 
 use super::servers::Cluster;
-use crate::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use crate::tests::eventually;
 use crate::tests::workload::BRANCH;
 

@@ -6,12 +6,13 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerReader};
+use alluvium_layers::layer::{LayerDescriptor, LayerError, LayerReader};
+use alluvium_pageserver_api::compaction::JobKind;
 use alluvium_storage::page::image_entry;
 use alluvium_storage::{BranchId, PageNo};
 
 use super::job::{MergedScan, ReconstructedPages, RunScan};
-use super::{Job, JobError, JobKind, Tile};
+use super::{Job, JobError, Tile};
 
 /// Pages chosen at random for each job, besides the last one with records.
 const SAMPLES: u64 = 4;

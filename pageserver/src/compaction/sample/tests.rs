@@ -2,14 +2,15 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use alluvium_storage::layer::format::LayerIdentity;
-use alluvium_storage::layer::{LayerCache, LayerDescriptor, LayerKind, LayerName, LayerReader, RunSettings, RunWriter};
+use alluvium_layers::layer::format::LayerIdentity;
+use alluvium_layers::layer::{LayerCache, LayerDescriptor, LayerKind, LayerReader, RunSettings, RunWriter};
+use alluvium_objects::{ObjectStore, RetryPolicy};
+use alluvium_pageserver_api::compaction::JobKind;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::record::{Record, RedoOp};
-use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId, TreeId};
+use alluvium_storage::{BranchId, Generation, LayerName, Lsn, PageNo, ShardId, TreeId};
 
-use super::super::{ALL_PAGES, Floor, Job, JobContext, JobKind, Tile, run_job};
+use super::super::{ALL_PAGES, Floor, Job, JobContext, Tile, run_job};
 use super::compare_samples;
 
 const BRANCH: BranchId = BranchId(4);

@@ -26,12 +26,13 @@ mod tests;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use alluvium_layers::layer::{COLLAPSED_LEVEL, LayerDescriptor, LayerId};
+use alluvium_pageserver_api::client::MergeLag;
+use alluvium_pageserver_api::compaction::JobKind;
 use alluvium_storage::Lsn;
-use alluvium_storage::layer::{COLLAPSED_LEVEL, LayerDescriptor, LayerId};
 
-use super::plan::{ALL_PAGES, Job, JobKind, floors};
+use super::plan::{ALL_PAGES, Job, floors};
 use super::{CompactionSettings, LsnRange, Tiling, runs_to_merge};
-use crate::client::MergeLag;
 use crate::layer_map::{LayerMap, Run};
 
 /// The number of waiting runs at which the lag of a shard's merges reaches its limit. Writers are slowed from a quarter of it.

@@ -1,8 +1,8 @@
 //! The planner of merges on a model of a shard, which has layer descriptors and no data.
 
-use alluvium_storage::layer::{LayerKind, LayerName};
+use alluvium_layers::layer::LayerKind;
 use alluvium_storage::testing::Random;
-use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
+use alluvium_storage::{BranchId, Generation, LayerName, Lsn, PageNo, ShardId};
 
 use super::*;
 use crate::layer_map::replace_layers;
@@ -153,7 +153,10 @@ fn the_lag_follows_the_number_of_waiting_runs_in_the_worst_shard() {
     let status = |flushes: u64, bytes: u64| {
         let mut model = Model::default();
         (0..flushes).for_each(|_| model.flush(0..PAGES, bytes));
-        crate::client::PageServerStatus { merge_lag: merge_lag(&model.runs, &model.settings), ..Default::default() }
+        alluvium_pageserver_api::client::PageServerStatus {
+            merge_lag: merge_lag(&model.runs, &model.settings),
+            ..Default::default()
+        }
     };
     assert_eq!(status(8, MIB).merge_lag, MergeLag::default());
     assert_eq!(status(16, MIB).merge_lag, MergeLag { bytes: 8 * MIB, limit_bytes: 32 * MIB });

@@ -1,6 +1,6 @@
 //! A frozen buffer's records, page by page, as layers take them.
 
-use alluvium_storage::layer::{PageEntries, PageEntriesBuffer};
+use alluvium_layers::layer::{PageEntries, PageEntriesBuffer};
 use alluvium_storage::{Lsn, PageNo};
 
 use super::RecordBuffer;

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 
-use alluvium_logstore::client::LogChunk;
-use alluvium_logstore::client::filter::StreamPiece;
+use alluvium_layers::layer::PIECE_BYTES;
+use alluvium_logstore_api::client::LogChunk;
+use alluvium_logstore_api::client::filter::StreamPiece;
 use alluvium_storage::batch::{BatchEncoder, MIN_PART_BYTES};
-use alluvium_storage::layer::PIECE_BYTES;
 use alluvium_storage::record::{PageRun, Record, RedoOp};
 use alluvium_storage::{Epoch, Lsn, PageNo, TreeId};
 

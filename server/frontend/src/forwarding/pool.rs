@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_compute::blocking::block_on;
-use alluvium_logstore::archive::Lineage;
+use alluvium_logstore_api::archive::Lineage;
 use alluvium_proto::analytics::{RunStatementRequest, RunStatementResponse};
 use alluvium_session::{PoolCall, ReadPool};
 use metrics::counter;

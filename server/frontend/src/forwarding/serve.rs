@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use alluvium_base::handoff::Supervisor;
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
-use alluvium_logstore::archive::Lineage;
+use alluvium_logstore_api::archive::Lineage;
 use alluvium_proto::analytics::{RunStatementRequest, RunStatementResponse};
 use alluvium_session::Server;
 use alluvium_storage::Lsn;

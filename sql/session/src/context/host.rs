@@ -7,7 +7,7 @@ use alluvium_base::error::Result;
 use alluvium_catalog::persistence::transaction_number::TransactionReport;
 use alluvium_monitoring::audit::AuditLog;
 use alluvium_storage::Lsn;
-use alluvium_storage::object::ObjectStore;
+use alluvium_storage::object::StoreHandle;
 use alluvium_storage::spill::FreeBytes;
 use alluvium_types::functions::system::access::RuleEntry;
 use alluvium_types::functions::system::ingest::StoreEntry;
@@ -62,7 +62,7 @@ pub trait NamedStores: Send + Sync {
     /// Returns all named stores, ordered by name.
     fn list(&self) -> Result<Vec<StoreEntry>>;
     /// Looks up a named store, and opens its object store. Fails with 42704 if it has been removed.
-    fn open(&self, name: &str) -> Result<Option<(StoreEntry, ObjectStore)>>;
+    fn open(&self, name: &str) -> Result<Option<(StoreEntry, StoreHandle)>>;
 }
 
 /// The file with the rules by which a listener admits clients.

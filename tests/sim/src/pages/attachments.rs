@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::liveness::attachments::{Attachments, Losses, Primary, of_majority};
+use alluvium_logstore::liveness::attachments::{Attachments, of_majority};
+use alluvium_logstore_api::liveness::{Losses, Primary};
 use alluvium_storage::BranchId;
 use futures::StreamExt;
 use futures::future::join_all;

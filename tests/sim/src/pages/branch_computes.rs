@@ -13,9 +13,9 @@ use alluvium_base::store::{Direction, Durability, KeyRange, StatementOutcome, St
 use alluvium_base::testing::Sequential;
 use alluvium_cluster::{Computes, Instance, InstanceType, Request, Verb};
 use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_directory::branches::{BranchPoint, Branches, NewBranch};
+use alluvium_directory::record::MAIN_NAME;
 use alluvium_failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, HostError, OpenError};
-use alluvium_pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
-use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_storage::BranchId;
 use futures::future::join_all;
 use tokio::sync::oneshot;

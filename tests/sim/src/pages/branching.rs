@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use alluvium_pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
-use alluvium_pageserver::cluster::directory::DirectoryError;
+use alluvium_directory::DirectoryError;
+use alluvium_directory::branches::{BranchPoint, Branches, NewBranch};
 use alluvium_storage::{BranchId, Lsn};
 
 use super::{BranchState, Plane};

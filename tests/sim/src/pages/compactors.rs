@@ -5,12 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use alluvium_pageserver::client::PageError;
-use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::compactors::{
-    Assignment, CompactorInfo, Discovery, JobOutcome, JobQueue, JobSource, LeaseId, QueuedJobStatus, SourceError,
-    Worker,
-};
+use alluvium_directory::Directory;
+use alluvium_pageserver::compactors::{Assignment, Discovery, JobOutcome, JobQueue, JobSource, SourceError, Worker};
+use alluvium_pageserver_api::client::PageError;
+use alluvium_pageserver_api::compaction::{CompactorInfo, LeaseId, QueuedJobStatus};
 use async_trait::async_trait;
 use tokio::sync::watch;
 

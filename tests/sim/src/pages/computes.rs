@@ -18,8 +18,8 @@ use alluvium_base::store::{
 use alluvium_base::supervision::interruptible;
 use alluvium_base::testing::Sequential;
 use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig, StartError, TestAids};
-use alluvium_logstore::client::LogError;
-use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_directory::Directory;
+use alluvium_logstore_api::client::LogError;
 use alluvium_pageserver::cluster::routes::RoutedPages;
 use alluvium_storage::PageNo;
 

@@ -4,14 +4,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use alluvium_logstore::client::filter::{Filtering, Pieces, StreamFilter, filtered, unfiltered};
-use alluvium_logstore::client::{
+use alluvium_logstore::state_machine::Outcome;
+use alluvium_logstore::state_machine::command::Command;
+use alluvium_logstore_api::client::filter::{Filtering, Pieces, StreamFilter, filtered, unfiltered};
+use alluvium_logstore_api::client::{
     BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
     StatusCaller, SwapOutcome,
 };
-use alluvium_logstore::liveness::attachments::{Losses, Primary};
-use alluvium_logstore::state_machine::Outcome;
-use alluvium_logstore::state_machine::command::Command;
+use alluvium_logstore_api::liveness::{Losses, Primary};
 use alluvium_pageserver::ingest::stream_filter::PageFiltering;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use async_trait::async_trait;
@@ -250,7 +250,7 @@ impl LogClient for SimLog {
         super::attachments::losses(&self.process, branch)
     }
 
-    async fn stream_lengths(&self) -> Result<alluvium_logstore::client::StreamLengths, LogError> {
+    async fn stream_lengths(&self) -> Result<alluvium_logstore_api::client::StreamLengths, LogError> {
         match self.ask(Ask::Lengths, true).await? {
             Asked::Lengths(lengths) => Ok(lengths),
             _ => panic!("the lengths were asked for, something else was answered"),

@@ -36,10 +36,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use alluvium_pageserver::client::PageClient;
-use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_directory::Directory;
 use alluvium_pageserver::cluster::routes::RoutedPages;
-use alluvium_pageserver::config::WallClock;
+use alluvium_pageserver_api::client::PageClient;
+use alluvium_pageserver_api::clock::WallClock;
 use alluvium_storage::{BranchId, Lsn};
 use compactors::Compactor;
 use computes::Ledger;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, Priority};
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, PageImage, Priority};
 use alluvium_storage::btree::TreeError;
 use alluvium_storage::page::Page;
 use alluvium_storage::{BranchId, Lsn, PageNo};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_storage::object::RetryPolicy;
+use alluvium_objects::RetryPolicy;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
@@ -71,12 +71,12 @@ impl SimStore {
     }
 
     /// As a process reaches it, with the wrapper that all use.
-    pub fn client(self: &Arc<SimStore>, process: &Arc<Process>) -> alluvium_storage::object::ObjectStore {
+    pub fn client(self: &Arc<SimStore>, process: &Arc<Process>) -> alluvium_objects::ObjectStore {
         let handle = StoreHandle { store: self.clone(), process: process.clone() };
         let sim = self.sim.clone();
         let jitter = move || sim.random(|random| random.below(1_000)) as f64 / 1_000.0;
         let retry = RetryPolicy::exponential(4, Duration::from_millis(50), Duration::from_secs(1), jitter);
-        let store = alluvium_storage::object::ObjectStore::new(Arc::new(handle), Path::default(), retry);
+        let store = alluvium_objects::ObjectStore::new(Arc::new(handle), Path::default(), retry);
         store.with_part_bytes(self.part_bytes)
     }
 

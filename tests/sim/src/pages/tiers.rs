@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use alluvium_cachenode::agent::CacheAgent;
+use alluvium_cachenode::discovery;
 use alluvium_cluster::memory::{CacheRecord, MemoryDirectory};
 use alluvium_compute::{MemoryScale, TierConfig};
-use alluvium_pagecache::agent::CacheAgent;
 use alluvium_pagecache::client::{CacheClient, CacheUnavailable, Renewal};
 use alluvium_pagecache::disk::DiskCacheConfig;
 use alluvium_pagecache::encrypted::EncryptedClient;
@@ -18,7 +19,7 @@ use alluvium_pagecache::node::{CacheNode, ENTRY_BYTES};
 use alluvium_pagecache::pool::CachePool;
 use alluvium_pagecache::testing::MemoryDisk;
 use alluvium_pagecache::{CachedPage, Keyspace};
-use alluvium_pageserver::client::{GetPage, PageImage};
+use alluvium_pageserver_api::client::{GetPage, PageImage};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{Lsn, PageNo};
 use async_trait::async_trait;
@@ -120,7 +121,7 @@ impl Plane {
             };
             let target = Duration::from_millis(options.latency_target_ms);
             let pool = Arc::new(CachePool::new(&self.zone_of(process.id), target, connect));
-            process.spawn(pool.clone().follow(directory(process)));
+            process.spawn(discovery::follow(pool.clone(), directory(process)));
             pool
         });
         let memory = MemoryScale::up_to(4.0);

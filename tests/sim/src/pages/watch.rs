@@ -3,12 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use alluvium_layers::manifest::{Head, Manifest};
 use alluvium_pageserver::compaction::has_unfinished_merge;
 use alluvium_pageserver::layer_map::LayerMap;
-use alluvium_storage::layer::LayerName;
 use alluvium_storage::layout::ShardLayout;
-use alluvium_storage::manifest::{Head, Manifest};
-use alluvium_storage::{BranchId, Lsn, ShardId};
+use alluvium_storage::{BranchId, LayerName, Lsn, ShardId};
 use bytes::Bytes;
 
 use crate::world::MAIN;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use alluvium_logstore::client::LogError;
 use alluvium_logstore::cluster::identity::node_id;
 use alluvium_logstore::cluster::members::{Member, Members};
 use alluvium_logstore::state_machine::Outcome;
 use alluvium_logstore::state_machine::command::Command;
+use alluvium_logstore_api::client::LogError;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use raft::eraftpb::Message;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use alluvium_pageserver::client::{GetPage, PageClient, Priority};
+use alluvium_pageserver_api::client::{GetPage, PageClient, Priority};
 use alluvium_storage::PageNo;
 
 use crate::options::{FailoverOptions, Options, PageOptions, StoreOptions, TierOptions};

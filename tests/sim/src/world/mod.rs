@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use alluvium_logstore::client::{LogChunk, LogError};
 use alluvium_logstore::cluster::identity::node_id;
 use alluvium_logstore::cluster::join::{Admission, JoinAction, PeerAnswer, PeerError, admit, enter};
 use alluvium_logstore::cluster::members::Member;
 use alluvium_logstore::node::ClusterView;
 use alluvium_logstore::state_machine::command::Command;
+use alluvium_logstore_api::client::{LogChunk, LogError};
 use alluvium_storage::{BranchId, Lsn};
 use protobuf::Message as _;
 use raft::eraftpb::Message;

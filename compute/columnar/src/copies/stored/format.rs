@@ -9,7 +9,7 @@ use std::io::Cursor;
 use std::sync::Arc;
 
 use alluvium_base::store::Leaf;
-use alluvium_storage::stored_columns::{VERSION, crc_of};
+use alluvium_objects::stored_columns::{VERSION, crc_of};
 use alluvium_storage::{Lsn, PageNo};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, RecordBatch, RecordBatchOptions, UInt64Array};
 use arrow::datatypes::{DataType, Field, Schema, UInt64Type};

@@ -22,8 +22,9 @@ use std::time::Duration;
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::handoff::Supervisor;
 use alluvium_base::store::Leaf;
-use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
-use alluvium_storage::stored_columns::{MANIFEST, discarded, is_damaged};
+use alluvium_objects::stored_columns::{MANIFEST, discarded, is_damaged};
+use alluvium_objects::{ObjectStore, SwapError, Versioned};
+use alluvium_storage::object::ObjectError;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use format::{FormatError, Reader, Writer};
@@ -96,11 +97,11 @@ struct Manifest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry {
     name: String,
-    /// The LSN of the stored state. Page servers read it too, in [`alluvium_storage::stored_columns::newest_lsn`].
+    /// The LSN of the stored state. Page servers read it too, in [`alluvium_objects::stored_columns::newest_lsn`].
     at: u64,
     /// The LSN of the first stored state with which this state shares segments. The state holds no row that was deleted
     /// before that LSN. Page servers delete the state when that LSN has left the history, in
-    /// [`alluvium_storage::stored_columns::expire`].
+    /// [`alluvium_objects::stored_columns::expire`].
     since: u64,
     /// The columns of the copy, in ascending order.
     columns: Vec<ColumnId>,

@@ -1,7 +1,7 @@
 //! Copies that are stored, loaded, replaced and damaged, on an object store in memory.
 
+use alluvium_objects::RetryPolicy;
 use alluvium_storage::PageNo;
-use alluvium_storage::object::RetryPolicy;
 use alluvium_types::DataType;
 use arrow::array::{ArrayRef, BinaryArray, Int64Array, StringViewArray};
 
@@ -43,7 +43,7 @@ fn layout(columns: Vec<ColumnId>) -> alluvium_base::error::Result<Layout> {
 fn copies(objects: &ObjectStore, limit_bytes: usize) -> StoredCopies {
     StoredCopies::new(
         objects.clone(),
-        alluvium_storage::stored_columns::prefix(alluvium_storage::BranchId(7), 0),
+        alluvium_objects::stored_columns::prefix(alluvium_storage::BranchId(7), 0),
         limit_bytes,
     )
 }
@@ -146,7 +146,7 @@ async fn the_oldest_copies_make_room() {
 async fn copies_expire_with_the_history_that_they_may_show() {
     let objects = store();
     let copies = copies(&objects, 1 << 20);
-    let expire = |cutoff| alluvium_storage::stored_columns::expire(&objects, "branches/7/columns", Lsn(cutoff));
+    let expire = |cutoff| alluvium_objects::stored_columns::expire(&objects, "branches/7/columns", Lsn(cutoff));
     let mut table = copy(vec![segment(0)]);
     let (first, _) = copies.save(tree(1), &table, Lsn(100), &leaves(), None).await.expect("stored");
     let key = |number: i64| std::ops::Bound::Included(Bytes::copy_from_slice(&number.to_be_bytes()));
@@ -191,7 +191,7 @@ async fn a_flipped_bit_in_any_object_is_reported_by_the_scrubber_or_its_reader()
         for number in [1, 2] {
             first.save(tree(number), &all, LSN, &leaves(), None).await.expect("stored");
         }
-        let scrub = || alluvium_storage::stored_columns::scrub(&objects, "branches/7/columns", |_| async { true });
+        let scrub = || alluvium_objects::stored_columns::scrub(&objects, "branches/7/columns", |_| async { true });
         assert_eq!(scrub().await, Ok(Vec::new()));
         flip(&objects, &key).await;
         if scrubs {
@@ -223,7 +223,7 @@ async fn the_loss_of_the_manifest_gives_no_name_out_twice() {
         old.save(tree(1), &copy(vec![segment(0)]), LSN, &leaves(), None).await.expect("stored");
         flip(&objects, "branches/7/columns/manifest").await;
         if expires {
-            alluvium_storage::stored_columns::expire(&objects, "branches/7/columns", Lsn(0)).await.expect("expired");
+            alluvium_objects::stored_columns::expire(&objects, "branches/7/columns", Lsn(0)).await.expect("expired");
         }
         for key in objects.list("branches/7/columns").await.expect("a list").iter().filter(|_| loses_all) {
             objects.delete(key).await.expect("deleted");

@@ -7,8 +7,8 @@ use alluvium_base::error::{Result, SqlState};
 use alluvium_base::handoff::Delegation;
 use alluvium_base::store::Interrupt;
 use alluvium_base::supervision::wait_interrupt;
+use alluvium_objects::ObjectStore;
 use alluvium_storage::TreeId;
-use alluvium_storage::object::ObjectStore;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 

@@ -10,7 +10,7 @@ use alluvium_base::store::{
     Store, TableLockMode, TransactionOptions, TreeStatus, WaitPolicy,
 };
 use alluvium_base::testing::Sequential;
-use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_logstore_api::client::{LogClient, LogError};
 use alluvium_storage::BranchId;
 use bytes::Bytes;
 

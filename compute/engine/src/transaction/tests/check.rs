@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::SqlError;
 use alluvium_base::store::{InterruptReason, IsolationLevel, PageProblem};
-use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use alluvium_storage::{BranchId, PageNo, TreeId};
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::store::{Durability, ReplicationStatus};
-use alluvium_logstore::client::LogClient;
+use alluvium_logstore_api::client::LogClient;
 
 use super::World;
 use crate::testing::always_open;

@@ -8,7 +8,7 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{Direction, Interrupt, InterruptReason, KeyRange, Store, TransactionOptions};
 use alluvium_base::supervision::interruptible;
 use alluvium_base::testing::Sequential;
-use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use alluvium_storage::{BranchId, TreeId};
 use async_trait::async_trait;
 

@@ -2,7 +2,7 @@
 
 use alluvium_base::error::SqlState;
 use alluvium_base::store::{FoundReceipts, MAX_RECEIPT_BYTES, Receipt, Receipts, StatementOutcome};
-use alluvium_logstore::client::LogClient;
+use alluvium_logstore_api::client::LogClient;
 use alluvium_storage::batch::{BatchEncoder, MIN_PART_BYTES};
 use alluvium_storage::{Epoch, Lsn};
 use futures::FutureExt;

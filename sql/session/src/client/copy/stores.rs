@@ -4,7 +4,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{READ_SERVER_FILES_OID, denied};
 use alluvium_executor::engine::StorePath;
-use alluvium_storage::object::ObjectStore;
+use alluvium_storage::object::StoreHandle;
 
 use crate::client::Session;
 
@@ -13,7 +13,7 @@ pub(super) const STORE_SCHEME: &str = "store://";
 
 /// A `store://` URL that the current role may use.
 pub(super) struct StoreUrl<'a> {
-    store: Option<ObjectStore>,
+    store: Option<StoreHandle>,
     /// The text before the path.
     pub root: &'a str,
     path: &'a str,

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use alluvium_cluster::{Computes, InstanceType, Node, NodeState, Role, RoleKind};
 use alluvium_compute::ComputeConfig;
+use alluvium_directory::record::MAIN_NAME;
 use alluvium_failover::{Cause, Clients, ComputeNode, NodeConfig, NodeError, RoleSource, Served};
-use alluvium_pageserver::cluster::record::MAIN_NAME;
 use host::SimHost;
 use parking_lot::Mutex;
 use tokio::sync::watch;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_cluster::instances::agent::PRIMARY;
 use alluvium_cluster::{Instance, InstanceType, Operation, Refusal, RefusalKind, Request, Verb};
-use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_directory::record::MAIN_NAME;
 
 use super::Running;
 use crate::options::FailoverOptions;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use alluvium_logstore::client::{
+use alluvium_logstore_api::client::{
     LogError, MetadataChanges, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome,
 };
 use alluvium_storage::LogPosition;

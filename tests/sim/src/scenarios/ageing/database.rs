@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use alluvium_pageserver::client::{GetPage, PageClient, PageError, Priority};
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, Priority};
 use alluvium_storage::batch::{BatchEncoder, MIN_PART_BYTES};
 use alluvium_storage::btree::{Cursor, PageWriter, Reclaimed, TreeError, reclaim_step, write_sorted};
 use alluvium_storage::page::Page;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use alluvium_cluster::Source;
 use alluvium_cluster::branches::deleted::Kind;
 use alluvium_cluster::branches::policy::PolicyChange;
-use alluvium_logstore::time::WallTime;
-use alluvium_pageserver::cluster::branches::BranchPoint;
-use alluvium_pageserver::cluster::policy::RetentionOptions;
-use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_directory::branches::BranchPoint;
+use alluvium_directory::policy::RetentionOptions;
+use alluvium_directory::record::MAIN_NAME;
+use alluvium_logstore_api::time::WallTime;
 use alluvium_storage::BranchId;
 use tokio::time::Instant;
 

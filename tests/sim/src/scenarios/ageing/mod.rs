@@ -26,9 +26,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_cluster::Source;
 use alluvium_cluster::branches::deleted::Kind;
-use alluvium_pageserver::client::PageClient;
-use alluvium_pageserver::cluster::branches::BranchPoint;
-use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_directory::branches::BranchPoint;
+use alluvium_directory::record::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver_api::client::PageClient;
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::Instant;
 

@@ -2,8 +2,8 @@
 
 use alluvium_cluster::Source;
 use alluvium_cluster::branches::deleted::Kind;
-use alluvium_pageserver::cluster::branches::BranchPoint;
-use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_directory::branches::BranchPoint;
+use alluvium_directory::record::MAIN_NAME;
 use alluvium_storage::BranchId;
 use tokio::time::Instant;
 

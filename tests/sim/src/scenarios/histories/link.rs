@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StreamLengths};
-use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_logstore_api::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StreamLengths};
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -19,7 +19,7 @@ use alluvium_base::store::{Durability, Store, TransactionOptions};
 use alluvium_compute::testing::{MemoryLog, ReplayPages};
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_history::{History, Losses, Outcome};
-use alluvium_pageserver::config::WallClock;
+use alluvium_pageserver_api::clock::WallClock;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{Lsn, TreeId};
 use link::Link;

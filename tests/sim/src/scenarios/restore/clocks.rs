@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use alluvium_logstore::time::WallTime;
+use alluvium_logstore_api::time::WallTime;
 use parking_lot::Mutex;
 
 use super::{Dice, now_us, sleep};

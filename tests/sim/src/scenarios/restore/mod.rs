@@ -26,7 +26,7 @@ use alluvium_backup::{
 };
 use alluvium_logstore::archive::{RecoveryObject, starting_state};
 use alluvium_logstore::survivor::Survivor;
-use alluvium_pageserver::client::{GetPage, PageClient, PageError, Priority};
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, Priority};
 use alluvium_storage::page::Page;
 use alluvium_storage::{BranchId, Lsn};
 use backups::{Backups, Completed};

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use alluvium_backup::BackupStore;
 use alluvium_backup::region::Follower;
-use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_directory::record::MAIN_BRANCH;
+use alluvium_directory::{Directory, Snapshot};
+use alluvium_logstore_api::client::{LogClient, LogError};
 use alluvium_pageserver::PageServerConfig;
-use alluvium_pageserver::client::{GetPage, PageClient, PageError, Priority};
-use alluvium_pageserver::cluster::directory::{Directory, Snapshot};
-use alluvium_pageserver::cluster::record::MAIN_BRANCH;
-use alluvium_pageserver::config::WallClock;
+use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, Priority};
+use alluvium_pageserver_api::clock::WallClock;
 use alluvium_storage::page::Page;
 use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;

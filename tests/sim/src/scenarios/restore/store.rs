@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_objects::RetryPolicy;
 use alluvium_storage::encryption::MasterKeys;
-use alluvium_storage::object::RetryPolicy;
 use alluvium_storage::testing::{insecure_random, master_key_text};
 use async_trait::async_trait;
 use futures::StreamExt;
@@ -91,10 +91,10 @@ impl Bucket {
     }
 
     /// A client whose requests pass `gate`. Once `budget` is used up, no request has an effect.
-    pub fn client(&self, dice: &Dice, gate: &Gate, budget: Budget) -> alluvium_storage::object::ObjectStore {
+    pub fn client(&self, dice: &Dice, gate: &Gate, budget: Budget) -> alluvium_objects::ObjectStore {
         let handle = Handle { inner: self.0.clone(), dice: dice.clone(), gate: gate.clone(), budget };
         let retry = RetryPolicy::exponential(6, Duration::from_millis(10), Duration::from_millis(100), || 0.5);
-        let store = alluvium_storage::object::ObjectStore::new(Arc::new(handle), Path::default(), retry);
+        let store = alluvium_objects::ObjectStore::new(Arc::new(handle), Path::default(), retry);
         let Some(file) = self.1.clone() else { return store };
         let masters = MasterKeys::load(move || Ok(master_key_text(&file.lock())), insecure_random);
         store.with_master_keys("simulated", Some(masters.expect("the keys are well-formed")))

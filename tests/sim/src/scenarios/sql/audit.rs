@@ -1,7 +1,7 @@
 //! The checks of a database whose writers have left. They resolve every unknown outcome, and then allow only one state.
 
 use alluvium_base::error::Result;
-use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_directory::record::MAIN_NAME;
 use alluvium_storage::BranchId;
 
 use super::ledger::{Ddl, Snapshot};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use alluvium_base::error::Result;
 use alluvium_decoding::protocol::{ReceiverFrame, SenderFrame, StatusUpdate};
-use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_directory::record::MAIN_NAME;
 use alluvium_storage::Lsn;
 
 use super::Run;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use alluvium_base::error::Result;
 use alluvium_cluster::{RoleKind, Storage};
+use alluvium_directory::record::MAIN_NAME;
 use alluvium_logstore::cluster::identity::node_id;
-use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_storage::BranchId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use alluvium_cluster::instances::agent::PRIMARY;
 use alluvium_cluster::{RefusalKind, Request, Verb};
+use alluvium_directory::record::MAIN_NAME;
 use alluvium_logstore::cluster::identity::node_id;
-use alluvium_pageserver::cluster::record::MAIN_NAME;
 use tokio::sync::oneshot;
 
 use super::{BEGINNING_US, Run, SUBSCRIBER};

@@ -9,9 +9,9 @@ use alluvium_failover::{
     Branch, Clients, ComputeNode, FrontEnd, Host, HostError, NodeConfig, RoleSource, Served, Sessions,
 };
 use alluvium_node::{Environment, JoinedTimeline, Node, Services, SlotLimits, SqlSettings};
+use alluvium_objects::RetryPolicy;
 use alluvium_protocol::client::Network;
 use alluvium_session::Server;
-use alluvium_storage::object::RetryPolicy;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_wire::{Authentication, MemoryListener, WireConfig};
 use async_trait::async_trait;

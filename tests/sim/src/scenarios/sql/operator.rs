@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use alluvium_cluster::{InstanceType, Role, RoleKind, Source, Storage};
+use alluvium_directory::branches::BranchPoint;
+use alluvium_directory::record::MAIN_NAME;
 use alluvium_failover::RoleSource;
-use alluvium_pageserver::cluster::branches::BranchPoint;
-use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_storage::BranchId;
 
 use super::audit::{Auditor, check_flows, check_replicas, check_slots};

@@ -1,7 +1,7 @@
 //! Clients that check snapshots of any node, also of a primary that has been replaced.
 
 use alluvium_base::error::Result;
-use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_directory::record::MAIN_NAME;
 
 use super::ledger::{Account, Snapshot, Transfers};
 use super::network::{Session, number};

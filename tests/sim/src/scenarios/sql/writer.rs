@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use alluvium_base::error::Result;
-use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_directory::record::MAIN_NAME;
 
 use super::Run;
 use super::faults::{DDL_MARK, TRANSFER_MARK};

@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_backup::HistoryStore;
-use alluvium_storage::object::{ObjectError, SwapError};
+use alluvium_objects::SwapError;
+use alluvium_storage::object::ObjectError;
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! The stored history, on an object store in memory.
 
-use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 
 use super::*;
 

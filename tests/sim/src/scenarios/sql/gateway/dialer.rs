@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use alluvium_directory::record::MAIN_NAME;
 use alluvium_gateway::{Dialer, Upstream};
-use alluvium_pageserver::cluster::record::MAIN_NAME;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};

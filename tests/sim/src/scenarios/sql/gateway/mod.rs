@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use alluvium_directory::record::MAIN_NAME;
 use alluvium_gateway::{Limits, Sessions};
-use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_protocol::gateway::Client;
 use alluvium_wire::gateway::GatewayConfig;
 use bytes::BytesMut;

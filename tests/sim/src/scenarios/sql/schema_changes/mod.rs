@@ -10,7 +10,7 @@ mod writer;
 
 use std::sync::Arc;
 
-use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_directory::record::MAIN_NAME;
 use parking_lot::Mutex;
 
 use self::changes::{CHANGES, COLUMNS, Change, DEFINITION, tables};

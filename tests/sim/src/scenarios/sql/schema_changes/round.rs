@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_pageserver::cluster::record::MAIN_NAME;
+use alluvium_directory::record::MAIN_NAME;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
