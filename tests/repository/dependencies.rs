@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
-use std::process::Command;
 
-use super::{CRATES, crate_name, report, root};
+use super::workspace::{cargo, member};
+use super::{CRATES, report};
 
 /// Dependencies that the crates in a folder must not have: the absences that ARCHITECTURE.md promises. (Crates of our own that
 /// stand above are covered by their order.) The path of a manifest names one crate, without those nested in it.
@@ -17,69 +17,71 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("proto/Cargo.toml", &["tokio"]),
     ("proto", &["storage", "serde", "datafusion", "arrow"]),
     ("storage", &["tonic", "axum", "hyper", "raft", "proto", "transport", "rand", "datafusion", "arrow"]),
-    ("logstore", &["axum", "object_store", "rand", "datafusion", "arrow"]),
-    ("compute/pagecache", &["logstore", "axum", "object_store", "raft", "rand", "datafusion", "arrow"]),
-    ("control/backup", &["axum", "raft", "rand", "tonic"]),
-    ("pageserver", &["axum", "raft", "rand", "datafusion", "arrow"]),
+    ("storage/Cargo.toml", &["tokio", "object_store", "reqwest", "rustls"]),
+    ("logstore", &["axum", "object_store", "layers", "rand", "datafusion", "arrow"]),
+    ("pageserver", &["axum", "logstore", "raft", "rand", "datafusion", "arrow"]),
+    // The contracts of the tiers have no server, no transport and no object store.
+    ("logstore/api", &["tonic", "raft", "objects"]),
+    ("pageserver/api", &["tonic", "object_store"]),
+    ("pageserver/directory", &["tonic", "object_store"]),
+    // An edit of compaction, of an object store or of Raft recompiles neither SQL nor the transaction engine.
     (
         "sql",
         &[
             "proto",
             "transport",
-            "logstore",
-            "pageserver",
+            "logstore-api",
+            "pageserver-api",
             "compute",
             "tokio",
-            "tokio-util",
-            "tokio-stream",
             "tonic",
             "axum",
             "raft",
             "object_store",
         ],
     ),
-    ("compute/columnar", &["compute"]),
-    ("sql/settings", &["planner", "executor"]),
-    ("services/advisor", &["tokio", "tonic", "axum"]),
-    ("services/inspection", &["tokio", "tonic", "axum"]),
-    ("services/maintenance", &["tokio", "tonic", "axum"]),
-    ("services", &["proto", "transport", "logstore", "pageserver", "raft", "object_store"]),
+    (
+        "services",
+        &["proto", "transport", "logstore-api", "pageserver-api", "raft", "object_store", "datafusion", "arrow"],
+    ),
     (
         "compute/engine",
-        &[
-            "syntax",
-            "types",
-            "catalog",
-            "planner",
-            "executor",
-            "session",
-            "object_store",
-            "raft",
-            "axum",
-            "datafusion",
-            "arrow",
-        ],
+        &["logstore", "pageserver", "cluster", "tonic", "object_store", "raft", "axum", "datafusion", "arrow"],
     ),
+    ("compute/pagecache", &["logstore", "pageserver", "axum", "object_store", "raft", "rand", "datafusion", "arrow"]),
+    // An edit of the SQL engine recompiles none of these.
+    ("protocol", &["syntax", "types", "tonic", "object_store"]),
+    ("compute/engine", &["syntax", "types"]),
+    ("compute/failover", &["base", "syntax", "types", "logstore", "pageserver", "rand"]),
+    ("compute/http", &["syntax", "types", "compute", "logstore-api", "pageserver-api", "reqwest"]),
+    ("compute/gateway", &["syntax", "types", "compute", "logstore-api", "pageserver-api"]),
+    ("control", &["syntax", "types", "compute", "raft", "datafusion", "arrow"]),
+    ("sql/settings", &["planner", "executor"]),
+    ("services/advisor", &["tokio", "tonic", "axum"]),
+    ("services/maintenance", &["tokio", "tonic", "axum"]),
+    ("compute/columnar", &["compute"]),
+    ("compute/wire", &["compute", "logstore-api", "pageserver-api", "datafusion", "arrow"]),
+    ("compute/cachenode", &["logstore", "raft", "datafusion", "arrow"]),
     (
-        "compute/failover",
-        &["base", "syntax", "types", "catalog", "planner", "executor", "settings", "ddl", "plpgsql", "session", "rand"],
+        "compute/node",
+        &["columnar", "wire", "logstore", "pageserver", "clap", "rand", "tonic", "axum", "raft", "datafusion", "arrow"],
     ),
-    ("compute/wire", &["compute", "storage", "logstore", "pageserver", "datafusion", "arrow"]),
-    ("compute/http", &["session", "catalog", "compute", "storage", "logstore", "pageserver", "reqwest"]),
-    ("compute/gateway", &["syntax", "session", "catalog", "compute", "storage", "logstore", "pageserver", "cluster"]),
-    ("control/api", &["logstore", "transport", "tonic", "base", "session", "compute", "raft", "datafusion", "arrow"]),
-    ("compute/node", &["columnar", "wire", "clap", "rand", "tonic", "axum"]),
-    ("compute/frontend", &["clap"]),
-    ("control/admin", &["clap"]),
-    ("control/process", &["clap", "session", "compute"]),
-    ("services", &["raft", "datafusion", "arrow"]),
-    ("compute/node", &["raft", "datafusion", "arrow"]),
-    ("compute/frontend", &["raft", "datafusion", "arrow"]),
-    ("control/process", &["raft", "datafusion", "arrow"]),
-    ("control/options", &["raft", "datafusion", "arrow"]),
-    ("control/admin", &["raft", "datafusion", "arrow"]),
-    ("control/ctl", &["raft", "datafusion", "arrow"]),
+    ("control/cluster", &["logstore", "pageserver", "tonic"]),
+    ("control/backup", &["axum", "rand", "tonic"]),
+    ("control/api", &["logstore", "transport", "tonic", "base"]),
+    ("control/process", &["clap"]),
+    ("server", &["raft", "datafusion", "arrow"]),
+    ("server/admin", &["clap"]),
+    ("server/frontend", &["clap"]),
     ("alluvium", &["raft", "datafusion", "arrow"]),
+];
+
+/// Crates that the crates in a folder must not import themselves, although they depend on them through `sql/base`.
+const INDIRECT_ONLY: &[(&str, &str)] = &[
+    ("protocol", "storage"),
+    ("compute/wire", "storage"),
+    ("compute/http", "storage"),
+    ("compute/gateway", "storage"),
 ];
 
 /// Edges of the graph through which some crates get a forbidden dependency indirectly. The lists are separated by spaces.
@@ -96,78 +98,39 @@ struct Exception {
 
 /// The known indirect violations. This list must only shrink, so the test fails for each word that is no longer needed.
 const EXCEPTIONS: &[Exception] = &[
-    // One crate has both the formats of keys, rows and pages, and the clients of the object stores.
+    // The clients of the clouds use HTTP, and wait for random times between attempts.
     Exception {
-        from: "storage",
-        to: "object_store reqwest tokio",
-        brings: "hyper object_store rand tokio tokio-util",
-        into: "storage logstore pageserver sql services control/backup compute/engine compute/failover compute/node \
-               compute/pagecache",
+        from: "objects",
+        to: "object_store reqwest",
+        brings: "hyper object_store rand",
+        into: "storage logstore pageserver control/backup compute/failover compute/node",
     },
-    // One crate has both the client and the server of the log.
+    // These crates run a log node in their process, or use the gRPC client that is beside it.
     Exception {
         from: "logstore",
         to: "raft",
         brings: "raft rand",
-        into: "logstore pageserver alluvium control/admin control/api control/backup control/ctl control/options \
-               control/process compute/engine compute/failover compute/frontend compute/node compute/pagecache",
+        into: "logstore alluvium control/api control/backup control/ctl control/process server",
     },
-    // One crate has both the page server and its client.
-    Exception {
-        from: "pageserver",
-        to: "logstore object_store",
-        brings: "logstore object_store rand",
-        into: "pageserver control/backup compute/engine compute/failover compute/node compute/pagecache",
-    },
-    // The metadata map is stored in the log service.
-    Exception { from: "cluster", to: "logstore", brings: "logstore", into: "compute/pagecache" },
     // The gRPC server routes its requests with Axum.
-    Exception {
-        from: "tonic",
-        to: "axum",
-        brings: "axum",
-        into: "logstore pageserver control/backup compute/engine compute/node compute/pagecache",
-    },
+    Exception { from: "tonic", to: "axum", brings: "axum", into: "logstore pageserver control/backup" },
     // The generated clients and servers use Tonic, which runs on Tokio.
     Exception { from: "proto", to: "tonic tonic-prost", brings: "tokio", into: "proto" },
-    // The traits of the tiers' clients are in the same crates as their gRPC implementations.
-    Exception { from: "backup", to: "cluster logstore pageserver", brings: "tonic", into: "control/backup" },
-    // The API reaches the tiers through `backup` and `cluster`, and the records of branches are in `pageserver`.
-    Exception {
-        from: "control",
-        to: "backup cluster pageserver",
-        brings: "logstore tonic transport",
-        into: "control/api",
-    },
-    // A node needs only the traits of the tiers' clients, but their crates also have the gRPC implementations.
-    Exception {
-        from: "node",
-        to: "cluster compute failover logstore pageserver",
-        brings: "tonic",
-        into: "compute/node",
-    },
+    // A backup reads the log's archive and runs a page server, and those crates also have the gRPC services.
+    Exception { from: "backup", to: "logstore pageserver", brings: "tonic", into: "control/backup" },
+    // The API runs backups.
+    Exception { from: "control", to: "backup", brings: "logstore tonic transport", into: "control/api" },
     // The SQL engine and the PostgreSQL client generate random values.
     Exception {
         from: "node",
-        to: "catalog decoding maintenance replication services session types",
+        to: "advisor catalog decoding jobs maintenance protocol replication session types",
         brings: "rand",
         into: "compute/node",
     },
     // The transaction engine implements the storage traits of `sql/base`.
     Exception { from: "compute", to: "base", brings: "base", into: "compute/failover" },
-    // Every SQL crate depends on `storage`, at least for types such as `Lsn`.
-    Exception {
-        from: "wire",
-        to: "base catalog decoding monitoring notifications planner replication session settings syntax types",
-        brings: "storage",
-        into: "compute/wire",
-    },
-    // The HTTP port runs its statements through `wire`, and `base` depends on `storage`.
-    Exception { from: "http", to: "base wire", brings: "catalog reqwest session storage", into: "compute/http" },
-    // The frames of the protocol are in the same crate as the SQL server, and `base` depends on `storage`.
-    Exception { from: "gateway", to: "base wire", brings: "catalog session storage syntax", into: "compute/gateway" },
     // The front end starts the columnar engine.
-    Exception { from: "frontend", to: "columnar", brings: "arrow datafusion", into: "compute/frontend alluvium" },
+    Exception { from: "frontend", to: "columnar", brings: "arrow datafusion", into: "server/frontend alluvium" },
     // The binary's tests use the columnar engine, and a dev-dependency cannot be optional.
     Exception { from: "alluvium", to: "columnar", brings: "arrow datafusion", into: "alluvium" },
 ];
@@ -181,9 +144,10 @@ struct Package<'a> {
 }
 
 impl Package<'_> {
-    /// Whether the package has this name or belongs to its family, as `arrow-array` belongs to `arrow`.
+    /// Whether the package has this name or belongs to its family, as `arrow-array` belongs to `arrow`. Our own crates form no
+    /// families, because a contract such as `logstore-api` is allowed where its server is not.
     fn belongs_to(&self, family: &str) -> bool {
-        self.name.strip_prefix(family).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+        self.name.strip_prefix(family).is_some_and(|rest| rest.is_empty() || !self.is_ours && rest.starts_with('-'))
     }
 }
 
@@ -212,7 +176,8 @@ impl<'a> Graph<'a> {
 
     /// Returns the member of the workspace that is in a folder.
     fn member(&self, folder: &str) -> Package<'a> {
-        let found = self.0.keys().find(|package| package.is_ours && package.name == crate_name(folder));
+        let name = member(folder).name.trim_start_matches("alluvium-");
+        let found = self.0.keys().find(|package| package.is_ours && package.name == name);
         *found.unwrap_or_else(|| panic!("Cargo's graph lacks {folder}"))
     }
 
@@ -304,7 +269,7 @@ fn an_exception_covers_only_its_indirect_paths() {
     let check = |below: &str, to: &'static str| {
         let tree = format!("0alluvium-storage v1\n1a v1\n2rand v1\n{below}");
         let exception = Exception { from: "storage", to, brings: "rand", into: "storage" };
-        offenders(&Graph::parse(&tree), &[("storage", &["rand"])], &[exception])
+        offenders(&Graph::parse(&tree), &[("storage/Cargo.toml", &["rand"])], &[exception])
     };
     assert_eq!(check("1random v1", "a"), [""; 0]);
     assert_eq!(check("1b v1\n2a v1 (*)", "a"), ["storage -> b -> a -> rand"]);
@@ -315,11 +280,18 @@ fn an_exception_covers_only_its_indirect_paths() {
 
 #[test]
 fn crates_lack_what_they_promise_to_lack() {
-    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-    let arguments = "tree --locked --workspace --all-features --edges normal --prefix depth --color never";
-    let output = Command::new(cargo).args(arguments.split(' ')).current_dir(root()).output().expect("cargo runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let tree = String::from_utf8_lossy(&output.stdout);
+    // The graph of `cargo metadata` also has optional dependencies that no feature enables.
+    let tree = cargo("tree --locked --workspace --all-features --edges normal --prefix depth --color never");
     let found = offenders(&Graph::parse(&tree), FORBIDDEN_DEPENDENCIES, EXCEPTIONS);
     report("a crate has no forbidden dependency, except indirectly through a listed edge", &found);
+}
+
+#[test]
+fn the_protocol_knows_no_pages() {
+    let imports = |folder: &str, used: &str| {
+        let mut normal = member(folder).dependencies.iter().filter(|dependency| dependency.is_normal);
+        normal.any(|dependency| dependency.name == member(used).name)
+    };
+    let offenders = INDIRECT_ONLY.iter().filter(|(folder, used)| imports(folder, used));
+    report("a crate does not import", &offenders.map(|(folder, used)| format!("{folder}: {used}")).collect::<Vec<_>>());
 }

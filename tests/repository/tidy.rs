@@ -7,22 +7,33 @@ mod dependencies;
 mod imports;
 mod scripts;
 mod style;
+mod workspace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Component, Path, PathBuf};
+
+use self::workspace::{MEMBERS, member};
 
 /// Crates, lowest first: one may depend on those before it.
 const CRATES: &[&str] = &[
     "proto",
     "proto/transport",
     "storage",
+    "storage/blocking",
+    "storage/objects",
+    "storage/layers",
+    "logstore/api",
     "logstore",
+    "pageserver/api",
+    "pageserver/directory",
     "pageserver",
     "control/cluster",
     "compute/pagecache",
+    "compute/cachenode",
     "control/backup",
     "sql/base",
+    "protocol",
     "compute/engine",
     "sql/vector",
     "sql/syntax",
@@ -38,26 +49,24 @@ const CRATES: &[&str] = &[
     "sql/notifications",
     "sql/session",
     "services/advisor",
-    "services/inspection",
     "services/jobs",
     "services/maintenance",
     "services/replication",
-    "services",
     "sql",
     "compute/budgets",
-    "compute/columnar",
     "compute/failover",
     "compute/wire",
     "compute/http",
     "compute/gateway",
     "compute/node",
+    "compute/columnar",
     "control/import",
     "control/api",
     "control/process",
-    "control/options",
-    "control/admin",
-    "compute/frontend",
     "control/ctl",
+    "server/admin",
+    "server/frontend",
+    "server/embedded",
     "benches/workload",
     "alluvium",
     "tests/features",
@@ -67,23 +76,37 @@ const CRATES: &[&str] = &[
     "tests/sim",
 ];
 
+/// The top-level folders that hold crates, lowest first.
+const FOLDERS: &[&str] = &[
+    "proto",
+    "storage",
+    "logstore",
+    "pageserver",
+    "sql",
+    "protocol",
+    "services",
+    "control",
+    "compute",
+    "server",
+    "benches",
+    "alluvium",
+    "tests",
+];
+
 /// Text that must not stand in a crate's own code (its tests aside), with the reason.
 const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
-    ("storage/src", &["tokio::net", "std::net", "TcpStream"], "storage opens no socket"),
-    ("storage/src", &["Instant::now", "SystemTime::now"], "storage reads no clock"),
+    ("storage", &["tokio::net", "std::net", "TcpStream"], "storage opens no socket"),
+    ("storage", &["Instant::now", "SystemTime::now"], "storage reads no clock"),
     ("sql", &["thread_local!"], "a statement's context is passed, since its thread may change"),
     ("services", &["thread_local!"], "a statement's context is passed, since its thread may change"),
     ("sql", &["tokio::", "std::net", "TcpStream"], "sql opens no socket and starts no task"),
-    ("services/advisor", &["tokio::net", "std::net", "TcpStream"], "only the replication service opens sockets"),
-    ("services/inspection", &["tokio::net", "std::net", "TcpStream"], "only the replication service opens sockets"),
-    ("services/jobs", &["tokio::net", "std::net", "TcpStream"], "only the replication service opens sockets"),
-    ("services/maintenance", &["tokio::net", "std::net", "TcpStream"], "only the replication service opens sockets"),
+    ("services", &["tokio::net", "std::net", "TcpStream"], "the client in `protocol` has the sockets"),
     (
-        "logstore/src",
-        &["storage::page", "storage::btree", "storage::record", "storage::row", "storage::key", "storage::layer"],
+        "logstore",
+        &["storage::page", "storage::btree", "storage::record", "storage::row", "storage::key"],
         "the log service knows bytes, epochs and positions, never pages",
     ),
-    ("logstore/src", &["SystemTime"], "the log service knows no wall clock"),
+    ("logstore", &["SystemTime"], "the log service knows no wall clock"),
     ("logstore/src/core", &["std::fs", "std::thread", "tokio::", "Instant::now"], "the Raft core does no I/O"),
     (
         "logstore/src/state_machine",
@@ -106,9 +129,10 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
         &["tokio::net", "std::net", "SystemTime", "WallClock::default", "tokio::spawn", "tokio::task"],
         "the environment has the sockets, the clock and the threads",
     ),
-    ("pageserver/src", &["std::fs::", "tokio::fs"], "a page server's disk is a cache, which storage::layer keeps"),
+    ("pageserver", &["std::fs::", "tokio::fs"], "a page server's disk is a cache, which `layers` keeps"),
+    ("compute/cachenode/src", &["std::fs::", "tokio::fs"], "a cache node has only memory"),
     ("compute/pagecache/src", &["std::fs::", "tokio::fs"], "the host has the disk cache's file"),
-    ("control/api/src", &["ObjectStore", "pageserver::client", "pageserver::grpc"], "the API calls no tier itself"),
+    ("control/api/src", &["ObjectStore", "pageserver_api::client", "pageserver::grpc"], "the API calls no tier itself"),
     ("proto/src", &["fn ", "impl "], "proto holds no logic"),
 ];
 
@@ -193,32 +217,6 @@ fn every_file_begins_with_what_it_is_for() {
     report("Rust files begin with a header and then hold something", &offenders);
 }
 
-/// Names under `[dependencies]`, `[dev-dependencies]` and `[build-dependencies]` of a crate, by section.
-fn dependencies(manifest: &str) -> BTreeMap<String, BTreeSet<String>> {
-    let mut section = String::new();
-    let mut found = BTreeMap::<String, BTreeSet<String>>::new();
-    for line in manifest.lines().map(str::trim) {
-        if let Some(name) = line.strip_prefix('[').and_then(|line| line.strip_suffix(']')) {
-            section = name.trim_matches(['[', ']']).to_owned();
-        } else if section.ends_with("dependencies") && !line.is_empty() && !line.starts_with('#') {
-            let end = line.find(|character: char| !(character.is_alphanumeric() || "-_".contains(character)));
-            let name = match &line[..end.unwrap_or(line.len())] {
-                // This public crate would be taken for `alluvium-http`.
-                "http" => "http (public)",
-                name => name.trim_start_matches("alluvium-"),
-            };
-            found.entry(section.clone()).or_default().insert(name.to_owned());
-        }
-    }
-    found
-}
-
-/// The name of the crate in a directory, without the prefix `alluvium-`.
-fn crate_name(path: &str) -> &str {
-    let path = path.trim_end_matches("/engine").trim_end_matches("/api");
-    path.rsplit('/').next().unwrap_or(path)
-}
-
 /// The binary declares the options of the servers and joins the libraries. Logic in it could be used neither by the simulator nor by
 /// `ctl`, and it is compiled last, while the other cores are idle. Meet the limit by moving an idea to a library, not by joining lines.
 #[test]
@@ -234,43 +232,68 @@ fn each_crate_has_one_name() {
     let aliases = ["extern crate ", "pub use alluvium_"];
     let has_alias = |line: &str| aliases.iter().any(|alias| line.trim_start().starts_with(alias));
     let sources = texts(&[".rs"]).into_iter().filter(|(_, text)| text.lines().any(has_alias));
-    let renames = |text: &str| text.contains("package = \"") || text.contains("[lib]\nname");
-    let manifests = texts(&["Cargo.toml"]).into_iter().filter(|(_, text)| renames(text));
-    report("no crate is renamed or re-exported", &sources.chain(manifests).map(|(path, _)| path).collect::<Vec<_>>());
+    let mut offenders: Vec<_> = sources.map(|(path, _)| path).collect();
+    for member in MEMBERS.iter() {
+        let has_other_name = member.library.as_ref().is_some_and(|library| *library != member.name.replace('-', "_"));
+        if has_other_name || member.dependencies.iter().any(|dependency| dependency.is_renamed) {
+            offenders.push(format!("{}/Cargo.toml", member.folder));
+        }
+    }
+    report("no crate is renamed or re-exported", &offenders);
 }
 
 #[test]
 fn no_crate_depends_on_one_above_it() {
-    let workspace = read("Cargo.toml");
-    let members = workspace.lines().find(|line| line.starts_with("members")).expect("the workspace lists its members");
-    let listed: BTreeSet<&str> = members.split('"').skip(1).step_by(2).collect();
+    let listed: BTreeSet<&str> = MEMBERS.iter().map(|member| member.folder.as_str()).collect();
     assert_eq!(listed, CRATES.iter().copied().collect(), "this test knows every member of the workspace");
     let mut offenders = Vec::new();
-    for (rank, name) in CRATES.iter().enumerate() {
-        for (section, dependencies) in dependencies(&read(&format!("{name}/Cargo.toml"))) {
-            // The crates of `tests/` help the tests of any other.
-            let higher = CRATES[rank..].iter().filter(|above| !above.starts_with("tests/"));
-            for above in higher.filter(|above| dependencies.contains(crate_name(above))) {
-                offenders.push(format!("{name} [{section}]: {above}"));
+    for (rank, folder) in CRATES.iter().enumerate() {
+        let used = member(folder).dependencies.iter().filter_map(|dependency| dependency.member());
+        // The crates of `tests/` help the tests of any other.
+        for used in used.filter(|used| used.top_folder() != "tests") {
+            if CRATES[rank..].contains(&used.folder.as_str()) {
+                offenders.push(format!("{folder}: {}", used.folder));
             }
         }
     }
     report("a crate imports only what stands below it", &offenders);
 }
 
+/// The dependencies of tests do not count. The tests of SQL, for example, run on the real transaction engine.
+#[test]
+fn top_level_folders_import_in_one_direction() {
+    let mut offenders = Vec::new();
+    let rank = |folder: &str| {
+        FOLDERS
+            .iter()
+            .position(|known| *known == folder)
+            .unwrap_or_else(|| panic!("{folder}/ has no place in the order"))
+    };
+    for member in MEMBERS.iter() {
+        let normal = member.dependencies.iter().filter(|dependency| dependency.is_normal);
+        for used in normal.filter_map(|dependency| dependency.member()) {
+            if rank(used.top_folder()) > rank(member.top_folder()) {
+                offenders.push(format!("{}: {}", member.folder, used.folder));
+            }
+        }
+    }
+    report("a top-level folder imports only those before it", &offenders);
+}
+
 #[test]
 fn all_tests_build_with_the_same_features() {
-    let unified = &dependencies(&read("tests/features/Cargo.toml"))["dependencies"];
-    let is_ours = |name: &str| CRATES.iter().any(|path| crate_name(path) == name);
+    let unifier = member("tests/features");
+    let is_unified = |name: &str| unifier.dependencies.iter().any(|dependency| dependency.name == name);
     let mut offenders = Vec::new();
-    for name in CRATES.iter().filter(|name| !["proto", "tests/features"].contains(name)) {
-        let all: BTreeSet<String> =
-            dependencies(&read(&format!("{name}/Cargo.toml"))).into_values().flatten().collect();
-        if !all.is_empty() && !all.contains("features") {
-            offenders.push(format!("{name}: lacks the dev-dependency `features`"));
+    // The unifier depends on `proto`, for its build dependencies.
+    for member in MEMBERS.iter().filter(|member| !["proto", "tests/features"].contains(&member.folder.as_str())) {
+        let dependencies = &member.dependencies;
+        if !dependencies.is_empty() && !dependencies.iter().any(|dependency| dependency.name == unifier.name) {
+            offenders.push(format!("{}: lacks the dev-dependency `{}`", member.folder, unifier.name));
         }
-        let missing = all.iter().filter(|dependency| !is_ours(dependency) && !unified.contains(*dependency));
-        offenders.extend(missing.map(|dependency| format!("{name}: {dependency} is not in tests/features/Cargo.toml")));
+        for missing in dependencies.iter().filter(|used| used.member().is_none() && !is_unified(&used.name)) {
+            offenders.push(format!("{}: {} is not in tests/features/Cargo.toml", member.folder, missing.name));
+        }
     }
     report("tests/features unifies the features of all dependencies", &offenders);
 }
@@ -325,7 +348,7 @@ fn unsupervised_work(source: &str) -> Vec<usize> {
 /// Clippy's list of banned methods is one for the whole workspace, and the other tiers run no statements.
 #[test]
 fn statements_reach_other_threads_only_by_a_handoff() {
-    const REACHED: [&str; 4] = ["sql/", "services/", "compute/", "storage/"];
+    const REACHED: [&str; 6] = ["sql/", "protocol/", "services/", "compute/", "server/frontend/", "storage/"];
     /// The first has no SQL, and the second is the model of a test.
     const NOT_REACHED: [&str; 2] = ["compute/failover/", "compute/engine/src/sync/model.rs"];
     assert_eq!(
@@ -384,14 +407,9 @@ fn one_version_of_what_crosses_crates() {
 
 #[test]
 fn one_version_number_everywhere() {
-    let workspace = read("Cargo.toml");
-    let version = workspace.lines().find_map(|line| line.strip_prefix("version = \"")?.strip_suffix('"'));
-    let version = version.expect("the workspace has a version");
-    let mut offenders = Vec::new();
-    for name in CRATES.iter().filter(|name| !read(&format!("{name}/Cargo.toml")).contains("\nversion.workspace = true"))
-    {
-        offenders.push(format!("{name}: does not take the workspace's version"));
-    }
+    let version = &member("alluvium").version;
+    let others = MEMBERS.iter().filter(|member| member.version != *version);
+    let mut offenders: Vec<_> = others.map(|member| format!("{}: has another version", member.folder)).collect();
     let changelog = read("CHANGELOG.md");
     let mut releases = changelog.lines().filter_map(|line| line.strip_prefix("## "));
     if !releases.next().is_some_and(|newest| newest.starts_with(&format!("{version} ("))) {
@@ -419,7 +437,7 @@ fn one_version_number_everywhere() {
 #[test]
 fn only_the_log_the_local_object_store_and_secrets_are_synced() {
     const SYNCING: [&str; 3] =
-        ["control/ctl/src/secrets/mod.rs", "logstore/src/disk/local.rs", "storage/src/object/durable_local.rs"];
+        ["control/ctl/src/secrets/mod.rs", "logstore/src/disk/local.rs", "storage/objects/src/durable_local.rs"];
     let calls = ["sync_all", "sync_data", "fsync(", "fdatasync(", "syncfs("];
     let sources = texts(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path));
     let syncing = sources.filter(|(_, text)| calls.iter().any(|call| text.contains(call))).map(|(path, _)| path);
@@ -448,13 +466,10 @@ fn nothing_is_left_undone() {
 fn no_unit_test_is_in_a_crate_that_builds_none() {
     let sources = texts(&[".rs"]);
     let mut offenders = Vec::new();
-    for name in CRATES {
+    for name in MEMBERS.iter().filter(|member| !member.builds_unit_tests).map(|member| &member.folder) {
+        // `cargo clippy --all-targets` would still check the crate a second time, as a benchmark. Cargo's metadata lacks that flag.
         let manifest = read(&format!("{name}/Cargo.toml"));
         let count = |setting: &str| manifest.lines().filter(|line| *line == setting).count();
-        if count("test = false") == 0 {
-            continue;
-        }
-        // `cargo clippy --all-targets` would still check the crate a second time, as a benchmark.
         if count("bench = false") < count("test = false") {
             offenders.push(format!("{name}/Cargo.toml: `test = false` without `bench = false`"));
         }
