@@ -12,12 +12,16 @@ const SESSION_TRAITS: &[(&str, &str)] = &[
     ("sql/base/src/store/statement/writes.rs", "StatementWrites"),
     ("sql/base/src/store/transaction.rs", "Transaction"),
     ("sql/base/src/store/unique_keys.rs", "UniqueKeys"),
+    ("sql/catalog/src/reach/access.rs", "CatalogAccess"),
+    ("sql/catalog/src/reach/access.rs", "SessionAccess"),
+    ("sql/catalog/src/reach/access.rs", "SnapshotAccess"),
+    ("sql/catalog/src/reach/information.rs", "SystemInformation"),
     ("sql/executor/src/large_objects/mod.rs", "LargeObjectSession"),
     ("sql/executor/src/runner.rs", "StatementRunner"),
     ("sql/plpgsql/src/host.rs", "Host"),
     ("sql/types/src/data_type/lookup.rs", "TypeLookup"),
-    ("sql/types/src/functions/mod.rs", "SessionFunctions"),
-    ("sql/types/src/functions/system/information.rs", "SystemInformation"),
+    ("sql/types/src/functions/framework/context/eval.rs", "Dispatcher"),
+    ("sql/types/src/functions/framework/context/lookups.rs", "Lookups"),
 ];
 
 /// Returns the methods of a trait that have a body.
@@ -46,7 +50,7 @@ fn the_program_takes_no_substitute_for_a_session_or_for_its_time_zones() {
     let words = ["superuser_context(", "TimeZone::get(", "tz::db(", ".in_tz(", "chrono_tz"];
     let mut offenders = Vec::new();
     for (path, text) in texts(&[".rs"]) {
-        if !is_test(&path) && !path.starts_with("sql/types/src/golden/") {
+        if !is_test(&path) {
             offenders.extend(words.iter().filter(|word| text.contains(**word)).map(|word| format!("{path}: {word}")));
         }
     }

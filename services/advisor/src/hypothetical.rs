@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::reach::CatalogAccess;
 use alluvium_catalog::stored::Deparser;
 use alluvium_catalog::system::describe_index;
 use alluvium_catalog::{Catalog, Index, Oid, Privilege, Relation, SystemContext, Table, TableIndex, denied};
@@ -16,7 +17,6 @@ use alluvium_settings::PlanCacheMode;
 use alluvium_syntax::ast::{CreateIndex, Ddl, Statement};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::index_advice::{AdviceCall, ENABLED, HYPOPG};
-use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{Datum, Row};
 use parking_lot::Mutex;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::reach::CatalogAccess;
 use alluvium_catalog::{Catalog, ForeignKey, ForeignKeyAction, Oid, Table, TableIndex};
 use alluvium_planner::PlanContext;
 use alluvium_planner::binder::Bound;
@@ -14,7 +15,6 @@ use alluvium_session::{FrameKind, Runner, dml_of, hinted_types};
 use alluvium_settings::Scope;
 use alluvium_syntax::ast::{ParsedStatement, Statement};
 use alluvium_syntax::{Disclosure, StatementText};
-use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::text::{self, quote_identifier};
 use alluvium_types::{DataType, Datum};
 use hashbrown::HashMap;

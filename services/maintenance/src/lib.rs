@@ -1,15 +1,12 @@
 //! The work that a primary does by itself: automatic ANALYZE ([`AutoAnalyzer`]), the upkeep of vector indexes ([`VectorStepper`]),
 //! and the builds of missing order indexes of primary keys ([`OrderIndexBuilder`]).
 //!
-//! It also implements the functions that measure a table by a sample: `alluvium_vector_recall` and `alluvium_key_ranges`.
-//!
 //! This crate has no thread and no timer. The program calls the rounds, which work in sessions that are not in the activity table.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod auto_analyze;
-mod key_ranges;
 mod order_indexes;
 mod service;
 #[cfg(test)]

@@ -5,10 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use alluvium_executor::table::OweVectorStep;
 use alluvium_session::{Registry, Server, Service, ServiceWorker};
 use alluvium_types::functions::system::check::MeasureRecall;
-use alluvium_types::functions::system::key_ranges::DivideTable;
 
 use crate::auto_analyze::settings::AutoAnalyzeSettings;
-use crate::key_ranges::divide_table;
 use crate::vector_indexes::recall::measure_recall;
 use crate::vector_indexes::step_session::StepSessions;
 use crate::vector_indexes::writers::OwedSteps;
@@ -43,7 +41,6 @@ impl MaintenanceService {
 impl Service for MaintenanceService {
     fn register(&self, registry: &mut Registry) {
         registry.request::<MeasureRecall>(|request, call| measure_recall(call.context, request, call.eval));
-        registry.request::<DivideTable>(|request, call| divide_table(call.context, request, call.eval));
         registry.request::<OweVectorStep>(|step, call| {
             call.context.with_transaction_extension(|owed: &mut OwedSteps| owed.add(step));
             Ok(())

@@ -33,6 +33,7 @@
 //!   A search by OID or name computes only the rows of the objects that it names (`sql/catalog/src/system/wanted.rs`).
 //! - A temporary object is in the schema `pg_temp_N` of its session, which comes first in the search path. Only that session's
 //!   catalog has it, and no committed row refers to it (`sql/catalog/src/temporary/`). Catalogs of equal version may therefore differ.
+//! - A function gets only the part of its session that its tag names (`sql/catalog/src/reach/`).
 //! - **Absent:** binding, planning and execution. A commit log.
 //!   Which transactions are in progress, and how the last ones ended, is known only in the primary's memory
 //!   (`sql/catalog/src/persistence/transaction_number.rs`).
@@ -45,6 +46,7 @@ pub mod changes;
 pub mod collation;
 pub mod functions;
 pub mod persistence;
+pub mod reach;
 pub mod relations;
 mod replication;
 mod routines;
@@ -62,6 +64,7 @@ pub mod stored;
 pub mod system;
 pub mod temporary;
 pub mod terms;
+pub mod testing;
 mod text_search;
 
 pub use dependents::{Dependent, Edge};

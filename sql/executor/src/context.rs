@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Statement;
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_planner::plan::{Actuals, NodeActuals};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::{EvalContext, Volatility};
@@ -51,7 +52,7 @@ pub(super) struct Shape {
     pub(super) takes_locks: bool,
     /// Whether the plan calls `set_config` or fires triggers.
     pub(super) may_change_settings: bool,
-    /// Whether the plan calls a STABLE function that the session implements, or a routine that may call such a
+    /// Whether the plan calls a STABLE function that reaches more than values, or a routine that may call such a
     /// function.
     pub(super) may_read_settings: bool,
 }
@@ -138,7 +139,7 @@ pub(crate) struct Context {
 impl Context {
     pub(super) fn new(mut exec: ExecContext, shape: &Shape, instrumented: bool) -> Self {
         if shape.routines.is_some() {
-            Arc::make_mut(&mut exec.eval).statement = Some(exec.statement.clone());
+            Arc::make_mut(&mut exec.eval).set_statement(Some(exec.statement.clone()));
         }
         Self {
             charged: RefCell::default(),
@@ -261,7 +262,7 @@ impl Context {
 
     /// Gives the transaction an ID for a row that it has only locked. A writer gets its ID with the version of its first row.
     pub(crate) fn assign_transaction_id(&self) -> Result<()> {
-        self.eval().session.new_row_version().map(drop)
+        self.eval().session()?.new_row_version().map(drop)
     }
 
     /// Returns an error if the statement must stop.

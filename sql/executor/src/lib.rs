@@ -230,8 +230,8 @@ impl Execution {
     /// cursor outlives it.
     pub fn eval(&self) -> Arc<EvalContext> {
         let mut eval = self.context.shared_eval();
-        if eval.statement.is_some() {
-            Arc::make_mut(&mut eval).statement = None;
+        if eval.statement().is_some() {
+            Arc::make_mut(&mut eval).set_statement(None);
         }
         eval
     }

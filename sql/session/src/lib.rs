@@ -62,8 +62,9 @@
 //!   SAVEPOINT cuts back the log, and the record of which events have run (`sql/session/src/runner/constraints/deferred.rs`).
 //! - Each part of a session's state either moves with it to another compute, pins it, or is declared transient. Each commit that a
 //!   gateway's client can see carries a receipt (`sql/session/src/context/mobility/mod.rs`).
-//! - A forwarded query reaches its session only through listed calls, and any other call voids its answer
-//!   (`sql/session/src/callbacks/forwarded.rs`). The primary then runs the query itself (`sql/session/src/runner/forwarding/mod.rs`).
+//! - A forwarded query reaches only as far as the snapshot, and any use of the session voids its answer
+//!   (`sql/types/src/functions/framework/context/values.rs`). The primary then runs the query itself
+//!   (`sql/session/src/runner/forwarding/mod.rs`).
 //! - Notifications are delivered in commit order, after their commit is durable (`sql/notifications/src/lib.rs`).
 //!   They stay in the memory and the temporary files of one primary. A listener that falls too far behind is
 //!   terminated; no commit fails because of it.

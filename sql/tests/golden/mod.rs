@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Interrupt, Store, Transaction, TransactionOptions};
+use alluvium_catalog::testing::superuser_context;
 use alluvium_catalog::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects};
 use alluvium_compute::testing::empty_store;
 use alluvium_ddl::DdlContext;
@@ -23,7 +24,6 @@ use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
 use alluvium_syntax::parse;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
-use alluvium_types::testing::superuser_context;
 use alluvium_types::{Row, text};
 use parking_lot::Mutex;
 

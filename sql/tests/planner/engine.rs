@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{Interrupt, Store, TransactionOptions};
+use alluvium_catalog::testing::superuser_context;
 use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects};
 use alluvium_compute::testing::empty_store;
 use alluvium_ddl::DdlContext;
@@ -14,7 +15,6 @@ use alluvium_syntax::ast::{ParsedStatement, Statement};
 use alluvium_syntax::parse;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
-use alluvium_types::testing::superuser_context;
 use alluvium_types::{Row, text};
 use parking_lot::Mutex;
 

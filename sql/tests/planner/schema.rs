@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{Interrupt, TransactionOptions};
+use alluvium_catalog::testing::superuser_context;
 use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, Table, TemporaryObjects};
 use alluvium_compute::testing::empty_store;
 use alluvium_ddl::DdlContext;
@@ -13,7 +14,6 @@ use alluvium_syntax::ast::Statement;
 use alluvium_syntax::parse;
 use alluvium_types::DataType;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
-use alluvium_types::testing::superuser_context;
 use parking_lot::Mutex;
 
 /// A database to plan against.

@@ -1,5 +1,6 @@
 //! A missing session or a missing role grants nothing.
 
+use alluvium_catalog::reach::{ReachesCatalog, ReachesSession};
 use alluvium_compute::testing::empty_store;
 use alluvium_session::testing::connect;
 use alluvium_types::functions::EvalContext;
@@ -11,14 +12,11 @@ use crate::servers::server;
 #[test]
 fn a_context_without_a_session_has_no_privileges() {
     for eval in [EvalContext::detached(), EvalContext::detached().without_code()] {
-        let session = &eval.session;
         let outcomes = [
-            session.system_information().map(drop),
-            session.require_schema_usage("closed.t"),
-            session.require_unrestricted("create temporary table"),
-            session.as_owner(20_000, &mut || Ok(())),
-            session.as_index_owner(20_000, &mut || Ok(())),
-            session.new_row_version().map(drop),
+            eval.caller().map(drop),
+            eval.require_schema_usage("closed.t"),
+            eval.reader().map(drop),
+            eval.session().map(drop),
             text::parse("t", DataType::REGCLASS, &eval).map(drop),
             text::parse("(7,24576)", DataType::TID, &eval).map(drop),
         ];

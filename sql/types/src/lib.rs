@@ -5,7 +5,10 @@
 //! - A value does not carry its type, except a row value, which has the names and types of its columns
 //!   (`sql/types/src/data_type/row_type.rs`). A function that accepts any type is given the declared types of its arguments
 //!   (`functions::Body::Typed`).
-//! - User-defined types are read, written and named through the `TypeLookup` of an explicit `EvalContext`.
+//! - User-defined types are read, written and named through the `TypeLookup` of an explicit `ValueContext`.
+//! - A body in this crate gets only a `ValueContext`, which has no way to the role or the session. Any other function has just its
+//!   signature and a tag here. Whether a call may be folded, stored, run by columns or forwarded follows from that and from its
+//!   volatility (`sql/types/src/functions/framework/reach.rs`).
 //! - A base type without a variant of `Datum` is one table of operations over its stored bytes
 //!   (`sql/types/src/extension/`).
 //! - An enum value is stored as its label's position, which never changes. Adding or renaming a label touches no row
@@ -51,7 +54,6 @@ pub mod numeric;
 pub mod range;
 pub mod required;
 pub mod scalars;
-pub mod testing;
 pub mod text;
 pub mod text_search;
 pub mod value;

@@ -1,7 +1,6 @@
 //! Tests on a server that has only this service.
 
 mod auto_analyze;
-mod key_ranges;
 mod order_indexes;
 
 use std::sync::Arc;

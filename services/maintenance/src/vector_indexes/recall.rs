@@ -7,12 +7,13 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::reach::SnapshotAccess;
 use alluvium_catalog::stored::{Definition, Deparser};
 use alluvium_catalog::{Oid, OperatorClass, PG_CATALOG_OID, Relation};
 use alluvium_session::SessionContext;
 use alluvium_types::Row;
+use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::check::MeasureRecall;
-use alluvium_types::functions::{EvalContext, SessionFunctions};
 use alluvium_types::text::quote_identifier;
 
 /// One row with the number of samples and their mean recall. 42809 unless the relation is a vector index.

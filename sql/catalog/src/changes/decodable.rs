@@ -51,7 +51,7 @@ impl RowChangeEncoder<'_> {
         let mut formats = eval.formats.now().into_owned();
         formats.escapes_bytea = false;
         formats.extra_float_digits = 1;
-        let eval = EvalContext { formats: formats.into(), ..eval.clone() };
+        let eval = eval.with_formats(formats);
         let mut total_bytes = 0;
         let mut text = String::new();
         for (column, value) in self.values(description) {

@@ -119,7 +119,7 @@ impl Enums {
             Arc::new(catalog)
         });
         let types: Arc<dyn TypeLookup> = catalog.clone();
-        work(&EvalContext { known_catalog: OnceLock::from(Some(types)), ..eval.clone() })
+        work(&eval.with_types(types))
     }
 }
 

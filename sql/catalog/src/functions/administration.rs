@@ -1,13 +1,13 @@
 //! Catalog functions for pg_dump and administration tools: default access control lists, sizes of relations.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::functions::{EvalContext, SessionFunction as F};
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{DataType, Datum, Parts};
 
 use super::index_properties;
 use super::privilege_functions::{listed_oid, named_database};
+use crate::reach::{ReachesSession, SystemInformation};
 use crate::security::acl::{AclEntry, Privileges};
 use crate::system::{DEFAULT_TABLESPACE, TABLESPACES};
 use crate::{Catalog, Oid, Privilege, READ_ALL_STATS_OID, Relation, Table, denied};
@@ -16,7 +16,7 @@ const PAGE_BYTES: f64 = 8192.0;
 
 /// Calls a catalog function for pg_dump or administration tools. Fails with 0A000 for any other function.
 pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContext) -> Result<Datum> {
-    let information = context.session.system_information()?;
+    let information = context.session()?.as_ref();
     let size = |size: Option<f64>| Ok(size.map_or(Datum::Null, |bytes| Datum::Int8(bytes as i64)));
     let property = |answer: Option<bool>| Ok(answer.map_or(Datum::Null, Datum::Bool));
     match (function, args) {

@@ -2,7 +2,7 @@
 
 use alluvium_base::error::Result;
 use alluvium_types::text::quote_identifier;
-use alluvium_types::{DataType, Datum, Parts};
+use alluvium_types::{DataType, Datum, Row};
 
 use super::address::{Address, DefaultAcl, Found};
 use crate::system::{
@@ -85,13 +85,13 @@ impl ObjectIdentity {
 
 impl Address<'_> {
     /// The four columns of `pg_identify_object`, as an array.
-    pub(crate) fn identity_columns(&self) -> Result<Datum> {
-        let Some(found) = self.identity()? else { return Ok(Datum::Null) };
+    pub fn identity_columns(&self) -> Result<Option<Row>> {
+        let Some(found) = self.identity()? else { return Ok(None) };
         let [schema, name] =
             [found.own_schema(self.class), found.name.as_deref()].map(|name| name.map(quote_identifier));
         let fields =
             [Some(found.kind), schema, name, Some(found.text)].map(|field| field.map_or(Datum::Null, Datum::text));
-        Ok(Parts::of(fields.into())?.into_list(DataType::TEXT))
+        Ok(Some(fields.into()))
     }
 
     /// The object's identity, if it exists. All names come from `catalog`, so a running DDL statement may ask.

@@ -1,11 +1,13 @@
 //! Session functions that are answered from the catalog: `pg_get_indexdef`, `pg_table_is_visible`,
-//! `has_table_privilege` and others.
+//! `obj_description` and others.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::{EvalContext, SessionFunction as F};
 use alluvium_types::text::{NameKind, ObjectName, encoding, find_object, find_type};
 use alluvium_types::{BaseType, Datum};
 
+use crate::reach::{ReachesCatalog, ReachesSession};
+use crate::security::acl::Securable;
 use crate::stored::Deparser;
 use crate::system::{PUBLIC_SCHEMA_COMMENT, is_shared};
 use crate::{Catalog, Oid, PUBLIC_SCHEMA_OID, Privilege, TEMPORARY_SCHEMA_PREFIX, TriggerEvent, class};
@@ -22,15 +24,11 @@ pub fn call(
     if args.iter().any(Datum::is_null) && function != F::PgGetExpr {
         return Ok(Datum::Null);
     }
-    let caller = context.session.system_information()?.current_role();
+    let caller = context.caller()?.current_role();
     let call = Call { catalog, search_path, caller };
     let deparser = Deparser { catalog, search_path, eval: context };
     let text = |text: Option<String>| Ok(text.map_or(Datum::Null, Datum::text));
     match (function, args) {
-        (F::PgGetUserbyid, [Datum::Oid(oid)]) => {
-            let name = catalog.role(*oid).map(|role| role.name.clone());
-            text(Some(name.unwrap_or_else(|| format!("unknown (OID={oid})"))))
-        }
         (F::PgGetExpr, [Datum::Text(tree), Datum::Oid(_), pretty @ ..]) => {
             let sql = crate::stored::node_tree::sql_of(tree);
             text(Some(if matches!(pretty, [Datum::Bool(true)]) { without_parentheses(sql) } else { sql.to_owned() }))
@@ -55,7 +53,7 @@ pub fn call(
         (F::PgGetTriggerdef, [Datum::Oid(oid), rest @ ..]) => {
             text(deparser.trigger_definition(*oid, matches!(rest, [Datum::Bool(true)]))?)
         }
-        (F::PgTriggerDepth, []) => Ok(Datum::Int4(context.session.system_information()?.trigger_depth())),
+        (F::PgTriggerDepth, []) => Ok(Datum::Int4(context.session()?.trigger_depth())),
         (F::PgGetViewdef, [view, rest @ ..]) => {
             let oid = match view {
                 Datum::Text(name) => call.relation(name)?,
@@ -142,14 +140,6 @@ pub fn call(
             let index = catalog.table(*oid).and_then(|table| table.replica_identity_index());
             Ok(index.map_or(Datum::Null, |(index, _)| Datum::Oid(index)))
         }
-        (F::RowSecurityActive, [table]) => {
-            let oid = match table {
-                Datum::Text(name) => call.relation(name)?,
-                Datum::Oid(oid) => *oid,
-                _ => return Ok(Datum::Null),
-            };
-            Ok(Datum::Bool(catalog.table(oid).is_some_and(|table| catalog.is_subject_to_policies(caller, table))))
-        }
         (F::PgRelationIsUpdatable, [Datum::Oid(oid), with_triggers]) => {
             let writable = call.updatable_columns(*oid);
             // Bits of the commands: UPDATE 4, INSERT 8, DELETE 16.
@@ -186,7 +176,7 @@ pub fn call(
             if catalog.require_one_of(caller, *oid, &[Privilege::Select, Privilege::Usage]).is_err() {
                 return Ok(Datum::Null);
             }
-            let information = context.session.system_information()?;
+            let information = context.session()?.as_ref();
             let position = information.sequence_position(*oid)?;
             let last = position.filter(|position| position.is_called).map(|position| position.last_value);
             Ok(last.map_or(Datum::Null, Datum::Int8))
@@ -199,31 +189,21 @@ pub fn call(
         (F::ToRegtypemod, [Datum::Text(name)]) => {
             Ok(find_type(name, context)?.map_or(Datum::Null, |data_type| Datum::Int4(data_type.modifier)))
         }
-        (F::PgDescribeObject | F::PgIdentifyObject, [Datum::Oid(class), Datum::Oid(oid), Datum::Int4(column)]) => {
+        (F::PgDescribeObject, [Datum::Oid(class), Datum::Oid(oid), Datum::Int4(column)]) => {
             let address = super::address::Address { catalog, eval: context, class: *class, oid: *oid, column: *column };
-            if function == F::PgDescribeObject {
-                text(address.description(search_path)?)
-            } else {
-                address.identity_columns()
-            }
+            text(address.description(search_path)?)
         }
         (F::PgEncodingToChar, [Datum::Int4(number)]) => Ok(Datum::text(encoding::name_of(*number).unwrap_or_default())),
         (F::PgCharToEncoding, [Datum::Text(name)]) => Ok(Datum::Int4(encoding::number_of(name).unwrap_or(-1))),
         (F::Getdatabaseencoding, []) => Ok(Datum::text("UTF8")),
-        (F::HasFunctionPrivilege | F::HasTypePrivilege | F::HasTablespacePrivilege | F::HasLanguagePrivilege, _) => {
-            call.has_fixed_privilege(function, args, context)
-        }
-        (F::PgHasRole, _) => call.has_role(args),
+        (F::HasSchemaPrivilege, _) => call.has_privilege(function.name(), Securable::Schema, false, args),
         (F::HasParameterPrivilege, [role @ .., Datum::Text(name), Datum::Text(privileges)]) => {
             call.has_parameter_privilege(role.first(), name, privileges)
         }
         _ if let Some(answer) = crate::system::information_schema::standard_functions::call(function, args)? => {
             Ok(answer)
         }
-        _ => match call.has_privilege(function, args)? {
-            Some(answer) => Ok(answer),
-            None => super::administration::call(function, args, catalog, context),
-        },
+        _ => super::administration::call(function, args, catalog, context),
     }
 }
 

@@ -7,5 +7,7 @@ pub mod identity;
 mod index_properties;
 pub mod information_functions;
 pub(crate) mod privilege_functions;
+pub(crate) mod queries;
+pub(crate) mod role_functions;
 pub(crate) mod usage;
 mod visibility;

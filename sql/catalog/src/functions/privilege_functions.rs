@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
-use alluvium_types::functions::{EvalContext, SessionFunction as F};
+use alluvium_types::functions::{CatalogFunction as F, ValueContext};
 use alluvium_types::text::{NameKind, ObjectName};
 use alluvium_types::{DataType, Datum, text};
 
@@ -42,17 +42,16 @@ impl Catalog {
 }
 
 impl Call<'_> {
-    /// `has_…_privilege([role,] object, [column,] privileges)`; `None` when the function is none of them.
-    pub(crate) fn has_privilege(&self, function: F, args: &[Datum]) -> Result<Option<Datum>> {
-        let kind = match function {
-            F::HasTablePrivilege => Securable::Relation,
-            F::HasColumnPrivilege | F::HasAnyColumnPrivilege => Securable::Column,
-            F::HasSequencePrivilege => Securable::Sequence,
-            F::HasSchemaPrivilege => Securable::Schema,
-            F::HasDatabasePrivilege => Securable::Database,
-            _ => return Ok(None),
-        };
-        let own = if function == F::HasColumnPrivilege { 3 } else { 2 };
+    /// `has_…_privilege([role,] object, [column,] privileges)` for a relation, a column, a schema or a database. Without a column,
+    /// any column of the relation suffices for `Securable::Column`.
+    pub(crate) fn has_privilege(
+        &self,
+        function: &str,
+        kind: Securable,
+        has_column: bool,
+        args: &[Datum],
+    ) -> Result<Datum> {
+        let own = if has_column { 3 } else { 2 };
         let (role, args) = match args.len().checked_sub(own) {
             Some(0) => (self.caller, args),
             Some(1) => (self.role(&args[0])?, &args[1..]),
@@ -65,19 +64,19 @@ impl Call<'_> {
             Securable::Schema => self.on_schema(role, object, &asked(kind, privileges)?)?,
             Securable::Database => self.on_database(role, object, &asked(kind, privileges)?)?,
             _ if let Some(found) = self.named_composite(object)? => {
-                let column = args.get(1).filter(|_| function == F::HasColumnPrivilege);
+                let column = args.get(1).filter(|_| has_column);
                 self.on_composite(role, found, kind, column, privileges)?
             }
             _ => {
-                let Some(relation) = self.named_relation(object)? else { return Ok(Some(Datum::Null)) };
+                let Some(relation) = self.named_relation(object)? else { return Ok(Datum::Null) };
                 if kind == Securable::Sequence && !matches!(relation, Relation::Sequence(_)) {
                     return Err(not_a_sequence(relation.name()));
                 }
                 let asked = asked(kind, privileges)?;
-                if function == F::HasColumnPrivilege {
-                    let Some(column) = column_position(&relation, &args[1])? else { return Ok(Some(Datum::Null)) };
+                if has_column {
+                    let Some(column) = column_position(&relation, &args[1])? else { return Ok(Datum::Null) };
                     Some(self.catalog.has_on_relation(role, &relation, &asked, column))
-                } else if function == F::HasAnyColumnPrivilege {
+                } else if kind == Securable::Column {
                     let mut columns = relation.column_positions();
                     let whole = self.catalog.has_on_relation(role, &relation, &asked, None);
                     Some(whole || columns.any(|at| self.catalog.has_on_relation(role, &relation, &asked, Some(at))))
@@ -86,11 +85,11 @@ impl Call<'_> {
                 }
             }
         };
-        Ok(Some(answer.map_or(Datum::Null, Datum::Bool)))
+        Ok(answer.map_or(Datum::Null, Datum::Bool))
     }
 
     /// Implements the `has_…_privilege` functions for functions, types, languages and tablespaces.
-    pub(crate) fn has_fixed_privilege(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+    pub(crate) fn has_fixed_privilege(&self, function: F, args: &[Datum], context: &ValueContext) -> Result<Datum> {
         let (role, object, privileges) = match args {
             [object, Datum::Text(privileges)] => (self.caller, object, privileges),
             [role, object, Datum::Text(privileges)] => (self.role(role)?, object, privileges),
@@ -316,7 +315,7 @@ pub(crate) fn named_database<'c>(catalog: &'c Catalog, database: &Datum) -> Resu
 }
 
 /// Whether `pg_type` has a row with this OID.
-pub(crate) fn is_type(oid: Oid, context: &EvalContext) -> bool {
+pub(crate) fn is_type(oid: Oid, context: &ValueContext) -> bool {
     text::type_of_oid(oid, context).is_some() || PSEUDO_TYPES.iter().any(|(known, ..)| *known == oid)
 }
 

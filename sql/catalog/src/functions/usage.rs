@@ -3,10 +3,11 @@
 use alluvium_base::error::Result;
 use alluvium_base::usage::{Counter, Counters};
 use alluvium_types::Datum;
-use alluvium_types::functions::system::information::{AnalyzeRuns, SystemInformation};
+use alluvium_types::functions::system::information::AnalyzeRuns;
 use alluvium_types::functions::{EvalContext, SessionFunction as F};
 use hashbrown::HashMap;
 
+use crate::reach::{ReachesSession, SystemInformation};
 use crate::{Catalog, Oid, Table};
 
 const HITS: &[Counter] = &[Counter::TableHits, Counter::IndexHits];
@@ -14,7 +15,7 @@ const BLOCKS: &[Counter] = &[Counter::TableHits, Counter::TableReads, Counter::I
 
 /// Calls one of the `pg_stat_get_…` functions. Returns `None` for any other function.
 pub(super) fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContext) -> Result<Option<Datum>> {
-    let (&[Datum::Oid(oid)], information) = (args, context.session.system_information()?) else { return Ok(None) };
+    let (&[Datum::Oid(oid)], information) = (args, context.session()?.as_ref()) else { return Ok(None) };
     let ended = |counters| sum(information.relation_usage(oid), counters);
     let running = |counters| sum(transaction_usage(context).remove(&oid).unwrap_or_default(), counters);
     let database = || information.database_usage(oid);
@@ -87,7 +88,7 @@ fn sum(all: Counters, counters: &[Counter]) -> Datum {
 /// The counters of the running transaction, by relation.
 pub(crate) fn transaction_usage(context: &EvalContext) -> HashMap<Oid, Counters> {
     let mut relations = HashMap::<Oid, Counters>::new();
-    if let Some(interrupt) = context.session.interrupt() {
+    if let Some(interrupt) = context.interrupt() {
         interrupt.usage.visit_transaction(|oid, more| *relations.entry(oid).or_default() += more);
     }
     relations
@@ -121,6 +122,8 @@ pub(crate) fn last_run(runs: AnalyzeRuns) -> Datum {
 
 /// The time of the last reset, or else that of the server's start; null without a session.
 pub(crate) fn counted_since(reset_us: Option<i64>, context: &EvalContext) -> Datum {
-    let started = || context.session.call(F::PgPostmasterStartTime, &[], context).unwrap_or_default();
+    let started = || {
+        context.session().and_then(|session| session.call(F::PgPostmasterStartTime, &[], context)).unwrap_or_default()
+    };
     reset_us.map_or_else(started, Datum::Timestamptz)
 }

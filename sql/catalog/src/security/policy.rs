@@ -1,10 +1,10 @@
 //! Row-level security: the policies of a table, and the roles that are subject to them.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_types::functions::system::information::SystemInformation;
 use serde::{Deserialize, Serialize};
 
 use super::acl::PUBLIC_ROLE;
+use crate::reach::CatalogAccess;
 use crate::stored::Definition;
 use crate::{Catalog, Oid, Table};
 
@@ -68,7 +68,7 @@ impl Catalog {
 
     /// Returns whether a table's policies restrict a role in a session's statement, like
     /// [`Catalog::is_subject_to_policies`]. Fails with 42501 if they do and `row_security` is off.
-    pub fn applies_policies(&self, role: Oid, table: &Table, session: &dyn SystemInformation) -> Result<bool> {
+    pub fn applies_policies(&self, role: Oid, table: &Table, session: &dyn CatalogAccess) -> Result<bool> {
         if !self.is_subject_to_policies(role, table) {
             return Ok(false);
         }

@@ -1,7 +1,7 @@
 //! Stored definitions as `pg_get_viewdef` and `pg_get_expr` show them. The text means the same as the definition when it is read
 //! with the session's search path and settings, here and in PostgreSQL.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_syntax::ast::{
@@ -145,8 +145,7 @@ impl Deparser<'_> {
             return text::to_string(&value, data_type, self.eval);
         }
         // The context may know another catalog, or none.
-        let known_catalog = OnceLock::from(Some(Arc::new(self.catalog.clone()) as _));
-        text::to_string(&value, data_type, &EvalContext { known_catalog, ..self.eval.clone() })
+        text::to_string(&value, data_type, &self.eval.with_types(Arc::new(self.catalog.clone())))
     }
 }
 

@@ -27,10 +27,10 @@ mod triggers;
 mod types;
 mod wanted;
 
+use crate::reach::SystemInformation;
 use alluvium_base::error::Result;
 use alluvium_base::store::{Statement, Store};
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::{BaseType, DataType, Row};
 pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
 pub use keys::{KeyKind, ViewSize};

@@ -4,6 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::collation::{ProvidedLocale, Provider};
 use alluvium_catalog::persistence::object::{Object, ObjectKind, decode_row};
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::{Database, Locale, Schema, class};
 use alluvium_syntax::ast::{
     AlterDatabase, CreateDatabase, DatabaseAction, DatabaseOption, DropDatabase, Literal, ObjectAction,
@@ -183,7 +184,7 @@ fn template(work: &mut DdlTransaction<'_>, options: &[DatabaseOption]) -> Result
 
 /// 55006 unless the sessions in a database end within a few seconds. `force` terminates them.
 fn require_unused(work: &DdlTransaction<'_>, database: &Database, force: bool) -> Result<()> {
-    let sessions = match work.context.eval.session.vacate_database(database.oid, force)? {
+    let sessions = match work.context.eval.session()?.vacate_database(database.oid, force)? {
         0 => return Ok(()),
         1 => "is 1 other session".to_owned(),
         others => format!("are {others} other sessions"),

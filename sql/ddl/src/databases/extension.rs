@@ -1,15 +1,15 @@
 //! CREATE, ALTER and DROP EXTENSION. The objects of a built-in extension are compiled in, and its row in the catalog makes them exist.
 //! A [`Script`] adds those that are stored in the catalog. Any other extension is passed on to [`stored_extension`].
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{StatementMode, TableLockMode};
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{Extension, Oid, PG_CATALOG_OID, Privilege, class};
 use alluvium_settings::TRUSTED_EXTENSIONS;
 use alluvium_syntax::ast::{AlterExtension, CreateExtension, Ddl, ExtensionAction};
-use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::extensions::{AvailableExtension, Script};
 use alluvium_types::text::split_identifiers;
 use alluvium_types::text_search::objects::TextSearchObject;
@@ -138,7 +138,7 @@ fn install(work: &mut DdlTransaction<'_>, creation: &Creation<'_>, version: Opti
 /// Returns whether `alluvium.trusted_extensions` names an extension. The creator gains no privilege by that: built-in
 /// functions belong to the bootstrap role, and the scripts of the extensions that can be named run as the creator.
 fn is_named_as_trusted(work: &DdlTransaction<'_>, available: &AvailableExtension) -> Result<bool> {
-    let list = work.context.eval.session.system_information()?.setting(TRUSTED_EXTENSIONS)?;
+    let list = work.context.eval.caller()?.setting(TRUSTED_EXTENSIONS)?;
     let names = split_identifiers(&list, ',').unwrap_or_default();
     Ok(names.iter().any(|name| name.eq_ignore_ascii_case(available.name)))
 }
@@ -146,7 +146,7 @@ fn is_named_as_trusted(work: &DdlTransaction<'_>, available: &AvailableExtension
 /// Runs one statement of an extension's script as a separate storage-level statement.
 pub(super) fn run_in_script(work: &mut DdlTransaction<'_>, context: &DdlContext<'_>, statement: &Ddl) -> Result<()> {
     // An evaluation context keeps the first catalog that it has read.
-    let eval = Arc::new(EvalContext { known_catalog: OnceLock::new(), ..EvalContext::clone(context.eval) });
+    let eval = Arc::new(context.eval.with_newest_types());
     // A script may define what only a superuser may own.
     let own = DdlContext { eval: &eval, creator: context.role, spill_space: context.spill_space.clone(), ..*context };
     crate::dispatch(statement, &mut DdlTransaction::new(&own, work.step)?)?;

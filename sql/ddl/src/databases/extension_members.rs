@@ -6,6 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::extension::membership::ExtensionMembership;
 use alluvium_catalog::persistence::object::{Object, ObjectKey, ObjectKind};
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Catalog, Extension, Oid};
 use alluvium_syntax::ast::{self, ObjectAddress};
@@ -119,7 +120,7 @@ fn lock_for_members(work: &mut DdlTransaction<'_>, name: &str) -> Result<Arc<Ext
 
 /// Implements `pg_extension_config_dump`: dumps will include the rows of a member that satisfy `condition`.
 pub fn mark_extension_configuration(relation: Oid, condition: &str, context: &DdlContext<'_>) -> Result<()> {
-    let Some(extension) = context.eval.session.scripted_extension() else {
+    let Some(extension) = context.eval.scripted_extension() else {
         let message = "pg_extension_config_dump() can only be called from an SQL script executed by CREATE EXTENSION";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     };
@@ -141,7 +142,7 @@ pub fn mark_extension_configuration(relation: Oid, condition: &str, context: &Dd
 impl DdlTransaction<'_> {
     /// Returns the extension whose script runs this statement, directly or through routines.
     pub fn scripted_extension(&self) -> Option<Oid> {
-        self.context.eval.session.scripted_extension()
+        self.context.eval.scripted_extension()
     }
 
     fn membership_in(&self, extension: Oid, object: Oid) -> Option<ExtensionMembership> {

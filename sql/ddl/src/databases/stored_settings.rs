@@ -1,6 +1,7 @@
 //! The SET and RESET clauses of ALTER ROLE and ALTER DATABASE: defaults of new sessions.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_settings::{AS_OF, Definition, Scope, Settings, assignment, budget};
 use alluvium_syntax::ast::{OptionValue, SettingClause, SettingValue};
 
@@ -42,7 +43,7 @@ pub(crate) fn change_with_budget(
         }
         SettingClause::Reset(name) | SettingClause::Set { name, value: SettingValue::Default } => (name, None),
         SettingClause::Set { name, value: SettingValue::Current } => {
-            let value = work.context.eval.session.system_information()?.setting(&name)?;
+            let value = work.context.eval.caller()?.setting(&name)?;
             (name, Some(value))
         }
         SettingClause::Set { name, value: SettingValue::List(values) } => {

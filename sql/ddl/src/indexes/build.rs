@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{BulkLoader, BulkPush, Direction, KeyRange, Statement};
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::{Index, Table};
 use alluvium_executor::Reservation;
 use alluvium_executor::entry_sorter::EntrySorter;
@@ -102,7 +103,11 @@ impl DdlTransaction<'_> {
     /// not as the role that maintains the table.
     pub fn for_index(&self, table: &Table, index: &Index, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
         // Any expression may reach one, through the check of a domain for example.
-        if index.definitions().next().is_some() { self.context.eval.session.as_owner(table.owner, run) } else { run() }
+        if index.definitions().next().is_some() {
+            self.context.eval.session()?.as_owner(table.owner, run)
+        } else {
+            run()
+        }
     }
 
     /// Fills an index's B+tree from the rows at the current snapshot. This transaction must have created the tree.

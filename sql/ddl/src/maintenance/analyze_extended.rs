@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, Hash, Hasher};
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Table;
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::relations::extended_statistics::{
     Combination, ExtendedStatistics, FunctionalDependency, KeySet, StatisticsKind, StatisticsObject, keys_in,
 };
@@ -34,7 +35,7 @@ pub(crate) fn gather(
     // An expression is code of the table's owner, which must not get the rights of the role that runs ANALYZE.
     match object.expressions.is_empty() {
         true => evaluate()?,
-        false => work.context.eval.session.as_owner(table.owner, &mut evaluate)?,
+        false => work.context.eval.session()?.as_owner(table.owner, &mut evaluate)?,
     }
     let (types, sample) = values.expect("the keys have been evaluated");
     if sample.rows.is_empty() {

@@ -98,7 +98,7 @@ impl DdlTransaction<'_> {
         }
         let message = format!("this statement now waits in the lock queue of {object}, and blocks its other users");
         // The statement's other notices are sent at its end, which would be too late for this one.
-        self.context.eval.session.notice(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message).with_detail(detail));
+        self.context.eval.notice(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message).with_detail(detail));
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::{DdlEvent, Table};
 use alluvium_planner::plan::Expr;
-use alluvium_types::functions::{FunctionRef, Volatility};
+use alluvium_types::functions::{FunctionRef, Reach, Volatility};
 
 use super::plan::{Pass, Plan, functions, parts_of};
 use super::policy::Policy;
@@ -125,8 +125,5 @@ pub(super) fn mutable_function<'e>(exprs: impl IntoIterator<Item = &'e Expr>) ->
 
 /// Returns whether a volatile built-in function only makes a new value, so that a needless call does no harm.
 fn is_generator(function: &FunctionRef) -> bool {
-    const NAMES: [&str; 3] = ["nextval", "clock_timestamp", "timeofday"];
-    const FAMILIES: [&str; 3] = ["random", "gen_", "uuid"];
-    let name = function.name();
-    function.is_domain_cast() || NAMES.contains(&name) || FAMILIES.iter().any(|prefix| name.starts_with(prefix))
+    function.reach() == Reach::Values || function.name() == "nextval"
 }

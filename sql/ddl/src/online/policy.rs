@@ -2,6 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Table;
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_settings::DEFINITIONS;
 use alluvium_settings::assignment::normalise;
 
@@ -25,7 +26,7 @@ impl DdlTransaction<'_> {
         if self.context.runner.is_none() || self.is_on_replica() {
             return Ok(Policy::Off);
         }
-        Ok(match self.context.eval.session.system_information()?.setting("alluvium.online_ddl")?.as_str() {
+        Ok(match self.context.eval.caller()?.setting("alluvium.online_ddl")?.as_str() {
             "off" => Policy::Off,
             "require" => Policy::Require,
             _ => Policy::On,
@@ -66,7 +67,7 @@ impl DdlTransaction<'_> {
         let invalid = || SqlError::internal(format!("\"{name}\" is not an integer setting"));
         let definition = DEFINITIONS.iter().find(|definition| definition.name == name).ok_or_else(invalid)?;
         let text = match self.context.runner {
-            Some(_) => normalise(definition, &self.context.eval.session.system_information()?.setting(name)?)?,
+            Some(_) => normalise(definition, &self.context.eval.caller()?.setting(name)?)?,
             None => definition.default.to_owned(),
         };
         text.parse().map_err(|_| invalid())

@@ -11,7 +11,7 @@ use alluvium_catalog::{Catalog, Oid};
 use alluvium_planner::binder::{ScalarColumns, bind_scalar};
 use alluvium_planner::plan::Expr;
 use alluvium_types::DataType;
-use alluvium_types::functions::Volatility;
+use alluvium_types::functions::{Reach, Volatility};
 
 use super::plan::{Pass, Plan, functions, parts_of};
 use crate::expression::domain_scope;
@@ -50,7 +50,7 @@ impl Premises {
         rules.extend(conditions.flat_map(|rule| rule.test.exprs()).cloned());
         let session_function = functions(&rules)
             .filter(|function| function.volatility() != Volatility::Immutable && !function.is_domain_cast())
-            .find(|function| function.is_session() || !function.is_builtin())
+            .find(|function| function.reach() > Reach::Values)
             .map(|function| function.name().to_owned());
         exprs.extend(rules);
         calls_routines |= functions(&exprs).any(|function| !function.is_builtin());

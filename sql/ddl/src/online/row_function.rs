@@ -51,11 +51,8 @@ impl RowFunction {
     /// Evaluates an expression as if the transaction began now.
     fn evaluate_now(&self, expr: &Expr, row: &[Datum]) -> Result<Datum> {
         let now_us = (self.eval.clock)();
-        let eval = EvalContext {
-            transaction_timestamp_us: now_us,
-            statement_timestamp_us: now_us,
-            ..EvalContext::clone(&self.eval)
-        };
+        let mut eval = EvalContext::clone(&self.eval);
+        eval.set_timestamps(now_us, now_us);
         RowExpressions::new(std::slice::from_ref(expr), &Arc::new(eval))?.evaluate(0, row)
     }
 

@@ -72,7 +72,7 @@ impl DdlTransaction<'_> {
 
     /// Returns the statement's context for expressions, without the types that it has looked up before other sessions passed it.
     pub(super) fn eval_with_newest_types(&self) -> Arc<EvalContext> {
-        Arc::new(EvalContext { known_catalog: Default::default(), ..EvalContext::clone(self.context.eval) })
+        Arc::new(self.context.eval.with_newest_types())
     }
 
     /// Returns the catalog that other sessions see.

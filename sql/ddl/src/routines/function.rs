@@ -3,6 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::reach::{ReachesCatalog, ReachesSession};
 use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Function, Language, RoutineKind, SqlBody};
 use alluvium_planner::PlanContext;
@@ -41,13 +42,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRoutine) -
         (None, Some(body)) => function.body = Some(define_body(work, &function, body)?),
     }
     check_pseudo_types(&function)?;
-    if work
-        .context
-        .eval
-        .session
-        .system_information()?
-        .setting("standard_conforming_strings")
-        .is_ok_and(|value| value == "off")
+    if work.context.eval.caller()?.setting("standard_conforming_strings").is_ok_and(|value| value == "off")
         && alluvium_syntax::with_escape_strings(&function.source).is_some()
     {
         // The body is parsed once for all sessions, by the standard rules, so it would not mean what its author meant.
@@ -55,7 +50,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRoutine) -
         return Err(SqlError::unsupported(feature).with_hint("Use the escape string syntax E'...' in the body."));
     }
     let oid = work.put_function(function, statement.or_replace)?;
-    work.context.eval.session.clone().validate_function(oid)
+    work.context.eval.session()?.clone().validate_function(oid)
 }
 
 /// ALTER FUNCTION, PROCEDURE or ROUTINE with options.

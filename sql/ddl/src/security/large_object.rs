@@ -4,11 +4,11 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{RowLockMode, StatementMode};
 use alluvium_catalog::persistence::large_object::{self, LargeObjects, Metadata, undefined};
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::security::acl::{PUBLIC_ROLE, Securable, grants_of_new_owner};
 use alluvium_catalog::{Oid, class};
 use alluvium_storage::TreeId;
 use alluvium_syntax::ast::{ObjectAddress, RoleSpec};
-use alluvium_types::functions::SessionFunction;
 use alluvium_types::{DataType, Datum};
 
 use crate::DdlContext;
@@ -69,8 +69,8 @@ pub(crate) fn comment(work: &DdlTransaction<'_>, address: &ObjectAddress, text: 
     let oid = oid_of(work, address)?;
     let eval = work.context.eval;
     let (tree, found) = work.lock_large_object(oid)?;
-    let setting = eval.session.call(SessionFunction::CurrentSetting, &[Datum::text("lo_compat_privileges")], eval)?;
-    if setting.as_str() != Some("on") {
+    let setting = eval.caller()?.setting("lo_compat_privileges")?;
+    if setting != "on" {
         work.require_owner(found.owner, "large object", &oid.to_string())?;
     }
     LargeObjects { statement: &work.statement(), tree }.put_comment(oid, text.filter(|text| !text.is_empty()))

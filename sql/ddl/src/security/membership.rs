@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{Catalog, DATABASE_OWNER_OID, Membership, Oid, Role, denied_action};
 use alluvium_syntax::ast::{GrantRole, RoleAttribute};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
@@ -145,7 +146,7 @@ impl DdlTransaction<'_> {
         let creator = self.context.role;
         let only_admin = MembershipOptions { admin: Some(true), inherit: Some(false), set: Some(false) };
         self.add_member(role, creator, only_admin, BOOTSTRAP_ROLE_OID)?;
-        let setting = self.context.eval.session.system_information()?.setting("createrole_self_grant")?;
+        let setting = self.context.eval.caller()?.setting("createrole_self_grant")?;
         let words = split_identifiers(&setting, ',').expect("the setting has been checked");
         if words.is_empty() {
             return Ok(());

@@ -3,6 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::scram;
 use alluvium_catalog::persistence::object::{Object, ObjectKind};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{Oid, Role, class, denied_action, is_predefined};
 use alluvium_syntax::ast::{
     AlterRole, CreateRole, DropRole, Ident, RoleAction, RoleAttribute, RoleOption, RoleOptionKind, RoleSpec,
@@ -159,7 +160,7 @@ fn password(work: &DdlTransaction<'_>, text: &str, role: &str) -> Result<Option<
     if scram::is_verifier(text) {
         return Ok(Some(text.to_owned()));
     }
-    let session = work.context.eval.session.system_information()?;
+    let session = work.context.eval.caller()?;
     let method = session.setting("password_encryption");
     if scram::is_md5_hash(text) || method.is_ok_and(|method| method == "md5") {
         let message =

@@ -2,6 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::{Grant, Oid, StoreAcl};
 use alluvium_types::functions::system::ingest::StoreEntry;
 
@@ -9,7 +10,7 @@ use crate::transaction::DdlTransaction;
 
 impl DdlTransaction<'_> {
     fn named_stores(&self) -> Result<Vec<StoreEntry>> {
-        self.context.eval.session.system_information()?.named_stores()
+        self.context.eval.session()?.named_stores()
     }
 
     /// Locks and returns the access control list of a store. It replaces the list of a removed store with the same

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::temporary::is_temporary_oid;
 use alluvium_catalog::{Oid, OnCommit, Privilege, Schema, TEMPORARY_SCHEMA_PREFIX, Table};
 use alluvium_storage::TreeId;
@@ -171,7 +172,7 @@ impl DdlTransaction<'_> {
 
     /// OID of the session's temporary schema, which is created when it is first needed.
     pub fn temporary_schema(&mut self) -> Result<Oid> {
-        self.context.eval.session.require_unrestricted("create temporary table")?;
+        self.context.eval.session()?.require_unrestricted("create temporary table")?;
         let temporary = self.context.temporary;
         let database = self.catalog.database(self.context.database).cloned();
         let database = database.ok_or_else(|| SqlError::internal("the current database no longer exists"))?;

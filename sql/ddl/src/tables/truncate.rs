@@ -5,6 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{Column, Index, Oid, Privilege, Relation, Sequence, Table, TriggerTiming};
 use alluvium_syntax::ast::Truncate;
 use alluvium_types::functions::system::information::SequencePosition;
@@ -45,7 +46,7 @@ pub(crate) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> R
         }
     }
     // A subscription checks no foreign keys, and leaves out a table whose initial copy is newer than the TRUNCATE.
-    if !work.context.eval.session.system_information()?.is_applying_change() {
+    if !work.context.eval.caller()?.is_applying_change() {
         add_referencing(work, &mut tables, statement.cascade)?;
     }
     work.fire_truncate_triggers(&tables, TriggerTiming::Before)?;

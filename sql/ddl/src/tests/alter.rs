@@ -1,9 +1,9 @@
 //! ALTER TABLE and CREATE INDEX on tables with rows: validation, and consistency of all trees afterwards.
 
 use alluvium_base::store::{Direction, KeyRange};
+use alluvium_catalog::testing::superuser_context;
 use alluvium_executor::table::{TableAccess, WriteContext};
 use alluvium_types::Row;
-use alluvium_types::testing::superuser_context;
 
 use super::*;
 

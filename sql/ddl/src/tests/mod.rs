@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::{Interrupt, SavepointId, Store, Transaction, TransactionOptions};
+use alluvium_catalog::testing::superuser_context;
 use alluvium_catalog::*;
 use alluvium_compute::testing::empty_store;
 use alluvium_executor::table::RowIds;
@@ -11,7 +12,6 @@ use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::ast::Statement;
 use alluvium_types::Datum;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
-use alluvium_types::testing::superuser_context;
 use parking_lot::Mutex;
 
 use crate::{DdlContext, Notice};

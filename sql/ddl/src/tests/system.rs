@@ -1,8 +1,9 @@
 //! System views: every row fits its declaration, and the rows that psql reads exist.
 
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::system::{KeyKind, Wanted};
-use alluvium_types::functions::SessionFunction as F;
-use alluvium_types::testing::superuser_context;
+use alluvium_catalog::testing::superuser_context;
+use alluvium_types::functions::{Overloads, SessionFunction as F};
 use alluvium_types::{BaseType, DataType, Row};
 
 use super::*;
@@ -16,7 +17,7 @@ fn rows(session: &Session, schema: &str, name: &str) -> Vec<Row> {
         store: &*session.store,
         statement: None,
         eval: &eval,
-        session: eval.session.system_information().unwrap(),
+        session: &**eval.session().unwrap(),
         wanted: None,
         statement_plans: &Vec::new,
     })
@@ -34,7 +35,7 @@ fn search(session: &Session, view: &alluvium_catalog::SystemView, kind: KeyKind,
         store: &*session.store,
         statement: None,
         eval: &eval,
-        session: eval.session.system_information().unwrap(),
+        session: &**eval.session().unwrap(),
         wanted: Some(&wanted),
         statement_plans: &Vec::new,
     };
@@ -250,7 +251,10 @@ fn definitions() {
     assert_eq!(call(F::PgTableIsVisible, &[Datum::Oid(table.oid)]), "Bool(true)");
     assert_eq!(call(F::PgGetSerialSequence, &[Datum::text("t"), Datum::text("id")]), "public.t_id_seq");
     assert_eq!(call(F::ToRegclass, &[Datum::text("public.nope")]), "null");
-    assert_eq!(call(F::HasTablePrivilege, &[Datum::text("t"), Datum::text("select, insert")]), "Bool(true)");
+    let has_table_privilege = Overloads::builtin("has_table_privilege").function(&[DataType::TEXT; 2]).unwrap();
+    let args = [Datum::text("public.t"), Datum::text("select, insert")];
+    let answer = has_table_privilege.function.call(&superuser_context(Some(catalog.clone())), &args, &[]);
+    assert_eq!(answer.unwrap(), Datum::Bool(true));
     let deparser =
         stored::Deparser { catalog: &catalog, search_path: &session.search_path, eval: &superuser_context(None) };
     assert_eq!(

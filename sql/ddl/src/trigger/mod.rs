@@ -6,6 +6,7 @@ pub(crate) mod event;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::{Firing, Oid, Relation, Table, Trigger, TriggerEvent, TriggerTiming, View, class};
 use alluvium_executor::TriggerCall;
 use alluvium_syntax::ast::{AlterObject, FiringMode, ObjectAction, ObjectAddress, TriggerSelection};
@@ -182,9 +183,9 @@ impl DdlTransaction<'_> {
     pub(super) fn fire_truncate_triggers(&mut self, tables: &[Oid], timing: TriggerTiming) -> Result<()> {
         for oid in tables {
             let Some(table) = self.catalog.table(*oid).cloned() else { continue };
-            let session = self.context.eval.session.clone();
+            let session = self.context.eval.session()?.clone();
             // A subscription truncates the tables of several owners in one statement.
-            if session.system_information()?.is_applying_change() {
+            if session.is_applying_change() {
                 session.as_owner(table.owner, &mut || self.fire_truncate_triggers(&[*oid], timing))?;
                 continue;
             }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::{Column, Materialized, Oid, Relation, Table};
 use alluvium_syntax::ast::{CreateTableAs, Persistence, Refresh};
 
@@ -101,12 +102,12 @@ fn as_owner<'a, T>(
     owner: Oid,
     run: impl FnOnce(&mut DdlTransaction<'a>) -> Result<T>,
 ) -> Result<T> {
-    let session = work.context.eval.session.clone();
+    let session = work.context.eval.session()?.clone();
     let mut run = Some(run);
     let mut result = None;
     let outcome = session.as_owner(owner, &mut || {
         // Inlined functions are bound along this path.
-        work.owner_search_path = Some(session.system_information()?.search_path());
+        work.owner_search_path = Some(session.search_path());
         result = run.take().map(|run| run(work)).transpose()?;
         Ok(())
     });

@@ -119,7 +119,7 @@ impl Context<'_> {
     fn commit_time(&self) -> Result<String> {
         let mut formats = self.eval.formats.now().into_owned();
         formats.date_format = Default::default();
-        let eval = EvalContext { formats: formats.into(), ..self.eval.clone() };
+        let eval = self.eval.with_formats(formats);
         alluvium_types::text::to_string(&Datum::Timestamptz(self.commit.time_us), DataType::TIMESTAMPTZ, &eval)
     }
 }

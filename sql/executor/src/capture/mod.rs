@@ -15,6 +15,7 @@ use alluvium_base::store::{FeedDescription, NewChange, Statement};
 use alluvium_catalog::changes::{
     Description, FilterResult, MessageSizes, RowAction, RowChangeEncoder, encode_truncate,
 };
+use alluvium_catalog::reach::{ReachesCatalog, ReachesSession};
 use alluvium_catalog::{Catalog, Oid, Published, PublishedActions, Table};
 use alluvium_planner::plan::Expr;
 use alluvium_planner::stored::bind;
@@ -55,7 +56,7 @@ pub(crate) type Capture = Option<Arc<TableCapture>>;
 #[cold]
 fn refuse_rows_of_script(table: &Table, catalog: &Catalog, eval: &EvalContext) -> Result<()> {
     if catalog.publications_of(table.newest()).iter().any(|by| by.publication.ddl)
-        && eval.session.system_information()?.setting("alluvium.publish_ddl")? == "on"
+        && eval.caller()?.setting("alluvium.publish_ddl")? == "on"
     {
         return Err(SqlError::unsupported("publishing an extension script that changes rows")
             .with_detail(format!("A subscriber would apply the changes of table \"{}\" twice.", table.name)));
@@ -70,7 +71,7 @@ impl TableCapture {
         if !catalog.captures_changes() || table.is_view() || !table.is_publishable() || catalog.is_ddl_table(table) {
             return Ok(None);
         }
-        if catalog.publishes_ddl() && eval.session.scripted_extension().is_some() {
+        if catalog.publishes_ddl() && eval.scripted_extension().is_some() {
             refuse_rows_of_script(table, catalog, eval)?;
         }
         let cache = catalog.captures.get_or_compute(|| Ok(Mutex::new(HashMap::<Oid, Capture>::new())))?;
@@ -141,7 +142,7 @@ impl TableCapture {
         let wanted = tables.iter().filter(|table| table.wants(|actions| actions.truncate));
         let descriptions: Vec<&FeedDescription> = wanted.map(|table| &table.stored).collect();
         let Some(first) = tables.first().filter(|_| !descriptions.is_empty()) else { return Ok(()) };
-        let xid = eval.session.new_row_version()?.writer;
+        let xid = eval.session()?.new_row_version()?.writer;
         let bytes = encode_truncate(cascade, restart_identity);
         let message_bytes = tables.iter().map(|table| table.sizes.of_truncate()).sum();
         statement.capture(NewChange {
@@ -194,7 +195,7 @@ impl TableCapture {
     }
 
     fn queue(&self, bytes: &[u8], statement: &Statement, eval: &EvalContext) -> Result<()> {
-        let xid = eval.session.new_row_version()?.writer;
+        let xid = eval.session()?.new_row_version()?.writer;
         let message_bytes = self.sizes.of_row(bytes, &self.description)?;
         statement.capture(NewChange {
             database: self.database,

@@ -7,7 +7,7 @@ use alluvium_catalog::Catalog;
 use alluvium_planner::plan::{Expr, Node, Plan, SAMPLE_SEED, Subquery, SubqueryKind};
 use alluvium_types::functions::framework::operand;
 use alluvium_types::functions::strings::collation::SORT_KEY;
-use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, MEMBER_POSITION, ROW_POSITION, Volatility};
+use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, MEMBER_POSITION, ROW_POSITION, Reach, Volatility};
 use alluvium_types::{BaseType, DataType, Datum};
 
 use super::{Compiler, Scope};
@@ -143,9 +143,9 @@ impl Compiler {
             let domain = Catalog::of_types(&self.eval).and_then(|types| types.type_of_oid(*oid));
             domain.into_iter().for_each(|domain| self.note_type(domain));
         }
-        self.shape.takes_locks |= function.is_session() && function.name().contains("advisory");
+        self.shape.takes_locks |= function.uses_advisory_locks();
         self.shape.may_change_settings |= function.changes_settings();
-        self.shape.may_read_settings |= function.is_session() && function.volatility() == Volatility::Stable;
+        self.shape.may_read_settings |= function.reach() > Reach::Values && function.volatility() == Volatility::Stable;
         if operand::takes_slot(function)
             && let [Expr::Literal { value: Datum::Int4(slot), .. }, rest @ ..] = args
         {

@@ -28,7 +28,7 @@ pub(super) struct TidUse {
 static RESOLVED: ScalarFunction = scalar("tid", &[DataType::TID], DataType::TID, |eval, args| {
     match require_resolved(&args[0]) {
         // A subscription finds the `ctid` of a row by comparing its columns with the data of the source.
-        Err(error) if !eval.session.system_information()?.is_applying_change() => Err(error),
+        Err(error) if !eval.compares_foreign_tids() => Err(error),
         _ => Ok(args[0].clone()),
     }
 });

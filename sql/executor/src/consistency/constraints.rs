@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Direction, KeyRange};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Catalog, Check, ForeignKey, Index, Oid, Table};
 use alluvium_planner::binder::{ScalarColumns, bind_scalar};
@@ -15,7 +16,7 @@ use alluvium_planner::plan::{Expr, columns_of, parts_of};
 use alluvium_planner::stored::{bind, detached_context};
 use alluvium_planner::{PlanContext, partition_levels};
 use alluvium_types::cast::{is_immutable, is_object};
-use alluvium_types::functions::{EvalContext, Volatility};
+use alluvium_types::functions::{EvalContext, Reach, Volatility};
 use alluvium_types::{BaseType, Category, DataType, Datum, Row};
 
 use super::{ConsistencyCheck, Problems};
@@ -62,7 +63,7 @@ impl ConsistencyCheck<'_> {
         tables: &[Arc<Table>],
         problems: &mut Problems,
     ) -> Result<()> {
-        if !self.eval.session.system_information()?.checks_constraints() {
+        if !self.eval.caller()?.checks_constraints() {
             let message = "constraints are not verified, because alluvium.check_constraints is off";
             (self.notify)(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
             return Ok(());
@@ -337,7 +338,7 @@ fn is_repeatable(part: &Expr) -> bool {
     match part {
         Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => match function.volatility() {
             _ if function.is_domain_cast() => true,
-            _ if function.is_session() => false,
+            _ if function.is_builtin() && function.reach() > Reach::Values => false,
             Volatility::Immutable => true,
             Volatility::Stable => function.is_builtin() && !has_varying_type && !may_write_varying_text,
             Volatility::Volatile => false,

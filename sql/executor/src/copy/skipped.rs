@@ -41,7 +41,7 @@ impl SkippedRows {
 }
 
 fn notice(message: String, eval: &EvalContext) {
-    eval.session.notice(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+    eval.notice(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
 }
 
 /// Whether an error in reading a field says only that its type or domain has no such value.

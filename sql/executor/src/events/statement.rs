@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::OpenStatement;
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{Oid, Table, Trigger, TriggerEvent};
 use alluvium_types::functions::{EvalContext, FunctionRows, Volatility};
 use alluvium_types::{Row, RowType};
@@ -159,7 +160,7 @@ impl StatementEvents {
             }
         }
         let table = triggers.table.oid;
-        let role = exec.eval.session.system_information()?.current_role();
+        let role = exec.eval.caller()?.current_role();
         self.log.push(Event::Trigger(QueuedTrigger {
             table,
             trigger: trigger.oid,

@@ -8,7 +8,7 @@ use alluvium_planner::plan::Expr;
 use alluvium_types::Datum;
 use alluvium_types::collation::{Collator, Rule};
 use alluvium_types::functions::strings::collation::{SORT_KEY, is_collatable};
-use alluvium_types::functions::{AggregateState, EvalContext};
+use alluvium_types::functions::{AggregateState, ValueContext};
 
 use super::CompiledExpr;
 
@@ -48,7 +48,7 @@ impl TextExtremum {
 }
 
 impl AggregateState for TextExtremum {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         let text = &args[0];
         if !text.is_null() && (self.best.is_null() || self.collator.compare(text, &self.best)? == self.better) {
             self.best = text.clone();
@@ -56,7 +56,7 @@ impl AggregateState for TextExtremum {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(self.best.clone())
     }
 

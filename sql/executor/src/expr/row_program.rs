@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_planner::plan::Expr;
-use alluvium_types::functions::{EvalContext, Volatility};
+use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType, Datum};
 
 use crate::context::Shape;
@@ -118,9 +118,7 @@ fn asks_more(expr: &Expr) -> bool {
         Expr::Cast { to, .. } => may_be_checked(*to) || is_reference(*to),
         Expr::Call { data_type, .. } if may_be_checked(*data_type) => true,
         Expr::Subquery(_) | Expr::Outer { .. } | Expr::Parameter { .. } => true,
-        Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
-            !function.is_builtin() || function.is_session() || function.volatility() == Volatility::Volatile
-        }
+        Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => !function.may_run_apart(),
         _ => false,
     };
     expr.for_each_child(&mut |child| more |= asks_more(child));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_planner::plan::Expr;
 use alluvium_types::Datum;
-use alluvium_types::functions::{EvalContext, Intrinsic};
+use alluvium_types::functions::{EvalContext, Intrinsic, Reach};
 
 use crate::context::Shape;
 use crate::{CompiledExpr, Context, compile};
@@ -29,7 +29,7 @@ impl SimpleExpr {
         }
         let is_pure = !any(expr, &|part| match part {
             Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
-                !function.is_builtin() || function.is_session()
+                function.reach() > Reach::Values && !function.is_domain_cast()
             }
             _ => false,
         });

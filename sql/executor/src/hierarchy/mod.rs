@@ -146,8 +146,7 @@ impl Members {
         let adapted =
             self.plan.adapted.iter().find(|table| table.oid == oid && table.newest().trees().eq(newest.trees()));
         let table = adapted.unwrap_or(newest);
-        let eval =
-            Arc::new(alluvium_types::functions::EvalContext { known_catalog: Default::default(), ..cx.eval().clone() });
+        let eval = Arc::new(cx.eval().with_newest_types());
         let context =
             PlanContext { catalog: catalog.clone(), eval: eval.clone().into(), ..detached_context(cx.eval()) };
         let relation = plan_member(table, &self.root, &self.plan, &context)?;

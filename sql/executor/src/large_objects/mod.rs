@@ -195,7 +195,7 @@ impl LargeObjectCall<'_> {
     /// Returns the statement whose snapshot the caller reads. For an expression outside any statement, a new statement
     /// begins.
     fn callers_view(&self) -> Result<OpenStatement> {
-        if let Some(statement) = &self.eval.statement {
+        if let Some(statement) = self.eval.statement() {
             return statement.hold();
         }
         let statement = self.transaction.begin_query()?;

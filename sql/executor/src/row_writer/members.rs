@@ -9,6 +9,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::RowLockMode;
 use alluvium_base::usage::Counter;
 use alluvium_catalog::changes::RowAction;
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::{Oid, Table, TriggerEvent};
 use alluvium_planner::plan::PolicyCheck;
 use alluvium_types::functions::{member_locator_of, split_member_locator};
@@ -402,7 +403,7 @@ impl RowWriter {
             capture.delete(&writer.access, &target, old, cx)?;
         }
         cx.statement().note_move(tree, &target.key, &[]);
-        cx.eval().session.note_removed_row(target.version)?;
+        cx.eval().session()?.note_removed_row(target.version)?;
         writer.access.delete(cx.write_context(), &target.key, old, target.out_of_line)?;
         cx.tally.count_write(writer.access.table(), Counter::Deleted);
         cx.note_deleted(&writer.access, old)?;

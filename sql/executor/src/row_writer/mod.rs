@@ -30,6 +30,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::RowLockMode;
 use alluvium_base::usage::Counter;
 use alluvium_catalog::changes::RowAction;
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::{Oid, TriggerEvent};
 use alluvium_planner::plan::{PolicyCheck, ResultRelation, RowCheck};
 use alluvium_storage::row::RowVersion;
@@ -508,7 +509,7 @@ impl RowWriter {
                 capture.require_identity(RowAction::Delete)?;
                 capture.delete(&self.access, &target, old, cx)?;
             }
-            cx.eval().session.note_removed_row(target.version)?;
+            cx.eval().session()?.note_removed_row(target.version)?;
             // A row id is not used again.
             if self.access.table().primary_key.is_some() {
                 cx.statement().note_deletion(self.access.tree(), &target.key);

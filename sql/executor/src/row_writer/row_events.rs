@@ -5,6 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::TriggerEvent;
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_storage::row::RowVersion;
 use alluvium_types::Datum;
 
@@ -103,7 +104,7 @@ impl RowWriter {
     /// All enforced foreign keys of the table, with their referenced tables locked. The plan has only those whose columns it assigns.
     fn all_references(&self, cx: &Context) -> Result<Vec<Arc<ForeignKeyAccess>>> {
         let table = self.access.table();
-        let is_replica = cx.eval().session.system_information()?.is_replica_session();
+        let is_replica = cx.eval().caller()?.is_replica_session();
         let mut references = Vec::with_capacity(table.foreign_keys.len());
         for key in table.foreign_keys.iter().filter(|key| table.enforces_key(key, is_replica)) {
             if let Some(planned) = self.references.iter().find(|planned| planned.constraint().oid == key.oid) {

@@ -4,6 +4,7 @@
 //! them run needs the privilege.
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{Catalog, Table};
 use alluvium_planner::plan::Expr;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
@@ -46,7 +47,7 @@ impl BuiltInCalls {
     fn require_in(&self, catalog: &Catalog, eval: &EvalContext) -> Result<()> {
         let functions = self.functions.iter().flat_map(|function| catalog.restricted_for_call(function));
         let casts = self.casts.iter().filter_map(|(from, to)| catalog.restricted_for_cast(*from, *to));
-        let role = || eval.session.system_information().map(|session| session.current_role());
+        let role = || eval.caller().map(|session| session.current_role());
         functions.chain(casts).try_for_each(|oid| catalog.require_built_in_function(role()?, oid))
     }
 }
@@ -57,7 +58,7 @@ fn restricting(eval: &EvalContext) -> Result<Option<&Catalog>> {
     match Catalog::of_types(eval) {
         Some(catalog) => Ok(catalog.restricts_functions().then_some(catalog)),
         // Only this role has every privilege whatever the catalog says.
-        None if eval.session.system_information()?.current_role() == BOOTSTRAP_ROLE_OID => Ok(None),
+        None if eval.caller()?.current_role() == BOOTSTRAP_ROLE_OID => Ok(None),
         None => Err(SqlError::internal("the privileges on functions cannot be checked without the catalog")),
     }
 }

@@ -8,7 +8,7 @@ use alluvium_catalog::stored::Dependency;
 use alluvium_catalog::{Catalog, CustomTypeKind, Index, Table};
 use alluvium_planner::plan::Expr;
 use alluvium_planner::stored::{BoundIndex, bind, index_reads};
-use alluvium_types::functions::{EvalContext, Volatility};
+use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType, Datum, Row};
 
 use super::built_in_calls::{BuiltInCalls, TableCalls};
@@ -158,7 +158,7 @@ pub fn require_immutable(expr: &Expr, what: &str) -> Result<()> {
     let fixed = match expr {
         Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
             // As in PostgreSQL, the checks of a domain are assumed to be immutable.
-            function.is_domain_cast() || function.volatility() == Volatility::Immutable && !function.is_session()
+            function.is_domain_cast() || function.may_be_stored()
         }
         Expr::Cast { expr, to, .. } => alluvium_types::cast::is_immutable(expr.data_type(), *to),
         Expr::Subquery(_) => {

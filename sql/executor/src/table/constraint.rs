@@ -2,6 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::Table;
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::stored::Deparser;
 use alluvium_planner::plan::{PolicyCheck, RowCheck};
 use alluvium_types::functions::EvalContext;
@@ -108,14 +109,14 @@ pub(super) fn unique_violation<'a>(
 
 /// Whether the current role may read all columns of a key. An expression has no column grant, so it needs the whole table.
 pub(super) fn may_read_key(table: &Table, mut positions: impl Iterator<Item = usize>, context: &EvalContext) -> bool {
-    let session = context.session.system_information();
+    let session = context.caller();
     session.is_ok_and(|session| positions.all(|position| session.may_read(table.oid, Some(position))))
 }
 
 /// Adds `Failing row contains (…).` Unlike PostgreSQL, it omits unreadable columns even if the statement assigned them.
 fn with_failing_row(error: SqlError, table: &Table, row: &[Datum], context: &EvalContext) -> SqlError {
     // Without a role, no column may be shown.
-    let Ok(session) = context.session.system_information() else { return error };
+    let Ok(session) = context.caller() else { return error };
     let shown: Vec<_> =
         table.live_columns().filter(|(at, _)| *at < row.len() && session.may_read(table.oid, Some(*at))).collect();
     let placeholder = Datum::text("virtual");

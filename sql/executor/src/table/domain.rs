@@ -1,6 +1,7 @@
 //! Domain constraints: NOT NULL, and CHECK conditions over VALUE.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{Catalog, Check, CustomType, Domain, Oid};
 use alluvium_planner::binder::{ScalarColumns, bind_scalar};
 use alluvium_planner::stored::detached_context;
@@ -74,7 +75,7 @@ fn check_value(
             None => check_domain(value, domain.data_type, eval)?,
         }
     }
-    if domain.checks.is_empty() || !eval.session.checks_domains_of(found.owner)? {
+    if domain.checks.is_empty() || eval.has_session() && !eval.caller()?.checks_domains_of(found.owner)? {
         return Ok(());
     }
     let row = std::slice::from_ref(value);

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Interrupt, OpenStatement, TransactionOptions};
+use alluvium_catalog::testing::superuser_context;
 use alluvium_catalog::{Column, PrimaryKey, Table};
 use alluvium_compute::testing::empty_store;
 use alluvium_storage::TreeId;
 use alluvium_storage::page::MAX_KEY_BYTES;
 use alluvium_storage::row::{RowEncoder, RowVersion};
-use alluvium_types::testing::superuser_context;
 use alluvium_types::{DataType, Datum, Row};
 use bytes::Bytes;
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{KeyBatch, Statement, Store, Transaction, WaitPolicy};
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::{Index, Table};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
@@ -197,7 +198,7 @@ impl VectorBuilder {
         let cells = index.cells()?;
         let most_bytes = alluvium_base::memory::limit_bytes() / BUILD_SHARE;
         let builds = table.indexes.iter().filter(|other| other.method.is_vector()).count().max(1);
-        let memory_bytes = eval.session.vector_settings().build_bytes.min(most_bytes) / builds;
+        let memory_bytes = eval.vector_settings().build_bytes.min(most_bytes) / builds;
         Some(Self { builder: Builder::new(cells, memory_bytes, space), has_rows: false })
     }
 

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_base::store::{IsolationLevel, Statement, Store, Transaction, TransactionOptions};
+use alluvium_catalog::testing::superuser_context;
 use alluvium_catalog::{Catalog, Column, Index, IndexColumn, PrimaryKey, Table};
 use alluvium_compute::testing::empty_store;
 use alluvium_planner::plan::{
     AggregateCall, Expr, IndexRange, KeyMatch, Node, OutputColumn, Plan, Recheck, RecheckStep, ScanOutput, SortKey,
 };
 use alluvium_types::functions::framework::define::scalar;
-use alluvium_types::functions::{AggregateFunction, AggregateState, EvalContext, FunctionRef, ScalarFunction};
-use alluvium_types::testing::superuser_context;
+use alluvium_types::functions::{
+    AggregateFunction, AggregateState, EvalContext, FunctionRef, ScalarFunction, ValueContext,
+};
 use alluvium_types::{DataType, Datum, Row};
 
 use crate::table::RowIds;
@@ -220,12 +222,12 @@ const INT4_PAIR: &[DataType] = &[DataType::INT4, DataType::INT4];
 const fn operator(
     name: &'static str,
     result: DataType,
-    eval: fn(&EvalContext, &[Datum]) -> Result<Datum>,
+    eval: fn(&ValueContext, &[Datum]) -> Result<Datum>,
 ) -> ScalarFunction {
     ScalarFunction { operator: true, ..scalar(name, INT4_PAIR, result, eval) }
 }
 
-fn divide(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn divide(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Int4(_), Datum::Int4(0)] => {
             Err(SqlError::new(alluvium_base::error::SqlState::DIVISION_BY_ZERO, "division by zero"))
@@ -235,7 +237,7 @@ fn divide(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     }
 }
 
-fn out_of_range(_: &EvalContext, _: &[Datum]) -> Result<Datum> {
+fn out_of_range(_: &ValueContext, _: &[Datum]) -> Result<Datum> {
     Err(SqlError::new(alluvium_base::error::SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "integer out of range"))
 }
 
@@ -273,13 +275,13 @@ pub(crate) fn add(left: Expr, right: Expr) -> Expr {
 struct Sum(Option<i64>);
 
 impl AggregateState for Sum {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         if let Some(value) = args[0].as_i64() {
             self.0 = Some(self.0.unwrap_or(0) + value);
         }
         Ok(())
     }
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(self.0.map_or(Datum::Null, Datum::Int8))
     }
     fn resumable(&self) -> bool {
@@ -292,11 +294,11 @@ impl AggregateState for Sum {
 struct List(String);
 
 impl AggregateState for List {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         self.0 += &format!("{},", args[0].as_i64().map_or("null".to_owned(), |value| value.to_string()));
         Ok(())
     }
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(Datum::text(&self.0))
     }
 }

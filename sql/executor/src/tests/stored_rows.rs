@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use alluvium_base::store::IsolationLevel;
+use alluvium_catalog::testing::superuser_context;
 use alluvium_catalog::{Column, Table};
 use alluvium_planner::plan::{Expr, Node};
 use alluvium_types::functions::FunctionRef;
 use alluvium_types::functions::framework::registry::operators;
-use alluvium_types::testing::superuser_context;
 use alluvium_types::{DataType, Datum, Interval, Numeric, Row, text};
 
 use super::allocations::allocations_of;

@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use alluvium_base::error::Result;
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::security::acl::Privileges;
 use alluvium_catalog::{Access, Catalog, Oid, Privilege, View};
 use alluvium_types::functions::{Builtin, FunctionRef};
@@ -81,7 +82,7 @@ impl Binder<'_> {
     /// Fails with 42501 unless the current role may execute the recorded function calls. This check is for expressions
     /// that will not be part of a plan.
     pub(crate) fn require_noted_calls(&self) -> Result<()> {
-        let role = || self.context.eval.session.system_information().map(|session| session.current_role());
+        let role = || self.context.eval.caller().map(|session| session.current_role());
         let functions = self.accesses.functions.borrow();
         functions.iter().try_for_each(|oid| self.context.catalog.require_built_in_function(role()?, *oid))
     }

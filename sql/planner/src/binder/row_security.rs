@@ -4,6 +4,7 @@
 //! rows that are written become checks. The role that counts is the one whose privileges count: inside a view, its owner.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::stored::{Condition, Definition, has_subquery};
 use alluvium_catalog::{Oid, Policy, PolicyCommand as Command};
 use alluvium_syntax::ast::Expr;
@@ -96,7 +97,7 @@ impl Binder<'_> {
         if !scan.table.row_security.enabled || self.policies.ignored {
             return Ok(None);
         }
-        let session = self.context.eval.session.system_information()?;
+        let session = self.context.eval.caller()?;
         let role = owner.unwrap_or_else(|| session.current_role());
         Ok(self.context.catalog.applies_policies(role, &scan.table, session)?.then_some(Subject { role, owner }))
     }

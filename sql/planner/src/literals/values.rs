@@ -5,14 +5,14 @@
 
 use alluvium_syntax::Shape;
 use alluvium_syntax::ast::Literal;
-use alluvium_types::functions::{EvalContext, Intrinsic, Volatility};
+use alluvium_types::functions::{EvalContext, Intrinsic};
 use alluvium_types::{BaseType, DataType, Datum, cast, text};
 use hashbrown::HashMap;
 
 use super::{for_each_part, is_parameter_from};
 use crate::binder::Bound;
 use crate::logical::scalar::Scalar;
-use crate::statistics::known_values::{KnownValues, is_callable};
+use crate::statistics::known_values::KnownValues;
 
 /// The maximum memory of the computed values of a statement. They include all intermediate results, which the binder would
 /// have dropped, and an idle session keeps those of its unnamed statement.
@@ -113,11 +113,7 @@ fn would_be_folded(scalar: &Scalar, client_count: usize) -> bool {
     let operands = match scalar {
         // The planner looks through a sort key at the value that it orders.
         Scalar::Call { function, .. } if function.intrinsic() == Some(Intrinsic::SortKey) => return false,
-        Scalar::Call { function, args, .. }
-            if is_callable(function) && function.volatility() == Volatility::Immutable =>
-        {
-            args.as_slice()
-        }
+        Scalar::Call { function, args, .. } if function.may_be_folded() => args.as_slice(),
         Scalar::Cast { expr, to, .. } if cast::is_immutable(expr.data_type(), *to) => std::slice::from_ref(&**expr),
         _ => return false,
     };

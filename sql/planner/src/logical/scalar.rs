@@ -290,9 +290,7 @@ impl Scalar {
     /// Returns whether the expression has the same value for every row and every execution.
     pub fn is_constant(&self) -> bool {
         !self.any(&|scalar| match scalar {
-            Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
-                function.volatility() != Volatility::Immutable || function.is_session()
-            }
+            Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => !function.may_be_stored(),
             Scalar::Column { .. } | Scalar::Parameter { .. } | Scalar::Subquery(_) => true,
             _ => false,
         })

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{Table, Trigger, TriggerEvent, TriggerTiming};
 
 use crate::binder::bind_trigger_condition;
@@ -21,9 +22,9 @@ pub fn plan_triggers(
     if table.triggers.is_empty() {
         return Ok(planned);
     }
-    let in_replica = context.eval.session.system_information()?.is_replica_session();
+    let in_replica = context.eval.caller()?.is_replica_session();
     // A subscription applies rows, not statements.
-    let rows_only = context.eval.session.system_information()?.is_applying_change();
+    let rows_only = context.eval.caller()?.is_applying_change();
     // A BEFORE trigger may change any column, and so every generated one.
     let may_change_any = table.triggers.iter().any(|trigger| {
         trigger.for_each_row

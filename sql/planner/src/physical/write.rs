@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{ForeignKey, Table, TriggerEvent};
 
 use super::triggers::{changes_updated_rows, plan_triggers};
@@ -224,7 +225,7 @@ impl Planner<'_> {
         let mut references = self.references(table, written)?;
         let mut referenced = self.referenced(table, removed)?;
         for links in [&mut references, &mut referenced] {
-            let session = self.context.eval.session.system_information()?;
+            let session = self.context.eval.caller()?;
             links.retain(|link| table.enforces_key(&link.constraint, session.is_replica_session()));
         }
         let checks = checks.iter().map(|(kind, check)| Ok((kind.clone(), self.lower(check, row)?)));

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::framework::define::scalar;
-use alluvium_types::functions::{EvalContext, ScalarFunction, Volatility};
+use alluvium_types::functions::{ScalarFunction, ValueContext, Volatility};
 use alluvium_types::{DataType, Datum};
 
 /// The seed of a sample without REPEATABLE. Its argument is a constant that identifies the TABLESAMPLE clause. The function is stable,
@@ -15,7 +15,7 @@ pub static SAMPLE_SEED: ScalarFunction = ScalarFunction {
 };
 
 /// Returns a number that has not been a seed before. It need not be random, because it is hashed with the table's secret.
-fn new_seed(context: &EvalContext, _: &[Datum]) -> Result<Datum> {
+fn new_seed(context: &ValueContext, _: &[Datum]) -> Result<Datum> {
     // All queries of a routine have the same timestamp.
     static DRAWN: AtomicI64 = AtomicI64::new(0);
     Ok(Datum::Float8((context.statement_timestamp_us + DRAWN.fetch_add(1, Ordering::Relaxed)) as f64))

@@ -1,6 +1,6 @@
 //! [`KnownValues`]: the evaluation of expressions for estimates. It runs only built-in functions, and an error means "unknown".
 
-use alluvium_types::functions::{EvalContext, FunctionRef, Volatility};
+use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum, Parts, cast};
 
 use crate::Planner;
@@ -30,7 +30,7 @@ impl KnownValues<'_> {
                 Datum::Null => Some(Datum::Null),
                 value => cast::cast(&value, expr.data_type(), *to, *explicit, self.eval).ok(),
             },
-            Scalar::Call { function, args, .. } if is_callable(function) => {
+            Scalar::Call { function, args, .. } if function.may_run_apart() => {
                 let values = self.of_all(args)?;
                 if function.is_strict() && values.iter().any(Datum::is_null) {
                     return Some(Datum::Null);
@@ -77,11 +77,6 @@ impl KnownValues<'_> {
             },
         }
     }
-}
-
-/// Whether an estimate may call a function.
-pub(crate) fn is_callable(function: &FunctionRef) -> bool {
-    function.is_builtin() && !function.is_session() && function.volatility() != Volatility::Volatile
 }
 
 impl Planner<'_> {

@@ -8,7 +8,6 @@ use alluvium_types::collation::Collator;
 use alluvium_types::functions::{EvalContext, ValueTest};
 use alluvium_types::{DataType, ValueSet};
 
-use super::known_values::is_callable;
 use super::selectivity::INEQUALITY;
 use super::value_classes::CLASS_RATIO;
 use super::variable::Variable;
@@ -224,7 +223,7 @@ fn dominant_share(variable: &Variable) -> Option<f64> {
 /// Whether estimates cannot evaluate the top node of an expression.
 fn is_late(part: &Scalar) -> bool {
     match part {
-        Scalar::Call { function, .. } => !is_callable(function),
+        Scalar::Call { function, .. } => !function.may_run_apart(),
         other => matches!(other, Scalar::Subquery(_) | Scalar::Case { .. }),
     }
 }

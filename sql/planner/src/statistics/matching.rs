@@ -12,7 +12,7 @@ use alluvium_types::functions::{FunctionRef, Intrinsic as I, Position, Volatilit
 use alluvium_types::{BaseType, Datum, Parts, ValueSet, cast};
 
 use super::histogram::part_below;
-use super::known_values::{KnownValues, is_callable};
+use super::known_values::KnownValues;
 use super::variable::{NEVER, Variable};
 use crate::logical::scalar::Scalar;
 
@@ -85,7 +85,7 @@ impl Variable {
         side: usize,
         known: KnownValues<'_>,
     ) -> Option<f64> {
-        let operator = function.intrinsic().filter(|_| is_callable(function))?;
+        let operator = function.intrinsic().filter(|_| function.may_run_apart())?;
         let default = default_share(operator)?;
         let statistics = self.statistics().filter(|found| found.data_type.same_type(self.data_type))?;
         let value = known.of(&args[1 - side])?;

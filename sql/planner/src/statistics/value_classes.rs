@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use alluvium_types::functions::{EvalContext, Intrinsic, ValueTest, Volatility};
+use alluvium_types::functions::{EvalContext, Intrinsic, ValueTest};
 use alluvium_types::{DataType, Datum, cast};
 use smallvec::SmallVec;
 
-use super::known_values::{KnownValues, is_callable};
+use super::known_values::KnownValues;
 use super::range::RangeEnd;
 use super::variable::Variable;
 use crate::Planner;
@@ -250,7 +250,7 @@ fn tests_equality(predicate: &Scalar) -> bool {
 /// Whether [`KnownValues::of`] gives the value that an expression has throughout an execution.
 fn is_decidable(scalar: &Scalar) -> bool {
     !scalar.any(&|part| match part {
-        Scalar::Call { function, .. } => !is_callable(function) || function.volatility() != Volatility::Immutable,
+        Scalar::Call { function, .. } => !function.may_be_folded(),
         Scalar::Cast { expr, to, .. } => !cast::is_immutable(expr.data_type(), *to),
         Scalar::Literal { .. } | Scalar::Parameter { .. } | Scalar::IsNull { .. } | Scalar::Coalesce { .. } => false,
         _ => true,

@@ -4,7 +4,8 @@
 //! for what it needs from above, and this module implements all of these traits. No other module imports it.
 
 mod client_session;
-mod forwarded;
+mod lookups;
+mod portable;
 mod session_functions;
 mod statement_runner;
 mod system_information;

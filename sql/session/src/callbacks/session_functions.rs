@@ -2,75 +2,45 @@
 
 use std::any::Any;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::InterruptReason;
+use alluvium_catalog::reach::{ReachesSession, SessionAccess};
 use alluvium_catalog::{Privilege, TEMPORARY_SCHEMA_PREFIX};
-use alluvium_planner::dependencies::find_relation;
 use alluvium_settings::{Definition, Scope};
 use alluvium_storage::row::RowVersion;
-use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::Disclosure;
-use alluvium_types::data_type::custom::Elements;
-use alluvium_types::functions::extensions::amcheck::Verification;
+use alluvium_types::functions::extensions::trigram::Measure;
 use alluvium_types::functions::framework::define::string;
-use alluvium_types::functions::system::information::{SequencePosition, SystemInformation};
+use alluvium_types::functions::framework::variadic::spread_in_session;
+use alluvium_types::functions::system::index_advice::AdviceCall;
+use alluvium_types::functions::system::information::SequencePosition;
 use alluvium_types::functions::system::large_object::is_large_object_function;
-use alluvium_types::functions::{
-    EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions, VectorSettings,
-};
-use alluvium_types::{BaseType, DataType, Datum, Inet, Parts, RowType, TypeLookup};
+use alluvium_types::functions::{EvalContext, FunctionRows, SessionFunction as F, SessionTable};
+use alluvium_types::{DataType, Datum, Inet, Parts};
 
 use crate::client::copy::ledger::{forget_file, skip_files};
 use crate::context::service::ServiceCall;
 use crate::context::{SessionContext, formats_of};
-use crate::format::Severity;
 use crate::functions::administration::{
     change_statistics, configuration_time, recovery_information, reload_configuration, reset_usage,
 };
-use crate::functions::check::{check_consistency, verify};
-use crate::functions::extensions;
+use crate::functions::amcheck::verify_index;
 use crate::functions::large_objects::{call_large_object_function, large_object_comment};
-use crate::functions::locked_rows::locked_rows;
 use crate::functions::locks::{blockers_of, call_advisory_function, is_blocked};
 use crate::functions::sequences::{nextval, require_on_sequence, sequence, setval};
 use crate::functions::signals::{signal, sleep, terminate, vacate};
 use crate::functions::transaction_numbers::{advance_transaction_ids, transaction_information};
-use crate::routines::{call_function, check_function, open_function, open_text};
-use crate::runner::Runner;
+use crate::functions::{extensions, sets};
+use crate::routines::check_function;
 use crate::runner::triggers::event::rewrite_of_event;
 
-impl SessionFunctions for SessionContext {
-    fn interrupt(&self) -> Option<&alluvium_base::interrupt::Interrupt> {
-        Some(&self.interrupt)
-    }
-
-    fn call_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext) -> Result<Datum> {
-        self.with_formats_followed(context, || call_function(self.clone(), routine, args, context))
-    }
-
-    fn open_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext) -> Result<FunctionRows> {
-        self.with_formats_followed(context, || open_function(self.clone(), routine, args, context))
-    }
-
-    fn open_query(self: Arc<Self>, sql: &str, context: &EvalContext) -> Result<(RowType, FunctionRows)> {
-        open_text(self, sql, context)
-    }
-
-    fn sort_space(&self) -> Result<(usize, Arc<SpillSpace>)> {
-        Ok(self.work_space())
-    }
-
-    fn validate_function(self: Arc<Self>, oid: u32) -> Result<()> {
-        check_function(self, oid)
-    }
-
-    fn functions_were_read(&self, name: &str) {
-        self.statement.note_read(|reads| reads.functions.push(name.into()));
-    }
-
+impl SessionAccess for SessionContext {
     fn call(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+        // A call of `hypopg` has at most one value.
+        let advise = |call: AdviceCall| -> Result<Datum> {
+            Ok(context.ask_service(call, args)?.into_iter().flatten().next().unwrap_or(Datum::Null))
+        };
         match (function, args) {
             (F::Nextval, [Datum::Oid(oid)]) => {
                 require_on_sequence(self, *oid, &[Privilege::Usage, Privilege::Update])?;
@@ -95,10 +65,7 @@ impl SessionFunctions for SessionContext {
                 require_on_sequence(self, *oid, &[Privilege::Update])?;
                 setval(self, *oid, SequencePosition { last_value: *value, is_called }).map(Datum::Int8)
             }
-            (F::CurrentUser | F::User | F::CurrentRole, []) => self.role_name(self.role()).map(Datum::text),
-            (F::SessionUser, []) => self.role_name(self.session_role()).map(Datum::text),
             (F::SystemUser, []) => Ok(self.activity.system_user.as_ref().map_or(Datum::Null, Datum::text)),
-            (F::CurrentDatabase | F::CurrentCatalog, []) => Ok(Datum::text(&self.activity.database)),
             (F::CurrentSchema, []) => {
                 let catalog = self.catalog()?;
                 let names_temporary = self.settings().typed().search_path.iter().any(|name| name == "pg_temp");
@@ -164,16 +131,10 @@ impl SessionFunctions for SessionContext {
             (F::PgExtensionConfigDump, [Datum::Oid(relation), Datum::Text(condition)]) => {
                 extensions::mark_configuration(self, *relation, condition)
             }
-            (F::AlluviumInvoker, []) => self.role_name(self.invoker()).map(Datum::text),
             (F::AlluviumSkipFiles, [Datum::Oid(table), Datum::Array(urls)]) => {
                 skip_files(self, *table, &urls.elements).map(Datum::Int8)
             }
             (F::PgBackendPid, []) => Ok(Datum::Int4(self.activity.process as i32)),
-            (F::CurrentSetting, [Datum::Text(name), rest @ ..]) => match self.show_setting(name) {
-                Ok(value) => Ok(Datum::text(value)),
-                Err(_) if matches!(rest, [Datum::Bool(true)]) && Definition::find(name).is_none() => Ok(Datum::Null),
-                Err(error) => Err(error),
-            },
             (F::SetConfig, [Datum::Null, ..]) => {
                 Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"))
             }
@@ -185,6 +146,22 @@ impl SessionFunctions for SessionContext {
                 context.formats.change(formats_of(settings.typed()));
                 settings.show(name).map(Datum::text)
             }
+            (F::SetLimit, [Datum::Float4(limit)]) => {
+                let setting =
+                    [Datum::text(Measure::Whole.setting()), Datum::text(limit.to_string()), Datum::Bool(false)];
+                self.call(F::SetConfig, &setting, context).map(|_| Datum::Float4(*limit))
+            }
+            (F::Setseed, [Datum::Float8(seed)]) => self.connection.generator.seed(*seed).map(|()| Datum::text("")),
+            (F::Variadic, _) => spread_in_session(context, args),
+            (F::BtIndexCheck | F::BtIndexParentCheck, _) => verify_index(self, function.name(), "btree", args, context),
+            (F::GinIndexCheck, _) => verify_index(self, function.name(), "gin", args, context),
+            (F::HypopgDropIndex, _) => advise(AdviceCall::Drop),
+            (F::HypopgGetIndexdef, _) => advise(AdviceCall::Definition),
+            (F::HypopgHideIndex, _) => advise(AdviceCall::Hide),
+            (F::HypopgRelationSize, _) => advise(AdviceCall::Size),
+            (F::HypopgReset | F::HypopgResetIndex, _) => advise(AdviceCall::Reset),
+            (F::HypopgUnhideAllIndexes, _) => advise(AdviceCall::UnhideAll),
+            (F::HypopgUnhideIndex, _) => advise(AdviceCall::Unhide),
             (F::AlluviumAdvanceTransactionIds, [last]) => advance_transaction_ids(self, last),
             (F::TxidCurrent | F::PgCurrentXactId | F::TxidCurrentIfAssigned | F::PgCurrentXactIdIfAssigned, [])
             | (F::TxidCurrentSnapshot | F::PgCurrentSnapshot | F::TxidStatus | F::PgXactStatus | F::Age, _) => {
@@ -264,66 +241,19 @@ impl SessionFunctions for SessionContext {
                     let answer = alluvium_catalog::functions::information_functions::call(
                         function, args, &catalog, &path, context,
                     )?;
-                    let is_sql = function.name().starts_with("pg_get_") && function != F::PgGetUserbyid;
+                    let is_sql = function.name().starts_with("pg_get_");
                     Ok(if is_sql { self.printed_definition(answer) } else { answer })
                 }
             },
         }
     }
 
-    fn call_for_record(
-        &self,
-        function: F,
-        args: &[Datum],
-        context: &EvalContext,
-    ) -> Result<Option<alluvium_types::Row>> {
-        crate::functions::records::call(self, function, args, context)
+    fn open(self: Arc<Self>, function: SessionTable, args: &[Datum], eval: &EvalContext) -> Result<FunctionRows> {
+        sets::open(self, function, args, eval)
     }
 
-    fn relation_oid(&self, name: &str) -> Result<Option<u32>> {
-        let catalog = self.server.catalogs.catalog(self.database, &mut self.connection.changes.lock())?;
-        let found = find_relation(&catalog, name, &self.search_path())?;
-        self.statement.note_read(|reads| reads.names.push((Box::from(name), found)));
-        Ok(found)
-    }
-
-    fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
-        self.statement.note_read(|reads| reads.types = true);
-        // A type may be named while the changes are being read.
-        let mut changes = self.connection.changes.try_lock()?;
-        Some(self.server.catalogs.catalog(self.database, &mut changes).ok()?)
-    }
-
-    fn check_domain(&self, value: &Datum, domain: u32, elements: Elements, context: &EvalContext) -> Result<()> {
-        alluvium_executor::table::check_domain_by_oid(value, domain, elements, context)
-    }
-
-    fn checks_domains_of(&self, owner: u32) -> Result<bool> {
-        Ok(self.checks_constraints()
-            && (!self.statement.frames.is_restoring() || self.catalog()?.acts_as(owner, self.role())))
-    }
-
-    fn notice(&self, notice: SqlError) {
-        self.notify(Severity::Notice, notice);
-    }
-
-    fn warn_once(&self, warning: SqlError) {
-        self.warn_if_first(warning);
-    }
-
-    fn generator(&self) -> Option<&alluvium_types::functions::Generator> {
-        Some(&self.connection.generator)
-    }
-
-    fn tid_aliases(&self) -> Option<&alluvium_types::TidAliases> {
-        let new = || alluvium_types::TidAliases::new(self.server.tid_aliases.clone(), self.database);
-        Some(self.connection.tid_aliases.get_or_init(new))
-    }
-
-    fn loads_foreign_data(&self) -> bool {
-        let settings = self.settings();
-        // Every script of pg_dump begins by turning the first setting off.
-        settings.raw("check_function_bodies") != "on" || settings.raw("session_replication_role") == "replica"
+    fn validate_function(self: Arc<Self>, oid: u32) -> Result<()> {
+        check_function(self, oid)
     }
 
     fn new_row_version(&self) -> Result<RowVersion> {
@@ -334,60 +264,8 @@ impl SessionFunctions for SessionContext {
         self.row_version(Some(version)).map(drop)
     }
 
-    fn clock_was_read(&self) {
-        self.statement.note_read(|reads| reads.clock = true);
-        self.statement.clock_reads.fetch_add(1, Ordering::Relaxed);
-    }
-
-    fn clock_reads(&self) -> u64 {
-        self.statement.clock_reads.load(Ordering::Relaxed)
-    }
-
-    fn relation_name(&self, oid: u32) -> Option<String> {
-        let catalog = self.catalog().ok()?;
-        catalog.relation_name(oid, &self.search_path())
-    }
-
-    fn require_schema_usage(&self, name: &str) -> Result<()> {
-        self.catalog()?.require_usage_of_name(self.role(), name)
-    }
-
-    fn object_oid(&self, kind: BaseType, name: &str) -> Result<Option<u32>> {
-        let catalog = self.catalog()?;
-        Ok(match kind {
-            BaseType::Regnamespace => catalog.schema_oid(name),
-            BaseType::Regrole => catalog.role_by_name(name).map(|role| role.oid),
-            _ => None,
-        })
-    }
-
-    fn object_name(&self, kind: BaseType, oid: u32) -> Option<String> {
-        let catalog = self.catalog().ok()?;
-        let name = match kind {
-            BaseType::Regnamespace => catalog.schema_name(oid)?,
-            BaseType::Regrole => &catalog.role(oid)?.name,
-            _ => return None,
-        };
-        Some(alluvium_types::text::quote_identifier(name))
-    }
-
     fn as_owner(&self, owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
         self.maintain_as(owner, run)
-    }
-
-    fn as_index_owner(&self, owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
-        self.compute_entry_as(owner, run)
-    }
-
-    fn vector_settings(&self) -> VectorSettings {
-        let settings = self.settings();
-        let number = |name: &str| settings.raw(name).parse::<u32>().expect("the setting has been checked");
-        let build_bytes = number("maintenance_work_mem") as usize * 1024;
-        VectorSettings { ef_search: number("hnsw.ef_search"), probes: number("ivfflat.probes"), build_bytes }
-    }
-
-    fn check_routine(self: Arc<Self>, routine: u32, context: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
-        Runner::for_routine(self)?.problems_of_routine(routine, context)
     }
 
     fn require_unrestricted(&self, action: &str) -> Result<()> {
@@ -402,28 +280,12 @@ impl SessionFunctions for SessionContext {
         vacate(self, database, force)
     }
 
-    fn check(&self, relation: Option<u32>, context: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
-        check_consistency(self, relation, context)
-    }
-
-    fn verify(&self, call: Verification, context: &EvalContext) -> Result<Vec<String>> {
-        verify(self, call, context)
-    }
-
-    fn locked_rows(&self, table: u32) -> Result<Vec<alluvium_types::Row>> {
-        locked_rows(self, table)
-    }
-
-    fn ask_service(
+    fn pass_request(
         self: Arc<Self>,
         request: &dyn Any,
         args: &[Datum],
         eval: &EvalContext,
     ) -> Result<Option<Box<dyn Any>>> {
         self.server.services.answer(request, ServiceCall { context: &self, args, eval })
-    }
-
-    fn system_information(&self) -> Result<&dyn SystemInformation> {
-        Ok(self)
     }
 }

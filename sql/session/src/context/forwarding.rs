@@ -34,16 +34,12 @@ pub(crate) struct Forwarded {
     pub tables: Mutex<BTreeSet<Oid>>,
 }
 
-/// The session as the functions of a forwarded query see it. `callbacks/forwarded.rs` lists the calls that it allows.
-pub(crate) struct ForwardedSession(pub Arc<SessionContext>);
-
 impl Forwarded {
     /// Gives an evaluation context of the session the primary's timestamps, and confines its functions.
     #[cold]
-    pub(super) fn confine(&self, session: &Arc<SessionContext>, eval: &mut EvalContext) {
-        eval.transaction_timestamp_us = self.transaction_timestamp_us;
-        eval.statement_timestamp_us = self.statement_timestamp_us;
-        eval.session = Arc::new(ForwardedSession(session.clone()));
+    pub(super) fn confine(&self, eval: &mut EvalContext) {
+        eval.set_timestamps(self.transaction_timestamp_us, self.statement_timestamp_us);
+        eval.confine_to_forwarded_query();
     }
 }
 

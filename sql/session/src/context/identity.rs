@@ -25,12 +25,6 @@ impl SessionContext {
         self.settings().typed().session_role.oid
     }
 
-    /// Returns the name of a role. Fails with 42704 if it has been dropped, because any other name could pass a policy.
-    pub(crate) fn role_name(&self, role: Oid) -> Result<String> {
-        let dropped = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("invalid role OID: {role}"));
-        Ok(self.catalog()?.role(role).ok_or_else(dropped)?.name.clone())
-    }
-
     /// Returns whether the current role has the privileges of `pg_read_all_settings`.
     pub(crate) fn reads_all_settings(&self) -> Result<bool> {
         Ok(self.catalog()?.acts_as(self.role(), READ_ALL_SETTINGS_OID))

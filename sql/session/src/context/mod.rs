@@ -38,6 +38,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use alluvium_base::budget::Event;
 use alluvium_base::error::Result;
 use alluvium_base::interrupt::{Interrupt, Login};
+use alluvium_catalog::reach::dispatcher_for;
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_monitoring::activity::{ActivityState, SessionActivity};
 use alluvium_monitoring::usage::SessionUsage;
@@ -224,8 +225,9 @@ impl SessionContext {
         let Some(EarlierEval { mut eval, settings_changes }) = earlier else { return self.eval_context() };
         let has_same_settings = self.settings().changes() == settings_changes;
         let Some(unused) = Arc::get_mut(&mut eval).filter(|_| has_same_settings) else { return self.eval_context() };
-        (unused.transaction_timestamp_us, unused.statement_timestamp_us) = self.timestamps_us();
-        unused.known_catalog.take();
+        let (started, now) = self.timestamps_us();
+        unused.set_timestamps(started, now);
+        unused.forget_types();
         eval
     }
 
@@ -234,21 +236,13 @@ impl SessionContext {
         let (started, now) = self.timestamps_us();
         let settings = self.settings();
         let typed = settings.typed();
-        let mut eval = Arc::new(EvalContext {
-            transaction_timestamp_us: started,
-            statement_timestamp_us: now,
-            clock: self.server.clock.clone(),
-            formats: formats_of(typed).into(),
-            encoding: typed.client_encoding,
-            known_catalog: OnceLock::new(),
-            scratch: Default::default(),
-            statement: None,
-            session: self.clone(),
-        });
+        let session = dispatcher_for(self.clone());
+        let mut eval = EvalContext::new(session, self.server.clock.clone(), formats_of(typed), typed.client_encoding);
+        eval.set_timestamps(started, now);
         if let Some(forwarded) = self.statement.forwarded.get() {
-            forwarded.confine(self, Arc::make_mut(&mut eval));
+            forwarded.confine(&mut eval);
         }
-        eval
+        Arc::new(eval)
     }
 
     /// Records the query that the session is starting, for `pg_stat_activity`.

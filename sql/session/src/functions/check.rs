@@ -5,12 +5,24 @@ use alluvium_catalog::{IndexMethod, Relation};
 use alluvium_executor::ConsistencyCheck;
 use alluvium_types::Row;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::extensions::amcheck::Verification;
 
 use super::direct_read::{begin_read, lock_for_read, relation_of};
 use crate::context::SessionContext;
 use crate::context::checked_trees::CheckedTrees;
 use crate::format::Severity;
+
+/// A call of a function of `amcheck`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Verification {
+    /// The name of the function.
+    pub function: &'static str,
+    /// The number of arguments. It selects the signature that the role must be allowed to execute.
+    pub argument_count: usize,
+    /// The OID of the table or index.
+    pub relation: u32,
+    /// The access method that the index must have, or `None` if the function checks a table.
+    pub index_method: Option<&'static str>,
+}
 
 /// Checks one relation, or everything that the store holds, in a statement of its own: the
 /// rows that `alluvium_check` answers.
@@ -36,7 +48,7 @@ pub(crate) fn check_consistency(
 }
 
 /// Runs a function of `amcheck`, and returns a message for each problem.
-pub(crate) fn verify(context: &SessionContext, call: Verification, caller: &EvalContext) -> Result<Vec<String>> {
+pub(super) fn verify(context: &SessionContext, call: Verification, caller: &EvalContext) -> Result<Vec<String>> {
     let catalog = context.catalog()?;
     catalog.require_built_in_call(context.role(), call.function, call.argument_count)?;
     let relation = relation_of(&catalog, call.relation)?;

@@ -40,7 +40,7 @@ pub(crate) fn transaction_information(
             .map_or(Datum::Null, Datum::text)),
         _ => {
             let outside = || SqlError::unsupported(format!("{function}() outside a query"));
-            let at = eval.statement.as_ref().ok_or_else(outside)?.snapshot_lsn()?;
+            let at = eval.statement().ok_or_else(outside)?.snapshot_lsn()?;
             let own = context.transaction_number();
             let snapshot = if is_standby {
                 context.transaction_report(Some(at), eval)?.snapshot.clone()

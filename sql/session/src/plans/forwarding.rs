@@ -2,36 +2,12 @@
 
 use alluvium_catalog::Oid;
 use alluvium_planner::plan::{BULK_COST, Expr, Node, Plan, ProjectSetItem};
-use alluvium_types::functions::{Builtin, FunctionRef, SessionFunction as F, Volatility};
+use alluvium_types::functions::{Builtin, FunctionRef};
 
 use super::prepared::CachedPlan;
 
-/// The session functions whose results depend only on the catalog, the roles and the settings. All others run only on the primary.
-pub(crate) const PORTABLE_FUNCTIONS: &[F] = &[
-    F::AlluviumInvoker,
-    F::CurrentCatalog,
-    F::CurrentDatabase,
-    F::CurrentRole,
-    F::CurrentSetting,
-    F::CurrentUser,
-    F::HasAnyColumnPrivilege,
-    F::HasColumnPrivilege,
-    F::HasFunctionPrivilege,
-    F::HasTablePrivilege,
-    F::PgGetUserbyid,
-    F::PgHasRole,
-    F::RowSecurityActive,
-    F::SessionUser,
-    F::User,
-];
-
 /// The obstacle of a constant such as `'now'`, whose value depends on when its statement was planned.
 pub(crate) const READS_CLOCK: &str = "a constant depends on the time of planning";
-
-/// Returns the obstacle of a function that only the primary may run.
-pub(crate) fn calls(function: &str) -> String {
-    format!("the query calls {function}()")
-}
 
 /// The facts about a plan that forwarding needs.
 pub(crate) struct Forwardability {
@@ -96,16 +72,13 @@ impl Forwardability {
     fn add_expression(&mut self, expr: &Expr) {
         if let Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } = expr {
             self.add_call(function);
-            if function.is_session() && !PORTABLE_FUNCTIONS.iter().any(|known| known.name() == function.name()) {
-                self.obstacle.get_or_insert_with(|| calls(function.name()));
-            }
         }
         expr.for_each_child(&mut |child| self.add_expression(child));
     }
 
     fn add_call<B: Builtin>(&mut self, function: &FunctionRef<B>) {
-        if function.volatility() == Volatility::Volatile {
-            self.obstacle.get_or_insert_with(|| calls(function.name()));
+        if !function.may_be_forwarded() {
+            self.obstacle.get_or_insert_with(|| format!("the query calls {}()", function.name()));
         }
     }
 }

@@ -39,7 +39,7 @@ impl Invocation<'_> {
     fn snapshot(&self) -> Snapshot {
         match self.function.volatility {
             Volatility::Volatile => Snapshot::PerStatement,
-            _ => Snapshot::Caller(self.eval.statement.clone()),
+            _ => Snapshot::Caller(self.eval.statement().cloned()),
         }
     }
 }
@@ -101,7 +101,7 @@ pub(crate) fn open_text(
     };
     let statement =
         NestedStatement::new(parsed, Vec::new(), Arc::new(alluvium_planner::binder::Variables::of_arguments("", &[])));
-    let mut nested = Nested::new(Runner::for_routine(context)?, eval, Snapshot::Caller(eval.statement.clone()));
+    let mut nested = Nested::new(Runner::for_routine(context)?, eval, Snapshot::Caller(eval.statement().cloned()));
     let mut rows = nested.run(&statement, Arc::from([]))?;
     let columns = rows.columns.iter().flat_map(|columns| columns.iter());
     let row_type = RowType::new(None, columns.map(|column| (column.name.clone(), column.data_type)).collect());

@@ -119,10 +119,10 @@ impl Runner {
             Some(false) => Keep::Nothing,
             None => Keep::UpTo(context.settings().typed().work_mem_bytes),
         };
-        let caller = eval.statement.as_ref().map(|statement| Caller { statement, keeps_old_rows: false });
+        let caller = eval.statement().map(|statement| Caller { statement, keeps_old_rows: false });
         let plan = self.locked_plan_if_same(&prepared, &values, caller)?;
         let Some(plan) = plan else { return Ok(None) };
-        let source = match &eval.statement {
+        let source = match eval.statement() {
             // A STABLE routine reads through its caller's statement, which the cursor may outlive.
             Some(caller) => {
                 let context = self.exec_context(caller.clone(), values, eval.clone())?;

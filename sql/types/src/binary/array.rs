@@ -5,10 +5,10 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use bytes::Buf;
 
 use super::malformed;
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::{Array, DataType, Datum, Parts, Record};
 
-pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
+pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &ValueContext) -> Result<Datum> {
     let element = data_type.element().unwrap_or(data_type);
     let mut rest = bytes;
     let mut next = || rest.try_get_i32().map_err(|_| malformed(data_type));
@@ -59,7 +59,7 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     elements.into_array(element, dimensions)
 }
 
-pub(super) fn encode(array: &Array, element: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
+pub(super) fn encode(array: &Array, element: DataType, context: &ValueContext, out: &mut Vec<u8>) -> Result<()> {
     let mut put = |value: i32| out.extend_from_slice(&value.to_be_bytes());
     put(array.dimensions.len() as i32);
     put(array.elements.iter().any(Datum::is_null).into());
@@ -71,7 +71,7 @@ pub(super) fn encode(array: &Array, element: DataType, context: &EvalContext, ou
     array.elements.iter().try_for_each(|item| encode_item(item, element, context, out))
 }
 
-fn encode_item(item: &Datum, data_type: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
+fn encode_item(item: &Datum, data_type: DataType, context: &ValueContext, out: &mut Vec<u8>) -> Result<()> {
     if item.is_null() {
         out.extend_from_slice(&(-1i32).to_be_bytes());
         return Ok(());
@@ -84,7 +84,7 @@ fn encode_item(item: &Datum, data_type: DataType, context: &EvalContext, out: &m
     Ok(())
 }
 
-pub(super) fn encode_record(record: &Record, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
+pub(super) fn encode_record(record: &Record, context: &ValueContext, out: &mut Vec<u8>) -> Result<()> {
     out.extend_from_slice(&(record.values.len() as i32).to_be_bytes());
     for (item, data_type) in record.fields() {
         out.extend_from_slice(&data_type.declared_oid().to_be_bytes());
@@ -100,7 +100,7 @@ fn is_acceptable(oid: u32, expected: DataType) -> bool {
 }
 
 /// Reads a value of a named row type. Its fields must obey their domains.
-pub(super) fn decode_record(mut rest: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
+pub(super) fn decode_record(mut rest: &[u8], data_type: DataType, context: &ValueContext) -> Result<Datum> {
     let next = |rest: &mut &[u8]| rest.try_get_i32().map_err(|_| malformed(data_type));
     alluvium_base::stack::check()?;
     let row_type = context.row_type(data_type)?;

@@ -2,11 +2,11 @@
 
 use alluvium_base::error::{Result, SqlError};
 
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::{BaseType, DataType, Datum, text};
 
 /// Converts the text inside a client's binary value to UTF-8. Returns `None` if there is nothing to convert.
-pub(super) fn input(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Option<Vec<u8>>> {
+pub(super) fn input(bytes: &[u8], data_type: DataType, context: &ValueContext) -> Result<Option<Vec<u8>>> {
     use BaseType::*;
     let decode = |text: &[u8]| -> Result<Vec<u8>> {
         Ok(context.encoding.decode(text)?.map_or_else(|| text.to_vec(), String::into_bytes))
@@ -21,7 +21,7 @@ pub(super) fn input(bytes: &[u8], data_type: DataType, context: &EvalContext) ->
 }
 
 /// Converts the hstore in `out[start..]` to the client encoding.
-pub(super) fn convert_pairs(out: &mut Vec<u8>, start: usize, context: &EvalContext) -> Result<()> {
+pub(super) fn convert_pairs(out: &mut Vec<u8>, start: usize, context: &ValueContext) -> Result<()> {
     if context.encoding.is_foreign() {
         let encode = |text: &[u8]| Ok(context.encoding.encode(super::utf8(text)?)?.into_owned());
         let converted = map_pairs(&out[start..], encode)?.expect("the server's own hstore is well formed");
@@ -56,7 +56,7 @@ pub(super) fn convert_sent(
     data_type: DataType,
     out: &mut Vec<u8>,
     start: usize,
-    context: &EvalContext,
+    context: &ValueContext,
 ) -> Result<()> {
     // XML without a declaration of its encoding is UTF-8.
     if !context.encoding.is_foreign() || data_type.base == BaseType::Xml || out[start..].is_ascii() {
@@ -72,7 +72,7 @@ pub(super) fn convert_sent(
 }
 
 /// Fails with 0A000 unless the text of a value is ASCII, for types whose binary form is not converted.
-pub(super) fn require_ascii(value: &Datum, data_type: DataType, context: &EvalContext) -> Result<()> {
+pub(super) fn require_ascii(value: &Datum, data_type: DataType, context: &ValueContext) -> Result<()> {
     if text::to_string(value, data_type, context)?.is_ascii() {
         return Ok(());
     }

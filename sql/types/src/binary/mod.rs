@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::datetime::{MAX_DATE_DAYS, MIN_DATE_DAYS};
 use super::{BaseType, BitString, DataType, Datum, Inet, Interval, json, text};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 
 /// Creates the error for a malformed binary value: 22P03, or 08P01 where PostgreSQL finds the message too short.
 #[cold]
@@ -24,7 +24,7 @@ fn malformed(data_type: DataType) -> SqlError {
 }
 
 /// Reads what a client sent for a value of the type; the modifier is applied as on assignment.
-pub fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
+pub fn decode(bytes: &[u8], data_type: DataType, context: &ValueContext) -> Result<Datum> {
     let value = decode_bare(bytes, data_type, context)?;
     value.poll_if_large()?;
     if context.encoding.is_foreign() && matches!(data_type.base, BaseType::Tsvector | BaseType::Tsquery) {
@@ -33,7 +33,7 @@ pub fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resul
     if data_type.modifier < 0 { Ok(value) } else { super::cast::apply_modifier(value, data_type, false) }
 }
 
-fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
+fn decode_bare(bytes: &[u8], data_type: DataType, context: &ValueContext) -> Result<Datum> {
     use BaseType::*;
     if data_type.array || matches!(data_type.base, OidVector | Int2Vector) {
         return array::decode(bytes, data_type, context);
@@ -173,7 +173,7 @@ fn utf8(bytes: &[u8]) -> Result<&str> {
 
 /// Appends a value as the type's send function writes it, without its length. NULL appends nothing. Errors: see
 /// [`alluvium_base::memory::grow`].
-pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
+pub fn encode(value: &Datum, data_type: DataType, context: &ValueContext, out: &mut Vec<u8>) -> Result<()> {
     let put = |bytes: &[u8], out: &mut Vec<u8>| {
         alluvium_base::memory::grow(out, bytes.len()).map(|_reserved| out.extend_from_slice(bytes))
     };

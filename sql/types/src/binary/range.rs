@@ -8,7 +8,7 @@ use alluvium_base::error::Result;
 use bytes::Buf;
 
 use super::malformed;
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::range::{Ranges, Span};
 use crate::{DataType, Datum};
 
@@ -24,7 +24,7 @@ fn take<'a>(rest: &mut &'a [u8], data_type: DataType) -> Result<&'a [u8]> {
     rest.split_off(..length as usize).ok_or_else(|| malformed(data_type))
 }
 
-pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
+pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &ValueContext) -> Result<Datum> {
     let subtype = context.range_subtype(data_type)?;
     let mut spans = Vec::new();
     if data_type.base.is_multirange() {
@@ -38,7 +38,7 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     Ok(Datum::Range(Arc::new(Ranges::new(subtype, spans))))
 }
 
-fn decode_span(bytes: &[u8], data_type: DataType, subtype: DataType, context: &EvalContext) -> Result<Option<Span>> {
+fn decode_span(bytes: &[u8], data_type: DataType, subtype: DataType, context: &ValueContext) -> Result<Option<Span>> {
     let (flags, mut rest) = bytes.split_first().ok_or_else(|| malformed(data_type))?;
     if flags & EMPTY != 0 {
         return Ok(None);
@@ -65,7 +65,7 @@ fn put(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Res
     Ok(())
 }
 
-pub(super) fn encode(ranges: &Ranges, data_type: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
+pub(super) fn encode(ranges: &Ranges, data_type: DataType, context: &ValueContext, out: &mut Vec<u8>) -> Result<()> {
     if data_type.base.is_multirange() {
         out.extend_from_slice(&(ranges.spans.len() as u32).to_be_bytes());
         for span in &ranges.spans {
@@ -80,7 +80,7 @@ pub(super) fn encode(ranges: &Ranges, data_type: DataType, context: &EvalContext
     Ok(())
 }
 
-fn encode_span(span: &Span, subtype: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
+fn encode_span(span: &Span, subtype: DataType, context: &ValueContext, out: &mut Vec<u8>) -> Result<()> {
     let flags = |bound: &Bound<Datum>, included: u8, unbounded: u8| match bound {
         Bound::Included(_) => included,
         Bound::Excluded(_) => 0,

@@ -9,13 +9,13 @@ use crate::datetime::{
     DAY_US, HOUR_US, MAX_TIMESTAMP_US, MIN_TIMESTAMP_US, local_from_utc, offset_at, timestamp_from_parts,
     utc_from_local,
 };
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::json::Json;
 use crate::{BaseType, BitString, DataType, Datum, Interval, Numeric, Parts, SqlString, json, text};
 
 /// Converts a value to another type and applies that type's modifier. `explicit` is set for CAST syntax, which
 /// truncates text that is too long. NULL stays NULL.
-pub fn cast(value: &Datum, from: DataType, to: DataType, explicit: bool, context: &EvalContext) -> Result<Datum> {
+pub fn cast(value: &Datum, from: DataType, to: DataType, explicit: bool, context: &ValueContext) -> Result<Datum> {
     if value.is_null() {
         return Ok(Datum::Null);
     }
@@ -31,7 +31,7 @@ fn out_of_range(to: DataType) -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{} out of range", to.builtin_name()))
 }
 
-fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context: &EvalContext) -> Result<Datum> {
+fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context: &ValueContext) -> Result<Datum> {
     use BaseType as B;
     if (from.array || from.is_vector()) && to.array {
         let Datum::Array(array) = value else { return Err(cannot_cast(from, to)) };
@@ -191,7 +191,7 @@ pub(super) fn cannot_cast(from: DataType, to: DataType) -> SqlError {
     SqlError::new(SqlState::CANNOT_COERCE, format!("cannot cast type {} to {}", from.builtin_name(), to.builtin_name()))
 }
 
-fn through_text(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -> Result<Datum> {
+fn through_text(value: &Datum, from: DataType, to: DataType, context: &ValueContext) -> Result<Datum> {
     let known = from.same_type(to) || from.is_unknown() || cast_context(from, to) <= Some(CastContext::Explicit);
     if !known || cast_context(from, to).is_none() && !from.is_unknown() {
         return Err(cannot_cast(from, to));
@@ -224,7 +224,7 @@ fn narrow(double: f64) -> Result<Datum> {
     Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("value out of range: {problem}")))
 }
 
-fn to_integer(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -> Result<Datum> {
+fn to_integer(value: &Datum, from: DataType, to: DataType, context: &ValueContext) -> Result<Datum> {
     let whole = match value {
         Datum::Float4(value) => float_to_i64((*value).into(), to)?,
         Datum::Float8(value) => float_to_i64(*value, to)?,
@@ -278,7 +278,7 @@ fn float_to_i64(value: f64, to: DataType) -> Result<i64> {
 }
 
 /// Casts a jsonb scalar directly, and any other value through its text representation.
-fn from_json_or_text(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -> Result<Datum> {
+fn from_json_or_text(value: &Datum, from: DataType, to: DataType, context: &ValueContext) -> Result<Datum> {
     let Datum::Jsonb(document) = value else { return through_text(value, from, to, context) };
     let kind = match (document.root().read()?, to.base) {
         (Json::Bool(value), BaseType::Bool) => return Ok(Datum::Bool(value)),
@@ -297,7 +297,7 @@ fn from_json_or_text(value: &Datum, from: DataType, to: DataType, context: &Eval
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
 }
 
-fn to_string(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -> Result<Datum> {
+fn to_string(value: &Datum, from: DataType, to: DataType, context: &ValueContext) -> Result<Datum> {
     let text: SqlString = match value {
         // char(n) loses its padding, but not on the way to char(n).
         Datum::Bpchar(text) if to.base != BaseType::Bpchar => text.trim_end_matches(' ').into(),
@@ -335,7 +335,7 @@ fn timestamp_out_of_range() -> SqlError {
     SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range")
 }
 
-fn to_time(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -> Result<Datum> {
+fn to_time(value: &Datum, from: DataType, to: DataType, context: &ValueContext) -> Result<Datum> {
     use BaseType as B;
     let zone = &context.time_zone();
     let is_finite = |us: i64| us != i64::MIN && us != i64::MAX;

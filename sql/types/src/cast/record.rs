@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::{CastContext, can_cast, cast};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::{DataType, Datum, Parts, Record};
 
 /// The reason why a row does not fit a row type.
@@ -16,7 +16,7 @@ pub enum FieldMismatch {
 }
 
 /// Creates error 42846 for a row that does not fit a row type.
-pub fn cannot_cast_record(to: DataType, mismatch: FieldMismatch, context: &EvalContext) -> SqlError {
+pub fn cannot_cast_record(to: DataType, mismatch: FieldMismatch, context: &ValueContext) -> SqlError {
     let detail = match mismatch {
         FieldMismatch::Count(given, wanted) => {
             format!("Input has too {} columns.", if given < wanted { "few" } else { "many" })
@@ -30,7 +30,7 @@ pub fn cannot_cast_record(to: DataType, mismatch: FieldMismatch, context: &EvalC
 }
 
 /// Converts a row to a named row type. The fields must satisfy their domains.
-pub(super) fn convert(record: &Record, to: DataType, explicit: bool, context: &EvalContext) -> Result<Datum> {
+pub(super) fn convert(record: &Record, to: DataType, explicit: bool, context: &ValueContext) -> Result<Datum> {
     alluvium_base::stack::check()?;
     let row_type = context.row_type(to)?;
     let given = record.values.len();
@@ -52,7 +52,7 @@ pub(super) fn convert(record: &Record, to: DataType, explicit: bool, context: &E
 }
 
 /// Converts a row of a table to the row type of an ancestor table, matching columns by name.
-pub(super) fn inherited_part(record: &Record, to: DataType, context: &EvalContext) -> Result<Datum> {
+pub(super) fn inherited_part(record: &Record, to: DataType, context: &ValueContext) -> Result<Datum> {
     let row_type = context.row_type(to)?;
     let value = |(name, _): &(String, DataType)| {
         let at = record.row_type.columns.iter().position(|(own, _)| own == name);

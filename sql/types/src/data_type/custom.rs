@@ -1,11 +1,11 @@
-//! User-defined types. Their names and the labels of enums come from a [`TypeLookup`], which an [`EvalContext`] supplies.
+//! User-defined types. Their names and the labels of enums come from a [`TypeLookup`], which a [`ValueContext`] supplies.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::{DataType, Datum, RangeTypes, RowType, TypeLookup};
 
 /// The base of the OIDs for arrays of user-defined types. An array's OID is derived from its element type's OID, and is
@@ -26,10 +26,10 @@ pub fn element_of_array(array: u32) -> Option<u32> {
 /// The output of `format_type` for a type that does not exist.
 pub(crate) const UNKNOWN_TYPE: &str = "???";
 
-impl EvalContext {
+impl ValueContext {
     /// The name of a user-defined type as SQL must write it: quoted if needed, and qualified if the search path does not find it.
     pub fn type_name(&self, oid: u32) -> Option<String> {
-        self.session.types_catalog()?.qualified_type_name(oid, &self.search_path())
+        self.newest_types()?.qualified_type_name(oid, &self.search_path())
     }
 
     /// Returns the fields of a named row type. Fails with 42704 if it has been dropped.
@@ -63,15 +63,6 @@ impl EvalContext {
     pub fn types_for_ranges(&self, given: &[DataType]) -> Option<&dyn TypeLookup> {
         if given.iter().any(|data_type| data_type.base.is_custom_range()) { self.types() } else { None }
     }
-
-    /// Checks a value against the constraints of its domain, or of its elements' domain, if any. A violation raises
-    /// 23502 or 23514.
-    pub fn check_domain(&self, value: &Datum, data_type: DataType) -> Result<()> {
-        if !data_type.has_domain() {
-            return Ok(());
-        }
-        self.session.check_domain(value, data_type.declared_oid(), Elements::Unchecked, self)
-    }
 }
 
 /// For a domain over an array of a domain: whether the elements of a value are known to obey their own domain.
@@ -88,12 +79,12 @@ fn dropped(data_type: DataType) -> SqlError {
 }
 
 /// Returns the value of `pg_type.typname`.
-pub(crate) fn plain_name(oid: u32, context: &EvalContext) -> String {
+pub(crate) fn plain_name(oid: u32, context: &ValueContext) -> String {
     context.types().and_then(|catalog| catalog.type_name(oid)).unwrap_or(UNKNOWN_TYPE).to_owned()
 }
 
 /// Parses an enum label. Fails with 22P02 if the enum has no such label.
-pub(crate) fn parse_label(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
+pub(crate) fn parse_label(text: &str, data_type: DataType, context: &ValueContext) -> Result<Datum> {
     let labels = context.types().map_or(&[][..], |catalog| catalog.enum_labels(data_type.base_oid()));
     labels.iter().find(|label| label.name == text).map(|label| Datum::Enum(label.position)).ok_or_else(|| {
         let message = format!("invalid input value for enum {}: \"{text}\"", data_type.beneath().name(context));
@@ -102,7 +93,7 @@ pub(crate) fn parse_label(text: &str, data_type: DataType, context: &EvalContext
 }
 
 /// Returns the enum label at a position. A label that is newer than the statement is looked up in the newest catalog.
-pub(crate) fn label(position: u64, custom: u32, context: &EvalContext) -> Cow<'_, str> {
+pub(crate) fn label(position: u64, custom: u32, context: &ValueContext) -> Cow<'_, str> {
     fn find(catalog: &dyn TypeLookup, custom: u32, position: u64) -> Option<&str> {
         let labels = catalog.enum_labels(custom);
         labels.binary_search_by_key(&position, |label| label.position).ok().map(|at| labels[at].name.as_str())
@@ -111,8 +102,8 @@ pub(crate) fn label(position: u64, custom: u32, context: &EvalContext) -> Cow<'_
     let known = context.types().and_then(|catalog| find(catalog, custom, position));
     match known {
         Some(label) => Cow::Borrowed(label),
-        None => Cow::Owned(
-            context.session.types_catalog().as_deref().and_then(in_catalog).unwrap_or_else(|| position.to_string()),
-        ),
+        None => {
+            Cow::Owned(context.newest_types().as_deref().and_then(in_catalog).unwrap_or_else(|| position.to_string()))
+        }
     }
 }

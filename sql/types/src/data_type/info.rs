@@ -4,7 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::custom;
 use crate::extension::{self, ExtensionType};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::functions::extensions::{extension_of_base, extension_of_type, vector};
 use crate::{BaseType, DataType, DomainScope, IntervalFields};
 
@@ -358,7 +358,7 @@ impl DataType {
     }
 
     /// `pg_type.typname`: `int4`, `_int4`.
-    pub fn internal_name(self, context: &EvalContext) -> String {
+    pub fn internal_name(self, context: &ValueContext) -> String {
         if self.custom == 0 {
             return self.builtin_internal_name();
         }
@@ -372,7 +372,7 @@ impl DataType {
     }
 
     /// The name as messages show it: `format_type` without modifier.
-    pub fn name(self, context: &EvalContext) -> String {
+    pub fn name(self, context: &ValueContext) -> String {
         if self.custom == 0 {
             return self.with_schema(self.builtin_name(), context);
         }
@@ -381,12 +381,12 @@ impl DataType {
     }
 
     /// The name with modifier, as `format_type(oid, typmod)` prints it.
-    pub fn full_name(self, context: &EvalContext) -> String {
+    pub fn full_name(self, context: &ValueContext) -> String {
         if self.custom == 0 { self.with_schema(self.builtin_full_name(), context) } else { self.name(context) }
     }
 
     /// Qualifies the name of a built-in type with its extension's schema, if that schema is not in the search path.
-    fn with_schema(self, name: String, context: &EvalContext) -> String {
+    fn with_schema(self, name: String, context: &ValueContext) -> String {
         let qualifier = self
             .extension()
             .and_then(|extension| context.types()?.extension_qualifier(extension, &context.search_path()));

@@ -8,7 +8,7 @@ use jiff::tz::{Offset, TimeZone};
 use super::calendar::SECOND_US;
 use super::zone::{instant_of, named_zone, offset_at, parse_offset, posix_zone, unknown_zone, utc_from_local};
 use super::zone_history::with_abbreviations;
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 
 /// The abbreviations with a fixed offset, in minutes east of UTC.
 #[rustfmt::skip]
@@ -188,7 +188,7 @@ pub fn parse_zone(name: &str, when: When) -> Result<TimeZone> {
 
 /// Warns if the session's zone gives an abbreviation another meaning than [`parse_zone`] does. PostgreSQL prefers the session's
 /// meaning. An immutable function cannot, because indexes and shared plans keep its results.
-pub(crate) fn warn_of_other_meaning(name: &str, when: When, context: &EvalContext) {
+pub(crate) fn warn_of_other_meaning(name: &str, when: When, context: &ValueContext) {
     /// The length of the longest abbreviation.
     const MAX_BYTES: usize = 6;
     let name = name.trim();
@@ -206,7 +206,7 @@ pub(crate) fn warn_of_other_meaning(name: &str, when: When, context: &EvalContex
         let warning = SqlError::new(SqlState::WARNING, message)
             .with_detail("Immutable functions give an abbreviation its standard meaning.")
             .with_hint("Use the full name of the time zone.");
-        context.session.warn_once(warning);
+        context.warn_once(warning);
     }
 }
 

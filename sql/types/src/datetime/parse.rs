@@ -10,7 +10,7 @@ use super::calendar::{
 };
 use super::tokens::{Token, tokenize};
 use super::zone::{has_one_offset, local_from_utc, named_zone, offset_at, parse_offset, unknown_zone, utc_from_local};
-use crate::functions::{DateOrder, EvalContext};
+use crate::functions::{DateOrder, ValueContext};
 
 /// The reason why a date or time input is rejected. The error message is built from it, the input text and the type.
 pub(super) enum Problem {
@@ -162,7 +162,7 @@ pub(super) fn fraction_us(digits: &str) -> Option<i64> {
 }
 
 impl Fields {
-    fn read(tokens: &[Token], context: &EvalContext, time_only: bool) -> Result<Self, Problem> {
+    fn read(tokens: &[Token], context: &ValueContext, time_only: bool) -> Result<Self, Problem> {
         let order = context.formats.now().date_order;
         let mut fields = Fields::default();
         // Number tokens are held back until it is known whether the month is a word.
@@ -344,7 +344,7 @@ impl Fields {
         self.set_date(parse_i32(year)?, month, number(day)?)
     }
 
-    fn word(&mut self, word: &str, context: &EvalContext) -> Result<(), Problem> {
+    fn word(&mut self, word: &str, context: &ValueContext) -> Result<(), Problem> {
         match word {
             "am" | "pm" => {
                 self.meridian = Some(word == "pm");
@@ -485,14 +485,14 @@ enum Moment {
     Utc(i64),
 }
 
-fn parse_moment(text: &str, context: &EvalContext) -> Result<Moment, Problem> {
+fn parse_moment(text: &str, context: &ValueContext) -> Result<Moment, Problem> {
     if let Some(moment) = plain_moment(text) {
         return Ok(moment);
     }
     let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;
     let fields = Fields::read(&tokens, context, false)?;
     if matches!(fields.special, Some(Special::Now | Special::Day(_))) {
-        context.session.clock_was_read();
+        context.clock_was_read();
     }
     match fields.special {
         Some(_) if fields.day.is_some() => Err(Problem::Syntax),
@@ -525,7 +525,7 @@ fn infinity(positive: bool) -> i64 {
 }
 
 /// Reads a timestamp; a zone in it is ignored.
-pub fn parse_timestamp(text: &str, context: &EvalContext) -> Result<i64> {
+pub fn parse_timestamp(text: &str, context: &ValueContext) -> Result<i64> {
     match parse_moment(text, context).map_err(|problem| problem.error(text, "timestamp"))? {
         Moment::Infinity(positive) => Ok(infinity(positive)),
         Moment::Utc(utc_us) if text.trim().eq_ignore_ascii_case("epoch") => Ok(utc_us),
@@ -535,7 +535,7 @@ pub fn parse_timestamp(text: &str, context: &EvalContext) -> Result<i64> {
 }
 
 /// Parses a timestamp with time zone. Input without a zone is in the session's time zone.
-pub fn parse_timestamptz(text: &str, context: &EvalContext) -> Result<i64> {
+pub fn parse_timestamptz(text: &str, context: &ValueContext) -> Result<i64> {
     let problem = |problem: Problem| problem.error(text, "timestamp with time zone");
     match parse_moment(text, context).map_err(problem)? {
         Moment::Infinity(positive) => Ok(infinity(positive)),
@@ -556,7 +556,7 @@ pub fn parse_timestamptz(text: &str, context: &EvalContext) -> Result<i64> {
 }
 
 /// Reads a date; a time in it is ignored.
-pub fn parse_date(text: &str, context: &EvalContext) -> Result<i32> {
+pub fn parse_date(text: &str, context: &ValueContext) -> Result<i32> {
     if let Some(days) = plain_date(text) {
         return Ok(days);
     }
@@ -615,7 +615,7 @@ fn plain_moment(text: &str) -> Option<Moment> {
 
 /// Parses a time of day with time zone, and returns the offset in seconds west of Greenwich. Input without a zone uses
 /// the session's time zone, on the date in the input or else on the current date.
-pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
+pub fn parse_timetz(text: &str, context: &ValueContext) -> Result<(i64, i32)> {
     let read = || -> Result<(i64, i32), Problem> {
         let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;
         let dated = tokens.iter().any(|token| matches!(token, Token::Date(..)));
@@ -623,7 +623,7 @@ pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
         let now = context.transaction_timestamp_us;
         match fields.special {
             Some(Special::Now) => {
-                context.session.clock_was_read();
+                context.clock_was_read();
                 let local = local_from_utc(&context.time_zone(), now);
                 return Ok((local.rem_euclid(DAY_US), -offset_at(&context.time_zone(), now)));
             }
@@ -661,14 +661,14 @@ pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
 }
 
 /// Reads a time of day; a date before it is ignored.
-pub fn parse_time(text: &str, context: &EvalContext) -> Result<i64> {
+pub fn parse_time(text: &str, context: &ValueContext) -> Result<i64> {
     let read = || -> Result<i64, Problem> {
         let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;
         let dated = tokens.iter().any(|token| matches!(token, Token::Date(..)));
         let fields = Fields::read(&tokens, context, !dated)?;
         match fields.special {
             Some(Special::Now) => {
-                context.session.clock_was_read();
+                context.clock_was_read();
                 return Ok(civil_from_timestamp(local_from_utc(
                     &context.time_zone(),
                     context.transaction_timestamp_us,
@@ -697,7 +697,7 @@ mod tests {
 
     #[test]
     fn the_plain_form_is_read_as_its_tokens_are() {
-        let context = EvalContext::detached();
+        let context = ValueContext::detached();
         assert!(plain_moment("2024-02-29 23:59:59.5-03:30").is_some());
         for start in ["2024-02-29 23:59:59", "0001-01-01T00:00:00", "2023-02-29 01:02:03", "2024-01-01 24:00:01"] {
             for fraction in ["", ".", ".05", ".123456", ".9999995"] {

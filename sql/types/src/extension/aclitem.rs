@@ -7,7 +7,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::{ExtensionType, Order};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::functions::framework::define::scalar;
 use crate::functions::system::information::BOOTSTRAP_ROLE_OID;
 use crate::text::quoted_identifier;
@@ -63,8 +63,8 @@ fn take_name(text: &str) -> (String, &str) {
 }
 
 /// Returns the OID of a role. A number that names no role is an OID, because the output shows a dropped role so.
-fn role(name: &str, context: &EvalContext) -> Result<u32> {
-    let found = context.session.object_oid(BaseType::Regrole, name)?.or_else(|| name.parse().ok());
+fn role(name: &str, context: &ValueContext) -> Result<u32> {
+    let found = context.object_oid(BaseType::Regrole, name)?.or_else(|| name.parse().ok());
     found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist")))
 }
 
@@ -86,7 +86,7 @@ fn take_grantee(text: &str) -> Result<(String, &str)> {
 }
 
 /// Reads `grantee=letters/grantor`. A star gives the privilege before it a grant option.
-fn parse(text: &str, context: &EvalContext) -> Result<Vec<u8>> {
+fn parse(text: &str, context: &ValueContext) -> Result<Vec<u8>> {
     let (grantee, rest) = take_grantee(text)?;
     let end = rest.find(|next: char| !next.is_ascii_alphabetic() && next != '*').unwrap_or(rest.len());
     let (letters, rest) = rest.split_at(end);
@@ -113,8 +113,8 @@ fn parse(text: &str, context: &EvalContext) -> Result<Vec<u8>> {
     Ok([grantee, grantor, held, options].map(u32::to_be_bytes).concat())
 }
 
-fn format_role(oid: u32, context: &EvalContext, out: &mut String) {
-    let shown = context.session.object_name(BaseType::Regrole, oid).unwrap_or_else(|| oid.to_string());
+fn format_role(oid: u32, context: &ValueContext, out: &mut String) {
+    let shown = context.object_name(BaseType::Regrole, oid).unwrap_or_else(|| oid.to_string());
     // An identifier needs quotes in more cases than a name here does.
     match quoted_identifier(&shown) {
         Some((name, _)) if name.is_ascii() && name.chars().all(is_plain) => out.push_str(&name),
@@ -122,7 +122,7 @@ fn format_role(oid: u32, context: &EvalContext, out: &mut String) {
     }
 }
 
-fn format(value: &[u8], context: &EvalContext, out: &mut String) {
+fn format(value: &[u8], context: &ValueContext, out: &mut String) {
     let field = |at: usize| value.iter().skip(4 * at).take(4).fold(0_u32, |sum, byte| (sum << 8) | u32::from(*byte));
     let [grantee, grantor, held, options] = [0, 1, 2, 3].map(field);
     if grantee != PUBLIC {

@@ -25,16 +25,16 @@ use alluvium_storage::row::ColumnWidth;
 use super::cast::CastContext;
 use super::{BaseType, DataType, Datum, TypeInfo};
 use crate::functions::extensions::EXTENSIONS;
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 
 /// The operations of a type. Each `&[u8]` is a value in its stored form, which must never change once it is released.
 pub struct ExtensionType {
     /// The row of `pg_type`. A positive `length` is the number of bytes that every value has.
     pub info: TypeInfo,
     /// Text input: 22P02 for malformed text.
-    pub input: fn(&str, &EvalContext) -> Result<Vec<u8>>,
+    pub input: fn(&str, &ValueContext) -> Result<Vec<u8>>,
     /// Text output.
-    pub output: fn(&[u8], &EvalContext, &mut String),
+    pub output: fn(&[u8], &ValueContext, &mut String),
     /// Binary input: `None` for a malformed message, and an error for a well-formed one whose value the type refuses.
     pub receive: fn(&[u8]) -> Result<Option<Vec<u8>>>,
     /// Binary output.

@@ -9,7 +9,7 @@ use alluvium_base::error::Result;
 use super::{Cast, ExtensionType, Order};
 use crate::cast::CastContext;
 use crate::functions::framework::define::{scalar, session, unexpected};
-use crate::functions::{EvalContext, FunctionRows, SessionFunction as F, TableFunction, comparisons};
+use crate::functions::{FunctionRows, SessionFunction as F, TableBody, TableFunction, ValueContext, comparisons};
 use crate::text::{invalid_input, parse_unsigned};
 use crate::{BaseType, Category, DataType as T, Datum, TypeInfo};
 
@@ -69,13 +69,13 @@ pub(crate) static TABLE_FUNCTIONS: &[TableFunction] = &[
         name: "pg_snapshot_xip",
         args: &[NEW],
         columns: &[("pg_snapshot_xip", T::XID8)],
-        open: |_, args| in_progress(&args[0], xid8),
+        body: TableBody::Plain(|_, args| in_progress(&args[0], xid8)),
     },
     TableFunction {
         name: "txid_snapshot_xip",
         args: &[OLD],
         columns: &[("txid_snapshot_xip", T::INT8)],
-        open: |_, args| in_progress(&args[0], bigint),
+        body: TableBody::Plain(|_, args| in_progress(&args[0], bigint)),
     },
 ];
 
@@ -155,7 +155,7 @@ fn parts(snapshot: &Datum) -> Result<Vec<u64>> {
     }
 }
 
-fn is_visible(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn is_visible(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let number = number_of(&args[0])?;
     let snapshot = parts(&args[1])?;
     Ok(Datum::Bool(number < snapshot[1] && !snapshot[2..].contains(&number)))

@@ -13,13 +13,13 @@ use crate::{DataType, binary, text};
 
 fn parse(name: &str, literal: &str) -> (Datum, DataType) {
     let data_type = DataType::from_name(name).unwrap();
-    (text::parse(literal, data_type, &EvalContext::detached()).unwrap(), data_type)
+    (text::parse(literal, data_type, &ValueContext::detached()).unwrap(), data_type)
 }
 
 /// The expected bytes are those of the formats in `docs/internals/formats.md`.
 #[test]
 fn addresses_keep_their_formats() {
-    let context = EvalContext::detached();
+    let context = ValueContext::detached();
     let cases: [(&str, &str, &[u8]); 2] = [
         ("macaddr", "08:00:2b:01:02:03", &[8, 0, 0x2b, 1, 2, 3]),
         ("macaddr8", "08:00:2b:01:02:03:04:ff", &[8, 0, 0x2b, 1, 2, 3, 4, 0xff]),
@@ -45,7 +45,7 @@ fn addresses_keep_their_formats() {
 
 #[test]
 fn casts_reach_the_elements_of_arrays() {
-    let context = EvalContext::detached();
+    let context = ValueContext::detached();
     let (narrow, from) = parse("macaddr[]", "{08:00:2b:01:02:03,NULL}");
     let (wide, to) = parse("macaddr8[]", "{08:00:2b:ff:fe:01:02:03,NULL}");
     assert_eq!(cast(&narrow, from, to, false, &context).unwrap(), wide);

@@ -3,7 +3,7 @@
 use alluvium_base::error::Result;
 
 use super::framework::define::typed;
-use super::{EvalContext, ScalarFunction};
+use super::{ScalarFunction, ValueContext};
 use crate::{BaseType, DataType as T, Datum, Parts};
 
 const ENUM: T = T::new(BaseType::AnyEnum);
@@ -21,13 +21,13 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         .nullable(),
 ];
 
-fn labels(context: &EvalContext, data_type: T) -> impl Iterator<Item = Datum> {
+fn labels(context: &ValueContext, data_type: T) -> impl Iterator<Item = Datum> {
     let labels = context.types().map_or(&[][..], |catalog| catalog.enum_labels(data_type.base_oid()));
     labels.iter().map(|label| Datum::Enum(label.position))
 }
 
 /// Returns the labels from `from` to `to`, inclusive. A NULL bound stands for the first or the last label.
-fn range(context: &EvalContext, data_type: T, from: &Datum, to: &Datum) -> Result<Datum> {
+fn range(context: &ValueContext, data_type: T, from: &Datum, to: &Datum) -> Result<Datum> {
     let inside = |label: &Datum| (from.is_null() || label >= from) && (to.is_null() || label <= to);
     let labels = Parts::collect(labels(context, data_type).filter(inside).map(Ok))?;
     Ok(labels.into_list(data_type.bare()))

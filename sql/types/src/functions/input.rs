@@ -3,7 +3,8 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::framework::define::{boolean, scalar, string};
-use super::{EvalContext, ScalarFunction, TableFunction};
+use super::{ScalarFunction, TableFunction, ValueContext};
+use crate::functions::TableBody;
 use crate::{BaseType, DataType as T, Datum, Parts, text};
 
 const TEXTS: T = T::array_of(BaseType::Text);
@@ -28,7 +29,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
     name: "pg_input_error_info",
     args: &[T::TEXT, T::TEXT],
     columns: &[("message", T::TEXT), ("detail", T::TEXT), ("hint", T::TEXT), ("sql_error_code", T::TEXT)],
-    open: |context, args| {
+    body: TableBody::Plain(|context, args| {
         let error = if args.iter().any(Datum::is_null) { None } else { input_error(context, args)? };
         let fields = error.as_ref().map(|error| {
             [
@@ -40,11 +41,11 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
         });
         let row = fields.unwrap_or_default().map(|field| field.map_or(Datum::Null, Datum::text));
         Ok(Box::new(std::iter::once(Ok(Vec::from(row)))))
-    },
+    }),
 }];
 
 /// The error of reading the first argument as the type that the second names. Errors that are not about the value are raised.
-fn input_error(context: &EvalContext, args: &[Datum]) -> Result<Option<SqlError>> {
+fn input_error(context: &ValueContext, args: &[Datum]) -> Result<Option<SqlError>> {
     let to = text::type_by_name(string(&args[1])?, context)?;
     let value = match text::parse(string(&args[0])?, to, context) {
         Err(error) if ["22", "23", "3F", "42"].iter().any(|class| error.code().starts_with(class)) => {
@@ -60,11 +61,11 @@ fn input_error(context: &EvalContext, args: &[Datum]) -> Result<Option<SqlError>
 }
 
 /// Looks up a function or operator by name. Returns NULL if there is no match or more than one.
-fn look_up(context: &EvalContext, name: &Datum, kind: T) -> Result<Datum> {
+fn look_up(context: &ValueContext, name: &Datum, kind: T) -> Result<Datum> {
     text::find_object(string(name)?, kind.base, context)
 }
 
-fn parse_ident(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn parse_ident(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let whole = string(&args[0])?;
     let strict = args.get(1).map_or(Ok(true), boolean)?;
     let invalid =

@@ -7,6 +7,8 @@ use alluvium_base::error::{SqlError, SqlState};
 use super::framework::define::{scalar, typed};
 use super::{FunctionRef, ScalarFunction};
 use crate::data_type::custom::Elements;
+use crate::functions::Body;
+use crate::functions::framework::define::stable_with;
 use crate::{BaseType, DataType as T, Datum, Record};
 
 const ANY: T = T::new(BaseType::Any);
@@ -102,23 +104,13 @@ pub fn field_assignment() -> FunctionRef {
 
 /// The function that converts a value to a domain or to an array of a domain. The second argument is the OID of that
 /// type. It fails with 23502 or 23514 if the value violates the domain's constraints.
-static DOMAIN_VALUE: ScalarFunction = scalar("value of domain", &[ANY, T::OID], ANY, |context, args| {
-    let oid = args[1].as_i64().and_then(|oid| u32::try_from(oid).ok()).unwrap_or_default();
-    context.session.check_domain(&args[0], oid, Elements::Unchecked, context)?;
-    Ok(args[0].clone())
-})
-.nullable()
-.stable();
+static DOMAIN_VALUE: ScalarFunction =
+    stable_with("value of domain", &[ANY, T::OID], ANY, Body::DomainCheck(Elements::Unchecked)).nullable();
 
 /// The function that converts a value to a domain over an array of a domain, when the elements have already been
 /// checked.
-static DOMAIN_ARRAY: ScalarFunction = scalar("value of domain", &[ANY, T::OID], ANY, |context, args| {
-    let oid = args[1].as_i64().and_then(|oid| u32::try_from(oid).ok()).unwrap_or_default();
-    context.session.check_domain(&args[0], oid, Elements::Checked, context)?;
-    Ok(args[0].clone())
-})
-.nullable()
-.stable();
+static DOMAIN_ARRAY: ScalarFunction =
+    stable_with("value of domain", &[ANY, T::OID], ANY, Body::DomainCheck(Elements::Checked)).nullable();
 
 /// The internal function for a cast to a domain; not callable by name.
 pub fn domain_function(elements: Elements) -> FunctionRef {

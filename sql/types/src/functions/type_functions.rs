@@ -13,7 +13,7 @@ use hashbrown::{HashMap, HashSet};
 
 use super::framework::define::{array, int4, oid, string};
 use super::framework::oids::{TypeFunctions, all_type_functions, type_functions};
-use super::{Body, EvalContext, ScalarFunction, Volatility};
+use super::{Body, ScalarFunction, ValueContext, Volatility};
 use crate::{BaseType, Category, DataType as T, Datum, IntervalFields, TYPES, cast, text};
 
 const CSTRING: T = T::new(BaseType::Cstring);
@@ -162,22 +162,22 @@ fn has_fixed_binary_form(of: T) -> bool {
     }
 }
 
-fn refuse_input(_: &EvalContext, _: &[Datum], own: &ScalarFunction) -> Result<Datum> {
+fn refuse_input(_: &ValueContext, _: &[Datum], own: &ScalarFunction) -> Result<Datum> {
     let message = format!("cannot accept a value of type {}", own.name.trim_end_matches("in").trim_end_matches('_'));
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }
 
-fn refuse_output(_: &EvalContext, _: &[Datum], own: &ScalarFunction) -> Result<Datum> {
+fn refuse_output(_: &ValueContext, _: &[Datum], own: &ScalarFunction) -> Result<Datum> {
     let message = format!("cannot display a value of type {}", own.args[0].base.info().name);
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }
 
-fn read(context: &EvalContext, args: &[Datum], own: &ScalarFunction) -> Result<Datum> {
+fn read(context: &ValueContext, args: &[Datum], own: &ScalarFunction) -> Result<Datum> {
     let modifier = args.get(2).map_or(Ok(-1), int4)?;
     text::parse(string(&args[0])?, modified(own.result, modifier)?, context)
 }
 
-fn read_record(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn read_record(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let of = type_argument(&args[1], context)?;
     if !of.is_record() {
         return Err(wrong_type(of, "composite", context));
@@ -185,7 +185,7 @@ fn read_record(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     read_checked(&args[0], of, context)
 }
 
-fn read_array(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn read_array(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let element = type_argument(&args[1], context)?;
     if !element.is_domain() && (element.array || element.custom == 0 && element.base.info().array_oid == 0) {
         return Err(wrong_type(element, "an element type of arrays", context));
@@ -196,7 +196,7 @@ fn read_array(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 /// Reads a value of an enum, range or multirange type, and returns its text.
-fn read_member(context: &EvalContext, args: &[Datum], own: &ScalarFunction) -> Result<Datum> {
+fn read_member(context: &ValueContext, args: &[Datum], own: &ScalarFunction) -> Result<Datum> {
     let of = type_argument(&args[1], context)?;
     let is_range = of.category() == Category::Range;
     let (is_member, kind) = match own.name {
@@ -210,38 +210,38 @@ fn read_member(context: &EvalContext, args: &[Datum], own: &ScalarFunction) -> R
     print(&read_checked(&args[0], of, context)?, of, context)
 }
 
-fn read_checked(written: &Datum, of: T, context: &EvalContext) -> Result<Datum> {
+fn read_checked(written: &Datum, of: T, context: &ValueContext) -> Result<Datum> {
     let value = text::parse(string(written)?, of, context)?;
     context.check_domain(&value, of).map(|()| value)
 }
 
-fn type_argument(argument: &Datum, context: &EvalContext) -> Result<T> {
+fn type_argument(argument: &Datum, context: &ValueContext) -> Result<T> {
     let oid = oid(argument)?;
     text::type_of_oid(oid, context)
         .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist")))
 }
 
-fn wrong_type(of: T, kind: &str, context: &EvalContext) -> SqlError {
+fn wrong_type(of: T, kind: &str, context: &ValueContext) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("type {} is not {kind}", of.name(context)))
 }
 
-fn print(value: &Datum, of: T, context: &EvalContext) -> Result<Datum> {
+fn print(value: &Datum, of: T, context: &ValueContext) -> Result<Datum> {
     text::to_string(value, of, context).map(Datum::text)
 }
 
-fn encode(value: &Datum, of: T, context: &EvalContext) -> Result<Datum> {
+fn encode(value: &Datum, of: T, context: &ValueContext) -> Result<Datum> {
     let mut out = Vec::new();
     crate::binary::encode(value, of, context, &mut out)?;
     Ok(Datum::Bytea(out.into()))
 }
 
-fn print_given(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+fn print_given(context: &ValueContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     // As an array, a vector of the system catalog has braces.
     let of = types[0].element().filter(|_| types[0].is_vector()).map_or(types[0], T::to_array);
     print(&args[0], of, context)
 }
 
-fn send_given(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+fn send_given(context: &ValueContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     encode(&args[0], types[0], context)
 }
 
@@ -269,7 +269,7 @@ fn type_of_modifier_function(own: &ScalarFunction) -> Result<T> {
 }
 
 /// Computes the modifier of a type from the numbers in parentheses after its name.
-fn read_modifier(context: &EvalContext, args: &[Datum], own: &ScalarFunction) -> Result<Datum> {
+fn read_modifier(context: &ValueContext, args: &[Datum], own: &ScalarFunction) -> Result<Datum> {
     let number = |written: &Datum| match written {
         Datum::Null => Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "typmod array must not contain nulls")),
         written => int4(&text::parse(string(written)?, T::INT4, context)?),
@@ -281,7 +281,7 @@ fn read_modifier(context: &EvalContext, args: &[Datum], own: &ScalarFunction) ->
 }
 
 /// Returns the text that follows the first part of a type's name, such as `(3) with time zone`.
-fn print_modifier(_: &EvalContext, args: &[Datum], own: &ScalarFunction) -> Result<Datum> {
+fn print_modifier(_: &ValueContext, args: &[Datum], own: &ScalarFunction) -> Result<Datum> {
     let of = modified(type_of_modifier_function(own)?, int4(&args[0])?)?;
     let name = of.builtin_full_name();
     let start = match of.category() {

@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::datetime::UNIX_EPOCH_SHIFT_US;
 use super::framework::define::{interval, scalar, unexpected};
-use super::{EvalContext, ScalarFunction};
+use super::{ScalarFunction, ValueContext};
 use crate::datetime::{SECOND_US, add_interval_in_zone};
 use crate::{DataType as T, Datum};
 
@@ -49,7 +49,7 @@ fn versioned(value: &Datum) -> Result<Option<(u8, u64)>> {
 }
 
 /// Generates a version 7 UUID. The UUIDs of one process increase, even if the clock stands still or goes back.
-fn version_7(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn version_7(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     static LAST_STEP: AtomicI64 = AtomicI64::new(0);
     let steps = |us: i64| (i128::from(us) * i128::from(STEPS_PER_MS)).div_euclid(1000);
     let now_us = (context.clock)();

@@ -1,7 +1,5 @@
 //! Reading the golden files: cases with the answers that PostgreSQL 18 gave, one a line, tab separated.
 
-use std::sync::Arc;
-
 use alluvium_base::error::Result;
 
 use super::datetime::{When, parse_zone};
@@ -10,8 +8,8 @@ use crate::functions::EvalContext;
 /// The settings under which the golden files were made.
 pub(crate) fn context() -> EvalContext {
     let zone = parse_zone("America/New_York", When::Utc(0)).expect("in the database");
-    let formats = crate::functions::Formats { time_zone: zone, ..Default::default() }.into();
-    EvalContext { formats, clock: Arc::new(|| 0), ..crate::testing::superuser_context(None) }
+    let formats = crate::functions::Formats { time_zone: zone, ..Default::default() };
+    EvalContext::detached().with_formats(formats)
 }
 
 /// Checks a golden file, and reports all differences at once. For each line, calls `answer` with all fields but the

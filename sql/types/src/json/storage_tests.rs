@@ -231,7 +231,7 @@ fn flipped_bits_give_an_error_or_an_answer() {
             let _ = FunctionRef::builtin(function).call(&context, &args, function.args);
         }
         for function in documents::json::TABLE_FUNCTIONS.iter().filter(|function| function.args[0] == T::JSONB) {
-            let rows = (function.open)(&context, &[argument(&T::JSONB)]);
+            let rows = FunctionRef::builtin(function).open(&context, &[argument(&T::JSONB)]);
             assert!(rows.map_or(0, Iterator::count) <= bytes.len(), "seed {seed}");
         }
     }

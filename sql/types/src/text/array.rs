@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::poll;
 
 use super::{format, is_blank, parse};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::{Array, BaseType, DataType, Datum, Parts, Record};
 
 /// Longest text of an array or a record, in bytes: as long as a row may be. Quotes double with each level of nesting, so
@@ -21,7 +21,7 @@ fn malformed(text: &str, detail: &str) -> SqlError {
 
 /// Parses an array such as `{1,NULL,"a b"}`. Braces are nested for more dimensions, and bounds may precede them, as in
 /// `[0:1]={1,2}`.
-pub fn parse_array(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
+pub fn parse_array(text: &str, data_type: DataType, context: &ValueContext) -> Result<Datum> {
     let element = data_type.element().unwrap_or(data_type);
     let mut rest = text.trim_matches(is_blank);
     let mut bounds = Vec::new();
@@ -86,7 +86,7 @@ struct Parser<'a> {
     text: &'a str,
     rest: &'a str,
     element: DataType,
-    context: &'a EvalContext,
+    context: &'a ValueContext,
     elements: Parts,
     /// Length of each dimension, once its first list is complete.
     lengths: Vec<Option<u32>>,
@@ -227,7 +227,7 @@ impl<'a> Parser<'a> {
 }
 
 /// Appends an array whose elements are of a type. Fails with 54000 for text longer than `MAX_NESTED_BYTES`.
-pub fn format_array(array: &Array, element: DataType, context: &EvalContext, out: &mut String) -> Result<()> {
+pub fn format_array(array: &Array, element: DataType, context: &ValueContext, out: &mut String) -> Result<()> {
     if array.dimensions.is_empty() {
         out.push_str("{}");
         return Ok(());
@@ -246,7 +246,7 @@ fn put_list<'d>(
     dimensions: &[(u32, i32)],
     elements: &mut impl Iterator<Item = &'d Datum>,
     element: DataType,
-    context: &EvalContext,
+    context: &ValueContext,
     out: &mut String,
 ) -> Result<()> {
     let Some(((length, _), inner)) = dimensions.split_first() else { return Ok(()) };
@@ -268,7 +268,7 @@ fn put_list<'d>(
     Ok(())
 }
 
-fn put_quoted(value: &Datum, element: DataType, context: &EvalContext, out: &mut String) -> Result<()> {
+fn put_quoted(value: &Datum, element: DataType, context: &ValueContext, out: &mut String) -> Result<()> {
     poll()?;
     let start = out.len();
     format(value, element, context, out)?;
@@ -303,7 +303,7 @@ pub(super) fn check_nested(text: &str) -> Result<()> {
 }
 
 /// Appends a record as text, such as `(1,,"a b")`. Fails with 54000 for text longer than `MAX_NESTED_BYTES`.
-pub fn format_record(record: &Record, context: &EvalContext, out: &mut String) -> Result<()> {
+pub fn format_record(record: &Record, context: &ValueContext, out: &mut String) -> Result<()> {
     out.push('(');
     for (index, (item, data_type)) in record.fields().enumerate() {
         if index > 0 {
@@ -336,13 +336,13 @@ pub fn format_record(record: &Record, context: &EvalContext, out: &mut String) -
 }
 
 /// Parses an `int2vector` or `oidvector`, which is a list of numbers separated by blanks. Subscripts start at 0.
-pub(super) fn parse_vector(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
+pub(super) fn parse_vector(text: &str, data_type: DataType, context: &ValueContext) -> Result<Datum> {
     let element = data_type.element().unwrap_or(DataType::new(BaseType::Oid));
     let elements = text.split_ascii_whitespace().map(|item| parse(item, element, context));
     Ok(Parts::collect(elements)?.into_vector(element))
 }
 
-pub(super) fn format_vector(array: &Array, context: &EvalContext, out: &mut String) -> Result<()> {
+pub(super) fn format_vector(array: &Array, context: &ValueContext, out: &mut String) -> Result<()> {
     for (index, item) in array.elements.iter().enumerate() {
         if index > 0 {
             out.push(' ');

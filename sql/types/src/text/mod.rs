@@ -38,7 +38,7 @@ use super::data_type::custom;
 use super::numeric::Numeric;
 use super::scalars::money;
 use super::{BaseType, BitString, DataType, Datum, Inet, datetime, json};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 
 /// Longest name, in bytes.
 pub const MAX_NAME_BYTES: usize = 63;
@@ -57,7 +57,7 @@ pub fn invalid_input(type_name: &str, text: &str) -> SqlError {
 
 /// Parses a value as the type's input function does. The modifier is applied as on assignment, so text that is too long
 /// for `varchar(n)` fails with 22001. For an explicit cast, which truncates, parse with the bare type and then cast.
-pub fn parse(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
+pub fn parse(text: &str, data_type: DataType, context: &ValueContext) -> Result<Datum> {
     let value = parse_bare(text, data_type, context)?;
     value.poll_if_large()?;
     if data_type.modifier < 0 { Ok(value) } else { super::cast::apply_modifier(value, data_type, false) }
@@ -74,7 +74,7 @@ pub(crate) fn parse_number<T>(text: &str, parse: impl Fn(&str) -> Result<T>) -> 
     })
 }
 
-fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
+fn parse_bare(text: &str, data_type: DataType, context: &ValueContext) -> Result<Datum> {
     use BaseType::*;
     if data_type.array {
         return parse_array(text, data_type, context);

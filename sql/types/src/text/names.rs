@@ -8,12 +8,12 @@ use super::identifiers::{NameKind, ObjectName, split_qualified_name, split_signa
 use super::is_blank;
 use super::keywords::{KeywordKind, keyword_kind};
 use super::numbers::parse_oid;
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::text_search::objects::{self, TextSearchKind};
 use crate::{BaseType, DataType, Datum, TypeLookup};
 
 /// The input function of `regclass` and its relatives.
-pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) -> Result<u32> {
+pub(super) fn parse_object(text: &str, base: BaseType, context: &ValueContext) -> Result<u32> {
     if text == "-" && writes_zero_as_dash(base) {
         return Ok(0);
     }
@@ -35,8 +35,8 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
         }
         BaseType::Regoperator => operator_with_operands(text, context),
         BaseType::Regclass => {
-            context.session.system_information()?.require_usage(text)?;
-            match context.session.relation_oid(text)? {
+            context.require_usage(text)?;
+            match context.relation_oid(text)? {
                 Some(oid) => Ok(oid),
                 None => Err(missing(SqlState::UNDEFINED_TABLE, "relation", &split_qualified_name(text)?.join("."))),
             }
@@ -45,14 +45,11 @@ pub(super) fn parse_object(text: &str, base: BaseType, context: &EvalContext) ->
         BaseType::Regdictionary => objects::oid_of(TextSearchKind::Dictionary, text, context),
         BaseType::Regnamespace => {
             let name = unqualified_name(text)?;
-            context
-                .session
-                .object_oid(base, &name)?
-                .ok_or_else(|| missing(SqlState::INVALID_SCHEMA_NAME, "schema", &name))
+            context.object_oid(base, &name)?.ok_or_else(|| missing(SqlState::INVALID_SCHEMA_NAME, "schema", &name))
         }
         BaseType::Regrole => {
             let name = unqualified_name(text)?;
-            context.session.object_oid(base, &name)?.ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, "role", &name))
+            context.object_oid(base, &name)?.ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, "role", &name))
         }
         _ => Err(SqlError::unsupported(format!("{} input by name", base.info().name))),
     }
@@ -65,12 +62,12 @@ fn writes_zero_as_dash(base: BaseType) -> bool {
 
 /// Implements `to_regclass` and its relatives. Returns the OID that the input function of `base` finds, or NULL if the text
 /// does not name exactly one object.
-pub fn find_object(text: &str, base: BaseType, context: &EvalContext) -> Result<Datum> {
+pub fn find_object(text: &str, base: BaseType, context: &ValueContext) -> Result<Datum> {
     Ok(if_found(text, parse_object(text, base, context))?.map_or(Datum::Null, Datum::Oid))
 }
 
 /// Looks up a type like [`type_by_name`], but returns `None` if there is none.
-pub fn find_type(text: &str, context: &EvalContext) -> Result<Option<DataType>> {
+pub fn find_type(text: &str, context: &ValueContext) -> Result<Option<DataType>> {
     if_found(text, type_by_name(text, context))
 }
 
@@ -92,28 +89,28 @@ fn if_found<T>(text: &str, found: Result<T>) -> Result<Option<T>> {
     })
 }
 
-fn catalog(context: &EvalContext) -> Result<&dyn TypeLookup> {
+fn catalog(context: &ValueContext) -> Result<&dyn TypeLookup> {
     context.types().ok_or_else(|| SqlError::unsupported("looking up a function without a catalog"))
 }
 
 /// Fails with 42501 if a name is qualified by a schema that the current role may not use.
-fn require_usage(name: &ObjectName, context: &EvalContext) -> Result<()> {
+fn require_usage(name: &ObjectName, context: &ValueContext) -> Result<()> {
     // The check makes a plan depend on the whole catalog, and the built-in names are no secret.
     let Some(schema) = name.schema.as_deref().filter(|schema| *schema != "pg_catalog") else { return Ok(()) };
-    context.session.require_schema_usage(&format!("{}.{}", quote_identifier(schema), quote_identifier(&name.name)))
+    context.require_schema_usage(&format!("{}.{}", quote_identifier(schema), quote_identifier(&name.name)))
 }
 
 /// Parses the name of a function or an operator, and applies [`require_usage`].
-fn usable_name(text: &str, context: &EvalContext) -> Result<ObjectName> {
+fn usable_name(text: &str, context: &ValueContext) -> Result<ObjectName> {
     let name = ObjectName::parse(text, NameKind::Other, catalog(context)?)?;
     require_usage(&name, context).map(|()| name)
 }
 
-fn types_by_name(names: &[&str], context: &EvalContext) -> Result<Vec<DataType>> {
+fn types_by_name(names: &[&str], context: &ValueContext) -> Result<Vec<DataType>> {
     names.iter().map(|name| type_by_name(name, context)).collect()
 }
 
-fn function_with_arguments(text: &str, context: &EvalContext) -> Result<Option<u32>> {
+fn function_with_arguments(text: &str, context: &ValueContext) -> Result<Option<u32>> {
     let (name, args) = split_signature(text)?;
     let args = types_by_name(&args, context)?;
     let catalog = catalog(context)?;
@@ -121,7 +118,7 @@ fn function_with_arguments(text: &str, context: &EvalContext) -> Result<Option<u
     Ok(catalog.function_by_signature(schema.as_deref(), &name, &args, &context.search_path()))
 }
 
-fn operator_with_operands(text: &str, context: &EvalContext) -> Result<u32> {
+fn operator_with_operands(text: &str, context: &ValueContext) -> Result<u32> {
     let (name, operands) = split_signature(text)?;
     let missing = || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {text}"));
     let operands = match operands.as_slice() {
@@ -143,10 +140,10 @@ fn operator_with_operands(text: &str, context: &EvalContext) -> Result<u32> {
     found.map_err(|error| if error.state() == SqlState::UNDEFINED_FUNCTION { missing() } else { error })
 }
 
-pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out: &mut String) {
+pub(super) fn format_object(oid: u32, base: BaseType, context: &ValueContext, out: &mut String) {
     let name = match base {
         _ if oid == 0 && writes_zero_as_dash(base) => Some("-".into()),
-        BaseType::Regclass => context.session.relation_name(oid),
+        BaseType::Regclass => context.relation_name(oid),
         BaseType::Regtype => type_of_oid(oid, context).map(|found| found.name(context)),
         BaseType::Regproc => context.types().and_then(|catalog| catalog.function_name(oid, &context.search_path())),
         BaseType::Regprocedure => {
@@ -158,7 +155,7 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
         }
         BaseType::Regconfig => objects::name_of(TextSearchKind::Configuration, oid, context),
         BaseType::Regdictionary => objects::name_of(TextSearchKind::Dictionary, oid, context),
-        BaseType::Regnamespace | BaseType::Regrole => context.session.object_name(base, oid),
+        BaseType::Regnamespace | BaseType::Regrole => context.object_name(base, oid),
         _ => None,
     };
     match name {
@@ -170,7 +167,7 @@ pub(super) fn format_object(oid: u32, base: BaseType, context: &EvalContext, out
 }
 
 /// Looks up a built-in or user-defined type by name. Fails with 42704 when there is none.
-pub fn type_by_name(name: &str, context: &EvalContext) -> Result<DataType> {
+pub fn type_by_name(name: &str, context: &ValueContext) -> Result<DataType> {
     if name.chars().all(is_blank) {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("invalid type name \"{name}\"")));
     }
@@ -182,12 +179,12 @@ pub fn type_by_name(name: &str, context: &EvalContext) -> Result<DataType> {
 }
 
 /// The type of an OID, built in or made by users.
-pub fn type_of_oid(oid: u32, context: &EvalContext) -> Option<DataType> {
+pub fn type_of_oid(oid: u32, context: &ValueContext) -> Option<DataType> {
     DataType::from_oid(oid).or_else(|| context.types()?.type_of_oid(oid))
 }
 
 /// The result of `format_type(oid, typmod)`.
-pub fn format_type_oid(oid: u32, modifier: i32, context: &EvalContext) -> String {
+pub fn format_type_oid(oid: u32, modifier: i32, context: &ValueContext) -> String {
     match type_of_oid(oid, context) {
         // Without quotes, the name would mean `bit(1)`.
         Some(found) if found.base == BaseType::Bit && found.custom == 0 && modifier < 0 => {

@@ -14,7 +14,7 @@ use super::{
     put_integer, range,
 };
 use crate::data_type::custom;
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::scalars::{hstore, money, tid};
 use crate::{BaseType, DataType, Datum, datetime, json};
 
@@ -30,12 +30,12 @@ pub fn verbatim(value: &Datum, data_type: DataType) -> Option<&str> {
 
 /// Appends a value as the type's output function prints it. NULL appends nothing. Fails with 54000 where the text is
 /// too long, 53200 where there is no memory for it, and the error of an interrupt.
-pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut String) -> Result<()> {
+pub fn format(value: &Datum, data_type: DataType, context: &ValueContext, out: &mut String) -> Result<()> {
     put(value, data_type, context, out)
 }
 
 /// The value's text in a string of its own. Errors: see `format`.
-pub fn to_string(value: &Datum, data_type: DataType, context: &EvalContext) -> Result<String> {
+pub fn to_string(value: &Datum, data_type: DataType, context: &ValueContext) -> Result<String> {
     let mut out = String::new();
     format(value, data_type, context, &mut out)?;
     Ok(out)
@@ -47,7 +47,7 @@ pub fn encode(
     value: &Datum,
     data_type: DataType,
     encoding: Encoding,
-    context: &EvalContext,
+    context: &ValueContext,
     out: &mut Vec<u8>,
 ) -> Result<()> {
     let start = out.len();
@@ -62,7 +62,7 @@ pub fn encode(
     Ok(())
 }
 
-fn put(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut impl TextSink) -> Result<()> {
+fn put(value: &Datum, data_type: DataType, context: &ValueContext, out: &mut impl TextSink) -> Result<()> {
     match value {
         Datum::Null => {}
         Datum::Int4(value) => put_integer((*value).into(), out),
@@ -135,7 +135,7 @@ fn put(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut impl
 }
 
 /// Calls [`TextSink::push_with`] for an output function that cannot fail.
-fn put_through_string(context: &EvalContext, out: &mut dyn TextSink, write: &dyn Fn(&mut String)) -> Result<()> {
+fn put_through_string(context: &ValueContext, out: &mut dyn TextSink, write: &dyn Fn(&mut String)) -> Result<()> {
     out.push_with(&context.scratch, &|text| {
         write(text);
         Ok(())

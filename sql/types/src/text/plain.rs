@@ -5,7 +5,7 @@
 
 use alluvium_storage::key::has_zero;
 
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::value::string::stored_str;
 use crate::{BaseType, DataType, Datum, Numeric, Row, datetime};
 
@@ -29,11 +29,11 @@ static HEX_VALUES: [u8; 256] = {
 
 /// Appends the value that [`parse`](super::parse) would return, if the input has a common type and its usual spelling. Otherwise
 /// returns false and leaves the row as it is.
-pub fn push_plain(bytes: &[u8], data_type: &DataType, context: &EvalContext, row: &mut Row) -> bool {
+pub fn push_plain(bytes: &[u8], data_type: &DataType, context: &ValueContext, row: &mut Row) -> bool {
     !data_type.array && try_push(bytes, data_type, context, row).is_some()
 }
 
-fn try_push(bytes: &[u8], data_type: &DataType, context: &EvalContext, row: &mut Row) -> Option<()> {
+fn try_push(bytes: &[u8], data_type: &DataType, context: &ValueContext, row: &mut Row) -> Option<()> {
     let modifier = data_type.modifier;
     match data_type.base {
         BaseType::Text | BaseType::Varchar => {
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn plain_input_agrees_with_the_input_functions() {
-        let context = EvalContext::detached();
+        let context = ValueContext::detached();
         for (base, modifier, usual) in [
             (BaseType::Int2, -1, "-32768"),
             (BaseType::Int4, -1, "2147483647"),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::{format, is_blank, parse};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::range::{Ranges, Span};
 use crate::{BaseType, DataType, Datum};
 
@@ -16,11 +16,11 @@ struct Reader<'a> {
     several: bool,
     base: BaseType,
     subtype: DataType,
-    context: &'a EvalContext,
+    context: &'a ValueContext,
 }
 
 /// Reads a value of a range type or multirange type.
-pub(super) fn parse_ranges(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
+pub(super) fn parse_ranges(text: &str, data_type: DataType, context: &ValueContext) -> Result<Datum> {
     let subtype = context.range_subtype(data_type)?;
     let several = data_type.base.is_multirange();
     let mut reader = Reader { text, rest: text, several, base: data_type.base, subtype, context };
@@ -136,7 +136,7 @@ impl Reader<'_> {
 pub(super) fn format_ranges(
     ranges: &Ranges,
     data_type: DataType,
-    context: &EvalContext,
+    context: &ValueContext,
     out: &mut String,
 ) -> Result<()> {
     let several = data_type.base.is_multirange();
@@ -161,7 +161,7 @@ pub(super) fn format_ranges(
     Ok(())
 }
 
-fn put_bound(bound: &Bound<Datum>, subtype: DataType, context: &EvalContext, out: &mut String) -> Result<()> {
+fn put_bound(bound: &Bound<Datum>, subtype: DataType, context: &ValueContext, out: &mut String) -> Result<()> {
     let (Bound::Included(value) | Bound::Excluded(value)) = bound else { return Ok(()) };
     let start = out.len();
     format(value, subtype, context, out)?;

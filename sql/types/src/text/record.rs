@@ -6,11 +6,11 @@ use std::str::Chars;
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::{is_blank, parse};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::{DataType, Datum, Parts};
 
 /// Reads a value of a named row type. Its fields must obey their domains.
-pub(super) fn parse_record(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
+pub(super) fn parse_record(text: &str, data_type: DataType, context: &ValueContext) -> Result<Datum> {
     let malformed = |detail: &str| {
         let message = format!("malformed record literal: \"{text}\"");
         SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message).with_detail(detail)

@@ -12,17 +12,17 @@ use super::vector::{self, MAX_POSITIONS};
 use super::{MAX_LEXEME_BYTES, Operand, Operator};
 use crate::Datum;
 use crate::extension::text_search::TSVECTOR;
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 
 /// A text analyzer: a text search configuration with the dictionaries that it has loaded so far.
 pub(super) struct Analyzer<'a> {
-    pub context: &'a EvalContext,
+    pub context: &'a ValueContext,
     mappings: &'a Mappings,
     lexizers: SmallVec<[(u32, Lexizer<'a>); 4]>,
 }
 
 impl<'a> Analyzer<'a> {
-    pub fn new(configuration: u32, context: &'a EvalContext) -> Result<Self> {
+    pub fn new(configuration: u32, context: &'a ValueContext) -> Result<Self> {
         Ok(Self { context, mappings: objects::mappings(configuration, context)?, lexizers: SmallVec::new() })
     }
 
@@ -42,7 +42,7 @@ impl<'a> Analyzer<'a> {
 
     /// The result of the first dictionary that recognizes a token; never [`Outcome::Filtered`].
     pub fn lexize(&mut self, kind: TokenType, token: &str) -> Result<Outcome> {
-        self.context.session.check_interrupt()?;
+        self.context.check_interrupt()?;
         let mut filtered = None;
         for dictionary in self.dictionaries(kind) {
             match self.lexizer(*dictionary)?.lexize(filtered.as_deref().unwrap_or(token)) {
@@ -62,7 +62,7 @@ impl<'a> Analyzer<'a> {
             if token.len() > MAX_LEXEME_BYTES {
                 let notice = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "word is too long to be indexed");
                 let detail = format!("Words longer than {} characters are ignored.", MAX_LEXEME_BYTES + 1);
-                context.session.notice(notice.with_detail(detail));
+                context.notice(notice.with_detail(detail));
             }
             token.len() <= MAX_LEXEME_BYTES
         })
@@ -121,7 +121,7 @@ pub(super) fn vector_of(words: Vec<(String, Position)>) -> Result<Datum> {
 }
 
 /// The `tsvector` of a document that consists of these texts, by the configuration of an OID.
-pub fn document_vector(configuration: u32, texts: &[&str], context: &EvalContext) -> Result<Datum> {
+pub fn document_vector(configuration: u32, texts: &[&str], context: &ValueContext) -> Result<Datum> {
     let mut analyzer = Analyzer::new(configuration, context)?;
     let mut count = 0;
     let mut words = Vec::new();

@@ -13,10 +13,12 @@ use super::position::{Position, WEIGHTS, weight_of};
 use super::query_parser::{self, Part};
 use super::rank::{self, DEFAULT_WEIGHTS, Weights};
 use super::vector::{MAX_POSITIONS, build};
-use super::{Operator, Query, Vector, invalid_parameter, json, query, rewrite, statistics};
+use super::{Operator, Query, Vector, invalid_parameter, json, query, rewrite};
 use crate::extension::text_search::{TSQUERY, TSVECTOR};
-use crate::functions::framework::define::{array, float8, int4, jsonb, oid, scalar, string};
-use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::functions::framework::define::{array, float8, int4, jsonb, oid, scalar, snapshot, string};
+use crate::functions::{
+    FunctionRows, ScalarFunction, SnapshotFunction, SnapshotTable, TableBody, TableFunction, ValueContext,
+};
 use crate::text::split_qualified_name;
 use crate::{Array, BaseType, DataType as T, Datum, Parts, Row};
 
@@ -120,7 +122,7 @@ pub(crate) const OF_QUERIES: &[ScalarFunction] = &[
         query::format(&whole.indexable()?, &mut out);
         Ok(Datum::text(if out.is_empty() && !whole.0.is_empty() { "T" } else { &out }))
     }),
-    scalar("ts_rewrite", &[Q, T::TEXT], Q, statistics::rewrite_by_rules).volatile(),
+    snapshot("ts_rewrite", &[Q, T::TEXT], Q, SnapshotFunction::TsRewrite),
     scalar("ts_rewrite", &[Q, Q, Q], Q, |_, args| {
         Ok(TSQUERY.datum(rewrite::rewrite(query(&args[0])?, query(&args[1])?, query(&args[2])?)?))
     }),
@@ -144,30 +146,57 @@ pub(crate) static TABLE_FUNCTIONS: &[TableFunction] = &[
         name: "unnest",
         args: &[V],
         columns: &[("lexeme", T::TEXT), ("positions", T::array_of(BaseType::Int2)), ("weights", TEXTS)],
-        open: |_, args| strictly(args, || unnest(vector(&args[0])?)),
+        body: TableBody::Plain(|_, args| strictly(args, || unnest(vector(&args[0])?))),
     },
-    TableFunction { name: "ts_stat", args: &[T::TEXT], columns: COUNT_COLUMNS, open: statistics::count_lexemes },
+    TableFunction {
+        name: "ts_stat",
+        args: &[T::TEXT],
+        columns: COUNT_COLUMNS,
+        body: TableBody::Snapshot(SnapshotTable::TsStat),
+    },
     TableFunction {
         name: "ts_stat",
         args: &[T::TEXT, T::TEXT],
         columns: COUNT_COLUMNS,
-        open: statistics::count_lexemes,
+        body: TableBody::Snapshot(SnapshotTable::TsStat),
     },
-    TableFunction { name: "ts_token_type", args: &[T::OID], columns: TOKEN_TYPE_COLUMNS, open: token_types },
-    TableFunction { name: "ts_token_type", args: &[T::TEXT], columns: TOKEN_TYPE_COLUMNS, open: token_types },
-    TableFunction { name: "ts_parse", args: &[T::OID, T::TEXT], columns: TOKEN_COLUMNS, open: tokens },
-    TableFunction { name: "ts_parse", args: &[T::TEXT, T::TEXT], columns: TOKEN_COLUMNS, open: tokens },
+    TableFunction {
+        name: "ts_token_type",
+        args: &[T::OID],
+        columns: TOKEN_TYPE_COLUMNS,
+        body: TableBody::Plain(token_types),
+    },
+    TableFunction {
+        name: "ts_token_type",
+        args: &[T::TEXT],
+        columns: TOKEN_TYPE_COLUMNS,
+        body: TableBody::Plain(token_types),
+    },
+    TableFunction {
+        name: "ts_parse",
+        args: &[T::OID, T::TEXT],
+        columns: TOKEN_COLUMNS,
+        body: TableBody::Plain(tokens),
+    },
+    TableFunction {
+        name: "ts_parse",
+        args: &[T::TEXT, T::TEXT],
+        columns: TOKEN_COLUMNS,
+        body: TableBody::Plain(tokens),
+    },
     TableFunction {
         name: "ts_debug",
         args: &[T::TEXT],
         columns: DEBUG_COLUMNS,
-        open: |context, args| strictly(args, || debug(objects::current(context)?, string(&args[0])?, context)),
+        body: TableBody::Plain(|context, args| {
+            strictly(args, || debug(objects::current(context)?, string(&args[0])?, context))
+        }),
     },
     TableFunction {
         name: "ts_debug",
         args: &[CONFIG, T::TEXT],
         columns: DEBUG_COLUMNS,
-        open: |context, args| strictly(args, || debug(oid(&args[0])?, string(&args[1])?, context)),
+        body: TableBody::Plain(|context, args| strictly(args, || debug(oid(&args[0])?, string(&args[1])?, context))),
     },
 ];
 
@@ -191,11 +220,11 @@ fn of_words<'a>(words: impl Iterator<Item = (&'a [u8], Position)>) -> Result<Dat
     Ok(TSVECTOR.datum(build(words.collect(), MAX_POSITIONS)?))
 }
 
-fn to_vector(configuration: u32, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+fn to_vector(configuration: u32, args: &[Datum], context: &ValueContext) -> Result<Datum> {
     document_vector(configuration, &[string(&args[0])?], context)
 }
 
-fn json_to_vector(configuration: u32, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+fn json_to_vector(configuration: u32, args: &[Datum], context: &ValueContext) -> Result<Datum> {
     let kinds = args.get(1).map_or_else(|| Ok(vec![json::Scalar::String]), |filter| json::selected(jsonb(filter)?))?;
     json::vector(&mut Analyzer::new(configuration, context)?, &args[0], &kinds)
 }
@@ -203,14 +232,14 @@ fn json_to_vector(configuration: u32, args: &[Datum], context: &EvalContext) -> 
 fn to_query(
     configuration: u32,
     args: &[Datum],
-    context: &EvalContext,
+    context: &ValueContext,
     read: impl FnOnce(&mut Analyzer<'_>, &str) -> Result<Part>,
 ) -> Result<Datum> {
     let text = string(&args[0])?;
     Ok(TSQUERY.datum(read(&mut Analyzer::new(configuration, context)?, text)?.finish(text, context)))
 }
 
-fn standard_query(configuration: u32, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+fn standard_query(configuration: u32, args: &[Datum], context: &ValueContext) -> Result<Datum> {
     to_query(configuration, args, context, |analyzer, text| {
         query_parser::standard(text, &mut |word, weights, prefix| {
             analyzer.query(word, Operator::Phrase(1), weights, prefix)
@@ -218,21 +247,21 @@ fn standard_query(configuration: u32, args: &[Datum], context: &EvalContext) -> 
     })
 }
 
-fn web_query(configuration: u32, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+fn web_query(configuration: u32, args: &[Datum], context: &ValueContext) -> Result<Datum> {
     to_query(configuration, args, context, |analyzer, text| {
         query_parser::web(text, &mut |words, _, _| analyzer.query(words, Operator::Phrase(1), 0, false))
     })
 }
 
-fn plain_query(configuration: u32, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+fn plain_query(configuration: u32, args: &[Datum], context: &ValueContext) -> Result<Datum> {
     to_query(configuration, args, context, |analyzer, text| analyzer.query(text, Operator::And, 0, false))
 }
 
-fn phrase_query(configuration: u32, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+fn phrase_query(configuration: u32, args: &[Datum], context: &ValueContext) -> Result<Datum> {
     to_query(configuration, args, context, |analyzer, text| analyzer.query(text, Operator::Phrase(1), 0, false))
 }
 
-fn to_headline(configuration: u32, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+fn to_headline(configuration: u32, args: &[Datum], context: &ValueContext) -> Result<Datum> {
     let options = Options::parse(args.get(2).map_or(Ok(""), string)?, context)?;
     let mut analyzer = Analyzer::new(configuration, context)?;
     let query = query(&args[1])?;
@@ -248,7 +277,7 @@ fn test(document: &Datum, condition: &Datum) -> Result<Datum> {
 }
 
 /// Concatenates two `tsvector` values. The positions of the second follow the positions of the first.
-fn concatenate(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn concatenate(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let first = vector(&args[0])?;
     let second = vector(&args[1])?;
     let last = first.words().map(|(_, at)| at.number()).max().unwrap_or(0);
@@ -263,7 +292,7 @@ fn lexeme_set(texts: &[Datum]) -> Vec<&[u8]> {
     set
 }
 
-fn set_weight(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn set_weight(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let letter = string(&args[1])?.chars().next().unwrap_or_default();
     let unknown = || SqlError::internal(format!("unrecognized weight: {}", u32::from(letter)));
     let weight = weight_of(letter).ok_or_else(unknown)?;
@@ -283,7 +312,7 @@ fn null_element(of: &str) -> SqlError {
     SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("{of} array may not contain nulls"))
 }
 
-fn filter(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn filter(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let mut kept = [false; 4];
     for element in &array(&args[1])?.elements {
         let letter = element.as_str().ok_or_else(|| null_element("weight"))?;
@@ -293,7 +322,7 @@ fn filter(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     of_words(vector(&args[0])?.words().filter(|(_, at)| *at != Position::NONE && kept[at.weight()]))
 }
 
-fn of_array(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn of_array(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let elements = &array(&args[0])?.elements;
     match elements.iter().map(Datum::as_str).find(|lexeme| lexeme.is_none_or(str::is_empty)) {
         Some(None) => Err(null_element("lexeme")),
@@ -335,7 +364,7 @@ fn ranked(rank: fn(&Weights, Vector<'_>, Query<'_>, i32) -> Result<f32>, args: &
 }
 
 /// The word that a dictionary makes of a text, if it makes one.
-pub(crate) fn filtered(dictionary: u32, text: &str, context: &EvalContext) -> Result<Option<String>> {
+pub(crate) fn filtered(dictionary: u32, text: &str, context: &ValueContext) -> Result<Option<String>> {
     Ok(match objects::dictionary(dictionary, context)?.lexizer()?.lexize(text) {
         Outcome::Lexeme(word) | Outcome::Prefix(word) | Outcome::Filtered(word) => Some(word),
         Outcome::Unknown | Outcome::StopWord => None,
@@ -355,7 +384,7 @@ fn join(operator: Operator, args: &[Datum]) -> Result<Datum> {
     Ok(TSQUERY.datum(operator.join(query(&args[0])?.0.to_vec(), query(&args[1])?.0)?))
 }
 
-fn negate(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn negate(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(TSQUERY.datum(query::negate(query(&args[0])?.0.to_vec())))
 }
 
@@ -396,7 +425,7 @@ fn require_parser(parser: &Datum) -> Result<()> {
     }
 }
 
-fn token_types(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+fn token_types(_: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
     strictly(args, || {
         require_parser(&args[0])?;
         let rows = TOKEN_TYPES.iter().map(|(kind, alias, description)| {
@@ -406,7 +435,7 @@ fn token_types(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     })
 }
 
-fn tokens(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+fn tokens(_: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
     strictly(args, || {
         require_parser(&args[0])?;
         let tokens = Tokens::new(string(&args[1])?);
@@ -415,7 +444,7 @@ fn tokens(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
 }
 
 /// Returns a row for each token, with its dictionaries and the first dictionary that recognizes it.
-fn debug(configuration: u32, document: &str, context: &EvalContext) -> Result<Vec<Row>> {
+fn debug(configuration: u32, document: &str, context: &ValueContext) -> Result<Vec<Row>> {
     let mut analyzer = Analyzer::new(configuration, context)?;
     let mut rows = Vec::new();
     for (kind, token) in Tokens::new(document) {

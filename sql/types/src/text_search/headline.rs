@@ -14,7 +14,7 @@ use super::matching::{Document, matches};
 use super::parser::TokenType as T;
 use super::position::Position;
 use super::{Operand, Query, invalid_parameter};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::functions::framework::define::int4;
 use crate::{DataType, text};
 
@@ -56,7 +56,7 @@ fn option(rest: &mut &str) -> Option<(String, String)> {
 }
 
 impl Options {
-    pub fn parse(list: &str, context: &EvalContext) -> Result<Self> {
+    pub fn parse(list: &str, context: &ValueContext) -> Result<Self> {
         let mut max_words = 35;
         let mut min_words = 15;
         let mut short_word = 3;
@@ -175,7 +175,7 @@ fn least_length(most: usize, suffices: &dyn Fn(usize) -> Result<bool>) -> Result
 struct Headline<'a> {
     tokens: Vec<Token<'a>>,
     options: &'a Options,
-    context: &'a EvalContext,
+    context: &'a ValueContext,
 }
 
 impl Headline<'_> {
@@ -215,7 +215,7 @@ impl Headline<'_> {
             .collect();
         let count = bounds.len() - 1;
         let holds = |first: usize, end: usize| {
-            self.context.session.check_interrupt()?;
+            self.context.check_interrupt()?;
             matches(query, &Stretch(&self.tokens, &matched[bounds[first]..bounds[end]]))
         };
         let mut covers = Vec::new();
@@ -265,7 +265,7 @@ impl Headline<'_> {
     fn best_excerpt(&self, covers: &[Range<usize>]) -> Result<Option<Range<usize>>> {
         let mut rated = Vec::with_capacity(covers.len());
         for cover in covers {
-            self.context.session.check_interrupt()?;
+            self.context.check_interrupt()?;
             let excerpt = self.excerpt(cover);
             let rating = (excerpt.end >= cover.end, self.hits(excerpt.clone()), !self.is_bad_end(excerpt.end - 1));
             rated.push((excerpt, rating));
@@ -280,7 +280,7 @@ impl Headline<'_> {
         for cover in covers {
             let mut next = cover.start;
             while next < cover.end {
-                self.context.session.check_interrupt()?;
+                self.context.check_interrupt()?;
                 let start = (next..cover.end).find(|at| self.tokens[*at].is_hit()).unwrap_or(cover.end - 1);
                 let limit = self.end_of_words(start..cover.end, self.options.max_words);
                 let mut words = self.words(start..limit);
@@ -324,7 +324,7 @@ impl Headline<'_> {
         fragments.sort_by_key(|(_, words, hits)| (Reverse(*hits), *words));
         let mut shown: Vec<Range<usize>> = Vec::new();
         for (fragment, words, _) in fragments {
-            self.context.session.check_interrupt()?;
+            self.context.check_interrupt()?;
             if shown.len() == self.options.max_fragments {
                 break;
             }

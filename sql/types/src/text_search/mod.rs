@@ -17,7 +17,7 @@ pub(crate) mod query;
 pub(crate) mod query_parser;
 mod rank;
 mod rewrite;
-mod statistics;
+pub mod statistics;
 #[cfg(test)]
 mod tests;
 pub(crate) mod vector;

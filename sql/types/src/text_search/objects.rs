@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::dictionary::{Dictionary, LANGUAGES, Template, stop_words};
 use super::parser::{TOKEN_TYPES, TokenType as T};
-use crate::functions::EvalContext;
 use crate::functions::system::information::BOOTSTRAP_ROLE_OID;
+use crate::functions::{ValueContext, ValueSetting};
 use crate::text::{NameKind, ObjectName, quote_identifier, split_qualified_name};
 
 /// `pg_ts_parser.oid` of `default`, the only parser.
@@ -143,25 +143,25 @@ pub fn built_in_by_oid(oid: u32) -> Option<&'static TextSearchObject> {
 }
 
 /// Looks up a text search object of the given kind by OID.
-fn by_oid(kind: TextSearchKind, oid: u32, context: &EvalContext) -> Option<&TextSearchObject> {
+fn by_oid(kind: TextSearchKind, oid: u32, context: &ValueContext) -> Option<&TextSearchObject> {
     built_in_by_oid(oid).or_else(|| context.types()?.text_search_object(oid)).filter(|object| object.kind() == kind)
 }
 
 /// Returns the mappings from token types to dictionaries for the text search configuration with this OID.
-pub(super) fn mappings(oid: u32, context: &EvalContext) -> Result<&Mappings> {
+pub(super) fn mappings(oid: u32, context: &ValueContext) -> Result<&Mappings> {
     let kind = TextSearchKind::Configuration;
     by_oid(kind, oid, context).and_then(TextSearchObject::mappings).ok_or_else(|| kind.undefined(&oid.to_string()))
 }
 
 /// Looks up a text search dictionary by OID.
-pub(super) fn dictionary(oid: u32, context: &EvalContext) -> Result<&Dictionary> {
+pub(super) fn dictionary(oid: u32, context: &ValueContext) -> Result<&Dictionary> {
     let kind = TextSearchKind::Dictionary;
     by_oid(kind, oid, context).and_then(TextSearchObject::dictionary).ok_or_else(|| kind.undefined(&oid.to_string()))
 }
 
 /// Parses `regconfig` or `regdictionary` input. Fails with 42704 if the object does not exist, and with 42501 without
 /// USAGE on the named schema.
-pub fn oid_of(kind: TextSearchKind, text: &str, context: &EvalContext) -> Result<u32> {
+pub fn oid_of(kind: TextSearchKind, text: &str, context: &ValueContext) -> Result<u32> {
     let parts = split_qualified_name(text)?;
     // Reading the catalog makes a plan depend on it, and only the name of a database needs it here.
     let catalog = if parts.len() > 2 { context.types() } else { None };
@@ -172,7 +172,7 @@ pub fn oid_of(kind: TextSearchKind, text: &str, context: &EvalContext) -> Result
     let path = || context.search_path();
     let found = match (schema == Some("pg_catalog")).then(own).flatten() {
         None if let Some(catalog) = context.types() => {
-            context.session.require_schema_usage(text)?;
+            context.require_schema_usage(text)?;
             catalog.text_search_oid(kind, schema, name, &path())
         }
         None if schema.is_none() => own(),
@@ -182,7 +182,7 @@ pub fn oid_of(kind: TextSearchKind, text: &str, context: &EvalContext) -> Result
 }
 
 /// Output of `regconfig` and `regdictionary`.
-pub(crate) fn name_of(kind: TextSearchKind, oid: u32, context: &EvalContext) -> Option<String> {
+pub(crate) fn name_of(kind: TextSearchKind, oid: u32, context: &ValueContext) -> Option<String> {
     let object = by_oid(kind, oid, context)?;
     Some(match context.types() {
         Some(catalog) => catalog.text_search_name(object, &context.search_path()),
@@ -191,6 +191,6 @@ pub(crate) fn name_of(kind: TextSearchKind, oid: u32, context: &EvalContext) -> 
 }
 
 /// Returns the OID of the session's default text search configuration.
-pub(super) fn current(context: &EvalContext) -> Result<u32> {
-    oid_of(TextSearchKind::Configuration, &context.session.system_information()?.setting(DEFAULT_SETTING)?, context)
+pub(super) fn current(context: &ValueContext) -> Result<u32> {
+    oid_of(TextSearchKind::Configuration, &context.setting(ValueSetting::TextSearchConfiguration)?, context)
 }

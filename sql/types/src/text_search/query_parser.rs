@@ -5,7 +5,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::position::{Position, weight_of};
 use super::query::negate;
 use super::{MAX_LEXEME_BYTES, Operand, Operator, invalid_parameter};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 
 /// The notations in which lexemes are written.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -174,13 +174,13 @@ impl Part {
     }
 
     /// The stored query. An empty one raises a notice.
-    pub fn finish(self, text: &str, context: &EvalContext) -> Vec<u8> {
+    pub fn finish(self, text: &str, context: &ValueContext) -> Vec<u8> {
         if self.stored.is_empty() {
             let message = match text.trim_start() {
                 "" => format!("text-search query doesn't contain lexemes: \"{text}\""),
                 _ => "text-search query contains only stop words or doesn't contain lexemes, ignored".to_owned(),
             };
-            context.session.notice(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            context.notice(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
         }
         self.stored
     }
@@ -283,7 +283,7 @@ pub(super) fn web(text: &str, normalize: &mut Normalize<'_>) -> Result<Part> {
 }
 
 /// Text input of `tsquery`, which takes the lexemes as they are.
-pub(crate) fn parse(text: &str, context: &EvalContext) -> Result<Vec<u8>> {
+pub(crate) fn parse(text: &str, context: &ValueContext) -> Result<Vec<u8>> {
     let part = standard(text, &mut |lexeme, weights, prefix| {
         if lexeme.len() > MAX_LEXEME_BYTES {
             let message = format!("word is too long in tsquery: \"{text}\"");

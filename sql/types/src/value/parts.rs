@@ -120,7 +120,8 @@ impl Parts {
         Record::within_depth(row_type, self.values)
     }
 
-    pub(crate) fn into_values(self) -> Vec<Datum> {
+    /// Returns the values.
+    pub fn into_values(self) -> Vec<Datum> {
         self.values
     }
 }

@@ -6,7 +6,7 @@
 //! the column's type cannot hold: neither is an error.
 
 use crate::datetime::{self, DAY_US};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::{BaseType, DataType, Datum};
 
 /// Where a value stands in the order of a column's values.
@@ -79,7 +79,7 @@ pub fn search_fit(column: DataType, value: DataType) -> Option<SearchFit> {
 }
 
 /// Locates a non-NULL value in the order of a column's values. [`search_fit`] must not return `None` for the two types.
-pub fn place(value: &Datum, column: DataType, end: SearchEnd, eval: &EvalContext) -> Place {
+pub fn place(value: &Datum, column: DataType, end: SearchEnd, eval: &ValueContext) -> Place {
     use Datum::{Date, Float4, Float8, Int2, Int4, Int8, Numeric, Timestamp, Timestamptz};
     if column.array {
         return Place::At(value.clone());
@@ -173,7 +173,7 @@ fn midnight(value: &Datum) -> i64 {
     }
 }
 
-fn utc(local: i64, eval: &EvalContext) -> i64 {
+fn utc(local: i64, eval: &ValueContext) -> i64 {
     if datetime::is_infinite(local) { local } else { datetime::utc_from_local(&eval.time_zone(), local) }
 }
 

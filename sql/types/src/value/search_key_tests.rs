@@ -49,12 +49,10 @@ fn a_search_by_another_type_finds_what_the_comparison_is_true_for() {
         DataType::TIMESTAMPTZ => instants,
         _ => broken,
     };
-    let mut eval = EvalContext::detached();
-    eval.formats = crate::functions::Formats {
+    let eval = EvalContext::detached().with_formats(crate::functions::Formats {
         time_zone: parse_zone("America/New_York", When::Utc(0)).unwrap(),
         ..Default::default()
-    }
-    .into();
+    });
     let read = |data_type: DataType| {
         samples(data_type).iter().filter_map(|value| text::parse(value, data_type, &eval).ok()).collect::<Vec<_>>()
     };

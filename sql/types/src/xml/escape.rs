@@ -7,7 +7,7 @@ use alluvium_base::memory;
 use xmlparser::XmlCharExt;
 
 use super::declaration;
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::functions::documents::json_build::plain;
 use crate::functions::strings::binary_string::encode_base64;
 use crate::{BaseType, DataType, Datum, text};
@@ -87,7 +87,7 @@ pub fn name_of_identifier(identifier: &str, is_column: bool) -> String {
 /// Appends a non-NULL value as XML content. The text is escaped if `escapes` is set. The elements of an array are
 /// always escaped.
 pub(super) fn write_value(
-    context: &EvalContext,
+    context: &ValueContext,
     value: &Datum,
     data_type: DataType,
     escapes: bool,

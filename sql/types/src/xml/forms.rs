@@ -8,7 +8,7 @@ use super::indent::indent;
 use super::reader::{self, Shape};
 use super::{datum, functions, text};
 use crate::functions::framework::define::{boolean, int4, string, typed};
-use crate::functions::{EvalContext, FunctionRef, ScalarFunction, Volatility};
+use crate::functions::{FunctionRef, ScalarFunction, ValueContext, Volatility};
 use crate::{BaseType, DataType, Datum};
 
 /// An internal function behind the SQL/XML syntax. Each variant documents its arguments. Names have already been
@@ -39,7 +39,7 @@ pub enum Form {
 
 const ANY: DataType = DataType::new(BaseType::Any);
 
-type Body = fn(&EvalContext, &[Datum], &[DataType]) -> Result<Datum>;
+type Body = fn(&ValueContext, &[Datum], &[DataType]) -> Result<Datum>;
 
 /// Returns an immutable and a stable variant of a function.
 const fn both(name: &'static str, strict: bool, body: Body) -> [ScalarFunction; 2] {
@@ -92,7 +92,7 @@ pub(super) fn concatenate(values: &[Datum]) -> Result<Datum> {
     all.value()
 }
 
-fn element(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+fn element(context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     let name = string(&args[0])?;
     let content = 2 + 2 * int4(&args[1])? as usize;
     let mut out = format!("<{name}");
@@ -114,7 +114,7 @@ fn element(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<
     datum(&out)
 }
 
-fn forest(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+fn forest(context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     let mut out = String::new();
     for at in (1..args.len()).step_by(2).filter(|at| !args[*at].is_null()) {
         let name = string(&args[at - 1])?;

@@ -7,9 +7,9 @@ use super::escape::{Place, append, escape, write_value};
 use super::path::{Node, Path, Prefixes, Value};
 use super::reader::{Shape, is_well_formed};
 use super::tree::Tree;
-use super::{TYPE as X, datum, forms, mapping, shape_of, text};
-use crate::functions::framework::define::{array, scalar, string};
-use crate::functions::{AggregateFunction, AggregateState, EvalContext, ScalarFunction};
+use super::{TYPE as X, datum, forms, shape_of, text};
+use crate::functions::framework::define::{array, scalar, snapshot, string};
+use crate::functions::{AggregateFunction, AggregateState, ScalarFunction, SnapshotFunction, ValueContext};
 use crate::{BaseType, DataType as T, Datum, Parts};
 
 const TEXTS: T = T::array_of(BaseType::Text);
@@ -36,8 +36,8 @@ pub(super) static FUNCTIONS: &[ScalarFunction] = &[
     scalar("xpath_exists", &[T::TEXT, X], T::BOOL, exists),
     scalar("xpath_exists", &[T::TEXT, X, TEXTS], T::BOOL, exists),
     scalar("xmlexists", &[T::TEXT, X], T::BOOL, exists),
-    scalar("query_to_xml", &[T::TEXT, T::BOOL, T::BOOL, T::TEXT], X, mapping::query_to_xml).volatile(),
-    scalar("table_to_xml", &[T::REGCLASS, T::BOOL, T::BOOL, T::TEXT], X, mapping::table_to_xml).volatile(),
+    snapshot("query_to_xml", &[T::TEXT, T::BOOL, T::BOOL, T::TEXT], X, SnapshotFunction::QueryToXml),
+    snapshot("table_to_xml", &[T::REGCLASS, T::BOOL, T::BOOL, T::TEXT], X, SnapshotFunction::TableToXml),
 ];
 
 macro_rules! mappings {
@@ -70,11 +70,11 @@ pub(crate) static AGGREGATES: &[AggregateFunction] =
     &[AggregateFunction { name: "xmlagg", args: &[X], result: X, state: || Box::<Concatenation>::default() }];
 
 impl AggregateState for Concatenation {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         if args[0].is_null() { Ok(()) } else { self.push(text(&args[0])?) }
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         self.value()
     }
 
@@ -115,7 +115,7 @@ fn prefixes(pairs: &Datum) -> Result<Prefixes<'_>> {
     pairs.elements.chunks_exact(2).map(|pair| Ok((string(&pair[0])?, string(&pair[1])?))).collect()
 }
 
-fn xpath(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn xpath(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     search(args, |tree, value| {
         let mut out = String::new();
         let mut elements = Parts::default();
@@ -139,6 +139,6 @@ fn xpath(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 /// Returns whether an XPath expression has any value other than an empty node-set.
-pub(super) fn exists(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+pub(super) fn exists(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     search(args, |_, value| Ok(Datum::Bool(!matches!(value, Value::NodeSet(nodes) if nodes.is_empty()))))
 }

@@ -1,34 +1,25 @@
 //! `query_to_xml` and `table_to_xml`: the rows of a query as XML (SQL:2008 part 14, section 9.11).
-//!
-//! The query runs with the privileges of the caller, at the snapshot of the calling statement, and cannot write.
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::Result;
 use alluvium_base::supervision;
 
 use super::datum;
 use super::escape::{Place, append, escape, name_of_identifier, write_value};
-use crate::Datum;
-use crate::functions::EvalContext;
-use crate::functions::framework::define::{boolean, oid, string};
+use crate::functions::framework::define::{boolean, string};
+use crate::functions::{FunctionRows, ValueContext};
+use crate::{Datum, RowType};
 
-pub(super) fn query_to_xml(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    rows_to_xml(context, string(&args[0])?, None, &args[1..])
-}
-
-pub(super) fn table_to_xml(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let table = oid(&args[0])?;
-    let missing = || SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {table} does not exist"));
-    let written = context.session.relation_name(table).ok_or_else(missing)?;
-    let name = crate::text::split_qualified_name(&written)?.pop().ok_or_else(missing)?;
-    rows_to_xml(context, &format!("SELECT * FROM {written}"), Some(&name_of_identifier(&name, true)), &args[1..])
-}
-
-/// Runs a query and maps its rows. `table` is the XML name of the table that it reads. The options are the last three arguments:
+/// Maps the rows of a query. `table` is the XML name of the table that it reads. The options are the last three arguments:
 /// whether NULL is shown, whether the rows are a forest without a root, and the namespace.
-fn rows_to_xml(context: &EvalContext, sql: &str, table: Option<&str>, options: &[Datum]) -> Result<Datum> {
+pub fn rows_to_xml(
+    context: &ValueContext,
+    query: (RowType, FunctionRows),
+    table: Option<&str>,
+    options: &[Datum],
+) -> Result<Datum> {
     let shows_nulls = boolean(&options[0])?;
     let is_forest = boolean(&options[1])?;
-    let (row_type, rows) = context.session.clone().open_query(sql, context)?;
+    let (row_type, rows) = query;
     let names: Vec<String> = row_type.columns.iter().map(|(name, _)| name_of_identifier(name, true)).collect();
     let outer_name = table.unwrap_or(if is_forest { "row" } else { "table" });
     let outer_start = start_tag(outer_name, string(&options[2])?)?;

@@ -25,13 +25,14 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 pub use escape::name_of_identifier;
 pub use forms::Form;
 pub(crate) use functions::AGGREGATES;
+pub use mapping::rows_to_xml;
 pub use table::{ColumnKind, table_rows};
 
 use self::declaration::Declaration;
 use self::reader::Shape;
 use crate::cast::CastContext;
 use crate::extension::{Cast, ExtensionType, Order};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::{BaseType, DataType, Datum, TypeInfo};
 
 /// The data type `xml`.
@@ -72,12 +73,12 @@ const fn to_string(to: BaseType, convert: fn(&Datum) -> Result<Datum>) -> Cast {
 }
 
 /// Returns the form, document or content, that `xmloption` requires.
-fn shape_of(context: &EvalContext) -> Shape {
+fn shape_of(context: &ValueContext) -> Shape {
     Shape::document_if(context.formats.now().xml_is_document)
 }
 
 /// Binary input under `xmloption`.
-pub(crate) fn decode(message: &[u8], context: &EvalContext) -> Result<Datum> {
+pub(crate) fn decode(message: &[u8], context: &ValueContext) -> Result<Datum> {
     datum(receive(message, shape_of(context))?)
 }
 

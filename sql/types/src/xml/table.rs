@@ -6,7 +6,7 @@ use super::escape::{Place, escape};
 use super::path::{Node, Path, Prefixes, Value};
 use super::tree::Tree;
 use crate::functions::framework::define::{array, int4, string};
-use crate::functions::{EvalContext, FunctionRows, TableFunction, TableFunctionRef};
+use crate::functions::{FunctionRows, TableBody, TableFunction, TableFunctionRef, ValueContext};
 use crate::{BaseType, DataType as T, Datum, Parts};
 
 const TEXTS: T = T::array_of(BaseType::Text);
@@ -15,7 +15,7 @@ static ROWS: TableFunction = TableFunction {
     name: "xmltable",
     args: &[super::TYPE, T::TEXT, TEXTS, TEXTS, T::array_of(BaseType::Int4)],
     columns: &[("texts", TEXTS), ("ordinal", T::INT4)],
-    open,
+    body: TableBody::Plain(open),
 };
 
 /// Returns the function behind XMLTABLE. Its arguments are the document, the row path, alternating prefixes and URIs,
@@ -36,7 +36,7 @@ pub enum ColumnKind {
     Other,
 }
 
-fn open(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+fn open(_: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
     if args[0].is_null() {
         return Ok(Box::new(std::iter::empty()));
     }

@@ -120,7 +120,7 @@ fn functions_and_comparisons_take_no_quadratic_time() {
 
 #[test]
 fn the_stored_form_is_the_text_and_messages_are_checked() {
-    let context = EvalContext::detached();
+    let context = ValueContext::detached();
     let given = "<?xml version='1.0' encoding='UTF-8'?>\n<a>é</a>";
     let value = crate::binary::decode(given.as_bytes(), TYPE, &context).unwrap();
     let mut row = Vec::new();

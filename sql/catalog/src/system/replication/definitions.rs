@@ -4,6 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::system::subscription_status::IsDetached;
 use alluvium_types::{Datum, Row};
 
+use crate::reach::ReachesSession;
 use crate::stored::{Definition, Deparser};
 use crate::system::SystemContext;
 use crate::system::listings::schema;

@@ -5,6 +5,7 @@ use alluvium_types::functions::system::replication::{ListSlots, SenderState};
 use alluvium_types::{Datum, Interval};
 
 use crate::READ_ALL_STATS_OID;
+use crate::reach::ReachesSession;
 use crate::system::SystemContext;
 use crate::system::rows::{Rows, row, system_views};
 

@@ -7,6 +7,7 @@ use alluvium_types::functions::system::subscription_status::{ListSubscriptions, 
 use alluvium_types::{Datum, Interval};
 
 use crate::Subscription;
+use crate::reach::ReachesSession;
 use crate::system::SystemContext;
 use crate::system::rows::{Rows, row, system_views};
 

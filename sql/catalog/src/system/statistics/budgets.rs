@@ -5,6 +5,7 @@ use alluvium_types::Row;
 use alluvium_types::functions::system::service::ServiceRequest;
 
 use crate::READ_ALL_STATS_OID;
+use crate::reach::ReachesSession;
 use crate::system::SystemContext;
 use crate::system::rows::{Rows, system_views};
 

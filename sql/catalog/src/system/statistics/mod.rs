@@ -19,6 +19,7 @@ use super::relations::indexes_of;
 use super::rows::{Rows, row, system_views};
 use crate::Oid;
 use crate::functions::usage::{count, counted_since, last_run, last_scan, live_rows, transaction_usage};
+use crate::reach::ReachesSession;
 
 system_views! {
     pg_stat_all_tables = all_tables,

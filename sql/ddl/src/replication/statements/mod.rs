@@ -18,6 +18,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::changes::{DdlRow, new_tables_lock};
 use alluvium_catalog::persistence::object::ObjectKey;
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{Catalog, Column, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX, Table};
 use alluvium_executor::TableCapture;
 use alluvium_executor::table::require_immutable;
@@ -138,10 +139,10 @@ impl DdlTransaction<'_> {
 
     /// Runs `bind`, and notes whether it has read a constant such as `'now'`.
     pub fn watching_clock<T>(&self, bind: impl FnOnce() -> T) -> T {
-        let session = &self.context.eval.session;
-        let reads = session.clock_reads();
+        let eval = self.context.eval;
+        let reads = eval.clock_reads();
         let bound = bind();
-        if session.clock_reads() != reads {
+        if eval.clock_reads() != reads {
             self.outcome.has_local_constant.set(true);
         }
         bound
@@ -225,14 +226,14 @@ impl DdlTransaction<'_> {
         // A subscriber runs the script of an extension itself, as a part of the statement around it.
         Ok(self.catalog.publishes_ddl()
             && self.scripted_extension().is_none()
-            && self.context.eval.session.system_information()?.setting("alluvium.publish_ddl")? == "on")
+            && self.context.eval.caller()?.setting("alluvium.publish_ddl")? == "on")
     }
 
     fn emit_statement(&self, statement: String) -> Result<()> {
         let eval = self.context.eval;
         let mut settings = BTreeMap::new();
         for name in DdlRow::SETTINGS {
-            settings.insert(name.to_owned(), eval.session.system_information()?.setting(name)?);
+            settings.insert(name.to_owned(), eval.caller()?.setting(name)?);
         }
         // The statement has been printed from its tree.
         settings.insert("standard_conforming_strings".to_owned(), "on".to_owned());

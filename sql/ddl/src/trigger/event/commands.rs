@@ -3,6 +3,7 @@
 
 use alluvium_base::error::Result;
 use alluvium_catalog::functions::address::Address;
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::{Catalog, Oid, Relation, class};
 use alluvium_syntax::ast::{
     self, AlterObject, Ddl, GrantTarget, ObjectKind, PublicationAction, TableAction, TypeAction,
@@ -48,7 +49,7 @@ impl Command {
             }
         };
         // `in_extension` and `command`.
-        row.extend([Datum::Bool(eval.session.scripted_extension().is_some()), Datum::Null]);
+        row.extend([Datum::Bool(eval.scripted_extension().is_some()), Datum::Null]);
         Ok(Some(row))
     }
 }

@@ -3,6 +3,7 @@
 //! The sizes of strings, of `bytea` and of types with a fixed length are exact. Other values are measured by their binary form.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::{Index, IndexMethod, Oid, Table};
 use alluvium_planner::plan::Expr;
 use alluvium_planner::stored::{BoundIndex, index_reads};
@@ -78,7 +79,7 @@ impl BTree {
         }
         let mut values = Vec::new();
         let mut compute = || self.entry(row.values, eval).map(|entry| values = entry);
-        if self.is_plain { compute() } else { eval.session.as_index_owner(owner, &mut compute) }?;
+        if self.is_plain { compute() } else { eval.reader()?.as_index_owner(owner, &mut compute) }?;
         let bytes = self.entry_bytes(&values, encoding, eval)?;
         if bytes <= MAX_ENTRY_BYTES {
             return Ok(());
@@ -147,7 +148,7 @@ fn image(value: &Datum, data_type: DataType, encoding: Encoding, eval: &EvalCont
                 bytes.extend(part);
             }
         }
-        _ => alluvium_types::binary::encode(value, data_type, &EvalContext { encoding, ..eval.clone() }, &mut bytes)?,
+        _ => alluvium_types::binary::encode(value, data_type, &eval.with_encoding(encoding), &mut bytes)?,
     }
     Ok(bytes)
 }

@@ -8,6 +8,7 @@ mod index_entry;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::changes::{ColumnDescription, TableDescription};
+use alluvium_catalog::reach::{ReachesCatalog, ReachesSession};
 use alluvium_catalog::{Oid, Publication, Table};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::text::encoding::Encoding;
@@ -60,7 +61,7 @@ impl PostgresLimits {
     /// Fails with the error that the subscriber would have for a row.
     pub fn require(&self, table: &TableDescription, row: NewRow<'_>, eval: &EvalContext) -> Result<()> {
         // The rows of an import come from that very PostgreSQL.
-        if !eval.session.system_information()?.checks_constraints() {
+        if !eval.caller()?.checks_constraints() {
             return Ok(());
         }
         self.test(table, row, eval).map_err(|error| {
@@ -88,7 +89,7 @@ impl PostgresLimits {
             // The subscriber reads every value anew. So it also refuses an old one that breaks a NOT VALID constraint of a domain.
             if column.data_type.has_domain() || column.data_type.base == BaseType::Record {
                 let mut test = |part: &Datum, data_type: DataType| check_domain(part, data_type, eval);
-                eval.session.as_index_owner(self.owner, &mut || for_each_part(value, column.data_type, &mut test))?;
+                eval.reader()?.as_index_owner(self.owner, &mut || for_each_part(value, column.data_type, &mut test))?;
             }
         }
         self.indexes.iter().try_for_each(|index| index.require_room(row, self.owner, self.encoding, eval))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::usage::{AccessPath, Counter, Counters};
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::system::{ColumnFilter, KeyKind, RowStream, Wanted};
 use alluvium_catalog::{SystemContext, SystemView};
 use alluvium_types::functions::ValueTest;
@@ -129,7 +130,7 @@ impl SystemScanCode {
         let statement = Some(&exec.statement);
         let statement_plans = &|| exec.runner.as_ref().map_or_else(Vec::new, |runner| runner.statement_plans());
         let eval = &*exec.eval;
-        let session = eval.session.system_information()?;
+        let session = &**eval.session()?;
         let context = SystemContext { catalog, store, statement, eval, session, wanted, statement_plans };
         // Each column keeps its last value and verdict, because many consecutive rows have the same schema or kind.
         let width = if self.tests.is_empty() { 0 } else { self.is_tested.len() };

@@ -122,7 +122,7 @@ impl VectorScan {
         };
         let radius = code.radius.as_ref().map(|radius| radius.eval(&[], cx)).transpose()?;
         let radius = radius.and_then(|radius| radius.as_f64()).unwrap_or(f64::INFINITY);
-        let settings = cx.eval().session.vector_settings();
+        let settings = cx.eval().vector_settings();
         let (least_cells, least_share) = match code.lists {
             Some(lists) => (IVFFLAT_CELLS, (f64::from(settings.probes) / f64::from(lists)).min(1.0)),
             None => (settings.ef_search as usize, 0.0),

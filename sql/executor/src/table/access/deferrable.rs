@@ -7,6 +7,7 @@
 use alluvium_base::error::Result;
 use alluvium_base::store::{Direction, KeyRange, RowLockMode, Statement, StatementMode, WaitPolicy};
 use alluvium_catalog::Oid;
+use alluvium_catalog::reach::ReachesSession;
 use bytes::Bytes;
 
 use crate::table::{IndexAccess, IndexCursor, RunContext, stored_key, version_of};
@@ -69,7 +70,7 @@ impl IndexAccess {
 
     /// Whether this transaction has written a row that has an entry in a range.
     fn has_own_row(&self, context: &RunContext<'_>, range: KeyRange) -> Result<bool> {
-        let own = context.eval.session.new_row_version()?.writer;
+        let own = context.eval.session()?.new_row_version()?.writer;
         self.find_row(context, range, |row_key| {
             let row = context.statement.get(context.table.tree, row_key)?.ok_or_else(|| self.dangling_entry())?;
             Ok(version_of(&row)?.writer == own)

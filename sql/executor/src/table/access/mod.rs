@@ -10,6 +10,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{RowLockMode, WaitPolicy};
 use alluvium_base::usage::AccessPath;
 use alluvium_catalog::access_method::KeyColumn;
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::{Index, Table};
 use alluvium_storage::TreeId;
 use alluvium_storage::page::MAX_KEY_BYTES;
@@ -171,7 +172,7 @@ impl TableAccess {
     /// The version of a row that is inserted now.
     #[inline]
     pub fn new_version(&self, eval: &EvalContext) -> Result<RowVersion> {
-        let version = eval.session.new_row_version()?;
+        let version = eval.session()?.new_row_version()?;
         // A row id is not used again, so it has had no revisions.
         Ok(if self.table.primary_key.is_none() { RowVersion { revision: 0, ..version } } else { version })
     }
@@ -364,7 +365,7 @@ impl TableAccess {
             self.successor(context, key, old_version, old, new)?;
         let moved = new_key != key;
         if moved {
-            context.eval.session.note_removed_row(old_version)?;
+            context.eval.session()?.note_removed_row(old_version)?;
         }
         let stored = self.stored(context, new, version, &long)?;
         if is_blocked {

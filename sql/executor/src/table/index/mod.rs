@@ -11,6 +11,7 @@ use alluvium_base::store::{BulkLoader, Cursor, Direction, KeyRange, Lookups, Pee
 use alluvium_catalog::access_method::{
     self, AccessMethod, BACK_REFERENCES, IndexReader, KeyColumn, Ranges, posting_lists,
 };
+use alluvium_catalog::reach::ReachesSession;
 use alluvium_catalog::{Index, IndexColumn, Oid, Table};
 use alluvium_storage::TreeId;
 use alluvium_storage::key::KeyReader;
@@ -240,7 +241,7 @@ impl IndexAccess {
     pub(crate) fn for_stored_row<T>(&self, eval: &EvalContext, mut compute: impl FnMut() -> Result<T>) -> Result<T> {
         let Some(owner) = self.code_owner else { return compute() };
         let mut computed = None;
-        eval.session.as_index_owner(owner, &mut || compute().map(|value| computed = Some(value)))?;
+        eval.reader()?.as_index_owner(owner, &mut || compute().map(|value| computed = Some(value)))?;
         Ok(computed.expect("the computation has succeeded"))
     }
 

@@ -177,7 +177,7 @@ impl<'c> Binder<'c> {
         let name = &call.name.0;
         let catalog: &'c Catalog = &self.context.catalog;
         let visible = catalog.visible_functions(name.schema(), &name.name, self.context.search_path);
-        self.context.eval.session.functions_were_read(&name.name);
+        self.context.eval.functions_were_read(&name.name);
         let written: Vec<&Expr> = call.args.iter().map(|arg| &arg.value).collect();
         let args = self.args(&written, &scope.in_clause(Clause::Call))?;
         if args.iter().any(Scalar::has_subquery) {
@@ -255,7 +255,7 @@ impl<'c> Binder<'c> {
             types,
         };
         let parts = || std::iter::once(&steps.transition).chain(&steps.finish);
-        parts().for_each(|part| eval.session.functions_were_read(part.name()));
+        parts().for_each(|part| eval.functions_were_read(part.name()));
         let volatility = parts().map(FunctionRef::volatility).max().unwrap_or(Volatility::Volatile);
         let args = routine.args.clone();
         let result = routine.result;

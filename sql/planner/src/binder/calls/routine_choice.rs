@@ -117,10 +117,7 @@ impl<'c> Binder<'c> {
             (None, _) => catalog,
         };
         let visible = catalog.functions_of_call(name, self.context.search_path);
-        self.context
-            .eval
-            .session
-            .functions_were_read(visible.functions.first().map_or(&name.name, |found| &found.name));
+        self.context.eval.functions_were_read(visible.functions.first().map_or(&name.name, |found| &found.name));
         (!visible.functions.is_empty() || visible.builtins_at.is_none()).then_some(visible)
     }
 

@@ -5,6 +5,7 @@
 //! read with the privileges and policies of the current role, even in a view or a policy, and the plan requires EXECUTE.
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::security::acl::PUBLIC_ROLE;
 use alluvium_catalog::{Access, Dependent, Function, Language};
 use alluvium_syntax::ast::{self, Dml, Expr, ExprKind, Ident, Origin, QueryBody, Select, Statement};
@@ -112,9 +113,7 @@ fn is_transparent(function: &Function) -> bool {
 /// Returns whether an expression gives the same result for the same column values in every session.
 fn is_immutable(scalar: &Scalar) -> bool {
     !scalar.any(&|part| match part {
-        Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
-            function.volatility() != Volatility::Immutable || function.is_session()
-        }
+        Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => !function.may_be_stored(),
         Scalar::Cast { expr, to, .. } => !alluvium_types::cast::is_immutable(expr.data_type(), *to),
         other => matches!(other, Scalar::Subquery(_) | Scalar::Parameter { .. }),
     })
@@ -155,7 +154,7 @@ impl Binder<'_> {
     /// The only query of a function that may be inlined.
     fn inlinable_query(&self, function: &Function) -> Option<Box<ast::Query>> {
         let catalog = &self.context.catalog;
-        let role = || self.context.eval.session.system_information().map(|session| session.current_role());
+        let role = || self.context.eval.caller().map(|session| session.current_role());
         // An index matches the call, and not what it stands for.
         let is_candidate = self.inlining.calls_left > 0
             && is_transparent(function)

@@ -14,7 +14,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Oid;
 use alluvium_types::functions::framework::define::scalar;
 use alluvium_types::functions::strings::collation::is_collatable;
-use alluvium_types::functions::{EvalContext, FunctionRef, ScalarFunction};
+use alluvium_types::functions::{FunctionRef, ScalarFunction, ValueContext};
 use alluvium_types::{BaseType, DataType, Datum};
 
 use super::derivation::Derivation;
@@ -32,7 +32,7 @@ static ARGUMENT: ScalarFunction = scalar("inlined argument", &[ANY, DataType::OI
 /// The marker that gives its first argument the collation of a call with the other arguments.
 static COLLATED_AS: ScalarFunction = scalar("collated as", &[ANY], ANY, left_behind).nullable();
 
-fn left_behind(_: &EvalContext, _: &[Datum]) -> Result<Datum> {
+fn left_behind(_: &ValueContext, _: &[Datum]) -> Result<Datum> {
     Err(SqlError::internal("parse analysis has left the marker of an inlined call in an expression"))
 }
 

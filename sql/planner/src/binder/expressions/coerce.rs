@@ -185,7 +185,7 @@ impl Binder<'_> {
         }
         if data_type == DataType::REGCLASS
             && let Some(schema) = self.context.catalog.schema_of_name(text)
-            && let Some(relation) = self.context.eval.session.relation_oid(text)?
+            && let Some(relation) = self.context.eval.relation_oid(text)?
         {
             // The query of CREATE TABLE AS is bound without its text.
             if self.has_source || self.context.source.is_empty() && self.views.is_empty() {

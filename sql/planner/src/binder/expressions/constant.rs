@@ -1,6 +1,6 @@
 //! Constant folding, and the identities of AND, OR, NOT and CASE.
 
-use alluvium_types::functions::{EvalContext, Volatility};
+use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum};
 
 use crate::binder::Binder;
@@ -17,8 +17,7 @@ impl Binder<'_> {
 /// Evaluates an immutable call of literals.
 pub(crate) fn fold(scalar: Scalar, eval: &EvalContext) -> Scalar {
     let Scalar::Call { function, args, data_type } = &scalar else { return scalar };
-    // The planner runs no user-defined code.
-    if function.volatility() != Volatility::Immutable || function.is_session() || !function.is_builtin() {
+    if !function.may_be_folded() {
         return scalar;
     }
     let mut values = Vec::with_capacity(args.len());
@@ -45,9 +44,7 @@ pub(crate) fn fold(scalar: Scalar, eval: &EvalContext) -> Scalar {
 /// a call.
 fn fails(scalar: &Scalar) -> bool {
     let Scalar::Call { function, args, .. } = scalar else { return false };
-    function.volatility() == Volatility::Immutable
-        && !function.is_session()
-        && args.iter().all(|arg| matches!(arg, Scalar::Literal { .. }))
+    function.may_be_stored() && args.iter().all(|arg| matches!(arg, Scalar::Literal { .. }))
 }
 
 fn is_null(scalar: &Scalar) -> bool {

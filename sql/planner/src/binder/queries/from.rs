@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{Privilege, Relation, View};
 use alluvium_syntax::ast::{self, Alias, FromItem, JoinCondition, QualifiedName};
 use alluvium_types::functions::Overloads;
@@ -327,7 +328,7 @@ impl Binder<'_> {
     /// have code run by replacing the table with a view during the dump.
     pub(crate) fn require_unrestricted_view(&self, view: &View) -> Result<()> {
         // A statement without policies is a definition that is not run now, or an internal query of tables.
-        if !self.ignores_policies() && self.context.eval.session.system_information()?.restricts_views() {
+        if !self.ignores_policies() && self.context.eval.caller()?.restricts_views() {
             let message = format!("access to non-system view \"{}\" is restricted", view.name);
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }

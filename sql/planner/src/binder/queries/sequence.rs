@@ -1,10 +1,10 @@
 //! A sequence in FROM: one row with its state.
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::Result;
 use alluvium_catalog::system::SEQUENCE_COLUMNS;
 use alluvium_catalog::{Privilege, Sequence};
 use alluvium_syntax::ast::Alias;
-use alluvium_types::functions::{FunctionRef, TableFunction};
+use alluvium_types::functions::{FunctionRef, SessionTable, TableBody, TableFunction};
 use alluvium_types::{DataType, Datum};
 
 use crate::binder::Binder;
@@ -18,12 +18,7 @@ static SEQUENCE_ROW: TableFunction = TableFunction {
     name: "sequence",
     args: &[DataType::REGCLASS],
     columns: SEQUENCE_COLUMNS,
-    open: |context, args| {
-        let [Datum::Oid(oid)] = args else { return Err(SqlError::internal("a sequence must be referenced by OID")) };
-        let position = context.session.system_information()?.read_sequence(*oid)?;
-        let row = vec![Datum::Int8(position.last_value), Datum::Int8(0), Datum::Bool(position.is_called)];
-        Ok(Box::new(std::iter::once(Ok(row))))
-    },
+    body: TableBody::Session(SessionTable::SequenceRow),
 };
 
 impl Binder<'_> {

@@ -4,7 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::TableSample;
 use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::extensions::tsm_system_rows;
-use alluvium_types::functions::{Body, EvalContext, FunctionRef, HIDDEN_ARGUMENT, ScalarFunction, Volatility};
+use alluvium_types::functions::{Body, FunctionRef, HIDDEN_ARGUMENT, ScalarFunction, ValueContext, Volatility};
 use alluvium_types::{DataType, Datum, KeySecret};
 
 use crate::binder::Binder;
@@ -39,7 +39,7 @@ pub(super) fn secret_of(argument: &Datum) -> Result<KeySecret> {
     }
 }
 
-fn is_sampled(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn is_sampled(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let [Datum::Bytea(locator), percent, seed, secret] = args else {
         return Err(SqlError::internal("invalid TABLESAMPLE arguments"));
     };

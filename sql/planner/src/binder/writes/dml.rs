@@ -1,6 +1,7 @@
 //! UPDATE and DELETE, and SET lists.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::relations::updatable::Write;
 use alluvium_catalog::{PolicyCommand, Privilege, Table};
 use alluvium_syntax::ast::{self, Assignment, ColumnTarget, Expr, ExprKind, FromItem};
@@ -191,8 +192,7 @@ impl Binder<'_> {
         if column.generated.is_some() {
             return Err(refusal("a generated column"));
         }
-        if column.identity.is_some_and(|identity| identity.always)
-            && !self.context.eval.session.system_information()?.is_applying_change()
+        if column.identity.is_some_and(|identity| identity.always) && !self.context.eval.caller()?.is_applying_change()
         {
             return Err(self.place(refusal("an identity column defined as GENERATED ALWAYS"), pos));
         }

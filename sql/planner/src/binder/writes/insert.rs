@@ -1,6 +1,7 @@
 //! INSERT.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::relations::updatable::Write;
 use alluvium_catalog::{Identity, Privilege, Table};
 use alluvium_syntax::ast::{self, ColumnTarget, Expr, ExprKind, Overriding, Pos, QueryBody, Step};
@@ -372,7 +373,7 @@ impl Binder<'_> {
 
     /// The table's CHECK conditions over a scan that stands for its new rows.
     pub(crate) fn checks(&mut self, row: &Scan) -> Result<Vec<(RowCheck, Scalar)>> {
-        if !self.context.eval.session.system_information()?.checks_constraints() {
+        if !self.context.eval.caller()?.checks_constraints() {
             return Ok(Vec::new());
         }
         let mut checks = Vec::with_capacity(row.table.checks.len());

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::stored::{Definition, condition_query, has_subquery};
 use alluvium_catalog::{Table, Trigger, TriggerEvent, TriggerTiming};
 use alluvium_syntax::ast::{ColumnRef, Expr, QualifiedName};
 use alluvium_syntax::{Visitor, Walk};
-use alluvium_types::functions::{TableFunction, TableFunctionRef};
+use alluvium_types::functions::{SessionTable, TableBody, TableFunction, TableFunctionRef};
 use alluvium_types::{DataType, Datum};
 
 use crate::PlanContext;
@@ -24,12 +25,7 @@ static TRANSITION_ROWS: TableFunction = TableFunction {
     name: "transition_table",
     args: &[DataType::OID, DataType::BOOL],
     columns: &[],
-    open: |context, args| match args {
-        [Datum::Oid(trigger), Datum::Bool(new)] => {
-            context.session.system_information()?.transition_rows(*trigger, *new)
-        }
-        _ => Err(SqlError::internal("a transition table is read without its trigger")),
-    },
+    body: TableBody::Session(SessionTable::TransitionRows),
 };
 
 /// Binds a stored WHEN condition. Also returns the ids of the old row's columns, followed by those of the new row's.
@@ -128,7 +124,7 @@ impl Binder<'_> {
     pub(crate) fn transition_table(&mut self, name: &str) -> Option<(Rel, Vec<(String, Scalar)>)> {
         // A stored definition outlives the trigger's call, and an inlined function is not the trigger function.
         // Without a session, no trigger is running.
-        let session = self.context.eval.session.system_information().ok()?;
+        let session = self.context.eval.caller().ok()?;
         let found =
             session.transition_table(name).filter(|_| self.recorder.is_none() && !self.inlining.is_in_body())?;
         let table = self.context.catalog.table(found.table)?.clone();
@@ -149,7 +145,7 @@ impl Binder<'_> {
 
     /// 0A000 if the target of a statement is a transition table.
     pub(crate) fn refuse_transition_target(&self, name: &QualifiedName) -> Result<()> {
-        let session = self.context.eval.session.system_information()?;
+        let session = self.context.eval.caller()?;
         if name.schema().is_some() || session.transition_table(&name.name).is_none() {
             return Ok(());
         }

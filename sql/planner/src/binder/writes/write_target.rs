@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::relations::updatable::{Layer, Write, descend, source};
 use alluvium_catalog::security::acl::Privileges;
 use alluvium_catalog::{Access, Oid, Privilege, Relation, Table, TriggerEvent};
@@ -168,7 +169,7 @@ impl Binder<'_> {
             other => matches!(other, Relation::View(_)),
         };
         if let Relation::System(view) = &found
-            && self.context.catalog.is_superuser(self.context.eval.session.system_information()?.current_role())
+            && self.context.catalog.is_superuser(self.context.eval.caller()?.current_role())
         {
             return Err(SqlError::unsupported(format!("this change of the system catalog \"{}\"", view.name)));
         }

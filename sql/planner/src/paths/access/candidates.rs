@@ -11,7 +11,6 @@ use alluvium_catalog::terms::TermClass;
 use alluvium_catalog::{Index, IndexMethod, OperatorClass};
 use alluvium_storage::key::KeyOrder;
 use alluvium_types::DataType;
-use alluvium_types::functions::Volatility;
 use alluvium_types::text::quote_identifier;
 
 use super::indexes::IndexKey;
@@ -246,7 +245,7 @@ fn operands<'a>(matcher: Matcher<'a>) -> Vec<&'a Scalar> {
 fn is_indexable(scalar: &Scalar, own: &ColumnSet) -> bool {
     let is_foreign = |part: &Scalar| match part {
         Scalar::Column { id, .. } => !own.contains(*id),
-        Scalar::Call { function, .. } => !function.is_builtin() || function.volatility() != Volatility::Immutable,
+        Scalar::Call { function, .. } => !function.may_be_folded(),
         Scalar::Literal { .. } | Scalar::Cast { .. } | Scalar::Coalesce { .. } => false,
         _ => true,
     };

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Direction, KeyRange, TableLockMode, Transaction, WaitPolicy};
 use alluvium_catalog::persistence::ledger::{FileState, LedgerEntry};
+use alluvium_catalog::reach::CatalogAccess;
 use alluvium_catalog::{Oid, Table, denied};
 use alluvium_executor::copy::Attempts;
 use alluvium_types::functions::FunctionRows;
-use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::{Datum, Row};
 
 use super::stores::STORE_SCHEME;

@@ -347,9 +347,9 @@ impl<'s> Nested<'s> {
 fn eval_context(runner: &Runner, started_us: i64, snapshot: &Snapshot) -> Arc<EvalContext> {
     let mut eval = runner.context.eval_context();
     let context = Arc::make_mut(&mut eval);
-    context.statement_timestamp_us = started_us;
+    context.set_timestamps(context.transaction_timestamp_us, started_us);
     if let Snapshot::Caller(statement) = snapshot {
-        context.statement.clone_from(statement);
+        context.set_statement(statement.clone());
     }
     eval
 }

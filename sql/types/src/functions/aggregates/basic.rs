@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::super::numbers::money::out_of_range;
 use super::super::operators::datetime::{add_intervals, divide_interval};
 use super::super::operators::mistyped;
-use super::super::{AggregateFunction, AggregateState, EvalContext};
+use super::super::{AggregateFunction, AggregateState, ValueContext};
 use super::aggregate;
 use crate::{BaseType, DataType, Datum, Interval, Numeric};
 
@@ -25,14 +25,14 @@ macro_rules! inline_states {
 
         impl InlineState {
             /// Takes one row's arguments, as [`AggregateState::update`] does.
-            pub fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+            pub fn update(&mut self, context: &ValueContext, args: &[Datum]) -> Result<()> {
                 match &mut self.0 {
                     $(Inline::$name(state) => state.update(context, args),)*
                 }
             }
 
             /// Returns the result, as [`AggregateState::finish`] does.
-            pub fn finish(&mut self, context: &EvalContext) -> Result<Datum> {
+            pub fn finish(&mut self, context: &ValueContext) -> Result<Datum> {
                 match &mut self.0 {
                     $(Inline::$name(state) => state.finish(context),)*
                 }
@@ -64,14 +64,14 @@ impl AggregateState for Count {
     }
 
     #[inline]
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         if !args.first().is_some_and(Datum::is_null) {
             self.0 += 1;
         }
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(Datum::Int8(self.0))
     }
 
@@ -83,7 +83,7 @@ impl AggregateState for Count {
         true
     }
 
-    fn merge(&mut self, _: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+    fn merge(&mut self, _: &ValueContext, later: &dyn AggregateState) -> Result<()> {
         let later: &Self = later.downcast()?;
         self.0 += later.0;
         Ok(())
@@ -123,11 +123,11 @@ macro_rules! integer_states {
             }
 
             #[inline]
-            fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+            fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
                 self.0.add(args)
             }
 
-            fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+            fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
                 let $state = &self.0;
                 if $state.count == 0 {
                     return Ok(Datum::Null);
@@ -143,7 +143,7 @@ macro_rules! integer_states {
                 true
             }
 
-            fn merge(&mut self, _: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+            fn merge(&mut self, _: &ValueContext, later: &dyn AggregateState) -> Result<()> {
                 let later: &Self = later.downcast()?;
                 self.0.sum += later.0.sum;
                 self.0.count += later.0.count;
@@ -175,7 +175,7 @@ impl AggregateState for Numerics {
     }
 
     #[inline]
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         match &args[0] {
             Datum::Null => return Ok(()),
             Datum::Numeric(value) => match &mut self.sum {
@@ -188,7 +188,7 @@ impl AggregateState for Numerics {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         match self.sum.clone() {
             None => Ok(Datum::Null),
             Some(sum) if self.average => sum.div(&Numeric::from(self.count)).map(Datum::Numeric),
@@ -204,7 +204,7 @@ impl AggregateState for Numerics {
         true
     }
 
-    fn merge(&mut self, context: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+    fn merge(&mut self, context: &ValueContext, later: &dyn AggregateState) -> Result<()> {
         let later: &Self = later.downcast()?;
         let count = self.count + later.count;
         self.update(context, &[later.sum.clone().map_or(Datum::Null, Datum::Numeric)])?;
@@ -229,7 +229,7 @@ impl AggregateState for Floats {
     }
 
     #[inline]
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         if self.count == 0 && !self.average {
             // The identity of addition: a sum of negative zeros keeps its sign, and an average does not.
             self.sum = -0.0;
@@ -253,7 +253,7 @@ impl AggregateState for Floats {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(match (self.count, self.single, self.average) {
             (0, ..) => Datum::Null,
             (_, true, _) => Datum::Float4(self.single_sum),
@@ -287,7 +287,7 @@ impl AggregateState for Intervals {
     }
 
     #[inline]
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         match &args[0] {
             Datum::Null => return Ok(()),
             Datum::Interval(value) => {
@@ -302,7 +302,7 @@ impl AggregateState for Intervals {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         match self.sum {
             None => Ok(Datum::Null),
             Some(sum) if self.average => divide_interval(&sum, self.count as f64).map(Datum::Interval),
@@ -318,7 +318,7 @@ impl AggregateState for Intervals {
         true
     }
 
-    fn merge(&mut self, context: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+    fn merge(&mut self, context: &ValueContext, later: &dyn AggregateState) -> Result<()> {
         let later: &Self = later.downcast()?;
         let count = self.count + later.count;
         self.update(context, &[later.sum.map_or(Datum::Null, Datum::Interval)])?;
@@ -340,7 +340,7 @@ impl AggregateState for Extreme {
     }
 
     #[inline]
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         let value = &args[0];
         // Of equal values the last, which matters where they look different: 0 and -0, 1.0 and 1.00. For char(n) the first.
         let replaces = |order: Ordering| order == self.wanted || order.is_eq() && !matches!(value, Datum::Bpchar(_));
@@ -350,7 +350,7 @@ impl AggregateState for Extreme {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(self.best.clone())
     }
 
@@ -366,7 +366,7 @@ impl AggregateState for Extreme {
         true
     }
 
-    fn merge(&mut self, context: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+    fn merge(&mut self, context: &ValueContext, later: &dyn AggregateState) -> Result<()> {
         let later: &Self = later.downcast()?;
         self.update(context, std::slice::from_ref(&later.best))
     }
@@ -385,7 +385,7 @@ impl AggregateState for Fold {
     }
 
     #[inline]
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         if args[0].is_null() {
             return Ok(());
         }
@@ -397,7 +397,7 @@ impl AggregateState for Fold {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(self.so_far.clone())
     }
 
@@ -409,7 +409,7 @@ impl AggregateState for Fold {
         true
     }
 
-    fn merge(&mut self, context: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+    fn merge(&mut self, context: &ValueContext, later: &dyn AggregateState) -> Result<()> {
         let later: &Self = later.downcast()?;
         self.update(context, std::slice::from_ref(&later.so_far))
     }
@@ -516,14 +516,14 @@ const ELEMENT: DataType = DataType::new(BaseType::AnyElement);
 struct First(Datum);
 
 impl AggregateState for First {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         if self.0.is_null() {
             self.0.clone_from(&args[0]);
         }
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(self.0.clone())
     }
 
@@ -539,7 +539,7 @@ impl AggregateState for First {
         true
     }
 
-    fn merge(&mut self, context: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+    fn merge(&mut self, context: &ValueContext, later: &dyn AggregateState) -> Result<()> {
         let later: &Self = later.downcast()?;
         self.update(context, std::slice::from_ref(&later.0))
     }

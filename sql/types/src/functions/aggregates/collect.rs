@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::super::operators::mistyped;
-use super::super::{AggregateFunction, AggregateState, EvalContext};
+use super::super::{AggregateFunction, AggregateState, ValueContext};
 use super::{MAX_RESULT_BYTES, aggregate, check_size};
 use crate::{Array, BaseType, DataType, Datum, Parts};
 
@@ -17,7 +17,7 @@ struct Concatenation {
 }
 
 impl AggregateState for Concatenation {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         fn bytes(value: &Datum) -> Option<&[u8]> {
             match value {
                 Datum::Bytea(bytes) => Some(bytes),
@@ -40,7 +40,7 @@ impl AggregateState for Concatenation {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(match self.bytes.take() {
             None => Datum::Null,
             Some(bytes) if self.binary => Datum::Bytea(bytes.into()),
@@ -65,14 +65,14 @@ impl AggregateState for Elements {
         self.element = types[0].bare();
     }
 
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         self.bytes += std::mem::size_of::<Datum>() + args[0].heap_bytes();
         check_size(self.bytes, MAX_RESULT_BYTES)?;
         self.elements.push(args[0].clone());
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         if self.elements.is_empty() {
             return Ok(Datum::Null);
         }
@@ -93,7 +93,7 @@ struct Arrays {
 }
 
 impl AggregateState for Arrays {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         let invalid = |message: &str| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
         match &args[0] {
             Datum::Null => Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "cannot accumulate null arrays")),
@@ -111,7 +111,7 @@ impl AggregateState for Arrays {
         }
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         let Some(first) = self.arrays.first().cloned() else { return Ok(Datum::Null) };
         let length = self.arrays.len() as u32;
         let dimensions = [(length, 1)].into_iter().chain(first.dimensions.iter().copied()).collect();

@@ -7,7 +7,7 @@ mod tests;
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::super::documents::json_build::{key, null_key, to_jsonb, write_json};
-use super::super::{AggregateFunction, AggregateState, EvalContext};
+use super::super::{AggregateFunction, AggregateState, ValueContext};
 use super::{MAX_RESULT_BYTES, aggregate, check_size};
 use crate::json::{Draft, Jsonb};
 use crate::{BaseType, DataType, Datum, json};
@@ -24,7 +24,7 @@ impl AggregateState for List {
         self.1 = types[0];
     }
 
-    fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, context: &ValueContext, args: &[Datum]) -> Result<()> {
         if self.0.is_empty() {
             self.0.push('[');
         } else {
@@ -38,7 +38,7 @@ impl AggregateState for List {
         check_size(self.0.len(), MAX_RESULT_BYTES)
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         if self.0.is_empty() {
             return Ok(Datum::Null);
         }
@@ -59,7 +59,7 @@ impl AggregateState for Object {
         self.1 = [types[0], types[1]];
     }
 
-    fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, context: &ValueContext, args: &[Datum]) -> Result<()> {
         if args[0].is_null() {
             return Err(null_key());
         }
@@ -71,7 +71,7 @@ impl AggregateState for Object {
         check_size(self.0.len(), MAX_RESULT_BYTES)
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         if self.0.is_empty() {
             return Ok(Datum::Null);
         }
@@ -84,7 +84,7 @@ impl AggregateState for Object {
     }
 }
 
-fn name(context: &EvalContext, value: &Datum, data_type: DataType) -> Result<String> {
+fn name(context: &ValueContext, value: &Datum, data_type: DataType) -> Result<String> {
     match value {
         Datum::Null => Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "field name must not be null")),
         value => key(context, value, data_type),
@@ -103,14 +103,14 @@ impl AggregateState for Elements {
         self.data_type = types[0];
     }
 
-    fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, context: &ValueContext, args: &[Datum]) -> Result<()> {
         let item = to_jsonb(context, &args[0], self.data_type)?;
         self.bytes += ITEM_BYTES + item.bytes().len();
         self.items.get_or_insert_default().push(item);
         check_size(self.bytes, MAX_RESULT_BYTES)
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         let Some(items) = self.items.take() else { return Ok(Datum::Null) };
         Draft::array(items.iter().map(Jsonb::root))?.into_datum()
     }
@@ -132,7 +132,7 @@ impl AggregateState for Members {
         self.types = [types[0], types[1]];
     }
 
-    fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, context: &ValueContext, args: &[Datum]) -> Result<()> {
         let name = name(context, &args[0], self.types[0])?;
         let pair = (name, to_jsonb(context, &args[1], self.types[1])?);
         self.bytes += pair.0.len() + 24 + ITEM_BYTES + pair.1.bytes().len();
@@ -140,7 +140,7 @@ impl AggregateState for Members {
         check_size(self.bytes, MAX_RESULT_BYTES)
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         let Some(pairs) = self.pairs.take() else { return Ok(Datum::Null) };
         Draft::object(pairs.iter().map(|(key, value)| (key.as_str(), value.root())))?.into_datum()
     }
@@ -182,7 +182,7 @@ impl AggregateState for Checked {
         self.inner.declare(types);
     }
 
-    fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, context: &ValueContext, args: &[Datum]) -> Result<()> {
         self.has_rows = true;
         // The plain aggregate refuses a null key, even if the value would be left out.
         if let [Datum::Null, _] = args {
@@ -198,7 +198,7 @@ impl AggregateState for Checked {
         }
     }
 
-    fn finish(&mut self, context: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, context: &ValueContext) -> Result<Datum> {
         let result = self.inner.finish(context)?;
         if result.is_null() && self.has_rows { (self.empty)() } else { Ok(result) }
     }

@@ -5,7 +5,7 @@ use crate::text;
 
 #[test]
 fn documents_are_those_of_postgres() {
-    let context = EvalContext::detached();
+    let context = ValueContext::detached();
     let check = |name: &str, rows: &[&[Datum]], expected: &str| {
         let function = AGGREGATES.iter().find(|function| function.name == name).expect("in the table");
         let mut state = (function.state)();

@@ -4,7 +4,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::super::operators::mistyped;
-use super::super::{AggregateFunction, AggregateState, EvalContext, add_intervals, scale_interval};
+use super::super::{AggregateFunction, AggregateState, ValueContext, add_intervals, scale_interval};
 use super::aggregate;
 use crate::{BaseType, DataType, Datum, Parts};
 
@@ -100,7 +100,7 @@ impl AggregateState for Percentile {
         self.expected = Some(count);
     }
 
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         let [fraction, value] = args else { return Err(mistyped("percentile", args)) };
         if value.is_null() {
             return Ok(());
@@ -118,7 +118,7 @@ impl AggregateState for Percentile {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         if self.count == 0 {
             return Ok(Datum::Null);
         }
@@ -141,7 +141,7 @@ struct Mode {
 }
 
 impl AggregateState for Mode {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         let [value] = args else { return Err(mistyped("mode", args)) };
         if value.is_null() {
             return Ok(());
@@ -156,7 +156,7 @@ impl AggregateState for Mode {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(std::mem::take(&mut self.best.0))
     }
 }

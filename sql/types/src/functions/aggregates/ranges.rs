@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 
-use super::super::{AggregateFunction, AggregateState, EvalContext};
+use super::super::{AggregateFunction, AggregateState, ValueContext};
 use super::aggregate;
 use crate::range::Ranges;
 use crate::{DataType as T, Datum};
@@ -18,7 +18,7 @@ struct Union {
 }
 
 impl AggregateState for Union {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         let Datum::Range(value) = &args[0] else { return Ok(()) };
         let all = self.all.get_or_insert_with(|| Ranges::new(value.subtype, Vec::new()));
         all.spans.extend(value.spans.iter().cloned());
@@ -29,7 +29,7 @@ impl AggregateState for Union {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(self.all.take().map_or(Datum::Null, |all| Datum::Range(Arc::new(Ranges::new(all.subtype, all.spans)))))
     }
 
@@ -43,14 +43,14 @@ impl AggregateState for Union {
 struct Intersection(Option<Ranges>);
 
 impl AggregateState for Intersection {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         if let Datum::Range(value) = &args[0] {
             self.0 = Some(self.0.take().map_or_else(|| Ranges::clone(value), |common| common.intersection(value)));
         }
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(self.0.take().map_or(Datum::Null, |common| Datum::Range(Arc::new(common))))
     }
 }

@@ -3,7 +3,7 @@
 use alluvium_base::error::Result;
 
 use super::super::operators::mistyped;
-use super::super::{AggregateFunction, AggregateState, EvalContext};
+use super::super::{AggregateFunction, AggregateState, ValueContext};
 use super::aggregate;
 use super::basic::check_overflow;
 use crate::numeric::squares::SquareSums;
@@ -24,7 +24,7 @@ struct ExactSquares {
 }
 
 impl AggregateState for ExactSquares {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         if args[0].is_null() {
             return Ok(());
         }
@@ -42,7 +42,7 @@ impl AggregateState for ExactSquares {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         let least = if self.wanted.sample { 2 } else { 1 };
         if self.count < least {
             return Ok(Datum::Null);
@@ -66,7 +66,7 @@ impl AggregateState for ExactSquares {
         true
     }
 
-    fn merge(&mut self, _: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+    fn merge(&mut self, _: &ValueContext, later: &dyn AggregateState) -> Result<()> {
         let later: &Self = later.downcast()?;
         self.count += later.count;
         self.sums.merge(&later.sums)
@@ -82,7 +82,7 @@ struct FloatSquares {
 }
 
 impl AggregateState for FloatSquares {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         if args[0].is_null() {
             return Ok(());
         }
@@ -105,7 +105,7 @@ impl AggregateState for FloatSquares {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         let divisor = if self.wanted.sample { self.count - 1.0 } else { self.count };
         if divisor <= 0.0 {
             return Ok(Datum::Null);
@@ -131,7 +131,7 @@ struct Pairs {
 }
 
 impl AggregateState for Pairs {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         if args[0].is_null() || args[1].is_null() {
             return Ok(());
         }
@@ -165,7 +165,7 @@ impl AggregateState for Pairs {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok((self.finish)(self).map_or(Datum::Null, Datum::Float8))
     }
 
@@ -179,12 +179,12 @@ impl AggregateState for Pairs {
 struct PairCount(i64);
 
 impl AggregateState for PairCount {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         self.0 += i64::from(!args[0].is_null() && !args[1].is_null());
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(Datum::Int8(self.0))
     }
 
@@ -196,7 +196,7 @@ impl AggregateState for PairCount {
         true
     }
 
-    fn merge(&mut self, _: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+    fn merge(&mut self, _: &ValueContext, later: &dyn AggregateState) -> Result<()> {
         let later: &Self = later.downcast()?;
         self.0 += later.0;
         Ok(())

@@ -3,7 +3,7 @@
 use alluvium_base::error::Result;
 
 use crate::functions::framework::define::scalar;
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{BaseType, DataType as T, Datum};
 
 const ELEMENT: T = T::new(BaseType::AnyElement);
@@ -18,10 +18,10 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("cashsmaller", &[MONEY; 2], MONEY, smaller),
 ];
 
-fn larger(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn larger(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(std::cmp::max_by(&args[0], &args[1], |a, b| a.compare(b)).clone())
 }
 
-fn smaller(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn smaller(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(std::cmp::min_by(&args[0], &args[1], |a, b| a.compare(b)).clone())
 }

@@ -5,7 +5,7 @@ use alluvium_base::supervision::Polled;
 
 use crate::functions::framework::define::{array, int4, scalar, string, typed};
 use crate::functions::{
-    EvalContext, FunctionRef, FunctionRows, ScalarFunction, TableFunction, concatenate_arrays, with_element,
+    FunctionRef, FunctionRows, ScalarFunction, TableBody, TableFunction, ValueContext, concatenate_arrays, with_element,
 };
 use crate::{Array, BaseType, DataType as T, Datum, Parts, text};
 
@@ -115,42 +115,42 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
         name: "unnest",
         args: &[ANY],
         columns: &[("unnest", T::new(BaseType::AnyElement))],
-        open: |_, args| match &args[0] {
+        body: TableBody::Plain(|_, args| match &args[0] {
             Datum::Array(from) => {
                 let from = from.clone();
                 Ok(Box::new((0..from.elements.len()).map(move |index| Ok(vec![from.elements[index].clone()]))))
             }
             _ => Ok(Box::new(std::iter::empty())),
-        },
+        }),
     },
     TableFunction {
         name: "generate_subscripts",
         args: &[ANY, T::INT4],
         columns: &[("generate_subscripts", T::INT4)],
-        open: |_, args| {
+        body: TableBody::Plain(|_, args| {
             if args.iter().any(Datum::is_null) {
                 return Ok(Box::new(std::iter::empty()));
             }
             let (length, lower) = dimension(args)?.unwrap_or((0, 1));
             Ok(Box::new((0..length as i32).map(move |index| Ok(vec![Datum::Int4(lower + index)]))))
-        },
+        }),
     },
     TableFunction {
         name: "string_to_table",
         args: &[T::TEXT, T::TEXT],
         columns: &[("string_to_table", T::TEXT)],
-        open: cut_to_table,
+        body: TableBody::Plain(cut_to_table),
     },
     TableFunction {
         name: "string_to_table",
         args: &[T::TEXT, T::TEXT, T::TEXT],
         columns: &[("string_to_table", T::TEXT)],
-        open: cut_to_table,
+        body: TableBody::Plain(cut_to_table),
     },
 ];
 
 /// array_fill: an array of one value, with its lengths and perhaps its lower bounds.
-fn fill(_: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+fn fill(_: &ValueContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     let numbers = |argument: &Datum, what: &str| -> Result<Vec<i32>> {
         let null = || SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "dimension values cannot be null");
         if argument.is_null() {
@@ -182,7 +182,7 @@ fn fill(_: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     elements.into_array(types[0].bare(), dimensions)
 }
 
-fn cut_to_table(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+fn cut_to_table(_: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
     let parts = match cut(args)? {
         Datum::Array(parts) => parts.elements.clone(),
         _ => Vec::new(),
@@ -210,12 +210,12 @@ fn add(to: &Datum, element: &Datum, data_type: T, at_end: bool) -> Result<Datum>
 }
 
 /// Implements `array || element`. A NULL array counts as empty.
-pub(crate) fn append(_: &crate::functions::EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+pub(crate) fn append(_: &crate::functions::ValueContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     add(&args[0], &args[1], types[1], true)
 }
 
 /// Implements `element || array`. A NULL array counts as empty.
-pub(crate) fn prepend(_: &crate::functions::EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+pub(crate) fn prepend(_: &crate::functions::ValueContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     add(&args[1], &args[0], types[0], false)
 }
 
@@ -254,7 +254,7 @@ fn position(args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Null)
 }
 
-fn join(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn join(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     if args[0].is_null() || args[1].is_null() {
         return Ok(Datum::Null);
     }

@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::framework::define::{array, boolean, int4, scalar};
 use crate::functions::numbers::random::up_to;
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{Array, BaseType, DataType as T, Datum, Parts};
 
 const ARRAY: T = T::new(BaseType::AnyArray);
@@ -75,7 +75,7 @@ impl Array {
     }
 }
 
-fn sort(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn sort(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let from = array(&args[0])?;
     let descending = args.get(1).map_or(Ok(false), boolean)?;
     if from.elements.len() > 1 {
@@ -95,7 +95,7 @@ fn sort(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 /// A Fisher-Yates shuffle, which stops after the number of items that is asked for.
-fn sample(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn sample(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let from = array(&args[0])?;
     let mut items = items(from);
     let wanted = args.get(1).map(int4).transpose()?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::framework::define::{scalar, string, unexpected};
-use crate::functions::{EvalContext, ScalarFunction, TableFunction};
+use crate::functions::{ScalarFunction, TableBody, TableFunction, ValueContext};
 use crate::range::{Ranges, Span};
 use crate::{DataType as T, Datum};
 
@@ -60,7 +60,7 @@ fn collect(subtype: T, args: &[Datum]) -> Result<Datum> {
 }
 
 /// The constructor of a user-defined range or multirange type.
-pub fn construct_range(result: T, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+pub fn construct_range(result: T, args: &[Datum], context: &ValueContext) -> Result<Datum> {
     let subtype = context.range_subtype(result)?;
     match args {
         _ if !result.base.is_multirange() => construct(result, subtype, args),
@@ -87,7 +87,7 @@ fn contiguous(value: Ranges, what: &str) -> Result<Datum> {
 
 macro_rules! relations {
     ($($name:ident = |$left:ident, $right:ident| $test:expr;)*) => {
-        $(fn $name(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+        $(fn $name(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
             let $left = ranges(&args[0])?;
             let $right = ranges(&args[1])?;
             Ok(Datum::Bool($test))
@@ -118,57 +118,57 @@ fn value(bound: Option<Bound<Datum>>) -> Result<Datum> {
     })
 }
 
-fn lower(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn lower(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     value(extent(args)?.map(|span| span.lower))
 }
 
-fn upper(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn upper(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     value(extent(args)?.map(|span| span.upper))
 }
 
-fn is_empty(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn is_empty(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bool(ranges(&args[0])?.spans.is_empty()))
 }
 
-fn lower_included(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn lower_included(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bool(extent(args)?.is_some_and(|span| matches!(span.lower, Bound::Included(_)))))
 }
 
-fn upper_included(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn upper_included(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bool(extent(args)?.is_some_and(|span| matches!(span.upper, Bound::Included(_)))))
 }
 
-fn lower_unbounded(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn lower_unbounded(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bool(extent(args)?.is_some_and(|span| matches!(span.lower, Bound::Unbounded))))
 }
 
-fn upper_unbounded(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn upper_unbounded(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bool(extent(args)?.is_some_and(|span| matches!(span.upper, Bound::Unbounded))))
 }
 
-fn contains_value(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn contains_value(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bool(ranges(&args[0])?.contains_value(&args[1])))
 }
 
-fn value_is_contained(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn value_is_contained(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bool(ranges(&args[1])?.contains_value(&args[0])))
 }
 
 /// Returns the smallest range that contains both arguments, including any gap between them.
-fn merge(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn merge(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let all = args.iter().skip(1).try_fold(ranges(&args[0])?.clone(), |all, arg| Ok(all.union(ranges(arg)?)))?;
     datum(Ranges { subtype: all.subtype, spans: all.extent().into_iter().collect() })
 }
 
-fn union(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn union(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     datum(ranges(&args[0])?.union(ranges(&args[1])?))
 }
 
-fn intersection(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn intersection(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     datum(ranges(&args[0])?.intersection(ranges(&args[1])?))
 }
 
-fn difference(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn difference(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     datum(ranges(&args[0])?.difference(ranges(&args[1])?))
 }
 
@@ -177,12 +177,12 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
     name: "unnest",
     args: &[T::ANYMULTIRANGE],
     columns: &[("unnest", T::ANYRANGE)],
-    open: |_, args| {
+    body: TableBody::Plain(|_, args| {
         let Datum::Range(all) = &args[0] else { return Ok(Box::new(std::iter::empty())) };
         let subtype = all.subtype;
         let row = move |span| datum(Ranges { subtype, spans: vec![span] }).map(|range| vec![range]);
         Ok(Box::new(all.spans.clone().into_iter().map(row)))
-    },
+    }),
 }];
 
 /// Generates the signatures for each range type, given its multirange type and its subtype. User-defined types share

@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::super::framework::define::{scalar, string, unexpected};
-use super::super::{EvalContext, ScalarFunction};
+use super::super::{ScalarFunction, ValueContext};
 use super::UNIX_EPOCH_SHIFT_US;
 use crate::datetime::{
     DAY_US, HOUR_US, MINUTE_US, SECOND_US, civil_from_days, day_of_week, day_of_year, iso_week, julian_day,
@@ -34,16 +34,16 @@ parts! {
     "date_part" TIMETZ FLOAT8 date_part;
 }
 
-fn extract(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn extract(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(field(context, string(&args[0])?, &args[1])?.map_or(Datum::Null, Datum::Numeric))
 }
 
-fn date_part(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn date_part(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(field(context, string(&args[0])?, &args[1])?.map_or(Datum::Null, |value| Datum::Float8(value.to_f64())))
 }
 
 /// Implements `date_part` for a date, which is treated as a timestamp.
-fn date_part_of_date(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn date_part_of_date(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     date_part(context, &[args[0].clone(), Datum::Timestamp(super::moment(&args[1])?)])
 }
 
@@ -103,7 +103,7 @@ fn century(year: i32, years: i32) -> i64 {
     i64::from(if year > 0 { (year + years - 1) / years } else { (year - years) / years })
 }
 
-fn field(context: &EvalContext, name: &str, value: &Datum) -> Result<Option<Numeric>> {
+fn field(context: &ValueContext, name: &str, value: &Datum) -> Result<Option<Numeric>> {
     let unit = unit_name(name);
     match value {
         Datum::Timestamp(us) => moment_field(&unit, name, value, *us, None),
@@ -200,7 +200,7 @@ fn moment_field(
     name: &str,
     value: &Datum,
     us: i64,
-    zoned: Option<&EvalContext>,
+    zoned: Option<&ValueContext>,
 ) -> Result<Option<Numeric>> {
     if us == i64::MIN || us == i64::MAX {
         return infinite_field(unit, name, value, us == i64::MAX);

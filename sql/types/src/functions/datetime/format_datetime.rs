@@ -7,7 +7,7 @@ use crate::datetime::{
     julian_day, local_from_utc, offset_at, zone_abbreviation,
 };
 use crate::functions::framework::define::{interval, scalar, string};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum};
 
 /// The signatures of `to_char` for timestamps and intervals.
@@ -157,7 +157,7 @@ impl Parts {
     }
 }
 
-pub(crate) fn to_char_timestamp(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+pub(crate) fn to_char_timestamp(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let (us, zoned) = match &args[0] {
         Datum::Timestamptz(us) => (*us, true),
         other => (super::moment(other)?, false),
@@ -182,7 +182,7 @@ pub(crate) fn to_char_timestamp(context: &EvalContext, args: &[Datum]) -> Result
     print(&parts, string(&args[1])?)
 }
 
-fn to_char_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn to_char_interval(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let value = interval(&args[0])?;
     if !value.is_finite() {
         return Ok(Datum::Null);

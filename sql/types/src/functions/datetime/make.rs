@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::super::framework::define::{float8, int4, scalar, string};
-use super::super::{EvalContext, ScalarFunction};
+use super::super::{ScalarFunction, ValueContext};
 use crate::datetime::{
     DAY_US, HOUR_US, MINUTE_US, check_date, check_timestamp, days_from_civil, days_in_month, timestamp_from_parts,
     utc_from_local, zone_east,
@@ -81,7 +81,7 @@ fn local(args: &[Datum]) -> Result<i64> {
     timestamp_from_parts(days, time_us).ok_or_else(|| out_of_range("timestamp out of range".into()))
 }
 
-fn make_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn make_interval(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let overflow = || SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range");
     let field = |index: usize| args.get(index).map_or(Ok(0), int4).map(i64::from);
     let seconds = args.get(6).map_or(Ok(0.0), float8)?;

@@ -10,7 +10,7 @@ pub(super) mod truncate;
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::framework::define::{float8, int4, interval, scalar, string, unexpected};
-use super::{EvalContext, ScalarFunction};
+use super::{ScalarFunction, ValueContext};
 use crate::datetime::{
     self, Abbreviation, DAY_US, SECOND_US, When, add_interval_in_zone, check_timestamp, civil_from_timestamp,
     days_in_month, is_infinite, local_from_utc, offset_at, parse_zone, round_to_digits, utc_from_local,
@@ -52,7 +52,7 @@ pub static CLOCK: &[ScalarFunction] = &[
         .stable(),
 ];
 
-fn current_time(context: &EvalContext, digits: i32) -> Datum {
+fn current_time(context: &ValueContext, digits: i32) -> Datum {
     let west = -offset_at(&context.time_zone(), context.transaction_timestamp_us);
     Datum::Timetz(round_to_digits(local_now(context).rem_euclid(DAY_US), digits.clamp(0, 6)), west)
 }
@@ -68,11 +68,11 @@ fn in_zone(value: &Datum, west: i64) -> Result<Datum> {
     }
 }
 
-fn now(context: &EvalContext) -> Datum {
+fn now(context: &ValueContext) -> Datum {
     Datum::Timestamptz(context.transaction_timestamp_us)
 }
 
-fn local_now(context: &EvalContext) -> i64 {
+fn local_now(context: &ValueContext) -> i64 {
     local_from_utc(&context.time_zone(), context.transaction_timestamp_us)
 }
 

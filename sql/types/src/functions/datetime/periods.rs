@@ -9,7 +9,7 @@ use crate::datetime::{
     timestamp_from_parts, warn_of_other_meaning,
 };
 use crate::functions::framework::define::{interval, scalar, string, unexpected};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum, Interval};
 
 macro_rules! signatures {
@@ -53,7 +53,7 @@ signatures! {
     scalar("timestamptz", &[T::DATE, T::TIMETZ], T::TIMESTAMPTZ, at_time),
 }
 
-fn with_lengths(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn with_lengths(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let end = |start: &Datum, end: &Datum| -> Result<Datum> {
         let Datum::Interval(length) = end else { return Ok(end.clone()) };
         Ok(match start {
@@ -67,7 +67,7 @@ fn with_lengths(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 /// Adds an interval in the zone that the third argument names, or else in the session's.
-fn shift(context: &EvalContext, args: &[Datum], by: &Interval) -> Result<Datum> {
+fn shift(context: &ValueContext, args: &[Datum], by: &Interval) -> Result<Datum> {
     let utc = moment(&args[0])?;
     let name = args.get(2).map(string).transpose()?;
     if let Some(name) = name {
@@ -78,7 +78,7 @@ fn shift(context: &EvalContext, args: &[Datum], by: &Interval) -> Result<Datum> 
 }
 
 /// Combines a date with a time of day.
-fn at_time(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn at_time(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match (&args[0], &args[1]) {
         (Datum::Date(i32::MIN | i32::MAX), _) => moment(&args[0]).map(Datum::Timestamptz),
         (Datum::Date(days), Datum::Time(us)) => {

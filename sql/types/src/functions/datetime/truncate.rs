@@ -4,7 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use jiff::tz::TimeZone;
 
 use super::super::framework::define::{interval, scalar, string};
-use super::super::{EvalContext, ScalarFunction};
+use super::super::{ScalarFunction, ValueContext};
 use super::extract::unit_name;
 use super::moment;
 use crate::datetime::{
@@ -19,7 +19,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         let us = moment(&args[1])?;
         truncate(string(&args[0])?, us, "timestamp without time zone").map(Datum::Timestamp)
     }),
-    scalar("date_trunc", &[T::TEXT, T::TIMESTAMPTZ], T::TIMESTAMPTZ, |context: &EvalContext, args| {
+    scalar("date_trunc", &[T::TEXT, T::TIMESTAMPTZ], T::TIMESTAMPTZ, |context: &ValueContext, args| {
         in_zone(string(&args[0])?, moment(&args[1])?, &context.time_zone()).map(Datum::Timestamptz)
     })
     .stable(),

@@ -4,7 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::json_path::{as_text, found};
 use crate::functions::framework::define::{jsonb, scalar, string};
-use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::functions::{FunctionRows, ScalarFunction, TableBody, TableFunction, ValueContext};
 use crate::json::{Json, JsonRef, Jsonb};
 use crate::{DataType as T, Datum, Row, json};
 
@@ -27,7 +27,7 @@ macro_rules! table_functions {
     ($($name:literal ($arg:ident) -> [$($column:literal $type:ident),*] = $open:expr;)*) => {
         /// The set-returning JSON inspection functions.
         pub static TABLE_FUNCTIONS: &[TableFunction] = &[
-            $(TableFunction { name: $name, args: &[T::$arg], columns: &[$(($column, T::$type)),*], open: $open },)*
+            $(TableFunction { name: $name, args: &[T::$arg], columns: &[$(($column, T::$type)),*], body: TableBody::Plain($open) },)*
         ];
     };
 }
@@ -128,7 +128,7 @@ fn member_at(from: JsonRef<'_>, at: usize) -> (Datum, Option<JsonRef<'_>>) {
     (key.map_or(Datum::Null, Datum::text), value)
 }
 
-fn json_elements(_: &EvalContext, args: &[Datum], as_texts: bool) -> Result<FunctionRows> {
+fn json_elements(_: &ValueContext, args: &[Datum], as_texts: bool) -> Result<FunctionRows> {
     let Datum::Json(from) = &args[0] else { return none() };
     let text = from.trim();
     match text.as_bytes().first() {

@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::datetime::{DateStyle, format_date, format_iso_8601};
 use crate::functions::framework::define::{array, boolean, scalar, string, typed};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::json::{Draft, Jsonb};
 use crate::{Array, BaseType, DataType as T, Datum, Numeric, Record, json, text};
 
@@ -117,17 +117,17 @@ fn check_pairs(count: usize) -> Result<()> {
 }
 
 /// Converts a value to a json.
-pub(crate) fn to_json(context: &EvalContext, value: &Datum, data_type: T) -> Result<Datum> {
+pub(crate) fn to_json(context: &ValueContext, value: &Datum, data_type: T) -> Result<Datum> {
     build_json(context, |out| write_json(context, value, data_type, out))
 }
 
-fn build_json(context: &EvalContext, write: impl FnOnce(&mut String) -> Result<()>) -> Result<Datum> {
+fn build_json(context: &ValueContext, write: impl FnOnce(&mut String) -> Result<()>) -> Result<Datum> {
     context.scratch.build(write).map(Datum::Json)
 }
 
 /// Appends the value as JSON text. Numbers and booleans are unquoted, dates and times use ISO 8601, and other values
 /// become strings.
-pub(crate) fn write_json(context: &EvalContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
+pub(crate) fn write_json(context: &ValueContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
     alluvium_base::supervision::poll()?;
     match value {
         Datum::Null => out.push_str("null"),
@@ -170,7 +170,7 @@ pub(crate) fn write_json(context: &EvalContext, value: &Datum, data_type: T, out
 }
 
 /// Formats the value as JSON, with each outermost element or member on its own line.
-fn on_lines(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
+fn on_lines(context: &ValueContext, value: &Datum, data_type: T) -> Result<String> {
     let mut out = String::new();
     match value {
         Datum::Array(array) => write_list(context, array, ",\n ", &mut out)?,
@@ -180,7 +180,7 @@ fn on_lines(context: &EvalContext, value: &Datum, data_type: T) -> Result<String
     Ok(out)
 }
 
-fn write_object(context: &EvalContext, record: &Record, separator: &str, out: &mut String) -> Result<()> {
+fn write_object(context: &ValueContext, record: &Record, separator: &str, out: &mut String) -> Result<()> {
     out.push('{');
     let names = record.row_type.columns.iter().map(|column| &column.0);
     for (index, ((item, data_type), name)) in record.fields().zip(names).enumerate() {
@@ -196,13 +196,13 @@ fn write_object(context: &EvalContext, record: &Record, separator: &str, out: &m
 }
 
 /// Returns the text of a value that becomes a JSON string. A timestamp has a `T` between the date and the time.
-pub(crate) fn plain(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
+pub(crate) fn plain(context: &ValueContext, value: &Datum, data_type: T) -> Result<String> {
     let mut out = String::new();
     write_plain(context, value, data_type, &mut out).map(|()| out)
 }
 
 /// Appends the text that [`plain`] returns.
-fn write_plain(context: &EvalContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
+fn write_plain(context: &ValueContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
     match value {
         Datum::Date(days) => format_date(*days, DateStyle::default(), out),
         Datum::Timestamp(us) => format_iso_8601(*us, None, out),
@@ -213,7 +213,7 @@ fn write_plain(context: &EvalContext, value: &Datum, data_type: T, out: &mut Str
 }
 
 /// Appends a [`key`] in quotes.
-fn write_key(context: &EvalContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
+fn write_key(context: &ValueContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
     match value {
         Datum::Text(_) => write_json(context, value, data_type, out),
         _ => json::quote(&key(context, value, data_type)?, out),
@@ -221,7 +221,7 @@ fn write_key(context: &EvalContext, value: &Datum, data_type: T, out: &mut Strin
 }
 
 /// Converts a value to the key of an object member.
-pub(crate) fn key(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
+pub(crate) fn key(context: &ValueContext, value: &Datum, data_type: T) -> Result<String> {
     match value {
         Datum::Bool(value) => Ok(if *value { "true" } else { "false" }.to_owned()),
         Datum::Array(_) | Datum::Record(_) | Datum::Json(_) | Datum::Jsonb(_) => {
@@ -232,9 +232,9 @@ pub(crate) fn key(context: &EvalContext, value: &Datum, data_type: T) -> Result<
     }
 }
 
-fn write_list(context: &EvalContext, array: &Array, separator: &str, out: &mut String) -> Result<()> {
+fn write_list(context: &ValueContext, array: &Array, separator: &str, out: &mut String) -> Result<()> {
     fn level(
-        context: &EvalContext,
+        context: &ValueContext,
         array: &Array,
         dimension: usize,
         elements: &mut std::slice::Iter<'_, Datum>,
@@ -262,7 +262,7 @@ fn write_list(context: &EvalContext, array: &Array, separator: &str, out: &mut S
 }
 
 /// Converts a value to a jsonb.
-pub fn to_jsonb(context: &EvalContext, value: &Datum, data_type: T) -> Result<Jsonb> {
+pub fn to_jsonb(context: &ValueContext, value: &Datum, data_type: T) -> Result<Jsonb> {
     match value {
         Datum::Jsonb(document) => Ok(document.clone()),
         _ => draft(context, value, data_type)?.build(),
@@ -270,7 +270,7 @@ pub fn to_jsonb(context: &EvalContext, value: &Datum, data_type: T) -> Result<Js
 }
 
 /// Converts a value to a part of a jsonb, by the rules of [`write_json`].
-fn draft<'a>(context: &EvalContext, value: &'a Datum, data_type: T) -> Result<Draft<'a>> {
+fn draft<'a>(context: &ValueContext, value: &'a Datum, data_type: T) -> Result<Draft<'a>> {
     alluvium_base::supervision::poll()?;
     Ok(match value {
         Datum::Null => Draft::Null,
@@ -300,7 +300,7 @@ fn draft<'a>(context: &EvalContext, value: &'a Datum, data_type: T) -> Result<Dr
 }
 
 /// Elements in row-major order as nested arrays.
-fn draft_array<'a>(context: &EvalContext, items: &'a [Datum], dimensions: &[(u32, i32)], of: T) -> Result<Draft<'a>> {
+fn draft_array<'a>(context: &ValueContext, items: &'a [Datum], dimensions: &[(u32, i32)], of: T) -> Result<Draft<'a>> {
     let drafts: Result<Vec<_>> = match dimensions {
         [] | [_] => items.iter().map(|item| draft(context, item, of)).collect(),
         [_, inner @ ..] => {

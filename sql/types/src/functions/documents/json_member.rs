@@ -7,7 +7,9 @@ use alluvium_base::supervision::Polled;
 
 use super::json::{items, members};
 use crate::functions::framework::define::{string, typed, unexpected};
-use crate::functions::{EvalContext, FunctionRef, FunctionRows, ScalarFunction, TableFunction, TableFunctionRef};
+use crate::functions::{
+    FunctionRef, FunctionRows, ScalarFunction, TableBody, TableFunction, TableFunctionRef, ValueContext,
+};
 use crate::json::{JsonObject, JsonRef};
 use crate::{Array, BaseType, DataType as T, Datum, Parts, Record, json, text};
 
@@ -146,13 +148,13 @@ pub static TABLE_FUNCTIONS: [TableFunction; 2] = [
         name: "json_populate_recordset",
         args: &[ELEMENT, T::JSON],
         columns: &[("json_populate_recordset", ELEMENT)],
-        open: |context, args| populate_recordset("json_populate_recordset", args, context),
+        body: TableBody::Plain(|context, args| populate_recordset("json_populate_recordset", args, context)),
     },
     TableFunction {
         name: "jsonb_populate_recordset",
         args: &[ELEMENT, T::JSONB],
         columns: &[("jsonb_populate_recordset", ELEMENT)],
-        open: |context, args| populate_recordset("jsonb_populate_recordset", args, context),
+        body: TableBody::Plain(|context, args| populate_recordset("jsonb_populate_recordset", args, context)),
     },
 ];
 
@@ -164,7 +166,7 @@ impl TableFunctionRef {
 }
 
 /// The row that a function fills in: its first argument, or a row of NULLs of that argument's type.
-pub(crate) fn model_row(function: &str, base: &Datum, data_type: T, context: &EvalContext) -> Result<Record> {
+pub(crate) fn model_row(function: &str, base: &Datum, data_type: T, context: &ValueContext) -> Result<Record> {
     match base {
         Datum::Record(record) => Ok(Record::clone(record)),
         _ if data_type.is_composite() => Ok(Record::of_nulls(context.row_type(data_type)?)),
@@ -180,13 +182,13 @@ pub(crate) fn model_row(function: &str, base: &Datum, data_type: T, context: &Ev
     }
 }
 
-fn populate_record(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+fn populate_record(context: &ValueContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     let function = if types[1].same_type(T::JSON) { "json_populate_record" } else { "jsonb_populate_record" };
     let model = model_row(function, &args[0], types[0], context)?;
     if args[1].is_null() { Ok(args[0].clone()) } else { populate(model, &Node::of(&args[1])?.row()?, context) }
 }
 
-fn populate_recordset(function: &str, args: &[Datum], context: &EvalContext) -> Result<FunctionRows> {
+fn populate_recordset(function: &str, args: &[Datum], context: &ValueContext) -> Result<FunctionRows> {
     let model = model_row(function, &args[0], if args[0].is_null() { T::RECORD } else { ANY }, context)?;
     if args[1].is_null() {
         return Ok(Box::new(std::iter::empty()));
@@ -206,7 +208,7 @@ fn populate_recordset(function: &str, args: &[Datum], context: &EvalContext) -> 
 }
 
 /// Replaces each field of a row for which the object has a member. All fields must satisfy their domains.
-fn populate(row: Record, object: &Object<'_>, context: &EvalContext) -> Result<Datum> {
+fn populate(row: Record, object: &Object<'_>, context: &ValueContext) -> Result<Datum> {
     alluvium_base::supervision::descend()?;
     let fields = row.values.into_iter().zip(&row.row_type.columns).map(|(old, (name, data_type))| {
         let value = match object.get(name) {
@@ -219,12 +221,12 @@ fn populate(row: Record, object: &Object<'_>, context: &EvalContext) -> Result<D
 }
 
 /// Converts a JSON item to an SQL array or row.
-pub(crate) fn convert_item(item: JsonRef<'_>, to: T, context: &EvalContext) -> Result<Datum> {
+pub(crate) fn convert_item(item: JsonRef<'_>, to: T, context: &ValueContext) -> Result<Datum> {
     convert(Node::Stored(item), to, &Datum::Null, "", context)
 }
 
 /// Converts the JSON member `key` to the type `to`. A row takes its missing fields from `base`.
-fn convert(node: Node<'_>, to: T, base: &Datum, key: &str, context: &EvalContext) -> Result<Datum> {
+fn convert(node: Node<'_>, to: T, base: &Datum, key: &str, context: &ValueContext) -> Result<Datum> {
     if node.is_null() {
         return Ok(Datum::Null);
     }

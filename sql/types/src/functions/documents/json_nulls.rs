@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::json::{items, members};
 use super::json_path::{Edit, delete_path, set};
 use crate::functions::framework::define::{boolean, jsonb, scalar, string};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::json::{Draft, JsonRef};
 use crate::{BaseType, DataType as T, Datum, json};
 
@@ -25,7 +25,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("jsonb_set_lax", &[J, PATH, J, T::BOOL, T::TEXT], J, set_lax).nullable(),
 ];
 
-fn strip(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn strip(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let in_arrays = args.get(1).map_or(Ok(false), boolean)?;
     let Datum::Json(text) = &args[0] else {
         return strip_value(jsonb(&args[0])?, in_arrays)?.into_datum();
@@ -75,7 +75,7 @@ fn strip_text(text: &str, in_arrays: bool, out: &mut String) -> Result<()> {
     Ok(())
 }
 
-fn set_lax(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn set_lax(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     if args[0].is_null() || args[1].is_null() || args.get(3).is_some_and(Datum::is_null) {
         return Ok(Datum::Null);
     }

@@ -6,7 +6,7 @@ use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids};
 use crate::functions::framework::define::{int4, scalar, string};
 use crate::functions::strings::regexp;
 use crate::functions::strings::string::{lower, position, translate, upper};
-use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::functions::{FunctionRows, ScalarFunction, TableBody, TableFunction, ValueContext};
 use crate::{BaseType, DataType as T, Datum};
 
 const C: T = T::CITEXT;
@@ -59,19 +59,29 @@ static FUNCTIONS: &[ScalarFunction] = &[
 
 /// The set-returning functions of `citext`.
 static TABLE_FUNCTIONS: &[TableFunction] = &[
-    TableFunction { name: "regexp_matches", args: &[C, C], columns: &[("regexp_matches", TEXTS)], open: matches },
-    TableFunction { name: "regexp_matches", args: &[C, C, S], columns: &[("regexp_matches", TEXTS)], open: matches },
+    TableFunction {
+        name: "regexp_matches",
+        args: &[C, C],
+        columns: &[("regexp_matches", TEXTS)],
+        body: TableBody::Plain(matches),
+    },
+    TableFunction {
+        name: "regexp_matches",
+        args: &[C, C, S],
+        columns: &[("regexp_matches", TEXTS)],
+        body: TableBody::Plain(matches),
+    },
     TableFunction {
         name: "regexp_split_to_table",
         args: &[C, C],
         columns: &[("regexp_split_to_table", S)],
-        open: split_to_table,
+        body: TableBody::Plain(split_to_table),
     },
     TableFunction {
         name: "regexp_split_to_table",
         args: &[C, C, S],
         columns: &[("regexp_split_to_table", S)],
-        open: split_to_table,
+        body: TableBody::Plain(split_to_table),
     },
 ];
 
@@ -85,28 +95,28 @@ fn with_flags(args: &[Datum]) -> [Datum; 3] {
     [args[0].clone(), args[1].clone(), flags(args.get(2))]
 }
 
-fn single_match(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn single_match(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     regexp::single_match(args, string(&flags(args.get(2)))?)
 }
 
-fn replace(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn replace(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     regexp::replace(args, string(&flags(args.get(3)))?, 1, None)
 }
 
-fn split_to_array(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn split_to_array(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     regexp::split(&with_flags(args), "regexp_split_to_array").and_then(regexp::texts)
 }
 
-fn matches(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+fn matches(context: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
     regexp::matches(context, &with_flags(args))
 }
 
-fn split_to_table(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+fn split_to_table(context: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
     regexp::split_to_table(context, &with_flags(args))
 }
 
 /// Implements `split_part` for citext. Unlike the function for text, it returns NULL for a field that does not exist.
-fn split_part(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn split_part(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let parts = match (string(&args[0])?, string(&args[1])?) {
         ("", _) => Vec::new(),
         (text, "") => vec![Datum::text(text)],

@@ -10,7 +10,7 @@ use crate::cast::CastContext;
 use crate::extension::Cast;
 use crate::functions::documents::json_member::model_row;
 use crate::functions::framework::define::{array, jsonb, scalar, string, typed};
-use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::functions::{FunctionRows, ScalarFunction, TableBody, TableFunction, ValueContext};
 use crate::json::{Draft, JsonObject, JsonRef};
 use crate::scalars::hstore;
 use crate::{BaseType, DataType as T, Datum, Parts, json};
@@ -143,7 +143,7 @@ fn as_json(value: &Datum) -> Result<Datum> {
 }
 
 /// Converts the fields of a row to the key-value pairs of an `hstore`.
-fn of_row(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+fn of_row(context: &ValueContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     let row = model_row("hstore", &args[0], types[0], context)?;
     let pair = |(field, (name, data_type)): (&Datum, &(String, T))| {
         let shown = (!field.is_null()).then(|| crate::text::to_string(field, *data_type, context)).transpose()?;
@@ -153,7 +153,7 @@ fn of_row(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
 }
 
 /// Replaces each field of a row for which the hstore has a key.
-fn populate_record(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+fn populate_record(context: &ValueContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     let row = model_row("populate_record", &args[0], types[0], context)?;
     if args[1].is_null() {
         return Ok(args[0].clone());
@@ -255,18 +255,20 @@ static TABLE_FUNCTIONS: &[TableFunction] = &[
         name: "each",
         args: &[T::HSTORE],
         columns: &[("key", T::TEXT), ("value", T::TEXT)],
-        open: |_, args| rows(&args[0], |key, value| vec![Datum::text(key), value.map_or(Datum::Null, Datum::text)]),
+        body: TableBody::Plain(|_, args| {
+            rows(&args[0], |key, value| vec![Datum::text(key), value.map_or(Datum::Null, Datum::text)])
+        }),
     },
     TableFunction {
         name: "skeys",
         args: &[T::HSTORE],
         columns: &[("skeys", T::TEXT)],
-        open: |_, args| rows(&args[0], |key, _| vec![Datum::text(key)]),
+        body: TableBody::Plain(|_, args| rows(&args[0], |key, _| vec![Datum::text(key)])),
     },
     TableFunction {
         name: "svals",
         args: &[T::HSTORE],
         columns: &[("svals", T::TEXT)],
-        open: |_, args| rows(&args[0], |_, value| vec![value.map_or(Datum::Null, Datum::text)]),
+        body: TableBody::Plain(|_, args| rows(&args[0], |_, value| vec![value.map_or(Datum::Null, Datum::text)])),
     },
 ];

@@ -1,11 +1,8 @@
 //! The extension `pgrowlocks`: the locked rows of a table. The session finds them.
 
-use alluvium_base::error::Result;
-
 use super::{AvailableExtension, Oids};
-use crate::functions::framework::define::{oid, string};
-use crate::functions::{EvalContext, FunctionRows, TableFunction};
-use crate::{BaseType, DataType as T, Datum};
+use crate::functions::{SessionTable, TableBody, TableFunction};
+use crate::{BaseType, DataType as T};
 
 const COLUMNS: &[(&str, T)] = &[
     ("locked_row", T::TID),
@@ -19,15 +16,12 @@ const COLUMNS: &[(&str, T)] = &[
 /// The extension `pgrowlocks`.
 pub static EXTENSION: AvailableExtension = AvailableExtension {
     trusted: false,
-    table_functions: &[TableFunction { name: "pgrowlocks", args: &[T::TEXT], columns: COLUMNS, open: locked_rows }],
+    table_functions: &[TableFunction {
+        name: "pgrowlocks",
+        args: &[T::TEXT],
+        columns: COLUMNS,
+        body: TableBody::Session(SessionTable::Pgrowlocks),
+    }],
     oids: Oids { functions: "pgrowlocks 15770(text)", ..Oids::NONE },
     ..AvailableExtension::new("pgrowlocks", "1.2", "show row-level locking information")
 };
-
-fn locked_rows(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
-    if args[0].is_null() {
-        return Ok(Box::new(std::iter::empty()));
-    }
-    let table = oid(&crate::text::parse(string(&args[0])?, T::REGCLASS, context)?)?;
-    Ok(Box::new(context.session.locked_rows(table)?.into_iter().map(Ok)))
-}

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use alluvium_base::error::{Result, SqlError};
 
 use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids, SettingDefinition, SettingValues};
-use crate::functions::framework::define::{float8, scalar, string};
+use crate::functions::framework::define::{scalar, session, string};
 use crate::functions::strings::string::lower_character;
-use crate::functions::{EvalContext, Intrinsic, ScalarFunction, SessionFunction};
+use crate::functions::{Intrinsic, ScalarFunction, SessionFunction, ValueContext, ValueSetting};
 use crate::{BaseType, DataType as T, Datum, Parts};
 
 /// Three characters.
@@ -65,12 +65,7 @@ static FUNCTIONS: &[ScalarFunction] = &[
     }),
     scalar("show_limit", &[], T::FLOAT4, |context, _| Ok(Datum::Float4(Measure::Whole.threshold(context)? as f32)))
         .stable(),
-    scalar("set_limit", &[T::FLOAT4], T::FLOAT4, |context, args| {
-        let value = Datum::text((float8(&args[0])? as f32).to_string());
-        let setting = [Datum::text(Measure::Whole.setting()), value, Datum::Bool(false)];
-        context.session.call(SessionFunction::SetConfig, &setting, context).map(|_| args[0].clone())
-    })
-    .volatile(),
+    session(SessionFunction::SetLimit, &[T::FLOAT4], T::FLOAT4).volatile(),
     scalar("show_trgm", &[T::TEXT], T::array_of(BaseType::Text), |_, args| {
         let found = trigrams(string(&args[0])?)?;
         let texts = found.iter().map(|trigram| Datum::text(trigram.iter().collect::<String>()));
@@ -123,7 +118,8 @@ impl Measure {
         SettingDefinition { changes_plans: true, ..threshold }
     }
 
-    const fn setting(self) -> &'static str {
+    /// Returns the name of the setting that holds the threshold.
+    pub const fn setting(self) -> &'static str {
         match self {
             Self::Whole => "pg_trgm.similarity_threshold",
             Self::Word => "pg_trgm.word_similarity_threshold",
@@ -132,12 +128,12 @@ impl Measure {
     }
 
     /// Returns the minimum similarity at which the operators of this measure return true.
-    pub fn threshold(self, context: &EvalContext) -> Result<f64> {
-        let value = context.session.system_information()?.setting(self.setting())?;
+    pub fn threshold(self, context: &ValueContext) -> Result<f64> {
+        let value = context.setting(ValueSetting::SimilarityThreshold(self))?;
         value.parse().map_err(|_| SqlError::internal(format!("{} is {value}", self.setting())))
     }
 
-    fn of(self, a: &Datum, b: &Datum, context: &EvalContext) -> Result<f32> {
+    fn of(self, a: &Datum, b: &Datum, context: &ValueContext) -> Result<f32> {
         let a = string(a)?;
         let b = string(b)?;
         match self {
@@ -146,11 +142,11 @@ impl Measure {
         }
     }
 
-    fn suffices(self, a: &Datum, b: &Datum, context: &EvalContext) -> Result<Datum> {
+    fn suffices(self, a: &Datum, b: &Datum, context: &ValueContext) -> Result<Datum> {
         Ok(Datum::Bool(f64::from(self.of(a, b, context)?) >= self.threshold(context)?))
     }
 
-    fn distance(self, a: &Datum, b: &Datum, context: &EvalContext) -> Result<Datum> {
+    fn distance(self, a: &Datum, b: &Datum, context: &ValueContext) -> Result<Datum> {
         Ok(Datum::Float4(1.0 - self.of(a, b, context)?))
     }
 }
@@ -256,7 +252,7 @@ fn similarity(a: &str, b: &str) -> Result<f32> {
 
 /// The similarity of `word` and the best stretch of the trigrams of `text`. As in PostgreSQL the search is greedy: the stretch is
 /// extended at its end, and its beginning moves on whenever that makes it more similar.
-fn word_similarity(word: &str, text: &str, whole_words: bool, context: &EvalContext) -> Result<f32> {
+fn word_similarity(word: &str, text: &str, whole_words: bool, context: &ValueContext) -> Result<f32> {
     let wanted = trigrams(word)?;
     let mut sequence = Vec::<Trigram>::new();
     let mut starts = Vec::<usize>::new();
@@ -273,7 +269,7 @@ fn word_similarity(word: &str, text: &str, whole_words: bool, context: &EvalCont
     let mut best = 0.0f32;
     let mut start = first;
     for end in first..sequence.len() {
-        context.session.check_interrupt()?;
+        context.check_interrupt()?;
         if let Some(earlier) = latest.insert(sequence[end], end) {
             lasts.remove(&earlier);
         }

@@ -6,7 +6,7 @@ use sha2::Digest;
 use super::pgcrypto::random_bytes;
 use super::{AvailableExtension, Oids};
 use crate::functions::framework::define::{scalar, string, unexpected};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum};
 
 /// The extension `uuid-ossp`.
@@ -59,7 +59,7 @@ fn known(uuid: uuid::Uuid) -> Datum {
 }
 
 /// Generates a version 1 UUID from the time, with a random node instead of a network card's address.
-fn time_based(context: &EvalContext) -> Datum {
+fn time_based(context: &ValueContext) -> Datum {
     /// The time from the UUID epoch, 1582-10-15, to 2000-01-01, in units of 100 ns.
     const TO_2000: u64 = 0x01B2_1DD2_1381_4000 + 946_684_800 * 10_000_000;
     let random = random_bytes();

@@ -3,11 +3,13 @@
 
 use alluvium_base::error::{Result, SqlError};
 
-use crate::functions::{Body, EvalContext, ScalarFunction, SessionFunction, Volatility};
+use crate::functions::{
+    Body, CatalogFunction, ScalarFunction, SessionFunction, SnapshotFunction, ValueContext, Volatility,
+};
 use crate::{Array, BaseType, DataType, Datum, Interval, Numeric};
 
 /// The implementation of a scalar function.
-pub(crate) type Eval = fn(&EvalContext, &[Datum]) -> Result<Datum>;
+pub(crate) type Eval = fn(&ValueContext, &[Datum]) -> Result<Datum>;
 
 /// Defines an immutable, strict function.
 pub const fn scalar(name: &'static str, args: &'static [DataType], result: DataType, eval: Eval) -> ScalarFunction {
@@ -28,16 +30,40 @@ pub(crate) const fn typed(
     name: &'static str,
     args: &'static [DataType],
     result: DataType,
-    eval: fn(&EvalContext, &[Datum], &[DataType]) -> Result<Datum>,
+    eval: fn(&ValueContext, &[Datum], &[DataType]) -> Result<Datum>,
 ) -> ScalarFunction {
-    let function = scalar(name, args, result, |_, _| Ok(Datum::Null));
-    ScalarFunction { body: Body::Typed(eval), volatility: Volatility::Stable, ..function }
+    stable_with(name, args, result, Body::Typed(eval))
 }
 
-/// Defines a strict function that the session implements.
+/// Defines a stable, strict function that reads the catalog, the current role or the settings.
+pub(crate) const fn catalog(tag: CatalogFunction, args: &'static [DataType], result: DataType) -> ScalarFunction {
+    stable_with(tag.name(), args, result, Body::Catalog(tag))
+}
+
+/// Defines a volatile, strict function that runs queries.
+pub(crate) const fn snapshot(
+    name: &'static str,
+    args: &'static [DataType],
+    result: DataType,
+    tag: SnapshotFunction,
+) -> ScalarFunction {
+    stable_with(name, args, result, Body::Snapshot(tag)).volatile()
+}
+
+/// Defines a stable, strict function that the session implements.
 pub(crate) const fn session(tag: SessionFunction, args: &'static [DataType], result: DataType) -> ScalarFunction {
-    let function = scalar(tag.name(), args, result, |_, _| Ok(Datum::Null));
-    ScalarFunction { body: Body::Session(tag), volatility: Volatility::Stable, ..function }
+    stable_with(tag.name(), args, result, Body::Session(tag))
+}
+
+/// Defines a stable, strict function with any body.
+pub(crate) const fn stable_with(
+    name: &'static str,
+    args: &'static [DataType],
+    result: DataType,
+    body: Body,
+) -> ScalarFunction {
+    let volatility = Volatility::Stable;
+    ScalarFunction { name, operator: false, args, variadic: false, result, strict: true, volatility, body }
 }
 
 impl ScalarFunction {
@@ -95,7 +121,7 @@ macro_rules! accessors {
 /// Creates the error for an argument that does not have the signature's type. This means that the binder has omitted a
 /// conversion.
 #[cold]
-pub(crate) fn unexpected(value: &Datum) -> SqlError {
+pub fn unexpected(value: &Datum) -> SqlError {
     SqlError::internal(format!("unexpected function argument {value:?}"))
 }
 

@@ -8,7 +8,7 @@
 use alluvium_base::error::{Result, SqlError};
 
 use super::define::scalar;
-use crate::functions::{ANY, EvalContext, FunctionRef, ScalarFunction};
+use crate::functions::{ANY, FunctionRef, ScalarFunction, ValueContext};
 use crate::{DataType, Datum};
 
 /// An internal function with the arguments `(slot, value, body)`. It stores `value` in the slot and then evaluates
@@ -30,6 +30,6 @@ pub fn takes_slot(function: &FunctionRef) -> bool {
     function.is(&WITH_OPERAND) || function.is(&OPERAND)
 }
 
-fn uncompiled(_: &EvalContext, _: &[Datum]) -> Result<Datum> {
+fn uncompiled(_: &ValueContext, _: &[Datum]) -> Result<Datum> {
     Err(SqlError::internal("a shared operand is evaluated outside the executor"))
 }

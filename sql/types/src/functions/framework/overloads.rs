@@ -9,7 +9,7 @@ use super::registry;
 use super::resolve::{self, Overload, Resolved};
 use crate::DataType;
 use crate::functions::{
-    AggregateRef, Builtin, EvalContext, FunctionKind, FunctionRef, Routine, Signature, TableFunctionRef,
+    AggregateRef, Builtin, FunctionKind, FunctionRef, Routine, Signature, TableFunctionRef, ValueContext,
 };
 
 /// The candidates for a call, in the order of the search path. Of two with the same argument types, the first hides the other.
@@ -19,7 +19,7 @@ pub struct Overloads<'a> {
     /// The number of routines that come before the built-in functions; `None` if those are not visible.
     builtins_at: Option<usize>,
     /// The context that provides the names of user-defined types for error messages.
-    names: Option<&'a EvalContext>,
+    names: Option<&'a ValueContext>,
     /// The pairs of types between which users have made casts implicit.
     casts: Vec<(DataType, DataType)>,
 }
@@ -38,7 +38,7 @@ impl<'a> Overloads<'a> {
 
     /// Makes errors name user-defined types. Needed wherever a client may see them.
     #[must_use]
-    pub fn naming(self, context: &'a EvalContext) -> Self {
+    pub fn naming(self, context: &'a ValueContext) -> Self {
         Self { names: Some(context), ..self }
     }
 

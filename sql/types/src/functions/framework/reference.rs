@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_base::{memory, supervision};
 
 use super::intrinsic::{QUICK_FUNCTIONS, QUICK_OPERATORS, builtin_cost};
 use super::oids;
 use super::routine::UserAggregate;
 use crate::functions::extensions::vector::Metric;
+use crate::functions::system::advisory;
 use crate::functions::{
-    AggregateFunction, AggregateState, Body, Comparison, EvalContext, FunctionRows, Intrinsic, Routine, RoutineBody,
-    ScalarFunction, TableFunction, Volatility,
+    AggregateFunction, AggregateState, Body, Comparison, EvalContext, FunctionRows, Intrinsic, Reach, Routine,
+    RoutineBody, ScalarFunction, SessionFunction, TableBody, TableFunction, ValueContext, Volatility,
 };
 use crate::{DataType, Datum, Parts, Row, RowType};
 
@@ -43,6 +44,8 @@ pub trait Builtin: Sync + 'static {
     /// The kind that the type defines.
     const KIND: FunctionKind;
     fn signature(&self) -> Signature<'static>;
+    /// Returns the reach of the context that the body gets.
+    fn reach(&self) -> Reach;
 }
 
 impl Builtin for ScalarFunction {
@@ -53,6 +56,11 @@ impl Builtin for ScalarFunction {
         let Self { name, operator, args, variadic, result, strict, volatility, .. } = *self;
         Signature { name, operator, args, variadic, result, strict, volatility }
     }
+
+    #[inline]
+    fn reach(&self) -> Reach {
+        self.body.reach()
+    }
 }
 
 impl Builtin for AggregateFunction {
@@ -62,6 +70,11 @@ impl Builtin for AggregateFunction {
         let Self { name, args, result, .. } = *self;
         let volatility = Volatility::Immutable;
         Signature { name, operator: false, args, variadic: false, result, strict: false, volatility }
+    }
+
+    fn reach(&self) -> Reach {
+        // Every method of `AggregateState` gets a `ValueContext`.
+        Reach::Values
     }
 }
 
@@ -74,6 +87,10 @@ impl Builtin for TableFunction {
         // Some read the session, so none is immutable.
         let volatility = if self.is_volatile() { Volatility::Volatile } else { Volatility::Stable };
         Signature { name, operator: false, args, variadic: self.is_variadic(), result, strict: false, volatility }
+    }
+
+    fn reach(&self) -> Reach {
+        self.body.reach()
     }
 }
 
@@ -191,6 +208,15 @@ impl<F: Builtin> FunctionRef<F> {
         self.signature().volatility
     }
 
+    /// Returns the state that a call can get at.
+    #[inline]
+    pub fn reach(&self) -> Reach {
+        match &self.0 {
+            Target::Builtin { function, .. } => function.reach(),
+            Target::Routine(routine) => routine.reach(),
+        }
+    }
+
     /// Returns the name of the extension that a built-in function belongs to.
     pub fn extension(&self) -> Option<&'static str> {
         match self.0 {
@@ -199,8 +225,7 @@ impl<F: Builtin> FunctionRef<F> {
         }
     }
 
-    /// Returns whether the function is compiled into the server. Only such functions may run on other threads and other
-    /// computes.
+    /// Returns whether the function is compiled into the server.
     pub fn is_builtin(&self) -> bool {
         matches!(self.0, Target::Builtin { .. })
     }
@@ -260,26 +285,16 @@ impl FunctionRef {
             Target::Builtin { function, .. } => function,
             Target::Routine(routine) => return call_routine(routine, context, args),
         };
-        let mut argument_bytes = 0;
-        for arg in args {
-            argument_bytes += arg.shallow_bytes();
+        call_builtin(function, context, args, types, || call_above(function, context, args))
+    }
+
+    /// Calls it from the body of another function. Fails with XX000 if it reaches more than values.
+    pub(crate) fn call_with_values(&self, context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+        let refuse = || Err(SqlError::internal(format!("{} needs more than values", self.name())));
+        match &self.0 {
+            Target::Builtin { function, .. } => call_builtin(function, context, args, types, refuse),
+            Target::Routine(_) => refuse(),
         }
-        // Most functions build their result in a buffer of about the size of their arguments, and then copy it.
-        let is_large =
-            argument_bytes >= memory::LARGE_BYTES && ![DataType::BOOL, DataType::INT4].contains(&function.result);
-        let _reserved = if is_large { Some(memory::reserve(2 * argument_bytes)?) } else { None };
-        let result = match function.body {
-            Body::Plain(eval) => eval(context, args),
-            Body::Typed(eval) => eval(context, args, types),
-            Body::Declared(eval) => eval(context, args, function),
-            Body::Session(function) => return context.session.call(function, args, context),
-        };
-        // After the call, so that no result counts that was computed while an interrupt was ignored.
-        supervision::poll()?;
-        if let Ok(value) = &result {
-            value.check_limits()?;
-        }
-        result
     }
 
     /// Returns whether the function receives the types of its arguments.
@@ -287,15 +302,17 @@ impl FunctionRef {
         matches!(self.0, Target::Builtin { function: ScalarFunction { body: Body::Typed(_), .. }, .. })
     }
 
-    /// Returns whether the session implements the function.
-    pub fn is_session(&self) -> bool {
-        matches!(self.0, Target::Builtin { function: ScalarFunction { body: Body::Session(_), .. }, .. })
+    /// Returns whether the function takes or releases an advisory lock.
+    pub fn uses_advisory_locks(&self) -> bool {
+        let Target::Builtin { function, .. } = &self.0 else { return false };
+        let tables = [advisory::FUNCTIONS, advisory::UNLOCK_ALL];
+        tables.iter().any(|table| table.as_ptr_range().contains(&std::ptr::from_ref(*function)))
     }
 
     /// Returns whether the function is `set_config`.
     pub fn changes_settings(&self) -> bool {
         let Target::Builtin { function, .. } = &self.0 else { return false };
-        matches!(function.body, Body::Session(crate::functions::SessionFunction::SetConfig))
+        matches!(function.body, Body::Session(SessionFunction::SetConfig))
     }
 
     /// Returns the comparison, if the function is a built-in comparison operator. Built-in comparisons are consistent
@@ -350,14 +367,75 @@ impl TableFunctionRef {
 
     /// Starts the set-returning function. Rows are produced on demand.
     pub fn open(&self, context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
-        match &self.0 {
+        let dispatcher = || context.dispatcher_of(self.name(), self.reach());
+        let function = match &self.0 {
+            Target::Builtin { function, .. } => function,
+            Target::Routine(routine) => return dispatcher()?.open_routine(routine, args, context),
+        };
+        match function.body {
             // The text of a part of a document can be larger than the document.
-            Target::Builtin { function, .. } if args.iter().any(|arg| matches!(arg, Datum::Jsonb(_))) => {
+            TableBody::Plain(open) if args.iter().any(|arg| matches!(arg, Datum::Jsonb(_))) => {
                 let checked = |row: Row| row.iter().try_for_each(Datum::check_limits).map(|()| row);
-                Ok(Box::new((function.open)(context, args)?.map(move |row| row.and_then(checked))))
+                Ok(Box::new(open(context, args)?.map(move |row| row.and_then(checked))))
             }
-            Target::Builtin { function, .. } => (function.open)(context, args),
-            Target::Routine(routine) => Arc::clone(&context.session).open_routine(routine, args, context),
+            TableBody::Plain(open) => open(context, args),
+            TableBody::Snapshot(tag) => dispatcher()?.open_with_snapshot(tag, args, context),
+            TableBody::Session(tag) => dispatcher()?.open_with_session(tag, args, context),
+        }
+    }
+}
+
+/// Calls a built-in function. `above` makes the call if the body is not in this crate.
+#[inline(always)]
+fn call_builtin(
+    function: &ScalarFunction,
+    context: &ValueContext,
+    args: &[Datum],
+    types: &[DataType],
+    above: impl FnOnce() -> Result<Datum>,
+) -> Result<Datum> {
+    let mut argument_bytes = 0;
+    for arg in args {
+        argument_bytes += arg.shallow_bytes();
+    }
+    // Most functions build their result in a buffer of about the size of their arguments, and then copy it.
+    let is_large =
+        argument_bytes >= memory::LARGE_BYTES && ![DataType::BOOL, DataType::INT4].contains(&function.result);
+    let _reserved = if is_large { Some(memory::reserve(2 * argument_bytes)?) } else { None };
+    let result = match function.body {
+        Body::Plain(eval) => eval(context, args),
+        Body::Typed(eval) => eval(context, args, types),
+        Body::Declared(eval) => eval(context, args, function),
+        Body::Catalog(_) | Body::Snapshot(_) | Body::DomainCheck(_) | Body::Session(_) => return above(),
+    };
+    // After the call, so that no result counts that was computed while an interrupt was ignored.
+    supervision::poll()?;
+    if let Ok(value) = &result {
+        value.check_limits()?;
+    }
+    result
+}
+
+/// Calls a built-in function whose body is in a crate above this one.
+#[inline(never)]
+fn call_above(function: &ScalarFunction, context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    let dispatcher = || context.dispatcher_of(function.name, function.reach());
+    match function.body {
+        Body::Catalog(tag) => dispatcher()?.call_with_catalog(tag, args, context),
+        Body::Session(tag) => dispatcher()?.call_with_session(tag, args, context),
+        Body::Snapshot(tag) => {
+            let result = dispatcher()?.call_with_snapshot(tag, args, context);
+            supervision::poll()?;
+            result.and_then(|value| value.check_limits().map(|()| value))
+        }
+        Body::DomainCheck(elements) => {
+            let domain = args[1].as_i64().and_then(|oid| u32::try_from(oid).ok()).unwrap_or_default();
+            let checked = context.check_domain_by_oid(&args[0], domain, elements);
+            supervision::poll()?;
+            checked.map(|()| args[0].clone())
+        }
+        Body::Plain(_) | Body::Typed(_) | Body::Declared(_) => {
+            unreachable!("the body of {function:?} is in this crate")
         }
     }
 }
@@ -365,7 +443,9 @@ impl TableFunctionRef {
 #[inline(never)]
 fn call_routine(routine: &Routine, context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     match &routine.body {
-        RoutineBody::Scalar => Arc::clone(&context.session).call_routine(routine, args, context),
+        RoutineBody::Scalar => {
+            context.dispatcher_of(&routine.name, routine.reach())?.call_routine(routine, args, context)
+        }
         RoutineBody::Builtin(function) => function.call(context, args, &routine.args),
         RoutineBody::EachElement(function) => super::routine::each_element(function, routine.result, context, args),
         RoutineBody::Procedure { .. } => {

@@ -5,7 +5,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::name_groups::NameGroups;
 
 use crate::cast::{CastContext, can_cast};
-use crate::functions::{Builtin, EvalContext, FunctionRef, Polymorphic, Signature};
+use crate::functions::{Builtin, FunctionRef, Polymorphic, Signature, ValueContext};
 use crate::{BaseType, Category, DataType};
 
 #[cfg(test)]
@@ -47,7 +47,7 @@ pub(crate) fn function<F: Overload>(
     candidates: &[F],
     name: &str,
     args: &[DataType],
-    names: Option<&EvalContext>,
+    names: Option<&ValueContext>,
     casts: Casts<'_>,
 ) -> Result<Resolved<F>> {
     match select(candidates, args, names, casts) {
@@ -68,7 +68,7 @@ pub(crate) fn operator(
     symbol: &str,
     left: Option<DataType>,
     right: DataType,
-    names: Option<&EvalContext>,
+    names: Option<&ValueContext>,
     casts: Casts<'_>,
 ) -> Result<Resolved<FunctionRef>> {
     let given: Vec<DataType> = left.into_iter().chain([right]).collect();
@@ -136,7 +136,7 @@ fn is_text_concatenation(symbol: &str, given: &[DataType]) -> bool {
 const ABSENT: NameGroups = NameGroups(include_str!("absent.txt"));
 
 /// Creates the error for a call that matches no function. It is 0A000 for a function in `absent.txt`, and otherwise 42883.
-pub(crate) fn undefined_function(name: &str, args: &[DataType], names: Option<&EvalContext>) -> SqlError {
+pub(crate) fn undefined_function(name: &str, args: &[DataType], names: Option<&ValueContext>) -> SqlError {
     if name.starts_with("pg_")
         && let Some(reason) = ABSENT.heading_of(name)
     {
@@ -146,12 +146,12 @@ pub(crate) fn undefined_function(name: &str, args: &[DataType], names: Option<&E
         .with_hint("No function matches the given name and argument types. You might need to add explicit type casts.")
 }
 
-fn call_text(name: &str, args: &[DataType], names: Option<&EvalContext>) -> String {
+fn call_text(name: &str, args: &[DataType], names: Option<&ValueContext>) -> String {
     let args: Vec<_> = args.iter().map(|data_type| type_name(data_type, names)).collect();
     format!("{name}({})", args.join(", "))
 }
 
-fn type_name(data_type: &DataType, names: Option<&EvalContext>) -> String {
+fn type_name(data_type: &DataType, names: Option<&ValueContext>) -> String {
     names.map_or_else(|| data_type.builtin_name(), |context| data_type.name(context))
 }
 
@@ -173,7 +173,7 @@ struct Candidate<'f, F> {
 fn of_domains<'f, F: Overload>(
     functions: &'f [F],
     given: &[DataType],
-    names: Option<&EvalContext>,
+    names: Option<&ValueContext>,
 ) -> Option<Candidate<'f, F>> {
     if !given.iter().any(|data_type| data_type.has_domain()) {
         return None;
@@ -184,7 +184,7 @@ fn of_domains<'f, F: Overload>(
     candidate(found, given, names, &[])
 }
 
-fn exact<F: Overload>(functions: &[F], given: &[DataType], names: Option<&EvalContext>) -> Option<Resolved<F>> {
+fn exact<F: Overload>(functions: &[F], given: &[DataType], names: Option<&ValueContext>) -> Option<Resolved<F>> {
     functions.iter().find_map(|function| {
         let candidate = candidate(function, given, names, &[])?;
         let same = candidate.wants.iter().zip(given).all(|(want, given)| want.same_type(*given));
@@ -196,7 +196,7 @@ fn exact<F: Overload>(functions: &[F], given: &[DataType], names: Option<&EvalCo
 fn candidate<'f, F: Overload>(
     function: &'f F,
     given: &[DataType],
-    names: Option<&EvalContext>,
+    names: Option<&ValueContext>,
     casts: Casts<'_>,
 ) -> Option<Candidate<'f, F>> {
     let Signature { args, variadic, result, .. } = function.signature();
@@ -262,7 +262,7 @@ impl<F: Overload> Candidate<'_, F> {
 fn select<F: Overload>(
     functions: &[F],
     given: &[DataType],
-    names: Option<&EvalContext>,
+    names: Option<&ValueContext>,
     casts: Casts<'_>,
 ) -> Selection<F> {
     if let Some(candidate) = of_domains(functions, given, names) {
@@ -360,7 +360,7 @@ fn decide_unknowns<F: Overload>(candidates: &mut Vec<Candidate<'_, F>>, given: &
 
 /// Returns the common type of the branches of `construct` (CASE, UNION, VALUES, IN, COALESCE …), like PostgreSQL's
 /// `select_common_type`. The result is text if all branches are untyped. Fails with 42804 if the types do not match.
-pub fn common_type(types: &[DataType], construct: &str, context: &EvalContext) -> Result<DataType> {
+pub fn common_type(types: &[DataType], construct: &str, context: &ValueContext) -> Result<DataType> {
     unify(types).map_err(|(a, b)| {
         let message = format!("{construct} types {} and {} cannot be matched", a.name(context), b.name(context));
         SqlError::new(SqlState::DATATYPE_MISMATCH, message)

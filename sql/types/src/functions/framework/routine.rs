@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 
-use crate::functions::{AggregateState, EvalContext, FunctionKind, FunctionRef, Signature, Volatility};
+use crate::functions::{
+    AggregateState, EvalContext, FunctionKind, FunctionRef, Reach, Signature, ValueContext, Volatility,
+};
 use crate::{DataType, Datum, Parts, RowType};
 
 /// A catalog function as used by one call. It has the declared types while it is a candidate, and the binder then
@@ -146,7 +148,7 @@ impl UserAggregate {
     }
 
     /// Reads the initial state, unless that has been done.
-    fn begin(&mut self, context: &EvalContext) -> Result<()> {
+    fn begin(&mut self, context: &ValueContext) -> Result<()> {
         if !self.has_begun
             && let Some(initial) = &self.steps.initial
         {
@@ -160,8 +162,16 @@ impl UserAggregate {
     }
 }
 
+/// Calls a function of a user-defined aggregate. The aggregate has the reach of a routine, although its state gets only values.
+fn call_step(step: &FunctionRef, context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+    match step.reach() {
+        Reach::Values => step.call_with_values(context, args, types),
+        _ => step.call(&context.widened(), args, types),
+    }
+}
+
 impl AggregateState for UserAggregate {
-    fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, context: &ValueContext, args: &[Datum]) -> Result<()> {
         self.begin(context)?;
         let AggregateSteps { transition, types, .. } = &*self.steps;
         if transition.is_strict() {
@@ -177,11 +187,11 @@ impl AggregateState for UserAggregate {
             }
         }
         let values: Vec<Datum> = std::iter::once(std::mem::take(&mut self.state)).chain(args.iter().cloned()).collect();
-        self.state = transition.call(context, &values, types)?;
+        self.state = call_step(transition, context, &values, types)?;
         Ok(())
     }
 
-    fn finish(&mut self, context: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, context: &ValueContext) -> Result<Datum> {
         self.begin(context)?;
         let AggregateSteps { finish: Some(finish), final_extra, types, .. } = &*self.steps else {
             return Ok(self.state.clone());
@@ -191,7 +201,7 @@ impl AggregateState for UserAggregate {
         if finish.is_strict() && values.iter().any(Datum::is_null) {
             return Ok(Datum::Null);
         }
-        finish.call(context, &values, &types[..values.len()])
+        call_step(finish, context, &values, &types[..values.len()])
     }
 
     fn resumable(&self) -> bool {

@@ -8,7 +8,7 @@ use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use crate::functions::strings::pattern::{Options, beginnings};
-use crate::functions::{Comparison, EvalContext, FunctionRef, Intrinsic};
+use crate::functions::{Comparison, FunctionRef, Intrinsic, ValueContext};
 use crate::{BaseType, DataType, Datum, Inet, Place, SearchEnd, ValueSet, place};
 
 /// The way in which an argument restricts the values of an operand.
@@ -101,7 +101,7 @@ impl ValueTest {
 
     /// Returns a set with all values of the type `operand` that pass the test. A compared argument, or the bounds of a range, must
     /// be of a type that [`crate::search_fit`] allows. An invalid pattern excludes no value, so that its predicate reports it.
-    pub fn values(self, argument: &Datum, operand: DataType, eval: &EvalContext) -> ValueSet {
+    pub fn values(self, argument: &Datum, operand: DataType, eval: &ValueContext) -> ValueSet {
         let between = |lower, upper| placed(lower, upper, operand, eval);
         match (self, argument) {
             (Self::Distinct { negated: true }, Datum::Null) => ValueSet::point(Datum::Null),
@@ -147,7 +147,7 @@ impl ValueTest {
 }
 
 /// Returns the values of the type `operand` between two bounds, which may be of another type of its family.
-fn placed(lower: Bound<&Datum>, upper: Bound<&Datum>, operand: DataType, eval: &EvalContext) -> ValueSet {
+fn placed(lower: Bound<&Datum>, upper: Bound<&Datum>, operand: DataType, eval: &ValueContext) -> ValueSet {
     let convert = |bound: Bound<&Datum>, end: SearchEnd| {
         let (Included(value) | Excluded(value)) = bound else { return Some(Unbounded) };
         // The place of an instant among local times is only approximate.

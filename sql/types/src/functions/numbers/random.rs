@@ -3,8 +3,8 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use num_bigint::BigUint;
 
-use crate::functions::framework::define::{float8, int8, numeric, scalar};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::framework::define::{float8, int8, numeric, scalar, session};
+use crate::functions::{ScalarFunction, SessionFunction, ValueContext};
 use crate::{DataType as T, Datum, Numeric};
 
 /// The signatures of the random number functions.
@@ -17,17 +17,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("random_normal", &[], T::FLOAT8, normal).volatile(),
     scalar("random_normal", &[T::FLOAT8], T::FLOAT8, normal).volatile(),
     scalar("random_normal", &[T::FLOAT8, T::FLOAT8], T::FLOAT8, normal).volatile(),
-    scalar("setseed", &[T::FLOAT8], T::VOID, |context, args| {
-        let seed = float8(&args[0])?;
-        if !(-1.0..=1.0).contains(&seed) {
-            return Err(invalid(format!("setseed parameter {seed} is out of allowed range [-1,1]")));
-        }
-        let generator =
-            context.session.generator().ok_or_else(|| SqlError::unsupported("setseed() outside of a session"))?;
-        generator.seed((seed * ((1u64 << 52) - 1) as f64) as i64 as u64);
-        Ok(Datum::text(""))
-    })
-    .volatile(),
+    session(SessionFunction::Setseed, &[T::FLOAT8], T::VOID).volatile(),
 ];
 
 /// The generator of a session: xoroshiro128**, seeded by SplitMix64. It is unused until it has a seed.
@@ -40,16 +30,22 @@ impl Generator {
         self.0.get().is_some()
     }
 
-    fn seed(&self, mut seed: u64) {
+    /// Implements `setseed`. Fails with 22023 unless the seed is between -1 and 1.
+    pub fn seed(&self, seed: f64) -> Result<()> {
+        if !(-1.0..=1.0).contains(&seed) {
+            return Err(invalid(format!("setseed parameter {seed} is out of allowed range [-1,1]")));
+        }
+        let mut seed = (seed * ((1u64 << 52) - 1) as f64) as i64 as u64;
         *self.0.get_or_init(Default::default).lock() = [(); 2].map(|()| {
             seed = seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
             let mixed = (seed ^ seed >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
             let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
             mixed ^ mixed >> 31
         });
+        Ok(())
     }
 
-    fn draw(&self) -> Option<u64> {
+    pub(crate) fn draw(&self) -> Option<u64> {
         let mut state = self.0.get()?.lock();
         let first = state[0];
         let both = state[0] ^ state[1];
@@ -59,18 +55,18 @@ impl Generator {
 }
 
 #[expect(clippy::disallowed_methods, reason = "random() is random by definition")]
-fn bits(context: &EvalContext) -> u64 {
-    context.session.generator().and_then(Generator::draw).unwrap_or_else(rand::random)
+fn bits(context: &ValueContext) -> u64 {
+    context.seeded_bits().unwrap_or_else(rand::random)
 }
 
 /// Returns a random number from 0 up to, but not including, 1.
-fn fraction(context: &EvalContext) -> f64 {
+fn fraction(context: &ValueContext) -> f64 {
     (bits(context) >> 12) as f64 / (1u64 << 52) as f64
 }
 
 /// Returns a random integer from 0 to `most`, inclusive, by rejection sampling. At least half of the draws are
 /// accepted.
-pub(crate) fn up_to(context: &EvalContext, most: u64) -> u64 {
+pub(crate) fn up_to(context: &ValueContext, most: u64) -> u64 {
     if most == 0 {
         return 0;
     }
@@ -88,7 +84,7 @@ fn invalid(message: impl Into<String>) -> SqlError {
 
 const WRONG_ORDER: &str = "lower bound must be less than or equal to upper bound";
 
-fn between(context: &EvalContext, args: &[Datum]) -> Result<i64> {
+fn between(context: &ValueContext, args: &[Datum]) -> Result<i64> {
     let low = int8(&args[0])?;
     let high = int8(&args[1])?;
     if low > high {
@@ -97,7 +93,7 @@ fn between(context: &EvalContext, args: &[Datum]) -> Result<i64> {
     Ok(low.wrapping_add_unsigned(up_to(context, high.abs_diff(low))))
 }
 
-fn between_numerics(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn between_numerics(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let low = numeric(&args[0])?;
     let high = numeric(&args[1])?;
     if let Some((side, bound)) = [("lower", low), ("upper", high)].into_iter().find(|(_, bound)| !bound.is_finite()) {
@@ -112,7 +108,7 @@ fn between_numerics(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
 ///
 /// Digits are drawn in runs of sixteen or four that are aligned with the decimal point, so that a seed gives the same
 /// numbers as in PostgreSQL.
-fn big_up_to(context: &EvalContext, most: &BigUint, scale: u16) -> Result<BigUint> {
+fn big_up_to(context: &ValueContext, most: &BigUint, scale: u16) -> Result<BigUint> {
     let digits = most.to_string();
     let leading = 13 + (digits.len() as i64 - i64::from(scale) - 1).rem_euclid(4) as usize;
     let (head, tail) = digits.split_at(leading.min(digits.len()));
@@ -138,7 +134,7 @@ fn big_up_to(context: &EvalContext, most: &BigUint, scale: u16) -> Result<BigUin
 }
 
 /// Draws a normally distributed random number with the Box-Muller transform.
-pub(crate) fn normal(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+pub(crate) fn normal(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let mean = args.first().map_or(Ok(0.0), float8)?;
     let deviation = args.get(1).map_or(Ok(1.0), float8)?;
     let radius = 1.0 - fraction(context);

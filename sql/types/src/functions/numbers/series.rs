@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::operators::mistyped;
-use crate::functions::{EvalContext, TableFunction};
+use crate::functions::{TableBody, TableFunction, ValueContext};
 use crate::{DataType, Datum, Interval, Numeric, Row, datetime};
 
 type Rows = Box<dyn Iterator<Item = Result<Row>> + Send>;
@@ -16,7 +16,7 @@ fn empty() -> Result<Rows> {
     Ok(Box::new(std::iter::empty()))
 }
 
-fn integers(_: &EvalContext, args: &[Datum]) -> Result<Rows> {
+fn integers(_: &ValueContext, args: &[Datum]) -> Result<Rows> {
     if args.iter().any(Datum::is_null) {
         return empty();
     }
@@ -37,7 +37,7 @@ fn integers(_: &EvalContext, args: &[Datum]) -> Result<Rows> {
     })))
 }
 
-fn numerics(_: &EvalContext, args: &[Datum]) -> Result<Rows> {
+fn numerics(_: &ValueContext, args: &[Datum]) -> Result<Rows> {
     if args.iter().any(Datum::is_null) {
         return empty();
     }
@@ -78,7 +78,7 @@ fn numerics(_: &EvalContext, args: &[Datum]) -> Result<Rows> {
     })))
 }
 
-fn timestamps(context: &EvalContext, args: &[Datum]) -> Result<Rows> {
+fn timestamps(context: &ValueContext, args: &[Datum]) -> Result<Rows> {
     if args.iter().any(Datum::is_null) {
         return empty();
     }
@@ -121,9 +121,9 @@ fn timestamps(context: &EvalContext, args: &[Datum]) -> Result<Rows> {
 const fn series(
     args: &'static [DataType],
     columns: &'static [(&'static str, DataType)],
-    open: fn(&EvalContext, &[Datum]) -> Result<Rows>,
+    open: fn(&ValueContext, &[Datum]) -> Result<Rows>,
 ) -> TableFunction {
-    TableFunction { name: "generate_series", args, columns, open }
+    TableFunction { name: "generate_series", args, columns, body: TableBody::Plain(open) }
 }
 
 macro_rules! table {

@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::super::{EvalContext, ScalarFunction};
+use super::super::{ScalarFunction, ValueContext};
 use super::{mistyped, operator};
 use crate::{DataType, Datum};
 
@@ -33,26 +33,26 @@ macro_rules! integer_operators {
                 let value = value.and_then(|value| <$type>::try_from(value).ok());
                 value.map(Datum::$variant).ok_or_else(|| out_of_range($sql))
             }
-            pub fn add(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn add(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 let (left, right) = integers("+", args)?;
                 narrow(left.checked_add(right))
             }
-            pub fn subtract(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn subtract(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 let (left, right) = integers("-", args)?;
                 narrow(left.checked_sub(right))
             }
-            pub fn multiply(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn multiply(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 let (left, right) = integers("*", args)?;
                 narrow(left.checked_mul(right))
             }
-            pub fn divide(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn divide(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 let (left, right) = integers("/", args)?;
                 if right == 0 {
                     return Err(division_by_zero());
                 }
                 narrow(left.checked_div(right))
             }
-            pub fn modulo(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn modulo(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 let (left, right) = integers("%", args)?;
                 if right == 0 {
                     return Err(division_by_zero());
@@ -60,10 +60,10 @@ macro_rules! integer_operators {
                 // The smallest integer modulo -1 overflows in hardware; its value is 0.
                 narrow(Some(left.checked_rem(right).unwrap_or(0)))
             }
-            pub fn negate(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn negate(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 narrow(args[0].as_i64().ok_or_else(|| mistyped("-", args))?.checked_neg())
             }
-            pub fn absolute(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn absolute(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 narrow(args[0].as_i64().ok_or_else(|| mistyped("@", args))?.checked_abs())
             }
             fn bits(name: &str, args: &[Datum], operation: fn($type, $type) -> $type) -> Result<Datum> {
@@ -72,29 +72,29 @@ macro_rules! integer_operators {
                     _ => Err(mistyped(name, args)),
                 }
             }
-            pub fn bit_and(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn bit_and(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 bits("&", args, |left, right| left & right)
             }
-            pub fn bit_or(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn bit_or(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 bits("|", args, |left, right| left | right)
             }
-            pub fn bit_xor(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn bit_xor(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 bits("#", args, |left, right| left ^ right)
             }
-            pub fn bit_not(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn bit_not(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 bits("~", &[args[0].clone(), args[0].clone()], |left, _| !left)
             }
             // Shift counts wrap at the width of the register that PostgreSQL computes in: at least 32 bits.
             fn shift_count(count: i32) -> u32 {
                 count as u32 % <$type>::BITS.max(32)
             }
-            pub fn shift_left(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn shift_left(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 match (&args[0], &args[1]) {
                     (Datum::$variant(value), Datum::Int4(count)) => Ok(Datum::$variant(value.unbounded_shl(shift_count(*count)))),
                     _ => Err(mistyped("<<", args)),
                 }
             }
-            pub fn shift_right(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+            pub fn shift_right(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
                 match (&args[0], &args[1]) {
                     (Datum::$variant(value), Datum::Int4(count)) => Ok(Datum::$variant(value.unbounded_shr(shift_count(*count)))),
                     _ => Err(mistyped(">>", args)),
@@ -122,19 +122,19 @@ macro_rules! float_operators {
             }
             Ok(Datum::$variant(value))
         }
-        pub fn add(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+        pub fn add(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
             let (left, right) = operands(args)?;
             check(left + right, left.is_finite() && right.is_finite(), true)
         }
-        pub fn subtract(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+        pub fn subtract(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
             let (left, right) = operands(args)?;
             check(left - right, left.is_finite() && right.is_finite(), true)
         }
-        pub fn multiply(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+        pub fn multiply(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
             let (left, right) = operands(args)?;
             check(left * right, left.is_finite() && right.is_finite(), left == 0.0 || right == 0.0)
         }
-        pub fn divide(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+        pub fn divide(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
             let (left, right) = operands(args)?;
             if right == 0.0 && !left.is_nan() {
                 return Err(division_by_zero());
@@ -169,7 +169,7 @@ mod float8 {
 
     float_operators!(f64, Float8);
 
-    pub fn power(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    pub fn power(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
         let (base, exponent) = operands(args)?;
         if base == 0.0 && exponent < 0.0 {
             return Err(SqlError::new(
@@ -185,7 +185,7 @@ mod float8 {
         }
         check(base.powf(exponent), base.is_finite() && exponent.is_finite(), base == 0.0)
     }
-    pub fn square_root(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    pub fn square_root(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
         match args[0].as_f64() {
             Some(value) if value < 0.0 => Err(SqlError::new(
                 SqlState::INVALID_ARGUMENT_FOR_POWER_FUNCTION,
@@ -195,12 +195,12 @@ mod float8 {
             None => Err(mistyped("|/", args)),
         }
     }
-    pub fn cube_root(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    pub fn cube_root(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
         args[0].as_f64().map(|value| Datum::Float8(value.cbrt())).ok_or_else(|| mistyped("||/", args))
     }
 }
 
-fn negate_float(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn negate_float(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match &args[0] {
         Datum::Float4(value) => Ok(Datum::Float4(-value)),
         Datum::Float8(value) => Ok(Datum::Float8(-value)),
@@ -208,7 +208,7 @@ fn negate_float(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     }
 }
 
-fn absolute_float(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn absolute_float(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match &args[0] {
         Datum::Float4(value) => Ok(Datum::Float4(value.abs())),
         Datum::Float8(value) => Ok(Datum::Float8(value.abs())),
@@ -218,7 +218,7 @@ fn absolute_float(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 
 macro_rules! numeric_operators {
     ($($name:ident = $method:ident;)*) => {
-        $(fn $name(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+        $(fn $name(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
             match (&args[0], &args[1]) {
                 (Datum::Numeric(left), Datum::Numeric(right)) => left.$method(right).map(Datum::Numeric),
                 _ => Err(mistyped("numeric arithmetic", args)),
@@ -236,21 +236,21 @@ numeric_operators! {
     numeric_power = power;
 }
 
-fn numeric_negate(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn numeric_negate(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match &args[0] {
         Datum::Numeric(value) => Ok(Datum::Numeric(value.neg())),
         _ => Err(mistyped("-", args)),
     }
 }
 
-fn numeric_absolute(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn numeric_absolute(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match &args[0] {
         Datum::Numeric(value) => Ok(Datum::Numeric(value.abs())),
         _ => Err(mistyped("@", args)),
     }
 }
 
-fn identity(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn identity(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(args[0].clone())
 }
 

@@ -2,13 +2,13 @@
 
 use alluvium_base::error::Result;
 
-use super::super::{EvalContext, ScalarFunction};
+use super::super::{ScalarFunction, ValueContext};
 use super::operator;
 use crate::{BaseType, DataType, Datum};
 
 macro_rules! evaluators {
     ($($name:ident: $test:ident;)*) => {
-        $(fn $name(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+        $(fn $name(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
             Ok(Datum::Bool(args[0].compare(&args[1]).$test()))
         })*
     };
@@ -27,7 +27,7 @@ evaluators! {
 /// decide an equality test.
 macro_rules! array_evaluators {
     ($($name:ident: $plain:ident $is_equality:literal;)*) => {
-        $(fn $name(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+        $(fn $name(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
             match args {
                 [Datum::Array(left), _] if !$is_equality => left.require_order()?,
                 [Datum::Array(left), Datum::Array(right)] if left.dimensions == right.dimensions => left.require_equality()?,
@@ -51,7 +51,7 @@ array_evaluators! {
 /// type.
 macro_rules! mixed_evaluators {
     ($($name:ident: $test:ident;)*) => {
-        $(fn $name(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+        $(fn $name(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
             let (left, right) = super::widening::common(&args[0], &args[1], context)?;
             Ok(Datum::Bool(left.compare(&right).$test()))
         })*

@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::super::{EvalContext, ScalarFunction};
+use super::super::{ScalarFunction, ValueContext};
 use super::{mistyped, operator};
 use crate::datetime::{self, DAY_US};
 use crate::{DataType, Datum, Interval};
@@ -33,7 +33,7 @@ pub fn date_to_timestamp(days: i32) -> Result<i64> {
     }
 }
 
-fn date_plus_days(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn date_plus_days(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let (days, count) = match args {
         [Datum::Date(days), Datum::Int4(count)] | [Datum::Int4(count), Datum::Date(days)] => (*days, i64::from(*count)),
         _ => return Err(mistyped("+", args)),
@@ -41,7 +41,7 @@ fn date_plus_days(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     shift_date(days, count)
 }
 
-fn date_minus_days(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn date_minus_days(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Date(days), Datum::Int4(count)] => shift_date(*days, -i64::from(*count)),
         _ => Err(mistyped("-", args)),
@@ -55,7 +55,7 @@ fn shift_date(days: i32, count: i64) -> Result<Datum> {
     datetime::check_date(i64::from(days) + count).map(Datum::Date)
 }
 
-fn date_minus_date(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn date_minus_date(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Date(i32::MIN | i32::MAX), _] | [_, Datum::Date(i32::MIN | i32::MAX)] => Err(infinite("dates")),
         [Datum::Date(left), Datum::Date(right)] => Ok(Datum::Int4(left - right)),
@@ -63,7 +63,7 @@ fn date_minus_date(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     }
 }
 
-fn date_plus_timetz(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn date_plus_timetz(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Date(days), zoned @ Datum::Timetz(..)] | [zoned @ Datum::Timetz(..), Datum::Date(days)] => {
             let midnight = date_to_timestamp(*days)?;
@@ -76,7 +76,7 @@ fn date_plus_timetz(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     }
 }
 
-fn date_plus_time(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn date_plus_time(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Date(days), Datum::Time(time)] | [Datum::Time(time), Datum::Date(days)] => {
             let midnight = date_to_timestamp(*days)?;
@@ -90,14 +90,14 @@ fn date_plus_time(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 /// date, timestamp or timestamptz plus interval, in either order.
-fn plus_interval(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn plus_interval(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [moment, Datum::Interval(interval)] | [Datum::Interval(interval), moment] => shift(moment, interval, context),
         _ => Err(mistyped("+", args)),
     }
 }
 
-fn minus_interval(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn minus_interval(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Time(_) | Datum::Timetz(..), Datum::Interval(interval)] if !interval.is_finite() => {
             Err(infinite("interval from time"))
@@ -107,7 +107,7 @@ fn minus_interval(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     }
 }
 
-fn shift(moment: &Datum, interval: &Interval, context: &EvalContext) -> Result<Datum> {
+fn shift(moment: &Datum, interval: &Interval, context: &ValueContext) -> Result<Datum> {
     match moment {
         Datum::Date(days) => datetime::add_interval(date_to_timestamp(*days)?, interval).map(Datum::Timestamp),
         Datum::Timestamp(local) => datetime::add_interval(*local, interval).map(Datum::Timestamp),
@@ -120,7 +120,7 @@ fn shift(moment: &Datum, interval: &Interval, context: &EvalContext) -> Result<D
     }
 }
 
-fn timestamp_difference(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn timestamp_difference(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let (left, right) = match args {
         [Datum::Timestamp(left), Datum::Timestamp(right)] | [Datum::Timestamptz(left), Datum::Timestamptz(right)] => {
             (*left, *right)
@@ -135,7 +135,7 @@ fn timestamp_difference(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(interval(Interval { months: 0, days, microseconds: microseconds % DAY_US }))
 }
 
-fn time_difference(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn time_difference(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Time(left), Datum::Time(right)] => {
             Ok(interval(Interval { months: 0, days: 0, microseconds: left - right }))
@@ -169,12 +169,12 @@ pub fn add_intervals(left: &Interval, right: &Interval) -> Result<Interval> {
     sum().ok_or_else(interval_out_of_range)?.require_finite()
 }
 
-fn interval_plus_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn interval_plus_interval(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let (left, right) = intervals(args)?;
     add_intervals(left, right).map(interval)
 }
 
-fn interval_minus_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn interval_minus_interval(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let (left, right) = intervals(args)?;
     if !left.is_finite() || !right.is_finite() {
         return add_intervals(left, &right.negated()?).map(interval);
@@ -190,7 +190,7 @@ fn interval_minus_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     difference().ok_or_else(interval_out_of_range)?.require_finite().map(interval)
 }
 
-fn negate_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn negate_interval(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Interval(value)] => value.negated().map(interval),
         _ => Err(mistyped("-", args)),
@@ -244,7 +244,7 @@ fn map_interval(value: &Interval, scale: impl Fn(f64) -> f64) -> Result<Interval
     Ok(Interval { months: whole_months as i32, days: total_days as i32, microseconds: microseconds as i64 })
 }
 
-fn interval_times(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn interval_times(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Interval(value), Datum::Float8(factor)] | [Datum::Float8(factor), Datum::Interval(value)] => {
             scale_interval(value, *factor).map(interval)
@@ -253,7 +253,7 @@ fn interval_times(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     }
 }
 
-fn interval_divided(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn interval_divided(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Interval(_), Datum::Float8(divisor)] if *divisor == 0.0 => {
             Err(SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero"))

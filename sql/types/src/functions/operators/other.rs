@@ -7,7 +7,7 @@ use alluvium_base::supervision::Polled;
 
 use super::super::containers::array::{append, prepend};
 use super::super::framework::define::typed;
-use super::super::{EvalContext, ScalarFunction, Volatility};
+use super::super::{ScalarFunction, ValueContext, Volatility};
 use super::{mistyped, operator};
 use crate::{Array, BaseType, DataType, Datum, Parts};
 
@@ -28,17 +28,17 @@ fn has(array: &Array, element: &Datum) -> Result<bool> {
         && array.elements.iter().any_polled(|own| Ok(!own.is_null() && own.compare(element).is_eq()))?)
 }
 
-fn contains(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn contains(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let (left, right) = arrays("@>", args)?;
     Ok(Datum::Bool(right.elements.iter().all_polled(|element| has(left, element))?))
 }
 
-fn contained(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn contained(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let (left, right) = arrays("<@", args)?;
     Ok(Datum::Bool(left.elements.iter().all_polled(|element| has(right, element))?))
 }
 
-fn overlaps(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn overlaps(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let (left, right) = arrays("&&", args)?;
     Ok(Datum::Bool(left.elements.iter().any_polled(|element| has(right, element))?))
 }
@@ -81,7 +81,7 @@ pub fn concatenate_arrays(left: &Arc<Array>, right: &Arc<Array>) -> Result<Datum
     elements.into_array(left.element, dimensions)
 }
 
-fn array_with_array(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn array_with_array(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Array(left), Datum::Array(right)] => concatenate_arrays(left, right),
         // NULL is the empty array here.

@@ -5,7 +5,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::super::framework::define::bytea;
 use super::super::strings::pattern::{Options, Pattern};
 use super::super::strings::string::lower;
-use super::super::{EvalContext, ScalarFunction};
+use super::super::{ScalarFunction, ValueContext};
 use super::{mistyped, operator};
 use crate::{DataType, Datum};
 
@@ -16,12 +16,12 @@ fn texts<'a>(name: &str, args: &'a [Datum]) -> Result<(&'a str, &'a str)> {
     }
 }
 
-fn concatenate(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn concatenate(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let (left, right) = texts("||", args)?;
     Ok(Datum::Text([left, right].concat().into()))
 }
 
-fn concatenate_bytes(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn concatenate_bytes(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Bytea(left), Datum::Bytea(right)] => Ok(Datum::Bytea([&left[..], &right[..]].concat().into())),
         _ => Err(mistyped("||", args)),
@@ -127,7 +127,7 @@ fn matches_pattern(text: &str, pattern: &str, ignore_case: bool) -> Result<bool>
 
 macro_rules! matchers {
     ($($name:ident($symbol:literal) = |$text:ident, $pattern:ident| $body:expr;)*) => {
-        $(fn $name(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+        $(fn $name(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
             let ($text, $pattern) = texts($symbol, args)?;
             Ok(Datum::Bool($body))
         })*
@@ -146,7 +146,7 @@ matchers! {
 }
 
 /// Unlike a pattern, a prefix does not see the blanks at the end of a padded value, which PostgreSQL converts to text first.
-fn starts_with(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn starts_with(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let (text, prefix) = texts("^@", args)?;
     let text = if matches!(args[0], Datum::Bpchar(_)) { text.trim_end_matches(' ') } else { text };
     Ok(Datum::Bool(text.starts_with(prefix)))

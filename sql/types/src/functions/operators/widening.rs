@@ -9,7 +9,7 @@ use alluvium_base::error::Result;
 use super::mistyped;
 use crate::datetime;
 use crate::functions::framework::define::scalar;
-use crate::functions::{EvalContext, FunctionRef, ScalarFunction};
+use crate::functions::{FunctionRef, ScalarFunction, ValueContext};
 use crate::{DataType, Datum};
 
 static WIDENINGS: [ScalarFunction; 3] = [
@@ -32,17 +32,17 @@ impl FunctionRef {
 }
 
 /// Converts two `date`, `timestamp` or `timestamptz` values to a common type.
-pub(super) fn common(left: &Datum, right: &Datum, context: &EvalContext) -> Result<(Datum, Datum)> {
+pub(super) fn common(left: &Datum, right: &Datum, context: &ValueContext) -> Result<(Datum, Datum)> {
     let is_zoned = matches!(left, Datum::Timestamptz(_)) || matches!(right, Datum::Timestamptz(_));
     let convert = if is_zoned { as_timestamptz } else { as_timestamp };
     Ok((convert(context, std::slice::from_ref(left))?, convert(context, std::slice::from_ref(right))?))
 }
 
-fn as_timestamp(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn as_timestamp(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     local_time(args).map(Datum::Timestamp)
 }
 
-fn as_timestamptz(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn as_timestamptz(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     if let [Datum::Timestamptz(instant)] = args {
         return Ok(Datum::Timestamptz(*instant));
     }

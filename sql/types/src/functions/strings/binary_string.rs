@@ -48,7 +48,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 pub(crate) fn convert_from(bytes: &bytes::Bytes, source: &str) -> Result<Datum> {
     match encoding(source, "source")?.decode(bytes)? {
         Some(text) => Ok(Datum::text(text)),
-        None => crate::binary::decode(bytes, T::TEXT, &crate::functions::EvalContext::detached()),
+        None => crate::binary::decode(bytes, T::TEXT, &crate::functions::ValueContext::detached()),
     }
 }
 

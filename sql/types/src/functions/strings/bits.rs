@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::aggregates::aggregate;
 use crate::functions::framework::define::{int4, scalar, unexpected};
-use crate::functions::{AggregateFunction, AggregateState, EvalContext, ScalarFunction};
+use crate::functions::{AggregateFunction, AggregateState, ScalarFunction, ValueContext};
 use crate::{BitString, DataType as T, Datum};
 
 fn bits(value: &Datum) -> Result<&BitString> {
@@ -52,7 +52,7 @@ struct Combined {
 }
 
 impl AggregateState for Combined {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         if self.so_far.is_null() {
             self.so_far.clone_from(&args[0]);
         } else if !args[0].is_null() {
@@ -61,7 +61,7 @@ impl AggregateState for Combined {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(self.so_far.clone())
     }
 

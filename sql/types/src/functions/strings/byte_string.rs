@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::framework::define::{bytea, int4, int8, scalar, string};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum};
 
 const B: T = T::BYTEA;
@@ -53,7 +53,7 @@ fn trim(args: &[Datum], start: bool, end: bool) -> Result<Datum> {
     Ok(Datum::Bytea(bytes.slice(first..bytes.len() - behind)))
 }
 
-fn overlay(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn overlay(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let bytes = bytea(&args[0])?;
     let placed = bytea(&args[1])?;
     let start = int8(&args[2])? - 1;
@@ -65,7 +65,7 @@ fn overlay(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bytea([&bytes[..within(start)], &placed[..], &bytes[within(start + length)..]].concat().into()))
 }
 
-fn set_bit(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn set_bit(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let mut bytes = bytea(&args[0])?.to_vec();
     let index = int8(&args[1])?;
     let bit = int4(&args[2])?;

@@ -12,7 +12,7 @@ use alluvium_base::supervision::poll;
 use super::string::{append, field_index};
 use crate::collation::{Collator, Rule};
 use crate::functions::framework::define::{array, int4, scalar, string, unexpected};
-use crate::functions::{EvalContext, ScalarFunction, TableFunction};
+use crate::functions::{ScalarFunction, TableBody, TableFunction, ValueContext};
 use crate::{BaseType, DataType as T, Datum, Parts};
 
 const ANY: T = T::new(BaseType::Any);
@@ -31,10 +31,10 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
     name: "string_to_table",
     args: &[T::TEXT, T::TEXT, ANY, ANY],
     columns: &[("string_to_table", T::TEXT)],
-    open: |context, args| {
+    body: TableBody::Plain(|context, args| {
         let fields = if args[0].is_null() { Vec::new() } else { array(&to_array(context, args)?)?.elements.clone() };
         Ok(Box::new(fields.into_iter().map(|field| Ok(vec![field]))))
-    },
+    }),
 }];
 
 fn collator(args: &[Datum]) -> Result<&Collator> {
@@ -73,7 +73,7 @@ fn fields(args: &[Datum]) -> Result<Vec<&str>> {
     Ok(fields)
 }
 
-fn position(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn position(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let text = string(&args[0])?;
     Ok(Datum::Int4(match string(&args[1])? {
         "" => 1,
@@ -83,7 +83,7 @@ fn position(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     }))
 }
 
-fn replace(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn replace(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let mut out = String::new();
     for (at, field) in fields(args)?.into_iter().enumerate() {
         append(&mut out, if at > 0 { string(&args[2])? } else { "" })?;
@@ -92,7 +92,7 @@ fn replace(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::text(out))
 }
 
-fn split_part(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn split_part(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let number = int4(&args[2])?;
     let index = field_index(number)?;
     let mut fields = fields(args)?.into_iter();
@@ -100,7 +100,7 @@ fn split_part(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::text(field.unwrap_or("")))
 }
 
-fn to_array(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn to_array(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let Some(text) = args[0].as_str() else { return Ok(Datum::Null) };
     let collator = collator(args)?;
     let null = if let [_, _, null, _] = args { null.as_str() } else { None };

@@ -7,7 +7,7 @@ use crate::collation::{Rule, case, like, map_elements, plain};
 use crate::functions::extensions::EXTENSIONS;
 use crate::functions::framework::define::{scalar, string, typed, unexpected};
 use crate::functions::{
-    AggregateRef, AggregateState, Builtin, Comparison, EvalContext, FunctionRef, Intrinsic, ScalarFunction,
+    AggregateRef, AggregateState, Builtin, Comparison, FunctionRef, Intrinsic, ScalarFunction, ValueContext,
 };
 use crate::{BaseType, DataType as T, Datum};
 
@@ -93,7 +93,7 @@ pub fn is_collatable(data_type: T) -> bool {
 }
 
 /// Creates error 42804 for COLLATE on a type that is not collatable.
-pub fn not_collatable(data_type: T, context: &EvalContext) -> SqlError {
+pub fn not_collatable(data_type: T, context: &ValueContext) -> SqlError {
     let message = format!("collations are not supported by type {}", data_type.name(context));
     SqlError::new(SqlState::DATATYPE_MISMATCH, message)
 }
@@ -189,14 +189,14 @@ impl AggregateState for OverKeys {
         self.state.expect_values(count);
     }
 
-    fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, context: &ValueContext, args: &[Datum]) -> Result<()> {
         match self.compares {
             true => self.state.update(context, args),
             false => self.state.update(context, &args.iter().map(plain).collect::<Vec<_>>()),
         }
     }
 
-    fn finish(&mut self, context: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, context: &ValueContext) -> Result<Datum> {
         self.state.finish(context).map(|result| plain(&result))
     }
 
@@ -212,7 +212,7 @@ impl AggregateState for OverKeys {
         self.state.is_mergeable()
     }
 
-    fn merge(&mut self, context: &EvalContext, later: &dyn AggregateState) -> Result<()> {
+    fn merge(&mut self, context: &ValueContext, later: &dyn AggregateState) -> Result<()> {
         let later: &Self = later.downcast()?;
         self.state.merge(context, &*later.state)
     }

@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::pattern::{Classes, Found, Options, Pattern};
 use crate::functions::framework::define::{bytea, int4, scalar, string};
-use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::functions::{FunctionRows, ScalarFunction, TableBody, TableFunction, ValueContext};
 use crate::{BaseType, DataType as T, Datum, Parts};
 
 const TEXTS: T = T::array_of(BaseType::Text);
@@ -70,19 +70,29 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 
 /// The set-returning regular expression functions.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[
-    TableFunction { name: "regexp_matches", args: &[S, S], columns: &[("regexp_matches", TEXTS)], open: matches },
-    TableFunction { name: "regexp_matches", args: &[S, S, S], columns: &[("regexp_matches", TEXTS)], open: matches },
+    TableFunction {
+        name: "regexp_matches",
+        args: &[S, S],
+        columns: &[("regexp_matches", TEXTS)],
+        body: TableBody::Plain(matches),
+    },
+    TableFunction {
+        name: "regexp_matches",
+        args: &[S, S, S],
+        columns: &[("regexp_matches", TEXTS)],
+        body: TableBody::Plain(matches),
+    },
     TableFunction {
         name: "regexp_split_to_table",
         args: &[S, S],
         columns: &[("regexp_split_to_table", S)],
-        open: split_to_table,
+        body: TableBody::Plain(split_to_table),
     },
     TableFunction {
         name: "regexp_split_to_table",
         args: &[S, S, S],
         columns: &[("regexp_split_to_table", S)],
-        open: split_to_table,
+        body: TableBody::Plain(split_to_table),
     },
 ];
 
@@ -320,7 +330,7 @@ fn fill(text: &str, found: &Found, replacement: &str, out: &mut String) -> Resul
     alluvium_base::memory::check_value_bytes(out.len())
 }
 
-fn count(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn count(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let pattern = compile("regexp_count", &args[1], args.get(3).map_or(Ok(""), string)?)?;
     let text = string(&args[0])?;
     let from = start_at(text, args.get(2).map_or(Ok(1), int4)?)?;
@@ -346,7 +356,7 @@ fn chosen(function: &str, args: &[Datum], rest: usize) -> Result<Option<(usize, 
     Ok(found.and_then(|found| found.get(part as usize).copied().flatten()))
 }
 
-fn instr(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn instr(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let end = args.get(4).map_or(Ok(0), int4)?;
     if !matches!(end, 0 | 1) {
         return Err(out_of_range("endoption", end));
@@ -357,7 +367,7 @@ fn instr(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Int4(place))
 }
 
-fn substr(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn substr(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let text = string(&args[0])?;
     Ok(chosen("regexp_substr", args, 4)?.map_or(Datum::Null, |(from, to)| Datum::text(&text[from..to])))
 }
@@ -382,7 +392,7 @@ pub(crate) fn split(args: &[Datum], function: &str) -> Result<Vec<Datum>> {
     Ok(parts)
 }
 
-pub(crate) fn matches(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+pub(crate) fn matches(_: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
     if args.iter().any(Datum::is_null) {
         return Ok(Box::new(std::iter::empty()));
     }
@@ -394,7 +404,7 @@ pub(crate) fn matches(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     Ok(Box::new(found.into_iter().map(move |found| Ok(vec![groups(string(&text)?, &found)?]))))
 }
 
-pub(crate) fn split_to_table(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+pub(crate) fn split_to_table(_: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
     if args.iter().any(Datum::is_null) {
         return Ok(Box::new(std::iter::empty()));
     }

@@ -351,12 +351,12 @@ fn chr(code: i32) -> Result<Datum> {
 }
 
 /// The text as a literal of SQL.
-pub(crate) fn quote_literal(text: &str) -> String {
+pub fn quote_literal(text: &str) -> String {
     let prefix = if text.contains('\\') { "E" } else { "" };
     format!("{prefix}'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
-fn quote_nullable(context: &crate::functions::EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+fn quote_nullable(context: &crate::functions::ValueContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     Ok(Datum::text(match &args[0] {
         Datum::Null => "NULL".into(),
         value => quote_literal(string(&cast(value, types[0], T::TEXT, true, context)?)?),

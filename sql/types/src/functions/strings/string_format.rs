@@ -3,7 +3,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::string::{append, quote_literal};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::functions::framework::define::{int8, string};
 use crate::text::{self, quote_identifier};
 use crate::{DataType, Datum};
@@ -13,7 +13,7 @@ fn invalid(message: impl Into<String>) -> SqlError {
 }
 
 /// Fills the arguments into the pattern.
-pub(crate) fn format(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+pub(crate) fn format(context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     if args[0].is_null() {
         return Ok(Datum::Null);
     }

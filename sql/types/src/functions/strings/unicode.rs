@@ -6,7 +6,7 @@ use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed}
 
 use super::pattern::{UNICODE_VERSION, is_assigned};
 use crate::functions::framework::define::{scalar, string};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum};
 
 /// The signatures of the Unicode functions.
@@ -53,7 +53,7 @@ fn normalized(args: &[Datum]) -> Result<String> {
     supervision::poll().map(|()| out)
 }
 
-fn is_normalized(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn is_normalized(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let is_same = normal_form(args)?.eq(string(&args[0])?.chars());
     supervision::poll().map(|()| Datum::Bool(is_same))
 }

@@ -3,7 +3,9 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::framework::define::{int4, numeric, scalar, session, string, unexpected};
-use crate::functions::{EvalContext, FunctionRows, ScalarFunction, SessionFunction as F, TableFunction};
+use crate::functions::{
+    FunctionRows, ScalarFunction, SessionFunction as F, SessionTable, TableBody, TableFunction, ValueContext,
+};
 use crate::text::keywords::{KeywordKind, is_bare_label, keywords};
 use crate::{BaseType, DataType as T, Datum, Numeric, Row};
 
@@ -90,10 +92,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
         name: "pg_identify_object",
         args: &[T::OID, T::OID, T::INT4],
         columns: &[("type", T::TEXT), ("schema", T::TEXT), ("name", T::TEXT), ("identity", T::TEXT)],
-        open: |context, args| match context.session.call(F::PgIdentifyObject, args, context)? {
-            Datum::Array(fields) => rows(Ok(vec![fields.elements.clone()])),
-            _ => rows(Ok(vec![vec![Datum::Null; 4]])),
-        },
+        body: TableBody::Session(SessionTable::PgIdentifyObject),
     },
     TableFunction {
         name: "pg_event_trigger_ddl_commands",
@@ -109,7 +108,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
             ("in_extension", T::BOOL),
             ("command", T::TEXT),
         ],
-        open: |context, _| rows(context.session.system_information()?.ddl_commands(context)),
+        body: TableBody::Session(SessionTable::PgEventTriggerDdlCommands),
     },
     TableFunction {
         name: "pg_event_trigger_dropped_objects",
@@ -128,7 +127,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
             ("address_names", TEXTS),
             ("address_args", TEXTS),
         ],
-        open: |context, _| rows(context.session.system_information()?.dropped_objects()),
+        body: TableBody::Session(SessionTable::PgEventTriggerDroppedObjects),
     },
     super::replication::publication_tables(&[T::TEXT]),
     super::replication::publication_tables(&[TEXTS]),
@@ -136,26 +135,26 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
         name: "aclexplode",
         args: &[TEXTS],
         columns: &[("grantor", T::OID), ("grantee", T::OID), ("privilege_type", T::TEXT), ("is_grantable", T::BOOL)],
-        open: |context, args| rows(explode(context, &args[0])),
+        body: TableBody::Plain(|context, args| rows(explode(context, &args[0]))),
     },
     TableFunction {
         name: "_pg_expandarray",
         args: &[T::new(BaseType::AnyArray)],
         columns: &[("x", T::new(BaseType::AnyElement)), ("n", T::INT4)],
-        open: |_, args| {
+        body: TableBody::Plain(|_, args| {
             let elements = match &args[0] {
                 Datum::Array(array) => array.elements.clone(),
                 _ => Vec::new(),
             };
             let numbered = elements.into_iter().zip(1i32..);
             Ok(Box::new(numbered.map(|(element, number)| Ok(vec![element, Datum::Int4(number)]))))
-        },
+        }),
     },
     TableFunction {
         name: "pg_options_to_table",
         args: &[TEXTS],
         columns: &[("option_name", T::TEXT), ("option_value", T::TEXT)],
-        open: |_, args| {
+        body: TableBody::Plain(|_, args| {
             rows(
                 texts(&args[0])
                     .map(|option| match option.split_once('=') {
@@ -164,7 +163,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
                     })
                     .collect(),
             )
-        },
+        }),
     },
     TableFunction {
         name: "pg_get_keywords",
@@ -176,7 +175,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
             ("catdesc", T::TEXT),
             ("baredesc", T::TEXT),
         ],
-        open: |_, _| {
+        body: TableBody::Plain(|_, _| {
             Ok(Box::new(keywords().map(|(word, kind)| {
                 let (code, description) = match kind {
                     KeywordKind::Unreserved => ("U", "unreserved"),
@@ -192,7 +191,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
                 let [word, code, description, label] = texts;
                 Ok(vec![word, code, Datum::Bool(bare), description, label])
             })))
-        },
+        }),
     },
 ];
 
@@ -211,7 +210,7 @@ fn texts(array: &Datum) -> impl Iterator<Item = &str> {
 
 /// Expands ACL items of the form `grantee=letters/grantor` into rows. Each letter is a privilege, and `*` marks a grant
 /// option.
-fn explode(context: &EvalContext, list: &Datum) -> Result<Vec<Row>> {
+fn explode(context: &ValueContext, list: &Datum) -> Result<Vec<Row>> {
     let mut exploded = Vec::new();
     for item in texts(list) {
         let malformed = || {
@@ -232,17 +231,13 @@ fn explode(context: &EvalContext, list: &Datum) -> Result<Vec<Row>> {
     Ok(exploded)
 }
 
-fn role_oid(context: &EvalContext, name: &str) -> Result<Datum> {
+fn role_oid(context: &ValueContext, name: &str) -> Result<Datum> {
     if name.is_empty() {
         return Ok(Datum::Oid(0));
     }
     let name = crate::text::quoted_identifier(name).map_or_else(|| name.to_owned(), |(name, _)| name);
-    let quoted = crate::text::quote_identifier(&name);
-    match context.session.call(F::ToRegrole, &[Datum::text(quoted)], context)? {
-        // A role that has been dropped is shown by its OID.
-        Datum::Null => Ok(name.parse().map_or(Datum::Null, Datum::Oid)),
-        oid => Ok(oid),
-    }
+    // A role that has been dropped is shown by its OID.
+    Ok(context.object_oid(BaseType::Regrole, &name)?.or_else(|| name.parse().ok()).map_or(Datum::Null, Datum::Oid))
 }
 
 fn privilege_word(letter: char) -> Option<&'static str> {

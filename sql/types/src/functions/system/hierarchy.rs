@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
 
 use crate::functions::framework::define::{boolean, bytea, oid, scalar, session, typed, unexpected};
-use crate::functions::{EvalContext, ScalarFunction, SessionFunction as F, TableFunction, partition_hash};
+use crate::functions::{ScalarFunction, SessionFunction as F, TableBody, TableFunction, ValueContext, partition_hash};
 use crate::{BaseType, DataType as T, Datum, PartitionEntry, TidScheme};
 
 /// The function that builds a member locator, which identifies a row within a table hierarchy. It takes the arguments
@@ -61,7 +61,7 @@ pub fn split_member_locator(locator: &Datum) -> Result<(u32, Datum)> {
     Ok((u32::from_be_bytes(*table), Datum::Bytea(bytes.slice_ref(in_table))))
 }
 
-fn ancestors(context: &EvalContext, relation: &Datum) -> Result<Vec<u32>> {
+fn ancestors(context: &ValueContext, relation: &Datum) -> Result<Vec<u32>> {
     let (Some(catalog), false) = (context.types(), relation.is_null()) else { return Ok(Vec::new()) };
     Ok(catalog.partition_ancestors(oid(relation)?))
 }
@@ -89,15 +89,15 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
         name: "pg_partition_ancestors",
         args: &[T::REGCLASS],
         columns: &[("relid", T::REGCLASS)],
-        open: |context, args| {
+        body: TableBody::Plain(|context, args| {
             Ok(Box::new(ancestors(context, &args[0])?.into_iter().map(|oid| Ok(vec![Datum::Oid(oid)]))))
-        },
+        }),
     },
     TableFunction {
         name: "pg_partition_tree",
         args: &[T::REGCLASS],
         columns: &[("relid", T::REGCLASS), ("parentrelid", T::REGCLASS), ("isleaf", T::BOOL), ("level", T::INT4)],
-        open: |context, args| {
+        body: TableBody::Plain(|context, args| {
             let entries = match (context.types(), &args[0]) {
                 (Some(catalog), Datum::Oid(relation)) => catalog.partition_tree(*relation),
                 _ => Vec::new(),
@@ -110,11 +110,11 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
                     Datum::Int4(level),
                 ])
             })))
-        },
+        }),
     },
 ];
 
-fn satisfies_hash_partition(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+fn satisfies_hash_partition(context: &ValueContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     let [Datum::Oid(table), Datum::Int4(modulus), Datum::Int4(remainder), key @ ..] = args else {
         return Ok(Datum::Bool(false));
     };

@@ -3,10 +3,10 @@
 use alluvium_base::error::{Result, SqlError};
 
 use crate::functions::extensions::{AvailableExtension, Oids, Script, SettingDefinition, SettingValues};
-use crate::functions::framework::define::scalar;
+use crate::functions::framework::define::session;
 use crate::functions::system::service::ServiceRequest;
-use crate::functions::{EvalContext, FunctionRows, TableFunction};
-use crate::{BaseType, DataType as T, Datum, Row};
+use crate::functions::{SessionFunction as F, SessionTable, TableBody, TableFunction};
+use crate::{BaseType, DataType as T, Row};
 
 /// A request that the index advisor's service answers with rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,36 +70,33 @@ const LIST_COLUMNS: &[(&str, T)] = &[
 pub static HYPOPG: AvailableExtension = AvailableExtension {
     trusted: false,
     functions: &[&[
-        scalar("hypopg_drop_index", &[T::OID], T::BOOL, |eval, args| value(AdviceCall::Drop, eval, args)).volatile(),
-        scalar("hypopg_reset", &[], T::VOID, |eval, args| value(AdviceCall::Reset, eval, args)).volatile(),
-        scalar("hypopg_reset_index", &[], T::VOID, |eval, args| value(AdviceCall::Reset, eval, args)).volatile(),
-        scalar("hypopg_relation_size", &[T::OID], T::INT8, |eval, args| value(AdviceCall::Size, eval, args)).volatile(),
-        scalar("hypopg_get_indexdef", &[T::OID], T::TEXT, |eval, args| value(AdviceCall::Definition, eval, args))
-            .volatile(),
-        scalar("hypopg_hide_index", &[T::OID], T::BOOL, |eval, args| value(AdviceCall::Hide, eval, args)).volatile(),
-        scalar("hypopg_unhide_index", &[T::OID], T::BOOL, |eval, args| value(AdviceCall::Unhide, eval, args))
-            .volatile(),
-        scalar("hypopg_unhide_all_indexes", &[], T::VOID, |eval, args| value(AdviceCall::UnhideAll, eval, args))
-            .volatile(),
+        session(F::HypopgDropIndex, &[T::OID], T::BOOL).volatile(),
+        session(F::HypopgReset, &[], T::VOID).volatile(),
+        session(F::HypopgResetIndex, &[], T::VOID).volatile(),
+        session(F::HypopgRelationSize, &[T::OID], T::INT8).volatile(),
+        session(F::HypopgGetIndexdef, &[T::OID], T::TEXT).volatile(),
+        session(F::HypopgHideIndex, &[T::OID], T::BOOL).volatile(),
+        session(F::HypopgUnhideIndex, &[T::OID], T::BOOL).volatile(),
+        session(F::HypopgUnhideAllIndexes, &[], T::VOID).volatile(),
     ]],
     table_functions: &[
         TableFunction {
             name: "hypopg_create_index",
             args: &[T::TEXT],
             columns: &[("indexrelid", T::OID), ("indexname", T::TEXT)],
-            open: |eval, args| rows(AdviceCall::Create, eval, args),
+            body: TableBody::Session(SessionTable::Advice(AdviceCall::Create)),
         },
         TableFunction {
             name: "hypopg",
             args: &[],
             columns: LIST_COLUMNS,
-            open: |eval, args| rows(AdviceCall::List, eval, args),
+            body: TableBody::Session(SessionTable::Advice(AdviceCall::List)),
         },
         TableFunction {
             name: "hypopg_hidden_indexes",
             args: &[],
             columns: &[("indexid", T::OID)],
-            open: |eval, args| rows(AdviceCall::ListHidden, eval, args),
+            body: TableBody::Session(SessionTable::Advice(AdviceCall::ListHidden)),
         },
     ],
     settings: &[SettingDefinition::new(
@@ -126,12 +123,3 @@ pub static HYPOPG: AvailableExtension = AvailableExtension {
     script: Some(Script::HypotheticalViews),
     ..AvailableExtension::new("hypopg", "1.4.1", "Hypothetical indexes for PostgreSQL")
 };
-
-fn rows(call: AdviceCall, eval: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
-    Ok(Box::new(eval.ask_service(call, args)?.into_iter().map(Ok)))
-}
-
-/// Runs an index advice call and returns its single value, or NULL if there is none.
-fn value(call: AdviceCall, eval: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    Ok(eval.ask_service(call, args)?.into_iter().flatten().next().unwrap_or(Datum::Null))
-}

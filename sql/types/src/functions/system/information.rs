@@ -1,95 +1,13 @@
-//! Server and session state that functions and system views read: sessions, settings, locks and sizes.
+//! The records of server and session state that system views show: sessions, settings, locks and sizes.
 
-use alluvium_base::error::Result;
-use alluvium_base::usage::{Counters, DatabaseUsage, IoUsage};
-use alluvium_storage::{Lsn, TreeId};
+use alluvium_storage::Lsn;
 
-use crate::{DataType, TypeLookup};
+use crate::DataType;
 
 type Oid = u32;
 
 /// The superuser that a new store begins with (`postgres`), as in Postgres.
 pub const BOOTSTRAP_ROLE_OID: Oid = 10;
-
-/// Server state: sessions, settings, locks. Each list is a snapshot of that moment.
-pub trait SystemInformation: Send + Sync {
-    /// Connected sessions, for `pg_stat_activity`.
-    fn activity(&self) -> Vec<Activity>;
-    /// The lines of the file of access rules as it is now, for `pg_hba_file_rules`.
-    fn access_rules(&self) -> Result<Vec<super::access::RuleEntry>>;
-    /// Running schema changes, for `alluvium_schema_changes` and the progress views.
-    fn schema_changes(&self) -> Vec<super::progress::SchemaChangeEntry>;
-    /// Returns the named stores (object store locations for COPY) of the cluster.
-    fn named_stores(&self) -> Result<Vec<super::ingest::StoreEntry>>;
-    /// The rows of `alluvium_loaded_files`.
-    fn loaded_files(&self, table: Oid) -> Result<crate::functions::FunctionRows>;
-    /// Running COPY statements, for `pg_stat_progress_copy`.
-    fn copies(&self) -> Vec<CopyEntry>;
-    /// The rows of `pg_stat_statements`.
-    fn statements(&self) -> Vec<StatementTotals>;
-    /// The row of `pg_stat_statements_info`.
-    fn statement_removals(&self) -> StatementRemovals;
-    /// Tables whose columns are in memory, for `alluvium_columnar_tables`.
-    fn columnar_tables(&self) -> Vec<EngineTable>;
-    /// The counters of a table or an index of the session's database, from the transactions that have ended.
-    fn relation_usage(&self, relation: Oid) -> Counters;
-    /// The counters of a database.
-    fn database_usage(&self, database: Oid) -> DatabaseUsage;
-    /// The page reads of all databases.
-    fn io_usage(&self) -> IoUsage;
-    /// The value of a setting, as SHOW prints it.
-    fn setting(&self, name: &str) -> Result<String>;
-    /// The session's settings, for `pg_settings`.
-    fn settings(&self) -> Vec<Setting>;
-    /// Held and awaited locks, for `pg_locks`.
-    fn locks(&self) -> Result<Vec<LockEntry>>;
-    /// The session's prepared statements.
-    fn prepared_statements(&self) -> Vec<PreparedStatementEntry>;
-    /// The session's cursors.
-    fn cursors(&self) -> Vec<CursorEntry>;
-    /// Channels that the session listens to.
-    fn listening_channels(&self) -> Vec<String>;
-    /// Schemas that unqualified names are looked up in.
-    fn search_path(&self) -> Vec<String>;
-    /// Returns the role whose privileges currently apply.
-    fn current_role(&self) -> Oid;
-    /// Whether `session_replication_role` is `replica`.
-    fn is_replica_session(&self) -> bool;
-    /// Whether `restrict_nonsystem_relation_kind` names views.
-    fn restricts_views(&self) -> bool;
-    /// Whether `alluvium.check_constraints` is on.
-    fn checks_constraints(&self) -> bool;
-    /// Whether the running statement applies a change of a subscription. False in the routines that it calls.
-    fn is_applying_change(&self) -> bool;
-    /// The number of triggers that are running, one inside the other.
-    fn trigger_depth(&self) -> i32;
-    /// The transition table that a name means in the running trigger function.
-    fn transition_table(&self, name: &str) -> Option<TransitionTable>;
-    /// The old or new rows of the running trigger with this OID.
-    fn transition_rows(&self, trigger: Oid, new: bool) -> Result<crate::functions::FunctionRows>;
-    /// The rows of `pg_event_trigger_ddl_commands`.
-    fn ddl_commands(&self, eval: &crate::functions::EvalContext) -> Result<Vec<crate::Row>>;
-    /// The rows of `pg_event_trigger_dropped_objects`.
-    fn dropped_objects(&self) -> Result<Vec<crate::Row>>;
-    /// The rows of `pg_get_publication_tables`.
-    fn publication_tables(&self, names: &[&str], eval: &crate::functions::EvalContext) -> Result<Vec<crate::Row>>;
-    /// Returns whether the current role may read a column of a table, or the whole table if `column` is `None`.
-    fn may_read(&self, table: Oid, column: Option<usize>) -> bool;
-    /// Fails with 42501 if a relation's name is qualified by a schema that the role may not use.
-    fn require_usage(&self, relation_name: &str) -> Result<()>;
-    /// The committed catalog of another database.
-    fn catalog_of(&self, database: Oid) -> Result<std::sync::Arc<dyn TypeLookup>>;
-    /// Roughly how many rows a table's tree has by now.
-    fn tree_rows(&self, tree: TreeId) -> Option<f64>;
-    /// The runs of ANALYZE on a table of the session's database, for `pg_stat_user_tables`.
-    fn table_analyses(&self, table: Oid) -> Result<TableAnalyses>;
-    /// Roughly how many pages a tree has by now.
-    fn tree_pages(&self, tree: TreeId) -> Option<f64>;
-    /// Returns the state of a sequence, for a query that reads the sequence as a relation.
-    fn read_sequence(&self, sequence: Oid) -> Result<SequencePosition>;
-    /// Returns the current state of a sequence, or `None` if it has been dropped.
-    fn sequence_position(&self, sequence: Oid) -> Result<Option<SequencePosition>>;
-}
 
 /// A transition table of a trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Named stores, and the functions for the ledger of `COPY … (NEW_FILES)`.
 
 use crate::functions::framework::define::session;
-use crate::functions::{ScalarFunction, SessionFunction as F, TableFunction};
-use crate::{BaseType, DataType as T, Datum};
+use crate::functions::{ScalarFunction, SessionFunction as F, SessionTable, TableBody, TableFunction};
+use crate::{BaseType, DataType as T};
 
 /// A named store (an object store location for COPY) as SQL knows it, without its credentials.
 #[derive(Clone, Debug)]
@@ -34,8 +34,5 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
         ("read_at", T::TIMESTAMPTZ),
         ("reason", T::TEXT),
     ],
-    open: |context, args| match args {
-        [Datum::Oid(table)] => context.session.system_information()?.loaded_files(*table),
-        _ => Ok(Box::new(std::iter::empty())),
-    },
+    body: TableBody::Session(SessionTable::AlluviumLoadedFiles),
 }];

@@ -2,9 +2,8 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::view_query::{EQUALS, select};
 use crate::functions::framework::define::{int4, oid, scalar, session};
-use crate::functions::{ScalarFunction, SessionFunction as F, TableFunction};
+use crate::functions::{ScalarFunction, SessionFunction as F, SessionTable, SnapshotTable, TableBody, TableFunction};
 use crate::text::encoding;
 use crate::{BaseType, DataType as T, Datum};
 
@@ -50,32 +49,32 @@ pub static FUNCTIONS: &[ScalarFunction] =
     ];
 
 /// Defines a strict function whose record the session computes.
-macro_rules! record {
-    ($tag:expr, $args:expr, $columns:expr) => {{
-        const COLUMNS: &[(&str, T)] = $columns;
-        TableFunction {
-            name: $tag.name(),
-            args: $args,
-            columns: COLUMNS,
-            open: |context, args| {
-                let is_null = args.iter().any(Datum::is_null);
-                let row = if is_null { None } else { context.session.call_for_record($tag, args, context)? };
-                Ok(Box::new(std::iter::once(Ok(row.unwrap_or_else(|| vec![Datum::Null; COLUMNS.len()])))))
-            },
-        }
-    }};
+const fn record(
+    name: &'static str,
+    tag: SessionTable,
+    args: &'static [T],
+    columns: &'static [(&'static str, T)],
+) -> TableFunction {
+    TableFunction { name, args, columns, body: TableBody::Session(tag) }
 }
 
 /// The signatures of the functions that return one record.
 pub static RECORD_FUNCTIONS: &[TableFunction] = &[
-    record!(F::PgGetSequenceData, &[T::REGCLASS], &[("last_value", T::INT8), ("is_called", T::BOOL)]),
-    record!(
-        F::PgIdentifyObjectAsAddress,
-        &[T::OID, T::OID, T::INT4],
-        &[("type", T::TEXT), ("object_names", TEXTS), ("object_args", TEXTS)]
+    record(
+        "pg_get_sequence_data",
+        SessionTable::PgGetSequenceData,
+        &[T::REGCLASS],
+        &[("last_value", T::INT8), ("is_called", T::BOOL)],
     ),
-    record!(
-        F::PgSequenceParameters,
+    record(
+        "pg_identify_object_as_address",
+        SessionTable::PgIdentifyObjectAsAddress,
+        &[T::OID, T::OID, T::INT4],
+        &[("type", T::TEXT), ("object_names", TEXTS), ("object_args", TEXTS)],
+    ),
+    record(
+        "pg_sequence_parameters",
+        SessionTable::PgSequenceParameters,
         &[T::OID],
         &[
             ("start_value", T::INT8),
@@ -84,20 +83,22 @@ pub static RECORD_FUNCTIONS: &[TableFunction] = &[
             ("increment", T::INT8),
             ("cycle_option", T::BOOL),
             ("cache_size", T::INT8),
-            ("data_type", T::OID)
-        ]
+            ("data_type", T::OID),
+        ],
     ),
     TableFunction {
         name: "pg_last_committed_xact",
         args: &[],
         columns: &[("xid", T::XID), ("timestamp", T::TIMESTAMPTZ), ("roident", T::OID)],
-        open: |_, _| no_commit_timestamps(),
+        body: TableBody::Plain(|_, _| no_commit_timestamps()),
     },
     TableFunction {
         name: "pg_xact_commit_timestamp_origin",
         args: &[T::XID],
         columns: &[("timestamp", T::TIMESTAMPTZ), ("roident", T::OID)],
-        open: |_, args| Ok(Box::new(std::iter::once(Ok(vec![commit_timestamp(&args[0])?, Datum::Null])))),
+        body: TableBody::Plain(|_, args| {
+            Ok(Box::new(std::iter::once(Ok(vec![commit_timestamp(&args[0])?, Datum::Null]))))
+        }),
     },
 ];
 
@@ -107,20 +108,13 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
         name: "pg_get_loaded_modules",
         args: &[],
         columns: &[("module_name", T::TEXT), ("version", T::TEXT), ("file_name", T::TEXT)],
-        open: |_, _| Ok(Box::new(std::iter::empty())),
+        body: TableBody::Plain(|_, _| Ok(Box::new(std::iter::empty()))),
     },
     TableFunction {
         name: "pg_tablespace_databases",
         args: &[T::OID],
         columns: &[("pg_tablespace_databases", T::OID)],
-        open: |context, args| {
-            let tablespace = oid(&args[0]).unwrap_or(0);
-            select(
-                context,
-                &[("oid", T::OID)],
-                &format!("pg_catalog.pg_database WHERE dattablespace {EQUALS} '{tablespace}'"),
-            )
-        },
+        body: TableBody::Snapshot(SnapshotTable::PgTablespaceDatabases),
     },
 ];
 

@@ -1,11 +1,11 @@
 //! Signatures of the functions of replication slots, and the rows of their views.
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError};
 
 use self::ReplicationFunction as F;
 use crate::functions::system::service::ServiceRequest;
-use crate::functions::{FunctionRows, TableFunction};
-use crate::{BaseType, DataType as T, Datum};
+use crate::functions::{FunctionRows, SessionTable, TableBody, TableFunction};
+use crate::{BaseType, DataType as T};
 
 /// A function with a row type that the replication service answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,14 +97,19 @@ macro_rules! answered {
             name: $name,
             args: $args,
             columns: $columns,
-            open: |context, args| context.ask_service($function, args),
+            body: TableBody::Session(SessionTable::Replication($function)),
         }
     };
 }
 
 const fn physical(args: &'static [T]) -> TableFunction {
     let name = "pg_create_physical_replication_slot";
-    TableFunction { name, args, columns: CREATED, open: |_, _| Err(SqlError::unsupported("physical replication")) }
+    TableFunction {
+        name,
+        args,
+        columns: CREATED,
+        body: TableBody::Plain(|_, _| Err(SqlError::unsupported("physical replication"))),
+    }
 }
 
 /// Returns `pg_get_publication_tables` for a list of names, or for an array of names.
@@ -119,19 +124,7 @@ pub(super) const fn publication_tables(args: &'static [T]) -> TableFunction {
         name: PUBLICATION_TABLES,
         args,
         columns: COLUMNS,
-        open: |context, args| {
-            let names = match args {
-                [Datum::Array(array)] => &array.elements[..],
-                [Datum::Null] => &[],
-                names => names,
-            };
-            let Some(names) = names.iter().map(Datum::as_str).collect::<Option<Vec<_>>>() else {
-                let message = "null array element not allowed in this context";
-                return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
-            };
-            let rows = context.session.system_information()?.publication_tables(&names, context)?;
-            Ok(Box::new(rows.into_iter().map(Ok)))
-        },
+        body: TableBody::Session(SessionTable::PgGetPublicationTables),
     }
 }
 

@@ -8,9 +8,6 @@ use std::any::Any;
 
 use alluvium_base::error::Result;
 
-use crate::Datum;
-use crate::functions::EvalContext;
-
 /// A request that a service of the server answers.
 pub trait ServiceRequest: Any {
     /// The type of the answer.
@@ -18,14 +15,4 @@ pub trait ServiceRequest: Any {
 
     /// Returns the fallback result for a server that does not have the service. A context without a session fails instead.
     fn without_service() -> Result<Self::Answer>;
-}
-
-impl EvalContext {
-    /// Passes a request to its service. `args` are the arguments of the SQL function, unless the request itself holds them.
-    pub fn ask_service<R: ServiceRequest>(&self, request: R, args: &[Datum]) -> Result<R::Answer> {
-        match self.session.clone().ask_service(&request, args, self)? {
-            Some(answer) => Ok(*answer.downcast().expect("a handler returns the answer type of its request")),
-            None => R::without_service(),
-        }
-    }
 }

@@ -1,7 +1,9 @@
 //! Signatures of session functions: sequences, settings, identity, and catalog information.
 
-use crate::functions::framework::define::{array, scalar, session};
-use crate::functions::{ScalarFunction, SessionFunction as F, TableFunction};
+use crate::functions::framework::define::{array, catalog, scalar, session};
+use crate::functions::{
+    CatalogFunction as C, ScalarFunction, SessionFunction as F, SessionTable, TableBody, TableFunction,
+};
 use crate::text::{format_type_oid, type_of_oid};
 use crate::{BaseType, DataType as T, Datum};
 
@@ -18,13 +20,13 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::Lastval, &[], T::INT8).volatile(),
     session(F::Setval, &[T::REGCLASS, T::INT8], T::INT8).volatile(),
     session(F::Setval, &[T::REGCLASS, T::INT8, T::BOOL], T::INT8).volatile(),
-    session(F::CurrentUser, &[], T::NAME),
-    session(F::CurrentRole, &[], T::NAME),
-    session(F::SessionUser, &[], T::NAME),
+    catalog(C::CurrentUser, &[], T::NAME),
+    catalog(C::CurrentRole, &[], T::NAME),
+    catalog(C::SessionUser, &[], T::NAME),
     session(F::SystemUser, &[], T::TEXT),
-    session(F::User, &[], T::NAME),
-    session(F::CurrentDatabase, &[], T::NAME),
-    session(F::CurrentCatalog, &[], T::NAME),
+    catalog(C::User, &[], T::NAME),
+    catalog(C::CurrentDatabase, &[], T::NAME),
+    catalog(C::CurrentCatalog, &[], T::NAME),
     session(F::CurrentSchema, &[], T::NAME),
     session(F::CurrentSchemas, &[T::BOOL], NAMES),
     session(F::CurrentQuery, &[], T::TEXT).volatile(),
@@ -38,8 +40,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgNotify, &[T::TEXT, T::TEXT], T::VOID).nullable().volatile(),
     session(F::PgNotificationQueueUsage, &[], T::FLOAT8).volatile(),
     session(F::SetConfig, &[T::TEXT, T::TEXT, T::BOOL], T::TEXT).nullable().volatile(),
-    session(F::CurrentSetting, &[T::TEXT], T::TEXT),
-    session(F::CurrentSetting, &[T::TEXT, T::BOOL], T::TEXT),
+    catalog(C::CurrentSetting, &[T::TEXT], T::TEXT),
+    catalog(C::CurrentSetting, &[T::TEXT, T::BOOL], T::TEXT),
     session(F::Age, &[T::XID], T::INT4),
     session(F::TxidCurrent, &[], T::INT8),
     session(F::TxidCurrentIfAssigned, &[], T::INT8).volatile(),
@@ -68,7 +70,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::InetServerPort, &[], T::INT4),
     session(F::InetClientAddr, &[], T::INET),
     session(F::InetClientPort, &[], T::INT4),
-    session(F::PgGetUserbyid, &[T::OID], T::NAME),
+    catalog(C::PgGetUserbyid, &[T::OID], T::NAME),
     session(F::PgGetExpr, &[T::PG_NODE_TREE, T::OID], T::TEXT),
     session(F::PgGetExpr, &[T::PG_NODE_TREE, T::OID, T::BOOL], T::TEXT),
     session(F::PgGetExpr, &[T::TEXT, T::OID], T::TEXT),
@@ -108,8 +110,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::PgTsConfigIsVisible, &[T::OID], T::BOOL),
     session(F::PgGetReplicaIdentityIndex, &[T::REGCLASS], T::REGCLASS),
     session(F::PgRelationIsPublishable, &[T::REGCLASS], T::BOOL),
-    session(F::RowSecurityActive, &[T::OID], T::BOOL),
-    session(F::RowSecurityActive, &[T::TEXT], T::BOOL),
+    catalog(C::RowSecurityActive, &[T::OID], T::BOOL),
+    catalog(C::RowSecurityActive, &[T::TEXT], T::BOOL),
     session(F::PgTriggerDepth, &[], T::INT4),
     session(F::PgRelationIsUpdatable, &[T::REGCLASS, T::BOOL], T::INT4),
     session(F::PgColumnIsUpdatable, &[T::REGCLASS, T::INT2, T::BOOL], T::BOOL),
@@ -193,10 +195,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
     name: "pg_listening_channels",
     args: &[],
     columns: &[("pg_listening_channels", T::TEXT)],
-    open: |context, _| {
-        let channels = context.session.system_information()?.listening_channels();
-        Ok(Box::new(channels.into_iter().map(|channel| Ok(vec![Datum::text(channel)]))))
-    },
+    body: TableBody::Session(SessionTable::PgListeningChannels),
 }];
 
 /// The threshold below which sizes are shown in bytes.

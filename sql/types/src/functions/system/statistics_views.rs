@@ -2,20 +2,16 @@
 //!
 //! The number of a backend is its process number.
 
-use alluvium_base::error::Result;
-
-use super::view_query::{EQUALS, lookup, select};
-use crate::functions::framework::define::scalar;
-use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
-use crate::{DataType as T, Datum};
+use crate::DataType as T;
+use crate::functions::framework::define::snapshot;
+use crate::functions::{ScalarFunction, SnapshotFunction, SnapshotTable, TableBody, TableFunction, ViewColumn};
 
 macro_rules! columns_of_views {
     ($($view:literal by $key:literal: $key_type:ident { $($name:literal => $column:literal: $type:ident,)* })*) => {
         &[$($(
-            scalar($name, &[T::$key_type], T::$type, |context, args| {
-                lookup(context, $view, &[($key, &args[0])], $column, T::$type)
-            })
-            .volatile(),
+            snapshot($name, &[T::$key_type], T::$type, SnapshotFunction::ViewColumn(
+                &ViewColumn { view: $view, key: $key, column: $column, data_type: T::$type },
+            )),
         )*)*]
     };
 }
@@ -81,16 +77,22 @@ pub static FUNCTIONS: &[ScalarFunction] = columns_of_views! {
 
 /// The functions that return rows of sessions.
 pub static TABLE_FUNCTIONS: &[TableFunction] = &[
-    TableFunction { name: "pg_stat_get_activity", args: &[T::INT4], columns: ACTIVITY_COLUMNS, open: activity },
+    TableFunction {
+        name: "pg_stat_get_activity",
+        args: &[T::INT4],
+        columns: ACTIVITY_COLUMNS,
+        body: TableBody::Snapshot(SnapshotTable::PgStatGetActivity),
+    },
     TableFunction {
         name: "pg_stat_get_backend_idset",
         args: &[],
         columns: &[("pg_stat_get_backend_idset", T::INT4)],
-        open: |context, _| select(context, &[("pid", T::INT4)], "pg_catalog.pg_stat_activity"),
+        body: TableBody::Snapshot(SnapshotTable::PgStatGetBackendIdset),
     },
 ];
 
-const ACTIVITY_COLUMNS: &[(&str, T)] = &[
+/// The columns of `pg_stat_get_activity`.
+pub const ACTIVITY_COLUMNS: &[(&str, T)] = &[
     ("datid", T::OID),
     ("pid", T::INT4),
     ("usesysid", T::OID),
@@ -123,19 +125,3 @@ const ACTIVITY_COLUMNS: &[(&str, T)] = &[
     ("leader_pid", T::INT4),
     ("query_id", T::INT8),
 ];
-
-/// Implements `pg_stat_get_activity`, which returns all sessions for NULL.
-fn activity(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
-    let source = |column: &'static str| match column {
-        "pid" => "a.pid",
-        "gss_auth" | "gss_enc" | "gss_delegation" => "false",
-        "gss_princ" => "NULL",
-        "ssl" => column,
-        _ => column.trim_start_matches("ssl").trim_start_matches('_'),
-    };
-    let columns: Vec<_> = ACTIVITY_COLUMNS.iter().map(|(name, data_type)| (source(name), *data_type)).collect();
-    let filter = args[0].as_i64().map_or_else(String::new, |process| format!("WHERE a.pid {EQUALS} ({process})"));
-    let from =
-        format!("pg_catalog.pg_stat_activity a LEFT JOIN pg_catalog.pg_stat_ssl s ON a.pid {EQUALS} s.pid {filter}");
-    select(context, &columns, &from)
-}

@@ -3,10 +3,10 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::functions::framework::define::scalar;
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum};
 
-pub(crate) fn not_a_trigger(_: &EvalContext, _: &[Datum]) -> Result<Datum> {
+pub(crate) fn not_a_trigger(_: &ValueContext, _: &[Datum]) -> Result<Datum> {
     Err(SqlError::new(SqlState::TRIGGER_PROTOCOL_VIOLATED, "trigger functions can only be called as triggers"))
 }
 

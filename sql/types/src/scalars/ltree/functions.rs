@@ -6,7 +6,7 @@ use super::{MAX_LEVELS, labels, path, pattern, too_many, word_query};
 use crate::extension::ltree::LTREE;
 use crate::functions::framework::define::{int4, int8, scalar, string, unexpected};
 use crate::functions::hash::hash;
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{BaseType, DataType as T, Datum};
 
 const L: T = T::new(BaseType::Ltree);
@@ -125,7 +125,7 @@ fn part(whole: &[u8], start: i64, end: i64) -> Result<Datum> {
 }
 
 /// Implements `subpath`. A negative offset or length counts from the end.
-fn subpath(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn subpath(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let whole = bytes(&args[0])?;
     let count = labels(whole).count() as i64;
     let offset = i64::from(int4(&args[1])?);
@@ -135,7 +135,7 @@ fn subpath(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 /// The position of the first occurrence of a path in another from an offset on, or -1.
-fn index(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn index(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let whole = bytes(&args[0])?;
     let wanted = bytes(&args[1])?;
     let offset = args.get(2).map_or(Ok(0), int4)?;

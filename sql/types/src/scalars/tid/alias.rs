@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use super::{NARROW_BYTES, block_and_offset, from_block_and_offset};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 
 /// The offsets that are reserved for aliases. They are positive as 16-bit integers, and 32767 remains an ordinary bound.
 const OFFSETS: Range<u16> = 0x6000..0x7000;
@@ -99,24 +99,24 @@ pub(super) fn is_alias(narrow: [u8; NARROW_BYTES]) -> bool {
 }
 
 /// Returns the alias of a wide tid, and remembers the tid.
-pub(super) fn issue(tid: &[u8], context: &EvalContext) -> Alias {
+pub(super) fn issue(tid: &[u8], context: &ValueContext) -> Alias {
     // With a weaker hash, a user could easily choose a key that has the alias of another row.
     let (block, offset) = block_and_offset(*Sha256::digest(tid).first_chunk().expect("a digest has 32 bytes"));
     let alias = from_block_and_offset(block % BLOCKS, OFFSETS.start + offset % (OFFSETS.end - OFFSETS.start));
-    if let Some(aliases) = context.session.tid_aliases() {
+    if let Some(aliases) = context.tid_aliases() {
         aliases.remember(alias, tid);
     }
     alias
 }
 
 /// Returns the tid that an alias stands for. Fails with 0A000 if that is not known.
-pub(super) fn resolve(alias: Alias, context: &EvalContext) -> Result<Bytes> {
+pub(super) fn resolve(alias: Alias, context: &ValueContext) -> Result<Bytes> {
     // The result depends on what is remembered now, so a plan that contains it must not be cached.
-    context.session.clock_was_read();
-    match context.session.tid_aliases().and_then(|aliases| aliases.tid_of(alias)) {
+    context.clock_was_read();
+    match context.tid_aliases().and_then(|aliases| aliases.tid_of(alias)) {
         Some(tid) => Ok(Bytes::copy_from_slice(&tid)),
         // The value comes from another server. It is kept as data, and a comparison with a `ctid` fails.
-        None if context.session.loads_foreign_data() => Ok(Bytes::copy_from_slice(&alias)),
+        None if context.loads_foreign_data() => Ok(Bytes::copy_from_slice(&alias)),
         None => Err(expired(alias)),
     }
 }

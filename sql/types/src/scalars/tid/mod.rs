@@ -35,7 +35,7 @@ use num_bigint::BigUint;
 pub use self::alias::{SharedTidAliases, TidAliases, require_resolved_tid};
 pub use self::revision::tid_with_revision;
 pub use self::secret::KeySecret;
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::text::invalid_input;
 
 /// The stored form of `(4294967295,0)`, the `ctid` of a row that has not been written yet.
@@ -222,17 +222,17 @@ fn number(tid: &[u8]) -> &[u8] {
 }
 
 /// Returns the binary format, from which the text is also made.
-pub(crate) fn encode(tid: &[u8], context: &EvalContext) -> [u8; NARROW_BYTES] {
+pub(crate) fn encode(tid: &[u8], context: &ValueContext) -> [u8; NARROW_BYTES] {
     narrow(tid).unwrap_or_else(|| alias::issue(tid, context))
 }
 
 /// Reads the binary format; `None` if it is malformed.
-pub(crate) fn decode(bytes: &[u8], context: &EvalContext) -> Result<Option<Bytes>> {
+pub(crate) fn decode(bytes: &[u8], context: &ValueContext) -> Result<Option<Bytes>> {
     bytes.try_into().ok().map(|narrow| read(narrow, context)).transpose()
 }
 
 /// Reverses [`encode`].
-fn read(narrow: [u8; NARROW_BYTES], context: &EvalContext) -> Result<Bytes> {
+fn read(narrow: [u8; NARROW_BYTES], context: &ValueContext) -> Result<Bytes> {
     if alias::is_alias(narrow) {
         return alias::resolve(narrow, context);
     }
@@ -251,13 +251,13 @@ fn from_block_and_offset(block: u32, offset: u16) -> [u8; NARROW_BYTES] {
 }
 
 /// Appends `(block,offset)`.
-pub(crate) fn format(tid: &[u8], context: &EvalContext, out: &mut String) {
+pub(crate) fn format(tid: &[u8], context: &ValueContext, out: &mut String) {
     let (block, offset) = block_and_offset(encode(tid, context));
     let _ = write!(out, "({block},{offset})");
 }
 
 /// Reads `(block,offset)`. As in PostgreSQL, text around the parentheses is ignored, and a block may be a negative 32-bit number.
-pub(crate) fn parse(text: &str, context: &EvalContext) -> Result<Bytes> {
+pub(crate) fn parse(text: &str, context: &ValueContext) -> Result<Bytes> {
     let numbers = || {
         let (block, offset) = text.split_once('(')?.1.split_once(')')?.0.split_once(',')?;
         let block = block.trim().parse().or_else(|_| block.trim().parse().map(i32::cast_unsigned)).ok()?;

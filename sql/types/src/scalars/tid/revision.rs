@@ -69,12 +69,12 @@ pub(super) fn stored(block: &[u8], offset: u16) -> Option<Bytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::functions::EvalContext;
+    use crate::functions::ValueContext;
     use crate::scalars::tid::{decode, encode, format, narrow, parse};
 
     #[test]
     fn versions_sort_by_key_and_are_read_back() {
-        let context = EvalContext::detached();
+        let context = ValueContext::detached();
         let mut before = Bytes::new();
         for key in [1_u128, 16_383, 0, 16_384, (1 << 31) - 1, u128::MAX] {
             for revision in [0, 1, 15, 16, 255, 256, u32::MAX] {

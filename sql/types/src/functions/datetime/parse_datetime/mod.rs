@@ -11,7 +11,7 @@ use crate::datetime::{
     Abbreviation, SECOND_US, check_date, check_timestamp, round_to_digits, timestamp_from_parts, utc_from_local,
 };
 use crate::functions::framework::define::{scalar, string};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum};
 
 /// The signatures of `to_date` and `to_timestamp`.
@@ -24,7 +24,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("to_timestamp", &[T::TEXT, T::TEXT], T::TIMESTAMPTZ, to_timestamp).stable(),
 ];
 
-fn to_timestamp(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn to_timestamp(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let text = string(&args[0])?;
     let fields = read(text, string(&args[1])?, &context.time_zone())?;
     let (days, time_us) = fields.moment(text)?;

@@ -4,7 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::item::Item;
 use super::moment::Moment;
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::jsonpath::PathMethod;
 use crate::{Numeric, json, text};
 
@@ -14,7 +14,7 @@ pub(super) fn moment_text<'a>(item: &'a Item<'_>, method: PathMethod) -> Result<
     item.as_str().ok_or_else(|| SqlError::new(SqlState::new("22031"), message()))
 }
 
-pub(super) fn convert(method: PathMethod, item: &Item<'_>, zone: Option<&EvalContext>) -> Result<Item<'static>> {
+pub(super) fn convert(method: PathMethod, item: &Item<'_>, zone: Option<&ValueContext>) -> Result<Item<'static>> {
     let name = method.name();
     let refused = |message: String| SqlError::new(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);
     let only = |kinds: &str| refused(format!("jsonpath item method .{name}() can only be applied to a {kinds} value"));

@@ -17,7 +17,7 @@ pub(crate) use variables::write_passed;
 
 use crate::functions::framework::define::{boolean, jsonb, scalar, string};
 use crate::functions::strings::pattern::{Options, Pattern};
-use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::functions::{FunctionRows, ScalarFunction, TableBody, TableFunction, ValueContext};
 use crate::json::{Draft, Json, JsonObject, JsonRef, Jsonb};
 use crate::jsonpath::{JsonPath, parse};
 use crate::{DataType as T, Datum};
@@ -64,7 +64,7 @@ macro_rules! queries {
     ($($name:literal $args:expr, $has_zone:literal;)*) => {
         /// The set-returning SQL/JSON path functions.
         pub static TABLE_FUNCTIONS: &[TableFunction] =
-            &[$(TableFunction { name: $name, args: $args, columns: &[($name, T::JSONB)], open: |context, args| query(args, $has_zone.then_some(context)) },)*];
+            &[$(TableFunction { name: $name, args: $args, columns: &[($name, T::JSONB)], body: TableBody::Plain(|context, args| query(args, $has_zone.then_some(context))) },)*];
     };
 }
 
@@ -118,7 +118,7 @@ pub fn path_pattern(pattern: &str, flags: &str) -> Result<Arc<Pattern>> {
 
 /// Returns the items that a path selects. With `silent`, returns the items found before the first error. If `zone` is
 /// given, its time zone may be used.
-fn found(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Vec<Jsonb>> {
+fn found(args: &[Datum], silent: bool, zone: Option<&ValueContext>) -> Result<Vec<Jsonb>> {
     let mut items = Vec::new();
     evaluate(args, silent, |path, root, variables| {
         run::run(path, root, Variables::Plain(variables), zone, &mut |item| {
@@ -138,7 +138,7 @@ pub(crate) struct Selected {
 
 /// Returns the items that the path of an SQL/JSON query function selects. The arguments are the document, the path and
 /// the values of PASSING.
-pub(crate) fn select(args: &[Datum], context: &EvalContext) -> Result<Vec<Selected>> {
+pub(crate) fn select(args: &[Datum], context: &ValueContext) -> Result<Vec<Selected>> {
     let mut items = Vec::new();
     evaluate(args, false, |path, root, variables| {
         run::run(path, root, Variables::Passed(variables), Some(context), &mut |item| {
@@ -151,7 +151,7 @@ pub(crate) fn select(args: &[Datum], context: &EvalContext) -> Result<Vec<Select
 }
 
 /// Returns whether [`select`] would find an item.
-pub(crate) fn selects_any(args: &[Datum], context: &EvalContext) -> Result<bool> {
+pub(crate) fn selects_any(args: &[Datum], context: &ValueContext) -> Result<bool> {
     let found = evaluate(args, false, |path, root, variables| {
         run::exists(path, root, Variables::Passed(variables), Some(context))
     })?;
@@ -182,12 +182,12 @@ fn is_suppressible(error: &SqlError) -> bool {
     error.code().starts_with("22")
 }
 
-fn exists(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Datum> {
+fn exists(args: &[Datum], silent: bool, zone: Option<&ValueContext>) -> Result<Datum> {
     Ok(evaluate(args, silent, |path, root, variables| run::exists(path, root, Variables::Plain(variables), zone))?
         .map_or(Datum::Null, Datum::Bool))
 }
 
-fn matches(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Datum> {
+fn matches(args: &[Datum], silent: bool, zone: Option<&ValueContext>) -> Result<Datum> {
     let items = found(args, silent, zone)?;
     let single = if let [item] = items.as_slice() { Some(item.root().read()?) } else { None };
     match single {
@@ -198,17 +198,17 @@ fn matches(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<D
     }
 }
 
-fn all(args: &[Datum], zone: Option<&EvalContext>) -> Result<Datum> {
+fn all(args: &[Datum], zone: Option<&ValueContext>) -> Result<Datum> {
     let items = found(args, silent(args)?, zone)?;
     Draft::array(items.iter().map(Jsonb::root))?.into_datum()
 }
 
-fn first(args: &[Datum], zone: Option<&EvalContext>) -> Result<Datum> {
+fn first(args: &[Datum], zone: Option<&ValueContext>) -> Result<Datum> {
     let items = found(args, silent(args)?, zone)?;
     Ok(items.into_iter().next().map_or(Datum::Null, Datum::Jsonb))
 }
 
-fn query(args: &[Datum], zone: Option<&EvalContext>) -> Result<FunctionRows> {
+fn query(args: &[Datum], zone: Option<&ValueContext>) -> Result<FunctionRows> {
     if args.iter().any(Datum::is_null) {
         return Ok(Box::new(std::iter::empty()));
     }

@@ -8,7 +8,7 @@ use crate::cast::cast;
 use crate::datetime::{
     SECOND_US, check_date, check_timestamp, comparable_midnight, offset_at, timestamp_from_parts, utc_from_local,
 };
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::functions::datetime::parse_datetime::{Standard, read_standard};
 use crate::jsonpath::PathMethod;
 use crate::{DataType as T, Datum};
@@ -55,7 +55,7 @@ impl Moment {
     }
 
     /// Returns the text that the output function of the item's type gives.
-    pub fn sql_text(&self, context: &EvalContext) -> Result<String> {
+    pub fn sql_text(&self, context: &ValueContext) -> Result<String> {
         crate::text::to_string(&self.value, self.data_type(), context)
     }
 
@@ -86,7 +86,8 @@ impl Moment {
             jiff::tz::Offset::from_seconds(self.east).map_err(|error| SqlError::internal(error.to_string()))?;
         let formats =
             crate::functions::Formats { time_zone: jiff::tz::TimeZone::fixed(offset), ..Default::default() }.into();
-        let context = EvalContext { formats, ..EvalContext::detached() };
+        let mut context = ValueContext::detached();
+        context.formats = formats;
         let text = crate::functions::documents::json_build::key(&context, &self.value, self.data_type())?;
         Ok(if matches!(self.value, Datum::Timetz(..)) && self.east % 3600 == 0 { text + ":00" } else { text })
     }
@@ -106,7 +107,7 @@ impl Moment {
     }
 
     /// The result of `.datetime()`, `.date()` and the like for a string in a format of ISO 8601.
-    pub fn by_method(text: &str, method: PathMethod, zone: Option<&EvalContext>) -> Result<Self> {
+    pub fn by_method(text: &str, method: PathMethod, zone: Option<&ValueContext>) -> Result<Self> {
         let name = method.name();
         let unrecognized =
             || SqlError::new(SqlState::new("22031"), format!("{name} format is not recognized: \"{text}\""));
@@ -142,9 +143,9 @@ impl Moment {
     }
 
     /// Casts the value to another date or time type. A cast that depends on the time zone needs `zone`.
-    fn converted(&self, to: T, zone: Option<&EvalContext>) -> Result<Self> {
+    fn converted(&self, to: T, zone: Option<&ValueContext>) -> Result<Self> {
         let from = self.data_type();
-        let detached = EvalContext::detached();
+        let detached = ValueContext::detached();
         let context = if [from, to].iter().any(|of| matches!(*of, T::TIMETZ | T::TIMESTAMPTZ)) {
             require_zone(from, to, zone)?
         } else {
@@ -160,7 +161,7 @@ impl Moment {
     }
 
     /// Compares two date or time values. Returns `None` if one is a time and the other is a date or timestamp.
-    pub fn compare(&self, other: &Self, zone: Option<&EvalContext>) -> Result<Option<Ordering>> {
+    pub fn compare(&self, other: &Self, zone: Option<&ValueContext>) -> Result<Option<Ordering>> {
         let mine = self.parts();
         let theirs = other.parts();
         if mine.0 > theirs.0 {
@@ -182,7 +183,7 @@ impl Moment {
     }
 }
 
-fn require_zone(from: T, to: T, zone: Option<&EvalContext>) -> Result<&EvalContext> {
+fn require_zone(from: T, to: T, zone: Option<&ValueContext>) -> Result<&ValueContext> {
     zone.ok_or_else(|| {
         let from = from.builtin_internal_name();
         let to = to.builtin_internal_name();

@@ -14,7 +14,7 @@ use super::item::{Item, Object};
 use super::moment::Moment;
 use super::path_pattern;
 use super::variables::Variables;
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::json::{JsonArray, JsonRef};
 use crate::jsonpath::{JsonPath, PathExpr, PathMethod, PathOperator, PathStep};
 use crate::{Numeric, json};
@@ -24,7 +24,7 @@ struct Run<'a> {
     variables: Variables<'a>,
     strict: bool,
     /// The context with the session's time zone, if comparisons may use that zone.
-    zone: Option<&'a EvalContext>,
+    zone: Option<&'a ValueContext>,
     /// The number of objects that `.keyvalue()` has taken apart, which is the `id` of the next.
     objects: Cell<i64>,
 }
@@ -44,7 +44,7 @@ pub(super) fn run(
     path: &JsonPath,
     root: JsonRef<'_>,
     variables: Variables<'_>,
-    zone: Option<&EvalContext>,
+    zone: Option<&ValueContext>,
     found: &mut dyn FnMut(&Item<'_>) -> Result<()>,
 ) -> Result<()> {
     let run = Run { root: Item::of(root)?, variables, strict: path.strict, zone, objects: Cell::new(0) };
@@ -61,7 +61,7 @@ pub(super) fn exists(
     path: &JsonPath,
     root: JsonRef<'_>,
     variables: Variables<'_>,
-    zone: Option<&EvalContext>,
+    zone: Option<&ValueContext>,
 ) -> Result<bool> {
     let run = Run { root: Item::of(root)?, variables, strict: path.strict, zone, objects: Cell::new(0) };
     run.exists(&path.expr, Place { current: &run.root, length: None, lenient: false })
@@ -513,7 +513,7 @@ fn compare(
     operator: PathOperator,
     left: &Item<'_>,
     right: &Item<'_>,
-    zone: Option<&EvalContext>,
+    zone: Option<&ValueContext>,
 ) -> Result<Option<bool>> {
     if operator == PathOperator::StartsWith {
         return Ok(left.as_str().zip(right.as_str()).map(|(text, start)| text.starts_with(start)));

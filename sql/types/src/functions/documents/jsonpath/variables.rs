@@ -4,7 +4,7 @@ use alluvium_base::error::{Result, SqlError};
 
 use super::item::Item;
 use super::moment::Moment;
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::functions::documents::json_build::write_json;
 use crate::json::{Json, JsonObject};
 use crate::{DataType, Datum};
@@ -20,7 +20,7 @@ pub(super) enum Variables<'a> {
 
 /// Appends a value of a PASSING clause as a JSON array. JSON has no dates and times, so the array holds three numbers for
 /// such a value. Any other value is its only element.
-pub(crate) fn write_passed(context: &EvalContext, value: &Datum, data_type: DataType, out: &mut String) -> Result<()> {
+pub(crate) fn write_passed(context: &ValueContext, value: &Datum, data_type: DataType, out: &mut String) -> Result<()> {
     out.push('[');
     match Moment::of(value) {
         Some(moment) => out.push_str(&moment.to_numbers().map(|number| number.to_string()).join(",")),

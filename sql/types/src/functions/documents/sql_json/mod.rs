@@ -11,7 +11,7 @@ pub use table::table_rows;
 use super::json::{items, members};
 use super::json_build::{key, null_key, to_json, write_json};
 use crate::functions::framework::define::{array, boolean, string, typed};
-use crate::functions::{EvalContext, FunctionRef, ScalarFunction, Volatility};
+use crate::functions::{FunctionRef, ScalarFunction, ValueContext, Volatility};
 use crate::{BaseType, DataType, Datum, json};
 
 /// An internal function behind the SQL/JSON syntax. Each variant documents its arguments.
@@ -44,7 +44,7 @@ pub enum Form {
 
 const ANY: DataType = DataType::new(BaseType::Any);
 
-type Body = fn(&EvalContext, &[Datum], &[DataType]) -> Result<Datum>;
+type Body = fn(&ValueContext, &[Datum], &[DataType]) -> Result<Datum>;
 
 /// Returns an immutable and a stable variant of a function.
 const fn both(name: &'static str, strict: bool, body: Body) -> [ScalarFunction; 2] {
@@ -98,7 +98,7 @@ pub(crate) fn note_key(keys: &mut HashSet<String>, key: &str) -> Result<()> {
     Err(SqlError::new(DUPLICATE_KEY, message))
 }
 
-fn object(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+fn object(context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     let absent_on_null = boolean(&args[0])?;
     let unique_keys = boolean(&args[1])?;
     let mut out = String::from("{");
@@ -122,7 +122,7 @@ fn object(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<D
     Ok(Datum::Json(out.into()))
 }
 
-fn variables(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+fn variables(context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     let mut out = String::from("{");
     for (pair, types) in args.chunks_exact(2).zip(types.chunks_exact(2)) {
         out.push_str(if out.len() > 1 { "," } else { "" });
@@ -135,7 +135,7 @@ fn variables(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Resul
 }
 
 fn list<'a>(
-    context: &EvalContext,
+    context: &ValueContext,
     values: impl Iterator<Item = (&'a Datum, DataType)>,
     absent_on_null: bool,
     separator: &str,
@@ -149,7 +149,7 @@ fn list<'a>(
     Ok(Datum::Json(out.into()))
 }
 
-fn test(_: &EvalContext, args: &[Datum], _: &[DataType]) -> Result<Datum> {
+fn test(_: &ValueContext, args: &[Datum], _: &[DataType]) -> Result<Datum> {
     let mut printed = String::new();
     let text = match &args[0] {
         Datum::Jsonb(document) => {

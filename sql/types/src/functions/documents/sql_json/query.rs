@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 use crate::functions::documents::json_member::convert_item;
 use crate::functions::documents::jsonpath::{self, Selected};
 use crate::functions::framework::define::{int4, unexpected};
@@ -61,7 +61,7 @@ impl QueryFlags {
 
 /// Applies ON EMPTY and ON ERROR to the result of `evaluate`, which is `None` for no item.
 fn answer(
-    context: &EvalContext,
+    context: &ValueContext,
     args: &[Datum],
     to: DataType,
     evaluate: impl FnOnce(QueryFlags) -> Result<Option<Datum>>,
@@ -99,7 +99,7 @@ fn printed(item: &Jsonb) -> Result<String> {
 }
 
 /// Returns the text of a `jsonb` value. A string loses its quotes.
-pub(super) fn unquoted(_: &EvalContext, args: &[Datum], _: &[DataType]) -> Result<Datum> {
+pub(super) fn unquoted(_: &ValueContext, args: &[Datum], _: &[DataType]) -> Result<Datum> {
     let Datum::Jsonb(item) = &args[0] else { return Err(unexpected(&args[0])) };
     match item.root().read()? {
         Json::String(text) => Ok(Datum::text(text)),
@@ -111,7 +111,7 @@ fn is_document(to: DataType) -> bool {
     !to.array && matches!(to.base, BaseType::Json | BaseType::Jsonb)
 }
 
-pub(super) fn exists(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+pub(super) fn exists(context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     answer(context, args, types[5], |_| {
         let found = jsonpath::selects_any(&args[..3], context)?;
         Ok(Some(match types[5].base {
@@ -122,7 +122,7 @@ pub(super) fn exists(context: &EvalContext, args: &[Datum], types: &[DataType]) 
     })
 }
 
-pub(super) fn value(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+pub(super) fn value(context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     let to = types[5];
     answer(context, args, types[5], |flags| {
         let items = jsonpath::select(&args[..3], context)?;
@@ -148,7 +148,7 @@ pub(super) fn value(context: &EvalContext, args: &[Datum], types: &[DataType]) -
     })
 }
 
-pub(super) fn query(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+pub(super) fn query(context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     let to = types[5];
     answer(context, args, types[5], |flags| {
         let mut items = jsonpath::select(&args[..3], context)?;

@@ -4,7 +4,7 @@ use alluvium_base::error::Result;
 
 use crate::functions::documents::jsonpath;
 use crate::functions::framework::define::{array, boolean};
-use crate::functions::{EvalContext, FunctionRows, TableFunction, TableFunctionRef};
+use crate::functions::{FunctionRows, TableBody, TableFunction, TableFunctionRef, ValueContext};
 use crate::{Array, BaseType, DataType as T, Datum, Parts, Row};
 
 static ROWS: TableFunction = TableFunction {
@@ -15,7 +15,7 @@ static ROWS: TableFunction = TableFunction {
         ("ordinals", T::array_of(BaseType::Int4)),
         ("variables", T::JSONB),
     ],
-    open,
+    body: TableBody::Plain(open),
 };
 
 /// Returns the function behind JSON_TABLE. Its arguments are the document, the variables, the paths, the position of
@@ -27,7 +27,7 @@ pub fn table_rows() -> TableFunctionRef {
 
 /// Produces the rows of JSON_TABLE by a depth-first walk over the items of its paths.
 struct Rows {
-    context: EvalContext,
+    context: ValueContext,
     variables: Datum,
     paths: Vec<Datum>,
     /// The paths nested in each path.
@@ -50,7 +50,7 @@ struct Level {
     is_shown: bool,
 }
 
-fn open(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+fn open(context: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
     let paths = array(&args[2])?.elements.clone();
     let mut children = vec![Vec::new(); paths.len()];
     for (at, parent) in array(&args[3])?.elements.iter().enumerate() {

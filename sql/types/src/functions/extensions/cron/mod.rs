@@ -9,8 +9,8 @@ use super::{AvailableExtension, Script};
 use crate::datetime::{
     DAY_US, MAX_TIMESTAMP_US, MIN_TIMESTAMP_US, MINUTE_US, SECOND_US, civil_from_days, day_of_week, days_in_month,
 };
-use crate::functions::framework::define::{scalar, session, string, unexpected};
-use crate::functions::{ScalarFunction, SessionFunction as F};
+use crate::functions::framework::define::{catalog, scalar, session, string, unexpected};
+use crate::functions::{CatalogFunction as C, ScalarFunction, SessionFunction as F};
 use crate::{DataType as T, Datum};
 
 /// The name of the extension.
@@ -35,7 +35,7 @@ const WEEKDAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 /// extension.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::AlluviumHome, &[], T::TEXT),
-    session(F::AlluviumInvoker, &[], T::NAME),
+    catalog(C::AlluviumInvoker, &[], T::NAME),
     scalar("alluvium_next_run", &[T::TEXT, T::TIMESTAMPTZ], T::TIMESTAMPTZ, |_, args| {
         let Datum::Timestamptz(after_us) = &args[1] else { return Err(unexpected(&args[1])) };
         Ok(next_run(string(&args[0])?, *after_us)?.map_or(Datum::Null, Datum::Timestamptz))

@@ -10,7 +10,7 @@ use double_metaphone::double_metaphone;
 
 use super::{AvailableExtension, Oids};
 use crate::functions::framework::define::{int4, scalar, string};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{BaseType, DataType as T, Datum, Parts};
 
 /// The longest argument of `levenshtein` in characters, and the longest argument and result of `metaphone` in bytes.
@@ -108,19 +108,19 @@ fn as_integer(cost: i64) -> Result<Datum> {
         .map_err(|_| SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "integer out of range"))
 }
 
-fn distance(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn distance(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     as_integer(edit_cost(args)?)
 }
 
 /// Returns the edit distance, capped at one more than the bound in the last argument. A negative bound means no limit.
-fn bounded_distance(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn bounded_distance(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let (others, bound) = args.split_at(args.len() - 1);
     let cost = edit_cost(others)?;
     let bound = i64::from(int4(&bound[0])?);
     as_integer(if bound < 0 { cost } else { cost.min(bound + 1) })
 }
 
-fn checked_metaphone(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn checked_metaphone(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let text = string(&args[0])?;
     let length = usize::try_from(int4(&args[1])?).unwrap_or(0);
     let too_long = |what: &str| Err(invalid(format!("{what} exceeds the maximum length of {MAX_LENGTH} bytes")));

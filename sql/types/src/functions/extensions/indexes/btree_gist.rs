@@ -7,7 +7,7 @@ use super::btree_gin::scalar_classes;
 use crate::datetime::is_infinite;
 use crate::functions::extensions::AvailableExtension;
 use crate::functions::framework::define::scalar;
-use crate::functions::{EvalContext, Overloads, ScalarFunction};
+use crate::functions::{Overloads, ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum, Interval};
 
 /// The extension `btree_gist`.
@@ -37,7 +37,7 @@ static OPERATORS: &[ScalarFunction] = distances! {
     TIMESTAMP INTERVAL, TIMESTAMPTZ INTERVAL, INTERVAL INTERVAL, OID OID,
 };
 
-fn distance(of: T, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+fn distance(of: T, args: &[Datum], context: &ValueContext) -> Result<Datum> {
     let are_equal = args[0].compare(&args[1]).is_eq();
     match args {
         // OIDs have no subtraction.
@@ -59,5 +59,5 @@ fn distance(of: T, args: &[Datum], context: &EvalContext) -> Result<Datum> {
     }
     let (greater, less) = if args[0].compare(&args[1]).is_lt() { (1, 0) } else { (0, 1) };
     let subtract = Overloads::builtin("-").operator(Some(of), of)?.function;
-    subtract.call(context, &[args[greater].clone(), args[less].clone()], &[of; 2])
+    subtract.call_with_values(context, &[args[greater].clone(), args[less].clone()], &[of; 2])
 }

@@ -6,7 +6,7 @@ use md5::{Digest, Md5};
 
 use super::{random_bytes, sha_crypt};
 use crate::functions::framework::define::{int4, scalar, string};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum};
 
 /// The signatures of `crypt` and `gen_salt`.
@@ -27,7 +27,7 @@ fn invalid(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-fn new_salt(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn new_salt(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let random = u128::from_be_bytes(random_bytes());
     let rounds = args.get(1).map_or(Ok(0), int4)?;
     // Six bits for each digit, from the highest; the last digit of all has only two.
@@ -52,7 +52,7 @@ fn new_salt(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 /// Hashes a password. `setting` is a salt, or an existing hash, which begins with its salt.
-fn crypt(password: &str, setting: &str, context: &EvalContext) -> Result<String> {
+fn crypt(password: &str, setting: &str, context: &ValueContext) -> Result<String> {
     match setting.as_bytes() {
         [b'$', b'2', b'a' | b'b' | b'y', b'$', ..] => blowfish(password, setting),
         [b'$', b'1', b'$', rest @ ..] => {

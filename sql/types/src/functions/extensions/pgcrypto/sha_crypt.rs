@@ -5,7 +5,7 @@ use alluvium_base::supervision::poll;
 use sha2::{Digest, Sha256, Sha512};
 
 use super::crypt::{MD5_DIGITS, push_digits};
-use crate::functions::EvalContext;
+use crate::functions::ValueContext;
 
 pub(super) const MIN_ROUNDS: i32 = 1_000;
 pub(super) const MAX_ROUNDS: i32 = 999_999_999;
@@ -13,7 +13,7 @@ pub(super) const DEFAULT_ROUNDS: i32 = 5_000;
 pub(super) const SALT_DIGITS: usize = 16;
 
 /// Hashes a password. `setting` begins with `$5$` for SHA-256, or with `$6$` for SHA-512.
-pub(super) fn crypt(password: &[u8], setting: &str, context: &EvalContext) -> Result<String> {
+pub(super) fn crypt(password: &[u8], setting: &str, context: &ValueContext) -> Result<String> {
     let (prefix, mut rest) = setting.split_at(3);
     let mut out = prefix.to_owned();
     let mut rounds = DEFAULT_ROUNDS;
@@ -25,7 +25,7 @@ pub(super) fn crypt(password: &[u8], setting: &str, context: &EvalContext) -> Re
         if rounds != wanted {
             let problem = if wanted < rounds { "is below" } else { "exceeds maximum" };
             let message = format!("rounds={wanted} {problem} supported value ({rounds}), using {rounds} instead");
-            context.session.notice(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
+            context.notice(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
         }
         out = format!("{prefix}rounds={rounds}$");
         rest = after;

@@ -10,7 +10,7 @@ use icu_normalizer::DecomposingNormalizerBorrowed as Normalizer;
 
 use super::{AvailableExtension, Oids, Script};
 use crate::functions::framework::define::{oid, scalar, string};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::text_search::functions::filtered;
 use crate::{BaseType, DataType as T, Datum};
 
@@ -34,7 +34,7 @@ static FUNCTIONS: &[ScalarFunction] = &[
     scalar("unaccent", &[T::new(BaseType::Regdictionary), T::TEXT], T::TEXT, by_dictionary).stable(),
 ];
 
-fn by_dictionary(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn by_dictionary(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(filtered(oid(&args[0])?, string(&args[1])?, context)?.map_or_else(|| args[1].clone(), Datum::text))
 }
 

@@ -6,7 +6,7 @@ use super::dense::{Dense, Precision};
 use super::errors::{check_expected, invalid_data, result_out_of_range};
 use super::{HALF, SINGLE, functions};
 use crate::functions::framework::define::{array, float8};
-use crate::functions::{AggregateFunction, AggregateState, EvalContext};
+use crate::functions::{AggregateFunction, AggregateState, ValueContext};
 use crate::{DataType, Datum, Parts};
 
 pub(super) static AGGREGATES: &[AggregateFunction] = &[
@@ -25,7 +25,7 @@ pub(super) static AGGREGATES: &[AggregateFunction] = &[
 struct Sum(Datum);
 
 impl AggregateState for Sum {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         match (&self.0, &args[0]) {
             (_, Datum::Null) => {}
             (Datum::Null, first) => self.0 = first.clone(),
@@ -34,7 +34,7 @@ impl AggregateState for Sum {
         Ok(())
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         Ok(self.0.clone())
     }
 
@@ -113,11 +113,11 @@ impl Mean {
 }
 
 impl AggregateState for Mean {
-    fn update(&mut self, _: &EvalContext, args: &[Datum]) -> Result<()> {
+    fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         if args[0].is_null() { Ok(()) } else { self.add(&args[0]) }
     }
 
-    fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
+    fn finish(&mut self, _: &ValueContext) -> Result<Datum> {
         self.result()
     }
 

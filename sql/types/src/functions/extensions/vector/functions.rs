@@ -10,7 +10,7 @@ use super::errors::{check_same_dimensions, result_out_of_range};
 use super::sparse::Sparse;
 use super::{HALF, SINGLE, SPARSE};
 use crate::functions::framework::define::{int4, scalar, unexpected};
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{BitString, DataType as T, Datum};
 
 /// Defines a function of two values of a type that gives a number.
@@ -123,7 +123,7 @@ fn unchanged(value: &Datum) -> Result<Datum> {
     Ok(value.clone())
 }
 
-fn send(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn send(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let Datum::Extension(value) = &args[0] else { return Err(unexpected(&args[0])) };
     let mut message = Vec::new();
     (value.of.send)(&value.bytes, &mut message);
@@ -145,7 +145,7 @@ fn norm(value: &Datum) -> Result<f64> {
     Ok(sum.sqrt())
 }
 
-fn normalize(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn normalize(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let norm = norm(&args[0])?;
     let scale = |element: f32| if norm > 0.0 { (f64::from(element) / norm) as f32 } else { 0.0 };
     if let Some(sparse) = Sparse::of(&args[0]) {
@@ -169,7 +169,7 @@ pub(super) fn elementwise(a: &Datum, b: &Datum, operation: impl Fn(f32, f32) -> 
     precision.datum(&results)
 }
 
-fn multiply(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn multiply(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let product = elementwise(&args[0], &args[1], |a, b| a * b)?;
     let factors = Dense::of(&args[0])?.elements().zip(Dense::of(&args[1])?.elements());
     if factors.zip(Dense::of(&product)?.elements()).any(|((a, b), product)| product == 0.0 && a != 0.0 && b != 0.0) {
@@ -178,19 +178,19 @@ fn multiply(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(product)
 }
 
-fn concatenate(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn concatenate(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let first = Dense::of(&args[0])?;
     let mut elements = first.to_vec();
     Dense::of(&args[1])?.append_to(&mut elements);
     first.precision.datum(&elements)
 }
 
-fn quantize(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn quantize(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bits(BitString::from_bits(Dense::of(&args[0])?.elements().map(|element| element > 0.0)).into()))
 }
 
 /// Returns the vector's elements that lie within the requested range of positions. Fails with 22000 if there are none.
-fn subvector(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn subvector(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let whole = Dense::of(&args[0])?;
     let start = i64::from(int4(&args[1])?) - 1;
     let count = i64::from(int4(&args[2])?);

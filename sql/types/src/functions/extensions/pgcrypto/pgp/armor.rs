@@ -6,7 +6,7 @@ use alluvium_base::{memory, supervision};
 use super::failure;
 use crate::functions::framework::define::{array, bytea, scalar, string};
 use crate::functions::strings::binary_string::{decode_base64, encode_base64};
-use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::functions::{FunctionRows, ScalarFunction, TableBody, TableFunction, ValueContext};
 use crate::{BaseType, DataType as T, Datum};
 
 const TEXTS: T = T::array_of(BaseType::Text);
@@ -21,7 +21,7 @@ pub(in super::super) static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction 
     name: "pgp_armor_headers",
     args: &[T::TEXT],
     columns: &[("key", T::TEXT), ("value", T::TEXT)],
-    open: headers,
+    body: TableBody::Plain(headers),
 }];
 
 fn corrupt() -> SqlError {
@@ -41,7 +41,7 @@ fn checksum(data: &[u8]) -> Result<[u8; 3]> {
     Ok(bytes)
 }
 
-fn armor(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn armor(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let data = bytea(&args[0])?;
     let mut out = String::from("-----BEGIN PGP MESSAGE-----\n");
     if let [_, keys, values] = args {
@@ -91,7 +91,7 @@ fn split(text: &str) -> Result<(&str, &str)> {
     Ok(inside.split_at(headers.map(str::len).sum()))
 }
 
-fn dearmor(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn dearmor(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let (data, sum) = split(string(&args[0])?)?.1.rsplit_once('=').ok_or_else(corrupt)?;
     let decode =
         |text| decode_base64(text).map_err(|error| if error.code().starts_with("22") { corrupt() } else { error });
@@ -99,7 +99,7 @@ fn dearmor(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     if decode(sum)? == checksum(&data)? { Ok(Datum::Bytea(data.into())) } else { Err(corrupt()) }
 }
 
-fn headers(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+fn headers(_: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
     let text = if args[0].is_null() { "" } else { split(string(&args[0])?)?.0 };
     let row = |line: &str| {
         supervision::poll()?;

@@ -22,7 +22,7 @@ use super::cipher::{Algorithm, Direction, Mode};
 use super::{failure, fill_randomly};
 use crate::functions::framework::define::{bytea, scalar, string};
 use crate::functions::strings::binary_string::convert_from;
-use crate::functions::{EvalContext, ScalarFunction};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum};
 
 const B: T = T::BYTEA;
@@ -109,7 +109,7 @@ impl SessionKey {
 }
 
 /// Encrypts a PGP message. The arguments are text or bytes, a password or a public key, and optionally the options.
-fn encrypt(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn encrypt(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let options = Options::parse(args.get(2).map_or(Ok(""), string)?)?;
     let mut message = Vec::new();
     let session = match &args[1] {
@@ -130,7 +130,7 @@ fn encrypt(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
 
 /// Decrypts a PGP message. The arguments are the message, then either a password or a secret key with an optional
 /// password, and optionally the options.
-fn decrypt<const IS_TEXT: bool>(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn decrypt<const IS_TEXT: bool>(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let text = |at: usize| args.get(at).map_or(Ok(""), string);
     let (options, key) = match &args[1] {
         Datum::Bytea(key) => (Options::parse(text(3)?)?, Some(Key::find(key, Some(text(2)?.as_bytes()))?)),
@@ -164,7 +164,7 @@ fn decrypt<const IS_TEXT: bool>(context: &EvalContext, args: &[Datum]) -> Result
     }
     let Packet { body, .. } = data::read(packet, &session, &mut found)?;
     let content = data::content(body.into_owned(), IS_TEXT, &options, &mut found)?;
-    options.compare(&found).for_each(|notice| context.session.notice(notice));
+    options.compare(&found).for_each(|notice| context.notice(notice));
     alluvium_base::memory::check_value_bytes(content.len())?;
     if IS_TEXT { convert_from(&content.into(), "UTF8") } else { Ok(Datum::Bytea(content.into())) }
 }

@@ -9,11 +9,11 @@ fn bytes(bytes: &[u8]) -> Datum {
 }
 
 fn seal(content: &[u8], key: Datum, options: &str) -> Result<Vec<u8>> {
-    Ok(bytea(&encrypt(&EvalContext::detached(), &[bytes(content), key, Datum::text(options)])?)?.to_vec())
+    Ok(bytea(&encrypt(&ValueContext::detached(), &[bytes(content), key, Datum::text(options)])?)?.to_vec())
 }
 
 fn open(message: &[u8], key: Datum) -> Result<Vec<u8>> {
-    Ok(bytea(&decrypt::<false>(&EvalContext::detached(), &[bytes(message), key])?)?.to_vec())
+    Ok(bytea(&decrypt::<false>(&ValueContext::detached(), &[bytes(message), key])?)?.to_vec())
 }
 
 /// A block with one public RSA subkey.

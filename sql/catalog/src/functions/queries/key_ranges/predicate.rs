@@ -4,12 +4,12 @@
 //! their column. A key of several columns is compared as `a > 1 OR (a = 1 AND b >= 2)`, which the planner turns into an end of an index
 //! range. A row comparison would have only one operator for all columns, although their operators may be in different schemas.
 
-use alluvium_catalog::{Catalog, Column, PG_CATALOG_OID};
 use alluvium_types::BaseType;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::text::quote_identifier;
 
 use super::Bound;
+use crate::{Catalog, Column, PG_CATALOG_OID};
 
 /// The writer of conditions on the columns of one key.
 pub(super) struct KeyWriter {

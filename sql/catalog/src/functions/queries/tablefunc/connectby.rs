@@ -2,16 +2,16 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision;
+use alluvium_types::functions::framework::define::{int4, string};
+use alluvium_types::{DataType, Datum};
 use hashbrown::HashSet;
 
 use super::{Texts, invalid_query, invalid_return_type, mismatch, query};
-use crate::functions::EvalContext;
-use crate::functions::framework::define::{int4, string};
-use crate::{DataType, Datum};
+use crate::reach::SnapshotContext;
 
 /// The arguments of a `connectby` call. Names are fragments of SQL, which the caller quotes.
 struct Walk<'a> {
-    context: &'a EvalContext,
+    context: &'a SnapshotContext<'a>,
     relation: &'a str,
     key: &'a str,
     parent: &'a str,
@@ -22,7 +22,7 @@ struct Walk<'a> {
 }
 
 /// Returns the rows of `connectby`: key, parent key, level, and optionally branch and position.
-pub(super) fn rows(context: &EvalContext, args: &[Datum], columns: &[DataType]) -> Result<Vec<Texts>> {
+pub(crate) fn rows(context: &SnapshotContext<'_>, args: &[Datum], columns: &[DataType]) -> Result<Vec<Texts>> {
     let has_order = !matches!(args[4], Datum::Int4(_));
     let rest = &args[3 + usize::from(has_order)..];
     let walk = Walk {

@@ -4,26 +4,26 @@
 //! qualified, because the caller's search path applies.
 
 use alluvium_base::error::Result;
+use alluvium_types::functions::framework::define::unexpected;
+use alluvium_types::functions::{FunctionRows, quote_literal};
+use alluvium_types::{DataType, Datum};
 
-use crate::functions::framework::define::unexpected;
-use crate::functions::strings::string::quote_literal;
-use crate::functions::{EvalContext, FunctionRows};
-use crate::{DataType, Datum};
+use crate::reach::SnapshotContext;
 
 /// The built-in equality operator.
 pub(super) const EQUALS: &str = "OPERATOR(pg_catalog.=)";
 
 /// Runs a query to its end. `from` is its text after FROM, and each of `columns` is an expression with the type of its result.
-pub(super) fn select(context: &EvalContext, columns: &[(&str, DataType)], from: &str) -> Result<FunctionRows> {
+pub(super) fn select(context: &SnapshotContext<'_>, columns: &[(&str, DataType)], from: &str) -> Result<FunctionRows> {
     let casts = columns.iter().map(|(value, of)| format!("({value})::pg_catalog.\"{}\"", of.builtin_internal_name()));
     let query = format!("SELECT {} FROM {from}", casts.collect::<Vec<_>>().join(", "));
-    let (_, rows) = context.session.clone().open_query(&query, context)?;
+    let (_, rows) = context.open_query(&query)?;
     Ok(Box::new(rows.collect::<Result<Vec<_>>>()?.into_iter().map(Ok)))
 }
 
 /// Returns a column of the row of a system relation that has the given values in its key columns, or NULL if there is no such row.
 pub(super) fn lookup(
-    context: &EvalContext,
+    context: &SnapshotContext<'_>,
     relation: &str,
     keys: &[(&str, &Datum)],
     column: &str,

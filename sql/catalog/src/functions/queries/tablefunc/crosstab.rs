@@ -2,12 +2,12 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::Polled;
+use alluvium_types::functions::framework::define::string;
+use alluvium_types::{DataType, Datum};
 use hashbrown::HashMap;
 
 use super::{Texts, invalid_query, invalid_return_type, mismatch, query};
-use crate::functions::EvalContext;
-use crate::functions::framework::define::string;
-use crate::{DataType, Datum};
+use crate::reach::SnapshotContext;
 
 const SOURCE: &str = "crosstab source data";
 
@@ -20,7 +20,7 @@ fn require_two_columns(columns: &[DataType]) -> Result<()> {
 
 /// Implements `crosstab` without a category query. The values of each run of source rows fill the columns from the
 /// left.
-pub(super) fn by_position(context: &EvalContext, args: &[Datum], columns: &[DataType]) -> Result<Vec<Texts>> {
+pub(crate) fn by_position(context: &SnapshotContext<'_>, args: &[Datum], columns: &[DataType]) -> Result<Vec<Texts>> {
     let (types, rows) = query(context, string(&args[0])?)?;
     if rows.is_empty() {
         return Ok(Vec::new());
@@ -47,7 +47,7 @@ pub(super) fn by_position(context: &EvalContext, args: &[Datum], columns: &[Data
 
 /// Implements `crosstab` with a second query, which lists the category of each column. A source row ends with its
 /// category and its value.
-pub(super) fn by_category(context: &EvalContext, args: &[Datum], columns: &[DataType]) -> Result<Vec<Texts>> {
+pub(crate) fn by_category(context: &SnapshotContext<'_>, args: &[Datum], columns: &[DataType]) -> Result<Vec<Texts>> {
     require_two_columns(columns)?;
     let mut positions = HashMap::new();
     for (at, row) in query(context, string(&args[1])?)?.1.into_iter().enumerate() {

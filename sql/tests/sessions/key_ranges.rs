@@ -1,14 +1,15 @@
 //! `alluvium_key_ranges`: the ranges are even, hold each row once, and are searched in the key.
 
-use std::sync::Arc;
+use std::path::Path;
 
+use alluvium_compute::testing::empty_store;
 use alluvium_session::Session;
 use alluvium_session::testing::{connect, rows_and_tag};
 
-use super::server_with_clock;
+use crate::servers::server;
 
-fn session() -> Session {
-    connect(&server_with_clock(Arc::new(|| 0)))
+fn session(temporary: &Path) -> Session {
+    connect(&server(empty_store(), temporary))
 }
 
 fn rows(session: &mut Session, text: &str) -> Vec<String> {
@@ -16,7 +17,7 @@ fn rows(session: &mut Session, text: &str) -> Vec<String> {
 }
 
 fn count(session: &mut Session, condition: &str) -> usize {
-    rows(session, &format!("SELECT count(*) FROM public.t WHERE {condition}"))[0].parse().unwrap()
+    rows(session, &format!("SELECT count(*) FROM public.t WHERE {condition}"))[0].parse().expect("a count is a number")
 }
 
 fn divide(session: &mut Session, parts: usize) -> Vec<String> {
@@ -55,7 +56,8 @@ fn keys_of_every_type_are_divided_for_readers_with_other_settings() {
         ("pair", "ROW(g % 5, g::text)::pair"),
         ("citext", "CASE g % 2 WHEN 0 THEN upper(md5(g::text)) ELSE md5(g::text) END"),
     ];
-    let session = &mut session();
+    let temporary = tempfile::tempdir().unwrap();
+    let session = &mut session(temporary.path());
     rows(session, "CREATE TYPE mood AS ENUM ('sad', 'fine', 'glad'); CREATE TYPE pair AS (n int, name text)");
     rows(session, "CREATE DOMAIN positive AS int CHECK (VALUE > 0); CREATE EXTENSION citext");
     for (data_type, value) in cases {
@@ -76,7 +78,8 @@ fn keys_of_every_type_are_divided_for_readers_with_other_settings() {
 
 #[test]
 fn large_tables_are_divided_evenly() {
-    let session = &mut session();
+    let temporary = tempfile::tempdir().unwrap();
+    let session = &mut session(temporary.path());
     // With three parts, these tables are large enough to be sampled. The second has few rows in most of its leaves.
     for filling in [
         "CREATE TABLE t (id uuid PRIMARY KEY); INSERT INTO t SELECT md5(g::text)::uuid FROM generate_series(1, 120000) g",
@@ -92,7 +95,8 @@ fn large_tables_are_divided_evenly() {
 
 #[test]
 fn every_kind_of_table_is_divided() {
-    let session = &mut session();
+    let temporary = tempfile::tempdir().unwrap();
+    let session = &mut session(temporary.path());
     for definition in [
         "CREATE TABLE t (id int PRIMARY KEY DEFERRABLE)",
         "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id);
@@ -110,7 +114,8 @@ fn every_kind_of_table_is_divided() {
 
 #[test]
 fn a_predicate_is_a_range_of_the_key() {
-    let session = &mut session();
+    let temporary = tempfile::tempdir().unwrap();
+    let session = &mut session(temporary.path());
     for key in ["id", "tenant, id"] {
         rows(session, &format!("CREATE TABLE t (tenant int, id uuid, PRIMARY KEY ({key}))"));
         rows(session, "INSERT INTO t SELECT g % 2, md5(g::text)::uuid FROM generate_series(1, 2000) g; ANALYZE t");

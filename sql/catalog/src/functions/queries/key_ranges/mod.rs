@@ -13,31 +13,34 @@ mod sample;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::{Column, Relation, Table};
-use alluvium_session::SessionContext;
-use alluvium_types::functions::system::key_ranges::DivideTable;
-use alluvium_types::functions::{EvalContext, SessionFunctions};
+use alluvium_types::functions::EvalContext;
 use alluvium_types::text::{self, quote_identifier};
 use alluvium_types::{DataType, Datum, Parts, Row};
 
 use self::predicate::KeyWriter;
 use self::sample::Sample;
+use crate::reach::{ReachesCatalog, SnapshotContext};
+use crate::{Column, Relation, Table};
+
+/// The maximum number of ranges. The size of the sample grows with their number.
+const MAX_PARTS: usize = 1024;
 
 /// The values of a key's columns, as text.
 type Bound = Vec<String>;
 
-/// Returns one row for each range. There are fewer ranges than the request asks for only if the caller sees fewer distinct keys.
-pub(crate) fn divide_table(
-    context: &Arc<SessionContext>,
-    request: &DivideTable,
-    eval: &EvalContext,
-) -> Result<Vec<Row>> {
-    let catalog = context.catalog()?;
-    let table = require_table(catalog.relation_by_oid(request.table), request.table)?;
+/// Returns one row for each range. There are fewer ranges than the call asks for only if the caller sees fewer distinct keys.
+pub(super) fn divide_table(context: &SnapshotContext<'_>, args: &[Datum]) -> Result<Vec<Row>> {
+    let [Datum::Oid(oid), Datum::Int4(parts)] = args else { return Ok(Vec::new()) };
+    let Ok(parts @ 1..=MAX_PARTS) = usize::try_from(*parts) else {
+        let message = format!("the number of parts must be between 1 and {MAX_PARTS}");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    };
+    let catalog = context.caller()?.catalog()?;
+    let table = require_table(catalog.relation_by_oid(*oid), *oid)?;
     let columns = key_columns(&table)?;
     let names: Vec<String> = columns.iter().map(|column| quote_identifier(&column.name)).collect();
     let positions: Vec<String> = (1..=columns.len()).map(|position| position.to_string()).collect();
-    let sample = Sample::draw(request.parts, |percent| {
+    let sample = Sample::draw(parts, |percent| {
         // The fixed seed gives all calls at one snapshot the same ranges.
         let query = format!(
             "SELECT {} FROM {} TABLESAMPLE SYSTEM ({percent}) REPEATABLE (0) ORDER BY {}",
@@ -45,13 +48,13 @@ pub(crate) fn divide_table(
             catalog.qualified_name(table.schema, &table.name),
             positions.join(", ")
         );
-        Arc::clone(context).open_query(&query, eval)
+        context.open_query(&query)
     })?;
 
     // This context has the default formats, which every session can read, and it qualifies the names of types.
     let neutral = EvalContext::detached_with(Some(catalog.clone()));
     let mut bounds = Vec::new();
-    for key in sample.quantiles(request.parts) {
+    for key in sample.quantiles(parts) {
         bounds.push(format_key(key, &sample.types, &neutral)?);
     }
     // The children of a table can repeat its keys.
