@@ -92,6 +92,7 @@ async fn the_past_has_its_own_rows_and_catalog() {
             ("SET alluvium.as_of = 'tomorrow'", "22023"),
             ("SET alluvium.as_of = 'soon'", "22007"),
             ("SET alluvium.as_of = '0/0'", "72000"),
+            ("SET alluvium.as_of = '0/1'", "72000"),
             ("SET alluvium.as_of = 'FFFF/0'", "22023"),
             (&format!("SELECT set_config('alluvium.as_of', '{time}', false) IS NOT NULL"), "t"),
             (point, "a"),

@@ -352,8 +352,13 @@ impl Branches {
     ) -> Result<RangeInclusive<Lsn>, DirectoryError> {
         let log = log_of(snapshot, record.branch, self.log.clone())?;
         let end = log.status(record.branch).await?.durable_lsn;
-        // A branch is empty at LSN zero.
-        Ok(self.horizon_of(record).await?.max(Lsn(1))..=end)
+        let horizon = self.horizon_of(record).await?;
+        if horizon > Lsn::ZERO {
+            return Ok(horizon..=end);
+        }
+        // No history has expired, so it begins with the first commit. Before that there is not even a catalog.
+        let found = find_commit(&*self.pages, record.branch, Moment::Lsn(Lsn::ZERO), Lsn(1)).await?;
+        Ok(found.next.map_or(end, |first| first.lsn)..=end)
     }
 
     /// The state at a point in a branch's history. Refused if the point lies in the future, is no longer kept, or is a doubtful time.
