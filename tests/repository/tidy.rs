@@ -36,6 +36,7 @@ const CRATES: &[&str] = &[
     "protocol",
     "compute/engine",
     "sql/vector",
+    "sql/spatial",
     "sql/syntax",
     "sql/types",
     "sql/catalog",

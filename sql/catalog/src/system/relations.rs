@@ -222,6 +222,7 @@ pub(super) fn type_layout(data_type: DataType) -> (&'static str, &'static str, O
         (BaseType::Name | BaseType::Uuid | BaseType::Unknown, _) | (_, -2) => "c",
         (BaseType::Interval | BaseType::Timetz | BaseType::Record | BaseType::AnyArray, _) => "d",
         (BaseType::Cube | BaseType::PgSnapshot | BaseType::TxidSnapshot | BaseType::Aclitem, _) => "d",
+        (BaseType::Geometry | BaseType::Geography | BaseType::Box3d | BaseType::Spheroid, _) => "d",
         (BaseType::Macaddr8, _) => "i",
         (BaseType::Tid, _) => "s",
         (base, _) if base.is_geometric() => "d",
@@ -232,7 +233,7 @@ pub(super) fn type_layout(data_type: DataType) -> (&'static str, &'static str, O
     };
     let storage = match data_type.base {
         _ if data_type.array => "x",
-        BaseType::Numeric | BaseType::Inet | BaseType::Cidr => "m",
+        BaseType::Numeric | BaseType::Inet | BaseType::Cidr | BaseType::Geometry | BaseType::Geography => "m",
         BaseType::Int2Vector | BaseType::OidVector | BaseType::Tsquery | BaseType::Cube | BaseType::QueryInt => "p",
         BaseType::Vector | BaseType::Halfvec | BaseType::Sparsevec => "e",
         _ if length == -1 => "x",

@@ -358,7 +358,12 @@ fn multirange_casts(catalog: &Catalog) -> impl Iterator<Item = (Oid, &Function)>
 
 /// Returns the built-in casts that exist in a database: the source and target types of each, and its OID.
 fn existing_casts(catalog: &Catalog) -> impl Iterator<Item = ((DataType, DataType), Oid)> {
-    static ALL: LazyLock<Vec<(DataType, DataType)>> = LazyLock::new(|| casts().collect());
+    static ALL: LazyLock<Vec<(DataType, DataType)>> = LazyLock::new(|| {
+        let mut all: Vec<_> = casts().collect();
+        // The OIDs follow from this order, and the casts of PostGIS are newer than the others.
+        all.sort_by_key(|(from, to)| from.base.max(to.base) >= BaseType::Geometry);
+        all
+    });
     let exists = |side: DataType| catalog.has_builtin_type(None, side, &[]);
     ALL.iter().copied().zip(FIRST_CAST_OID..).filter(move |((from, to), _)| exists(*from) && exists(*to))
 }

@@ -89,6 +89,12 @@ pub fn built_in_type(type_name: &TypeName) -> Result<DataType> {
     let Some(found) = Some(element.unwrap_or(&name.name)).filter(is_in_schema).and_then(by_catalog_name) else {
         return Err(undefined_type(type_name));
     };
+    let array = element.is_some() || !array_bounds.is_empty();
+    if let Some(input) = found.base.modifier_of_words().filter(|_| !modifiers.is_empty()) {
+        let words: Vec<String> = modifiers.iter().map(modifier_text).collect::<Result<_>>()?;
+        let modifier = input(&words.iter().map(String::as_str).collect::<Vec<_>>())?;
+        return Ok(DataType { array, modifier, ..found });
+    }
     let numbers: Vec<i32> = modifiers.iter().map(modifier_value).collect::<Result<_>>()?;
     let modifier = match fields {
         Some((first, last)) => {
@@ -98,7 +104,7 @@ pub fn built_in_type(type_name: &TypeName) -> Result<DataType> {
         }
         None => found.modifier_of(&numbers)?,
     };
-    Ok(DataType { array: element.is_some() || !array_bounds.is_empty(), modifier, ..found })
+    Ok(DataType { array, modifier, ..found })
 }
 
 /// The base type of a domain of `information_schema`. Tools that adapt the queries of its views cast to these domains.
@@ -112,18 +118,17 @@ fn information_schema_type(domain: &str) -> Option<DataType> {
     }))
 }
 
+fn modifier_text(modifier: &Expr) -> Result<String> {
+    match (modifier.as_literal(), modifier.as_name()) {
+        (Some(Literal::Integer(value)), _) => Ok(value.to_string()),
+        (Some(Literal::Numeric(text) | Literal::String(text)), _) => Ok(text.clone()),
+        (_, Some(word)) => Ok(word.name.clone()),
+        _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, "type modifiers must be simple constants or identifiers")),
+    }
+}
+
 fn modifier_value(modifier: &Expr) -> Result<i32> {
-    let text = match (modifier.as_literal(), modifier.as_name()) {
-        (Some(Literal::Integer(value)), _) => value.to_string(),
-        (Some(Literal::Numeric(text) | Literal::String(text)), _) => text.clone(),
-        (_, Some(word)) => word.name.clone(),
-        _ => {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "type modifiers must be simple constants or identifiers",
-            ));
-        }
-    };
+    let text = modifier_text(modifier)?;
     text.trim().parse().map_err(|error: ParseIntError| match error.kind() {
         IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => SqlError::new(
             SqlState::NUMERIC_VALUE_OUT_OF_RANGE,

@@ -129,6 +129,7 @@ fn install(work: &mut DdlTransaction<'_>, creation: &Creation<'_>, version: Opti
         Some(Script::Earth) => extension.members = super::script::install_earthdistance(work, schema)?,
         Some(Script::LargeObject) => extension.members = super::script::install_lo(work, schema)?,
         Some(Script::HypotheticalViews) => extension.members = super::hypopg::install(work, &extension)?,
+        Some(Script::Spatial) => extension.members = super::script::install_postgis(work, &extension)?,
         None => {}
     }
     work.put(Object::Comment { class: class::EXTENSION, object: oid, sub: 0, text: available.comment.to_owned() })?;

@@ -1,9 +1,11 @@
-//! Installation of `earthdistance` and `lo`, whose domains and functions are ordinary ones that a script creates.
+//! Installation of `earthdistance`, `lo` and `postgis`, whose domains, views and functions are ordinary ones that a script creates.
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::security::acl::Securable;
-use alluvium_catalog::{ExtensionMember, Grant, Oid};
+use alluvium_catalog::{Extension, ExtensionMember, Grant, Oid};
 use alluvium_syntax::ast::Statement;
+use alluvium_types::BaseType;
 use alluvium_types::functions::extensions::cube;
 use alluvium_types::text::quote_identifier;
 use parking_lot::Mutex;
@@ -26,6 +28,16 @@ pub(super) fn install_earthdistance(work: &mut DdlTransaction<'_>, schema: Oid) 
 pub(super) fn install_lo(work: &mut DdlTransaction<'_>, schema: Oid) -> Result<Vec<ExtensionMember>> {
     let own = quoted(work, schema)?;
     install(work, schema, &format!(include_str!("lo.sql"), own = own))
+}
+
+pub(super) fn install_postgis(work: &mut DdlTransaction<'_>, extension: &Extension) -> Result<Vec<ExtensionMember>> {
+    // The types and functions that the script uses exist only with the extension's row.
+    work.put(Object::Extension(extension.clone()))?;
+    let own = quoted(work, extension.schema)?;
+    let geometry = BaseType::Geometry as Oid;
+    let geography = BaseType::Geography as Oid;
+    let script = format!(include_str!("postgis.sql"), own = own, geometry = geometry, geography = geography);
+    install(work, extension.schema, &script)
 }
 
 /// Runs a script for a schema, and returns the objects that it has created, in the order of their creation.
@@ -54,6 +66,8 @@ fn install(work: &mut DdlTransaction<'_>, schema: Oid, script: &str) -> Result<V
     let types =
         work.catalog.custom_types().filter(|found| found.schema == schema && before.custom_type(found.oid).is_none());
     members.extend(types.map(|found| member(Securable::Type, found.oid, &found.privileges)));
+    let views = work.catalog.views().filter(|found| found.schema == schema && before.view(found.oid).is_none());
+    members.extend(views.map(|found| member(Securable::Relation, found.oid, &found.privileges)));
     members.sort_by_key(|member| member.oid);
     Ok(members)
 }

@@ -47,7 +47,7 @@ fn has_immutable_input(of: DataType) -> bool {
         of.base,
         Bool | Int2 | Int4 | Int8 | Float4 | Float8 | Numeric | Oid | Xid | Xid8 | Cid | Tid | PgLsn | PgSnapshot | TxidSnapshot
             | Text | Varchar | Bpchar | Name | InternalChar | Citext | Refcursor | Cstring | Bytea | Bit | Varbit | Uuid
-            | Vector | Halfvec | Sparsevec
+            | Vector | Halfvec | Sparsevec | Geometry | Geography | Box2d | Box3d | Spheroid
             | Json | Jsonb | Jsonpath | Hstore | Tsvector | Tsquery | Ltree | Lquery | Ltxtquery | QueryInt
             | Inet | Cidr | Macaddr | Macaddr8 | Int2Vector | OidVector
     )

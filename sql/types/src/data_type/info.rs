@@ -3,9 +3,9 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::custom;
-use crate::extension::{self, ExtensionType};
+use crate::extension::{self, ExtensionType, ModifierInput};
 use crate::functions::ValueContext;
-use crate::functions::extensions::{extension_of_base, extension_of_type, vector};
+use crate::functions::extensions::{extension_of_base, extension_of_type, postgis, vector};
 use crate::{BaseType, DataType, DomainScope, IntervalFields};
 
 /// Type categories as in `pg_type.typcategory`.
@@ -201,6 +201,11 @@ extensions {
     Vector vector::VECTOR,
     Halfvec vector::HALFVEC,
     Sparsevec vector::SPARSEVEC,
+    Geometry postgis::GEOMETRY,
+    Geography postgis::GEOGRAPHY,
+    Box2d postgis::BOX_2D,
+    Box3d postgis::BOX_3D,
+    Spheroid postgis::SPHEROID,
 }}
 
 /// Properties common to all user-defined types of a kind; their names stand in the catalog.
@@ -220,6 +225,14 @@ impl BaseType {
     pub fn info(self) -> &'static TypeInfo {
         let at = position(self);
         TYPES.get(at).unwrap_or_else(|| &USER_DEFINED[at - TYPES.len()])
+    }
+
+    /// Returns the function that reads the type's modifier, if that consists of words.
+    pub fn modifier_of_words(self) -> Option<extension::WordsInput> {
+        match self.extension()?.modifier.as_ref()?.input {
+            ModifierInput::Words(input) => Some(input),
+            ModifierInput::Numbers(_) => None,
+        }
     }
 
     /// Returns whether the type's OID is in the range for extension types.
@@ -327,6 +340,7 @@ impl DataType {
     /// Returns whether the type has an `=` operator that tests true equality, so that its values can be grouped.
     pub fn has_equality(self) -> bool {
         !matches!(self.base, BaseType::Json | BaseType::Jsonpath | BaseType::Xml | BaseType::QueryInt)
+            && !matches!(self.base, BaseType::Box2d | BaseType::Box3d | BaseType::Spheroid)
             && !self.base.is_geometric()
     }
 
@@ -464,6 +478,12 @@ impl DataType {
         }
         let (word, arguments) = match (text.find('('), text.find(')')) {
             (Some(open), Some(close)) if open < close => {
+                if let Some(base) = base_by_name(text[..open].trim()).filter(|_| close + 1 == text.len())
+                    && let Some(input) = base.modifier_of_words()
+                {
+                    let modifier = input(&text[open + 1..close].split(',').collect::<Vec<_>>())?;
+                    return Ok(Self { array, modifier, ..Self::new(base) });
+                }
                 let numbers: Result<Vec<i32>, _> = text[open + 1..close].split(',').map(|n| n.trim().parse()).collect();
                 let word = format!("{} {}", text[..open].trim(), text[close + 1..].trim());
                 (word, numbers.map_err(|_| unknown())?)
@@ -510,7 +530,10 @@ impl DataType {
         match (self.base, arguments) {
             (_, []) => Ok(-1),
             (base, _) if let Some(operations) = base.extension().and_then(|found| found.modifier.as_ref()) => {
-                (operations.input)(arguments)
+                match operations.input {
+                    ModifierInput::Numbers(input) => input(arguments),
+                    ModifierInput::Words(_) => invalid(format!("the modifier of type {name} must begin with a word")),
+                }
             }
             (BaseType::Varchar | BaseType::Bpchar, [length]) => {
                 let shown = if self.base == BaseType::Bpchar { "char" } else { name };

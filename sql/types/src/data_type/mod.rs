@@ -126,6 +126,12 @@ pub enum BaseType {
     Vector = 15_110,
     Halfvec = 15_112,
     Sparsevec = 15_114,
+    /// The type `geometry`. It and the next four types belong to the extension postgis.
+    Geometry = 15_140,
+    Geography = 15_142,
+    Box2d = 15_144,
+    Box3d = 15_146,
+    Spheroid = 15_148,
     /// Pseudo-type of signatures: the common type of all arguments that stand for it.
     AnyCompatible = 5077,
     /// Pseudo-type of signatures: an array of what [`BaseType::AnyCompatible`] stands for.

@@ -41,7 +41,7 @@ pub struct ExtensionType {
     pub send: fn(&[u8], &mut Vec<u8>),
     /// Equality and order.
     pub order: Order,
-    /// The numbers in parentheses after the type's name, if it takes any.
+    /// The list in parentheses after the type's name, if it takes one.
     pub modifier: Option<Modifier>,
     /// Casts from and to this type, other than those through text. A cast between two extension types is listed by one of them.
     pub casts: &'static [Cast],
@@ -91,13 +91,25 @@ impl Order {
 
 /// The operations on a type modifier, which is never negative.
 pub struct Modifier {
-    /// The modifier for the numbers after the type's name: 22023 if they are out of range.
-    pub input: fn(&[i32]) -> Result<i32>,
-    /// Formats a modifier as the parenthesized numbers that follow the type's name.
+    /// The modifier for the list after the type's name: 22023 if that is invalid.
+    pub input: ModifierInput,
+    /// Formats a modifier as the parenthesized list that follows the type's name.
     pub output: fn(i32) -> String,
     /// Fits a value to a modifier. The flag is true in an explicit cast, which may truncate where an assignment must fail.
     pub apply: fn(&[u8], i32, bool) -> Result<Vec<u8>>,
 }
+
+/// The function that computes a type modifier.
+#[derive(Clone, Copy)]
+pub enum ModifierInput {
+    /// A function of integers, as in `vector(3)`.
+    Numbers(fn(&[i32]) -> Result<i32>),
+    /// A function of the items as they are written, as in `geometry(Point, 4326)`.
+    Words(WordsInput),
+}
+
+/// A function that computes a type modifier from words.
+pub type WordsInput = fn(&[&str]) -> Result<i32>;
 
 /// A row of `pg_cast`.
 pub struct Cast<T = BaseType> {

@@ -65,7 +65,7 @@ static WORD: ExtensionType = ExtensionType {
         ..Order::BYTEWISE
     },
     modifier: Some(Modifier {
-        input: |numbers| Ok(numbers[0]),
+        input: super::ModifierInput::Numbers(|numbers| Ok(numbers[0])),
         output: |length| format!("({length})"),
         apply: |value, length, explicit| match value.split_at_checked(length as usize) {
             Some((_, [_, ..])) if !explicit => Err(SqlError::new(SqlState::STRING_DATA_RIGHT_TRUNCATION, "too long")),

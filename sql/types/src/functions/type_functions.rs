@@ -157,6 +157,7 @@ fn has_fixed_binary_form(of: T) -> bool {
     use BaseType::*;
     match of.base {
         Bytea | Numeric | Bit | Varbit | Inet | Cidr | Path | Polygon | Cube | Vector | Halfvec | Sparsevec => true,
+        Geometry | Geography | Box2d | Box3d => true,
         Name | Tid => false,
         _ => of.length() > 0 && !is_placeholder(of),
     }
@@ -253,8 +254,8 @@ fn modified(of: T, modifier: i32) -> Result<T> {
         _ if modifier < 0 || type_functions(of.base.info().name).modifier_input == 0 => return Ok(of),
         Varchar | Bpchar | Numeric if modifier < 4 => return Ok(of),
         Bit | Varbit if modifier == 0 => return Ok(of),
-        // Every number decodes to some fields of an interval.
-        Interval => return Ok(of.with_modifier(modifier)),
+        // Every number decodes to some fields of an interval, or to a kind of shape.
+        Interval | Geometry | Geography => return Ok(of.with_modifier(modifier)),
         Varchar | Bpchar => vec![modifier - 4],
         Numeric => crate::Numeric::precision_and_scale(modifier).map_or_else(Vec::new, |both| vec![both.0, both.1]),
         _ => vec![modifier],

@@ -8,6 +8,7 @@ use super::polygon::Polygon;
 use super::rectangle::Rectangle;
 use super::signature::Argument;
 use crate::functions::extensions::cube::Cube;
+use crate::functions::extensions::postgis::search;
 use crate::{BaseType, Datum};
 
 /// The bounding box of a value: its minimum and maximum coordinates on its first axes.
@@ -27,7 +28,7 @@ impl Extent {
     /// The maximum number of a cube's axes that an extent covers.
     pub const MAX_AXES: usize = 3;
 
-    /// Returns the extent of a point, box, polygon, circle or cube, and `None` for any other value. Also returns `None`
+    /// Returns the extent of a point, box, polygon, circle, cube or shape of PostGIS, and `None` for any other value. Also returns `None`
     /// if the bounds do not predict the results of the value's operators. This applies to values with NaN or a negative
     /// size, and to infinite polygons and circles.
     pub fn of(value: &Datum) -> Result<Option<Self>> {
@@ -45,6 +46,7 @@ impl Extent {
                 (radius >= 0.0 && is_finite(&low) && is_finite(&high)).then_some(Rectangle { high, low })
             }
             BaseType::Cube => return Ok(Cube::from_datum(value)?.extent()),
+            base @ (BaseType::Geometry | BaseType::Geography | BaseType::Box3d) => return search::extent(value, base),
             _ => None,
         };
         Ok(bounds.and_then(|Rectangle { high, low }| Self::new([(low.x, high.x), (low.y, high.y)], super::TOLERANCE)))

@@ -27,7 +27,10 @@ mod text;
 
 pub use self::extent::Extent;
 pub use self::number::TOLERANCE;
+pub(crate) use self::path::Path;
 pub(crate) use self::point::Point;
+pub(crate) use self::polygon::Polygon;
+pub(crate) use self::rectangle::Rectangle;
 pub(crate) use self::stored::{BOX, CIRCLE, LINE, LSEG, PATH, POINT, POLYGON};
 pub(crate) use self::text::number_length;
 use crate::{BaseType, Category, DataType};
@@ -42,6 +45,10 @@ impl BaseType {
 impl DataType {
     /// `pg_type.typdelim`: the character between the elements in the text of an array.
     pub fn delimiter(self) -> char {
-        if self.base == BaseType::Box { ';' } else { ',' }
+        match self.base {
+            BaseType::Box => ';',
+            BaseType::Geometry | BaseType::Geography => ':',
+            _ => ',',
+        }
     }
 }

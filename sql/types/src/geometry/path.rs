@@ -8,7 +8,7 @@ use super::polygon::{Polygon, encloses};
 use super::rectangle::Rectangle;
 use super::segment::Segment;
 
-pub(super) struct Path {
+pub(crate) struct Path {
     /// The points of the path, of which there is at least one.
     pub points: Vec<Point>,
     pub is_closed: bool,
@@ -36,7 +36,7 @@ pub(super) fn distance_from(segments: impl Iterator<Item = Segment>, point: Poin
 }
 
 impl Path {
-    pub fn segments(&self) -> impl Iterator<Item = Segment> + Clone + '_ {
+    pub(super) fn segments(&self) -> impl Iterator<Item = Segment> + Clone + '_ {
         segments(&self.points, self.is_closed)
     }
 

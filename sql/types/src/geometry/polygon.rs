@@ -11,7 +11,7 @@ use super::rectangle::Rectangle;
 use super::segment::Segment;
 
 /// A polygon, given by its vertices. It has at least one vertex.
-pub(super) struct Polygon(pub Vec<Point>);
+pub(crate) struct Polygon(pub Vec<Point>);
 
 /// Whether a ring of vertices passes through a point or winds around it.
 pub(super) fn encloses(ring: &[Point], point: Point) -> Result<bool> {
@@ -71,7 +71,7 @@ impl Polygon {
     }
 
     /// The circle around the mean of the vertices, at their mean distance.
-    pub fn circle(&self) -> Result<Circle> {
+    pub(super) fn circle(&self) -> Result<Circle> {
         let count = self.0.len() as f64;
         let center = self.0.iter().try_fold(Point { x: 0.0, y: 0.0 }, |sum, own| sum.plus(*own))?.shrunk(count)?;
         let radius = self.0.iter().try_fold(0.0, |sum: f64, own| sum.plus(own.distance(center)?))?.over(count)?;

@@ -10,7 +10,7 @@ use super::segment::Segment;
 /// An axis-aligned rectangle, the value of a `box`. Only an assignment to a subscript can put `high` below or left of
 /// `low`.
 #[derive(Clone, Copy)]
-pub(super) struct Rectangle {
+pub(crate) struct Rectangle {
     pub high: Point,
     pub low: Point,
 }
@@ -81,18 +81,18 @@ impl Rectangle {
         (self.low.x..=self.high.x).contains(&point.x) && (self.low.y..=self.high.y).contains(&point.y)
     }
 
-    pub fn meets_line(self, line: Line) -> Result<bool> {
+    pub(super) fn meets_line(self, line: Line) -> Result<bool> {
         any(self.edges(), |edge| Ok(edge.crossing(line)?.is_some()))
     }
 
-    pub fn meets_segment(self, segment: Segment) -> Result<bool> {
+    pub(super) fn meets_segment(self, segment: Segment) -> Result<bool> {
         Ok(self.overlaps(Self::spanning(segment.0, segment.1))
             && (self.contains_point(segment.0)
                 || self.contains_point(segment.1)
                 || any(self.edges(), |edge| edge.intersects(segment))?))
     }
 
-    pub fn approach_point(self, point: Point) -> Result<Approach> {
+    pub(super) fn approach_point(self, point: Point) -> Result<Approach> {
         if self.contains_point(point) {
             return Ok(Approach::touching(point));
         }
@@ -101,14 +101,14 @@ impl Rectangle {
 
     /// Returns the closest approach between the rectangle and a segment. If they intersect, the result is the segment's
     /// point nearest to the rectangle's center.
-    pub fn approach_segment(self, segment: Segment) -> Result<Approach> {
+    pub(super) fn approach_segment(self, segment: Segment) -> Result<Approach> {
         if self.meets_segment(segment)? {
             return Ok(Approach::touching(segment.approach_point(self.center()?)?.point));
         }
         Approach::best(self.edges().map(|edge| edge.approach(segment)))
     }
 
-    pub fn segment_distance(self, segment: Segment) -> Result<f64> {
+    pub(super) fn segment_distance(self, segment: Segment) -> Result<f64> {
         if self.meets_segment(segment)? { Ok(0.0) } else { Ok(self.approach_segment(segment)?.distance) }
     }
 }

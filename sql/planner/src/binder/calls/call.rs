@@ -4,7 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Function, ParameterMode, RoutineKind};
 use alluvium_syntax::ast::{self, Expr, OrderBy};
 use alluvium_types::cast::CastContext as Context;
-use alluvium_types::functions::extensions::extension_of_function;
+use alluvium_types::functions::extensions::{extension_of_function, postgis};
 use alluvium_types::functions::framework::variadic::{spread_function, variadic_function};
 use alluvium_types::functions::system::replication::{returns_one_row, takes_variadic_array};
 use alluvium_types::functions::{FunctionKind, Intrinsic, Overloads};
@@ -50,6 +50,7 @@ impl Binder<'_> {
         let pos = function.name.0.pos;
         let place = |binder: &Self, error| binder.place(error, pos);
         let name = &function.name.0.name;
+        self.refuse_absent(name).map_err(|error| place(self, error))?;
         let mut overloads = Overloads::builtin(name).naming(&self.context.eval).casting(self.implicit_casts());
         let mut bound = None;
         if extension_of_function(name).is_some() && !self.overloads(&function.name.0).has_builtins() {
@@ -93,7 +94,15 @@ impl Binder<'_> {
         if let Some(over) = &function.over {
             return self.window_call(&call, over, scope).map_err(|error| place(self, error));
         }
-        if call.overloads.has(FunctionKind::Aggregate) {
+        let mut is_aggregate = call.overloads.has(FunctionKind::Aggregate);
+        // The types of the arguments decide between an aggregate and a function of the same name, such as ST_Collect.
+        if is_aggregate && !call.overloads.has_routines() && call.overloads.has(FunctionKind::Scalar) {
+            let args = bound.map_or_else(|| self.args(call.args, scope), Ok)?;
+            let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
+            is_aggregate = call.overloads.aggregate(&types).is_ok() || call.overloads.function(&types).is_err();
+            bound = Some(args);
+        }
+        if is_aggregate {
             return self.aggregate(&call, bound, scope).map_err(|error| place(self, error));
         }
         if let Some(BuiltinForm::Window(..)) = BuiltinForm::of(name, &call.overloads) {
@@ -106,6 +115,16 @@ impl Binder<'_> {
         require_plain_call(function).map_err(|error| place(self, error))?;
         let bound = bound.map_or_else(|| self.args(call.args, scope), Ok)?;
         self.plain_call(&call, bound, function.variadic, scope).map_err(|error| self.place_call(error, call.args, pos))
+    }
+
+    /// Fails with 0A000 if the database has the extension `postgis`, and the name is that of a function that only PostGIS has.
+    fn refuse_absent(&self, name: &str) -> Result<()> {
+        let catalog = &self.context.catalog;
+        let may_be_absent = catalog.extension_named(postgis::EXTENSION.name).is_some()
+            && extension_of_function(name).is_none()
+            && !catalog.has_routine_named(name)
+            && [FunctionKind::Scalar, FunctionKind::Aggregate].iter().all(|kind| !Overloads::builtin(name).has(*kind));
+        if may_be_absent { postgis::refuse_absent(name) } else { Ok(()) }
     }
 
     /// Binds a call of a built-in function whose last argument is `VARIADIC array`.
@@ -145,6 +164,7 @@ impl Binder<'_> {
     /// Validates the name and the clauses of a call, and returns its arguments in the order of the signature.
     pub(crate) fn call_arguments<'a>(&self, function: &'a ast::Call) -> Result<Vec<&'a Expr>> {
         let name = &function.name.0;
+        self.refuse_absent(&name.name)?;
         let overloads = self.overloads(name);
         if name.schema().is_some() && !overloads.has_builtins() && !overloads.has_routines() {
             return Err(SqlError::new(

@@ -47,6 +47,18 @@ const SIGNATURES: &[(&str, &[&str], bool)] = &[
     ("bt_index_parent_check", &["index", "heapallindexed", "rootdescend", "checkunique"], false),
     ("gin_index_check", &["index"], false),
     ("verify_heapam", amcheck::TABLE_ARGUMENTS, false),
+    ("st_point", &["x", "y", "srid"], false),
+    ("st_pointz", &["xcoordinate", "ycoordinate", "zcoordinate", "srid"], false),
+    ("st_setsrid", &["geom", "srid"], false),
+    ("st_distance", &["geog1", "geog2", "use_spheroid"], false),
+    ("st_dwithin", &["geog1", "geog2", "tolerance", "use_spheroid"], false),
+    ("st_area", &["geog", "use_spheroid"], false),
+    ("st_length", &["geog", "use_spheroid"], false),
+    ("st_perimeter", &["geog", "use_spheroid"], false),
+    ("st_geohash", &["geom", "maxchars"], false),
+    ("st_expand", &["geom", "dx", "dy", "dz", "dm"], false),
+    ("st_asgeojson", &["geom", "maxdecimaldigits", "options"], false),
+    ("st_asgeojson", &["r", "geom_column", "maxdecimaldigits", "pretty_bool", "id_column"], false),
 ];
 
 /// The literal 0, which replaces an omitted argument that defaults to zero.
@@ -61,11 +73,15 @@ fn default_of(name: &str) -> Option<&'static Expr> {
         std::sync::LazyLock::new(|| Literal::String("none".to_owned()).into());
     static NO_VARIABLES: std::sync::LazyLock<Expr> =
         std::sync::LazyLock::new(|| Literal::String("{}".to_owned()).into());
+    static NO_NAME: std::sync::LazyLock<Expr> = std::sync::LazyLock::new(|| Literal::String(String::new()).into());
+    static NINE: Expr = Expr { kind: ExprKind::Literal(Literal::Integer(9)), pos: Pos::NONE };
     match name {
+        "geom_column" => Some(&NO_NAME),
+        "maxdecimaldigits" => Some(&NINE),
         "create_if_missing" => Some(&TRUE),
         "vars" => Some(&NO_VARIABLES),
-        "mean" | "userid" | "dbid" | "queryid" => Some(&ZERO),
-        "on_error_stop" | "check_toast" | "temporary" | "twophase" => Some(&FALSE),
+        "mean" | "userid" | "dbid" | "queryid" | "dz" => Some(&ZERO),
+        "on_error_stop" | "check_toast" | "temporary" | "twophase" | "pretty_bool" => Some(&FALSE),
         "skip" => Some(&SKIP_NONE),
         "startblock" => Some(&NULL),
         _ => None,

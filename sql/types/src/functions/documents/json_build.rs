@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::datetime::{DateStyle, format_date, format_iso_8601};
+use crate::functions::extensions::postgis;
 use crate::functions::framework::define::{array, boolean, scalar, string, typed};
 use crate::functions::{ScalarFunction, ValueContext};
 use crate::json::{Draft, Jsonb};
@@ -158,6 +159,11 @@ pub(crate) fn write_json(context: &ValueContext, value: &Datum, data_type: T, ou
         }
         Datum::Array(array) => write_list(context, array, ",", out)?,
         Datum::Record(record) => write_object(context, record, ",", out)?,
+        Datum::Extension(shape) if shape.of.info.base == BaseType::Geometry => {
+            let text = postgis::json_of(&shape.bytes)?;
+            let _reserved = alluvium_base::memory::grow(out, text.len())?;
+            out.push_str(&text);
+        }
         _ => match text::verbatim(value, data_type) {
             Some(text) => json::quote(text, out)?,
             None => context.scratch.lend(|text| {
@@ -295,7 +301,28 @@ fn draft<'a>(context: &ValueContext, value: &'a Datum, data_type: T) -> Result<D
             }
             Draft::Object(members)
         }
+        Datum::Extension(shape) if shape.of.info.base == BaseType::Geometry => {
+            owned(json::parse_draft(&postgis::json_of(&shape.bytes)?)?)?
+        }
         _ => Draft::String(plain(context, value, data_type)?.into()),
+    })
+}
+
+/// Copies what a parsed document borrows from its text.
+fn owned(parsed: Draft<'_>) -> Result<Draft<'static>> {
+    alluvium_base::stack::check()?;
+    alluvium_base::supervision::poll()?;
+    Ok(match parsed {
+        Draft::Null => Draft::Null,
+        Draft::Bool(value) => Draft::Bool(value),
+        Draft::Number(digits) => Draft::Number(digits.into_owned().into()),
+        Draft::String(text) => Draft::String(text.into_owned().into()),
+        Draft::Array(items) => Draft::Array(items.into_iter().map(owned).collect::<Result<_>>()?),
+        Draft::Object(members) => {
+            let copies = members.into_iter().map(|(key, value)| Ok((key.into_owned().into(), owned(value)?)));
+            Draft::Object(copies.collect::<Result<_>>()?)
+        }
+        Draft::Stored(_) => return Err(SqlError::internal("a parsed document has no stored parts")),
     })
 }
 

@@ -122,6 +122,8 @@ pub enum Script {
     LargeObject,
     /// The script that creates the views of `hypopg`.
     HypotheticalViews,
+    /// The script that creates the views of `postgis`, and its functions that change tables.
+    Spatial,
 }
 
 /// Tables of OIDs, in the syntax of [`crate::functions::framework::oids`]. Stored operators and casts refer to these numbers, so
@@ -171,7 +173,7 @@ pub enum ClassEntries {
     Keys,
     /// A label path, or each path in an array.
     Path,
-    /// The index stores the bounding box of a cube.
+    /// The index stores the bounding box of a cube or a shape.
     Extent,
     /// The index stores a quantized vector, from which this distance is estimated.
     Vector(super::vector::Metric),

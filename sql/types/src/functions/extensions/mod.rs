@@ -16,6 +16,7 @@ pub mod moddatetime;
 pub(crate) mod pgcrypto;
 mod pgrowlocks;
 pub mod plpgsql;
+pub mod postgis;
 mod statements;
 pub mod tablefunc;
 #[cfg(test)]
@@ -37,7 +38,7 @@ use hashbrown::HashMap;
 use super::framework::registry;
 use crate::{BaseType, DataType};
 
-/// All available extensions.
+/// All available extensions. The OIDs of operator classes follow from this order, so a new extension comes last.
 pub static EXTENSIONS: &[&AvailableExtension] = &[
     &amcheck::EXTENSION,
     &indexes::bloom::EXTENSION,
@@ -64,6 +65,7 @@ pub static EXTENSIONS: &[&AvailableExtension] = &[
     &unaccent::EXTENSION,
     &uuid_ossp::EXTENSION,
     &vector::EXTENSION,
+    &postgis::EXTENSION,
 ];
 
 /// The name of the extension that has a type.

@@ -188,6 +188,10 @@ pub enum Intrinsic {
     TypeOf,
     /// A function that needs the statement that calls it, such as `pg_current_snapshot` or `lo_get`.
     Snapshot,
+    /// A predicate of PostGIS that holds only if the bounding boxes of its two shapes overlap.
+    ImpliesOverlap,
+    /// `ST_DWithin`, whose arguments begin with two shapes and a distance.
+    WithinDistance,
     /// `generate_series`
     Series,
 
@@ -367,6 +371,16 @@ impl Intrinsic {
         GEOMETRIC_OPERATORS.iter().find(|(known, _)| *known == symbol).map(|(_, tag)| *tag)
     }
 
+    /// Returns the `Intrinsic` tag of an operator of geometries or geographies.
+    pub(crate) fn of_spatial_operator(symbol: &str) -> Option<Self> {
+        let comparison = || Self::of_operator(symbol, true).filter(|tag| matches!(tag, Self::Compare(_)));
+        match symbol {
+            "~" => Some(Self::Contains),
+            "@" => Some(Self::ContainedBy),
+            _ => Self::of_geometric_operator(symbol).or_else(comparison),
+        }
+    }
+
     /// Returns the `Intrinsic` tag of an operator that has an `lquery` or an `ltxtquery` as an operand.
     pub(crate) fn of_label_operator(symbol: &str) -> Option<Self> {
         LABEL_OPERATORS.iter().find(|(known, _)| *known == symbol).map(|(_, tag)| *tag)
@@ -394,6 +408,17 @@ impl Intrinsic {
             "pg_current_snapshot" | "txid_current_snapshot" | "lo_get" | "lo_open" => Self::Snapshot,
             "pg_typeof" | "pg_collation_for" => Self::TypeOf,
             "generate_series" => Self::Series,
+            "st_contains"
+            | "st_containsproperly"
+            | "st_coveredby"
+            | "st_covers"
+            | "st_crosses"
+            | "st_equals"
+            | "st_intersects"
+            | "st_overlaps"
+            | "st_touches"
+            | "st_within" => Self::ImpliesOverlap,
+            "st_dwithin" => Self::WithinDistance,
             "sort key" => Self::SortKey,
             "avg" => Self::Average,
             "count" => Self::Count,
@@ -422,7 +447,7 @@ pub(crate) fn builtin_cost(name: &str) -> f32 {
     match name {
         "sort key" | "key value" | "ascii pattern" | "with operand" | "operand" | "column of" => 0.0,
         _ if name.ends_with("to_tsquery") || matches!(name, "to_tsvector" | "ts_headline") => 100.0,
-        _ if name.ends_with("_is_visible") => 10.0,
+        _ if name.ends_with("_is_visible") || name.starts_with("st_") => 10.0,
         _ => 1.0,
     }
 }

@@ -124,6 +124,9 @@ impl<F: Builtin> FunctionRef<F> {
                 let is_quick = args.iter().all(|arg| arg.length() > 0);
                 (Intrinsic::of_geometric_operator(name).filter(|_| args.len() == 2), is_quick)
             }
+            true if crate::functions::extensions::postgis::is_operand(args[0]) => {
+                (Intrinsic::of_spatial_operator(name), false)
+            }
             // The operators of intarray share only their symbols with those of numbers and texts.
             true if args.iter().any(|arg| arg.base == crate::BaseType::QueryInt) => (Some(Intrinsic::Matches), false),
             true if args[0] == DataType::array_of(crate::BaseType::Int4) => (None, false),

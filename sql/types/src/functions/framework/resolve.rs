@@ -5,6 +5,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::name_groups::NameGroups;
 
 use crate::cast::{CastContext, can_cast};
+use crate::functions::extensions::postgis;
 use crate::functions::{Builtin, FunctionRef, Polymorphic, Signature, ValueContext};
 use crate::{BaseType, Category, DataType};
 
@@ -199,9 +200,17 @@ fn candidate<'f, F: Overload>(
     names: Option<&ValueContext>,
     casts: Casts<'_>,
 ) -> Option<Candidate<'f, F>> {
-    let Signature { args, variadic, result, .. } = function.signature();
+    let Signature { args, variadic, result, operator, .. } = function.signature();
     let arity_fits = if variadic { given.len() + 1 >= args.len() } else { args.len() == given.len() };
     if !arity_fits {
+        return None;
+    }
+    // Operators are visible without their extension, and both `text` and `bytea` are implicitly cast to a shape.
+    if operator
+        && function.is_builtin()
+        && postgis::is_operand(args[0])
+        && !given.iter().copied().any(postgis::is_operand)
+    {
         return None;
     }
     let declared = |position: usize| args.get(position).or(args.last()).copied();

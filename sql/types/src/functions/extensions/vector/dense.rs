@@ -13,7 +13,7 @@ use half::f16;
 use super::errors::{self, check_expected, check_finite, check_unused, checked_modifier, out_of_range};
 use super::scanner::Scanner;
 use super::{HALF, MAX_ELEMENTS, SINGLE, casts};
-use crate::extension::{ExtensionType, Modifier, Order};
+use crate::extension::{ExtensionType, Modifier, ModifierInput, Order};
 use crate::functions::comparisons;
 use crate::functions::framework::define::unexpected;
 use crate::text::format_float4;
@@ -36,7 +36,7 @@ macro_rules! dense_type {
                 key_is_exact: false,
             },
             modifier: Some(Modifier {
-                input: |numbers| checked_modifier($name, numbers, MAX_ELEMENTS),
+                input: ModifierInput::Numbers(|numbers| checked_modifier($name, numbers, MAX_ELEMENTS)),
                 output: |dimensions| format!("({dimensions})"),
                 apply: |value, expected, _| {
                     check_expected(expected.into(), $precision.view(value).dimensions()).map(|()| value.to_vec())

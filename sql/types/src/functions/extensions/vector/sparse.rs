@@ -15,7 +15,7 @@ use super::errors::{
 };
 use super::scanner::Scanner;
 use super::{MAX_ELEMENTS, SPARSE, casts};
-use crate::extension::{ExtensionType, Modifier, Order};
+use crate::extension::{ExtensionType, Modifier, ModifierInput, Order};
 use crate::functions::comparisons;
 use crate::text::format_float4;
 use crate::{Datum, TypeInfo};
@@ -38,7 +38,7 @@ pub(crate) static SPARSEVEC: ExtensionType = ExtensionType {
         key_is_exact: true,
     },
     modifier: Some(Modifier {
-        input: |numbers| checked_modifier(NAME, numbers, MAX_DIMENSIONS),
+        input: ModifierInput::Numbers(|numbers| checked_modifier(NAME, numbers, MAX_DIMENSIONS)),
         output: |dimensions| format!("({dimensions})"),
         apply: |value, expected, _| {
             check_expected(expected.into(), Sparse(value).dimensions()).map(|()| value.to_vec())
