@@ -171,6 +171,7 @@ impl OperatorClass {
             TermClass::Network => &["&&", "=", "<>"],
             TermClass::Extent if self.input == Input::Base(BaseType::Point) => &["~="],
             TermClass::Extent if self.input == Input::Base(BaseType::Cube) => &["&&", "="],
+            TermClass::Extent if self.input == Input::Base(BaseType::Geography) => &["&&"],
             TermClass::Extent => &["&&", "~="],
             TermClass::Array => &["&&", "="],
             TermClass::Scalar => &["=", "<>"],

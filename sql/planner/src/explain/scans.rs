@@ -2,6 +2,8 @@
 
 use alluvium_catalog::access_method::{IndexCondition, KeyColumn};
 use alluvium_catalog::{Index, Table};
+use alluvium_types::BaseType;
+use alluvium_types::functions::Intrinsic;
 use alluvium_types::text::quote_identifier;
 
 use super::deparse::{Names, array_of, deparse};
@@ -120,7 +122,12 @@ fn column_and_operator<V>(
     names: &Names<'_>,
 ) -> (String, &'static str) {
     let column = key_name(table, index, condition.column, names);
-    (column, condition.operator.symbol().expect("indexes are searched by operators"))
+    let symbol = match (condition.operator, condition.value_type.base) {
+        (Intrinsic::Contains, BaseType::Geometry) if !condition.value_type.array => "~",
+        (Intrinsic::ContainedBy, BaseType::Geometry) if !condition.value_type.array => "@",
+        (operator, _) => operator.symbol().expect("indexes are searched by operators"),
+    };
+    (column, symbol)
 }
 
 fn range_terms(table: &Table, index: Option<&Index>, range: &IndexRange, names: &Names<'_>) -> Vec<String> {

@@ -94,6 +94,10 @@ impl Planner<'_> {
             Intrinsic::NOT_EQUAL if !args.iter().any(Scalar::is_stable_constant) => 1.0 - EQUAL,
             Intrinsic::NOT_EQUAL => self.restricted_share(predicate).unwrap_or(1.0 - EQUAL),
             Intrinsic::Compare(_) => self.restricted_share(predicate).unwrap_or(INEQUALITY),
+            // These predicates may take too long to be tried on a sample.
+            Intrinsic::ImpliesOverlap | Intrinsic::WithinDistance => {
+                default_share(Intrinsic::Overlaps).unwrap_or(OTHER)
+            }
             _ => self.sampled_share(predicate).or(default_share(operator)).unwrap_or(OTHER),
         }
     }

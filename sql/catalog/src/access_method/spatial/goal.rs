@@ -3,6 +3,7 @@
 use alluvium_base::error::Result;
 use alluvium_types::Datum;
 use alluvium_types::functions::Intrinsic;
+use alluvium_types::functions::extensions::postgis::search::sphere_radius;
 use alluvium_types::geometry::Extent;
 
 use super::grid::Grid;
@@ -10,8 +11,9 @@ use super::margin;
 use crate::access_method::IndexCondition;
 
 pub(super) enum Goal {
-    /// Rows are ordered by their distance from the bounding box `target`, as `operator` measures it.
-    Distance { operator: Intrinsic, target: Extent, margin: f64 },
+    /// Rows are ordered by their distance from the bounding box `target`, as `operator` measures it. With a `radius`, the boxes
+    /// lie around parts of the unit sphere, and the distance is the arc on a sphere of that radius.
+    Distance { operator: Intrinsic, target: Extent, margin: f64, radius: Option<f64> },
     /// Rows are ordered by their lower or upper bound on an axis.
     Bound { axis: usize, is_upper: bool, is_negated: bool },
 }
@@ -25,7 +27,8 @@ impl Goal {
             return Ok(at.map(|at| Self::Bound { axis: at / 2, is_upper: at % 2 == 1, is_negated: *number < 0 }));
         }
         let target = Extent::of(&ordering.value)?.filter(|target| Grid::place(target).is_some());
-        Ok(target.map(|target| Self::Distance { operator: ordering.operator, target, margin: margin(&target) }))
+        let radius = sphere_radius(&ordering.value)?;
+        Ok(target.map(|target| Self::Distance { operator: ordering.operator, target, margin: margin(&target), radius }))
     }
 
     /// Returns a lower bound of the ordering value for the values that fit on no grid.
@@ -39,7 +42,7 @@ impl Goal {
         let low = |dimension: usize| grid.start_of(grid.step_in(first, dimension) - 1);
         let high = |dimension: usize| grid.start_of(grid.step_in(last, dimension) + 2);
         match self {
-            Self::Distance { operator, target, margin } => {
+            Self::Distance { operator, target, margin, radius } => {
                 let gaps = (0..grid.axes).map(|axis| {
                     let gap = (low(axis) - target.high[axis]).max(target.low[axis] - high(grid.high_dimension(axis)));
                     (gap - margin).max(0.0)
@@ -47,7 +50,10 @@ impl Goal {
                 match operator {
                     Intrinsic::TaxicabDistance => gaps.sum(),
                     Intrinsic::ChebyshevDistance => gaps.fold(0.0, f64::max),
-                    _ => gaps.map(|gap| gap * gap).sum::<f64>().sqrt(),
+                    _ => {
+                        let straight = gaps.map(|gap| gap * gap).sum::<f64>().sqrt();
+                        radius.map_or(straight, |radius| 2.0 * radius * (straight / 2.0).min(1.0).asin())
+                    }
                 }
             }
             Self::Bound { axis, .. } if *axis >= grid.axes => 0.0,

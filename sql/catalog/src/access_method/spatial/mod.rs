@@ -50,8 +50,8 @@ pub(crate) fn answers(operator: Intrinsic, value: DataType) -> bool {
 
 /// Returns whether values of a type have bounding boxes.
 pub(super) fn has_extent(of: DataType) -> bool {
-    !of.array
-        && matches!(of.base, BaseType::Point | BaseType::Box | BaseType::Polygon | BaseType::Circle | BaseType::Cube)
+    use BaseType::{Box, Box3d, Circle, Cube, Geography, Geometry, Point, Polygon};
+    !of.array && matches!(of.base, Point | Box | Polygon | Circle | Cube | Geometry | Geography | Box3d)
 }
 
 /// The distance by which an operator may miss the bounds of a searched value, with the errors of rounding.

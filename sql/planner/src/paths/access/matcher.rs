@@ -4,6 +4,7 @@
 //! value that stays the same during the search: a parameter, a stable function, a subquery, a column of another table.
 
 use alluvium_catalog::access_method::{IndexCondition, KeyColumn};
+use alluvium_types::functions::extensions::postgis::search;
 use alluvium_types::functions::{Comparison, Intrinsic, Volatility};
 use alluvium_types::{BaseType, DataType, SearchFit};
 
@@ -139,15 +140,31 @@ impl Matcher<'_> {
             return Some(IndexCondition { column, operator: Intrinsic::EQUAL, value, value_type: DataType::BOOL });
         }
         let Scalar::Call { function, args, .. } = call else { return None };
-        let ([left, right], Some(operator)) = (args.as_slice(), function.intrinsic()) else { return None };
+        let (operator, left, right, distance) = match (function.intrinsic()?, args.as_slice()) {
+            // The rows that a spatial search finds are always rechecked.
+            (Intrinsic::ImpliesOverlap, [left, right]) => (Intrinsic::Overlaps, left, right, None),
+            (Intrinsic::WithinDistance, [left, right, distance, ..]) => {
+                (Intrinsic::Overlaps, left, right, Some(distance))
+            }
+            (operator, [left, right]) => (operator, left, right, None),
+            _ => return None,
+        };
         let commutator = if operator == Intrinsic::Distance { Some(operator) } else { operator.commutator() };
         let exchanged = commutator.map(|operator| (operator, right, left));
         std::iter::once((operator, left, right)).chain(exchanged).find_map(|(operator, side, value)| {
             let value_type = value.data_type();
             let fits = |key: &IndexKey| takes(&key.column, operator, value_type) && has_value_of(side, &key.expr);
             let column = keys.iter().position(fits).filter(|_| is_search_value(value, self.own))?;
-            Some(IndexCondition { column, operator, value: value.clone(), value_type })
+            let value = distance.map_or_else(|| Some(value.clone()), |distance| self.box_around(value, distance))?;
+            Some(IndexCondition { column, operator, value_type: value.data_type(), value })
         })
+    }
+
+    /// Returns the box that every shape within `distance` of `shape` overlaps, unless the distance depends on the row.
+    fn box_around(self, shape: &Scalar, distance: &Scalar) -> Option<Scalar> {
+        let function = search::box_around(shape.data_type()).filter(|_| is_search_value(distance, self.own))?;
+        let data_type = function.signature().result;
+        Some(Scalar::Call { function, args: vec![shape.clone(), distance.clone()], data_type })
     }
 
     /// Matches `key IN (…)` or `key operator ANY (array)` against the keys and operators of an access method. The
