@@ -47,6 +47,8 @@ UNION ALL SELECT 'warning', 'MATERIALIZED VIEW ' || oid::regclass, 'is computed 
 UNION ALL SELECT 'unsupported', 'cron.job', 'cannot be read in full; give the importing role BYPASSRLS, and USAGE on the schema'
     FROM pg_extension, pg_class c WHERE extname = 'pg_cron' AND c.oid = ANY (extconfig) AND relname = 'job'
         AND (row_security_active(c.oid) OR NOT has_schema_privilege(relnamespace, 'USAGE'))
+UNION ALL SELECT 'warning', 'postgis', 'has only the most used functions in Alluvium, and is imported without your changes to spatial_ref_sys'
+    FROM pg_extension WHERE extname = 'postgis'
 UNION ALL SELECT 'warning', 'pg_cron', 'is imported without its history, its time zone and the jobs that run in other databases'
     FROM pg_extension WHERE extname = 'pg_cron'
 UNION ALL SELECT 'warning', 'pg_cron', format('keeps its jobs in database %s, so they are not imported', setting)
