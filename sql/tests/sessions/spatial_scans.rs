@@ -179,3 +179,46 @@ fn writers_of_overlapping_shapes_wait_for_each_other() {
         assert!(found.contains("23P01") == waits && (waited || !waits), "{values}: {found}");
     }
 }
+
+/// Points and areas all over the Earth, also at the poles and the date line, and shapes without an extent.
+const SHAPES: &[&str] = &[
+    "create extension postgis",
+    "create table t as select n as id, case when n % 3 = 0 then st_expand(p, 1 + n % 4) else p end as g
+        from generate_series(1, 600) n, st_point(round(cos(n * 3) * 175), round(sin(n) * 84), 4326) p",
+    "insert into t values (-1, null), (-2, 'SRID=4326;POINT EMPTY'), (-3, st_point(0, 90, 4326)), (-4, st_point(180, 0, 4326)),
+        (-5, st_point(1.00000001, 1, 4326)), (-6, 'SRID=4326;LINESTRING(-60 50,60 50)')",
+    "create index on t using gist (g); create index on t using gist ((g::geography))",
+];
+
+#[test]
+fn predicates_of_postgis_search_the_index() {
+    let mut conditions = Vec::new();
+    for shape in ["st_point(1.00000002, 1, 4326)", "st_makeenvelope(100, 40, 175, 84, 4326)"] {
+        let operators = ["&&", "~", "@", "~=", "=", "<<", ">>", "&<", "&>", "<<|", "|>>", "&<|", "|&>"];
+        conditions.extend(operators.map(|operator| format!("g {operator} {shape}")));
+        for name in ["intersects", "contains", "within", "covers", "coveredby", "touches", "overlaps", "equals"] {
+            conditions.extend([format!("st_{name}(g, {shape})"), format!("st_{name}({shape}, g)")]);
+        }
+        conditions.extend([format!("st_dwithin(g, {shape}, 30)"), format!("st_dwithin({shape}, g, 0)")]);
+    }
+    for place in ["POINT(-179 1)", "POINT(100 89)", "POINT(0 67)", "POINT EMPTY"] {
+        conditions.push(format!("st_dwithin(g::geography, '{place}', 900000)"));
+        conditions.push(format!("st_dwithin('{place}', g::geography, 300000, false)"));
+    }
+    conditions.push("st_intersects(g::geography, 'POLYGON((-60 50,60 50,60 80,-60 80,-60 50))'::geography)".into());
+    let mut queries: Vec<_> = conditions.iter().map(|own| selecting(own)).collect();
+    queries
+        .push("select count(*), sum(a.id * b.id) from t a join t b on st_dwithin(a.g, b.g, 5) where a.id < 9".into());
+    queries.push("select count(*), sum(a.id * b.id) from t a join t b on st_contains(a.g, b.g) where a.id < 9".into());
+    check_all(SHAPES, &queries, &["Index Cond"]);
+}
+
+#[test]
+fn shapes_of_postgis_come_in_the_order_of_a_sort() {
+    let mut queries = Vec::new();
+    for (place, count) in [("POINT(-179 1)", 20), ("POINT(100 89)", 5), ("POINT(0 67)", 1000)] {
+        queries.push(format!("select g <-> 'SRID=4326;{place}' from t order by 1 limit {count}"));
+        queries.push(format!("select g::geography <-> '{place}' from t order by 1 limit {count}"));
+    }
+    check_all(SHAPES, &queries, &["Order By", "!Sort"]);
+}

@@ -15,6 +15,7 @@ CREATE EXTENSION hstore;
 CREATE EXTENSION ltree;
 CREATE EXTENSION vector;
 CREATE EXTENSION earthdistance CASCADE;
+CREATE EXTENSION postgis;
 CREATE EXTENSION IF NOT EXISTS pg_trgm;
 
 ## Queries
@@ -751,6 +752,9 @@ SELECT point '(1,2)' <-> lseg '[(0,0),(4,0)]', box '(0,0),(2,2)' && '(1,1),(3,3)
 = The extensions cube and earthdistance
 SELECT '(1,2),(3,4)'::cube @> '(2,3)', earth_distance(ll_to_earth(48, 11), ll_to_earth(52, 13));
 
+= The most used functions of PostGIS
+SELECT ST_DWithin('POINT(11.5 48.1)'::geography, ST_Point(11.6, 48.1, 4326), 10000), ST_AsText('POINT(1 2)'::geometry(Point));
+
 = Hypothetical indexes (`hypopg`), and the index advisor
 CREATE EXTENSION hypopg; CREATE TABLE wished (a int); SELECT * FROM hypopg_create_index('CREATE INDEX ON wished (a)');
 SELECT definition, gain_ms FROM alluvium_missing_indexes;
@@ -765,7 +769,7 @@ CREATE EXTENSION mine;
 ALTER EXTENSION mine DROP TABLE of_mine;
 
 = Any other extension
-CREATE EXTENSION postgis;
+CREATE EXTENSION postgis_raster;
 
 ## Sessions and tools
 = PREPARE, EXECUTE, DEALLOCATE

@@ -20,6 +20,11 @@ const LITERALS: &[&str] = &[
     "(1,1),(2,2)",
     "2000-01-01 00:00",
     "::1",
+    "POINT(1 1)",
+    "POLYGON((0 0,1 0,1 1,0 0))",
+    "BOX(0 0,1 1)",
+    "BOX3D(0 0 0,1 1 0)",
+    "SPHEROID[\"a\",1,2]",
 ];
 
 /// The largest modifier with which the growth of a value is measured.
