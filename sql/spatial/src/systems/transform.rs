@@ -1,9 +1,9 @@
 //! Transform, between the systems for which `proj4rs` agrees with PostGIS.
 
-use std::cell::RefCell;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
+use parking_lot::RwLock;
 
 use super::projection::Projection;
 use super::{find, unknown};
@@ -13,12 +13,11 @@ use crate::shape::Shape;
 /// The SRIDs whose conversions from and to 4326 are within 1 cm of those of PostGIS. `tests/spatial/list-systems` writes the file.
 const VERIFIED: &str = include_str!("verified.txt");
 
-/// The number of prepared systems that a thread keeps.
-const CACHED_SYSTEMS: usize = 16;
+/// The number of prepared systems that the process keeps.
+const CACHED_SYSTEMS: usize = 64;
 
-thread_local! {
-    static PREPARED: RefCell<Vec<(i32, Rc<Projection>)>> = const { RefCell::new(Vec::new()) };
-}
+/// The prepared systems with their SRIDs, the newest first.
+static PREPARED: RwLock<Vec<(i32, Arc<Projection>)>> = RwLock::new(Vec::new());
 
 /// Converts the X and Y of a shape to another system (Transform). A system that is not verified gives 0A000.
 pub fn transform(stored: &[u8], srid: i32) -> Result<Vec<u8>> {
@@ -42,18 +41,16 @@ pub fn transform(stored: &[u8], srid: i32) -> Result<Vec<u8>> {
     Shape { srid, ..shape }.store()
 }
 
-fn prepared(srid: i32) -> Result<Rc<Projection>> {
-    PREPARED.with_borrow_mut(|cache| {
-        if let Some(entry) = cache.iter().find(|entry| entry.0 == srid) {
-            return Ok(Rc::clone(&entry.1));
-        }
-        let system = find(srid)?.ok_or_else(|| unknown(srid))?;
-        let is_verified = VERIFIED.split_ascii_whitespace().any(|word| word.parse() == Ok(srid));
-        let projection = is_verified.then(|| Projection::new(&system.proj4text)).flatten().map(Rc::new);
-        let projection =
-            projection.ok_or_else(|| SqlError::unsupported(format_args!("ST_Transform with SRID {srid}")))?;
-        cache.truncate(CACHED_SYSTEMS - 1);
-        cache.insert(0, (srid, Rc::clone(&projection)));
-        Ok(projection)
-    })
+fn prepared(srid: i32) -> Result<Arc<Projection>> {
+    if let Some(entry) = PREPARED.read().iter().find(|entry| entry.0 == srid) {
+        return Ok(Arc::clone(&entry.1));
+    }
+    let system = find(srid)?.ok_or_else(|| unknown(srid))?;
+    let is_verified = VERIFIED.split_ascii_whitespace().any(|word| word.parse() == Ok(srid));
+    let projection = is_verified.then(|| Projection::new(&system.proj4text)).flatten().map(Arc::new);
+    let projection = projection.ok_or_else(|| SqlError::unsupported(format_args!("ST_Transform with SRID {srid}")))?;
+    let mut cache = PREPARED.write();
+    cache.truncate(CACHED_SYSTEMS - 1);
+    cache.insert(0, (srid, Arc::clone(&projection)));
+    Ok(projection)
 }
