@@ -34,9 +34,15 @@ pub enum ByteOrder {
     Little = 1,
 }
 
-/// Reads WKB or EWKB (GeomFromWKB, GeomFromEWKB, the binary input and the cast from `bytea`).
+/// Reads WKB or EWKB (GeomFromWKB, GeomFromEWKB and the cast from `bytea`).
 pub fn parse(bytes: &[u8]) -> Result<Vec<u8>> {
     Reader::new(bytes, Checks::Paths).shape()?.store()
+}
+
+/// The binary input function of both types. It also accepts short lines and open rings, as the text input does. Such a shape can be
+/// stored, so a binary COPY and a subscription must be able to read it.
+pub fn receive(bytes: &[u8]) -> Result<Vec<u8>> {
+    Reader::new(bytes, Checks::None).shape()?.store()
 }
 
 /// Writes a shape as WKB or EWKB.

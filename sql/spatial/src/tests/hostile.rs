@@ -93,6 +93,7 @@ fn unsupported_features_are_named() {
     for (error, feature) in [
         (formats::input("CIRCULARSTRING(0 0,1 1,2 0)").unwrap_err(), "CircularString"),
         (formats::input("011100000000000000").unwrap_err(), "Triangle"),
+        (systems::transform(&shape("SRID=4326;POINT(-157.8 21.3)"), 4269).unwrap_err(), "Hawaii"),
         (systems::transform(&point, 5514).unwrap_err(), "SRID 5514"),
         (plane::relate(&polygons, &point).unwrap_err(), "several polygons"),
     ] {

@@ -23,8 +23,9 @@ const JSON_DECIMALS: i32 = 9;
 
 /// The signatures with a text in place of a shape make an untyped literal a geometry.
 pub(super) static FUNCTIONS: &[ScalarFunction] = signatures! {
-    "st_geomfromtext" | "st_geometryfromtext" | "st_geomfromewkt" | "geomfromewkt" (text: String) -> Geometry =
-        wkt::parse(&text)?.into();
+    "st_geomfromtext" | "st_geometryfromtext" (text: String) -> Geometry = wkt::parse(&text)?.into();
+    // These also take hexadecimal EWKB, which GeoAlchemy2 passes to them.
+    "st_geomfromewkt" | "geomfromewkt" (text: String) -> Geometry = input(&text)?.into();
     "st_geomfromtext" | "st_geometryfromtext" (text: String, srid: i32) -> Geometry = set_srid(&wkt::parse(&text)?, srid)?.into();
     "st_geomfromwkb" | "st_geomfromewkb" | "geomfromewkb" (bytes: Bytea) -> Geometry = wkb::parse(&bytes.0)?.into();
     "st_geomfromwkb" (bytes: Bytea, srid: i32) -> Geometry = set_srid(&wkb::parse(&bytes.0)?, srid)?.into();
