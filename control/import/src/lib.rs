@@ -37,6 +37,7 @@ mod large_objects;
 mod layout;
 mod progress;
 mod reading;
+mod reference_systems;
 mod roles;
 mod schema;
 mod server;

@@ -141,6 +141,9 @@ impl<'a> Check<'a> {
     }
 
     fn catalogs(&mut self) -> Result<()> {
+        if let Some(table) = crate::reference_systems::table_with_additions(&mut self.source)? {
+            self.add(Level::Error, &format!("TABLE {table}"), crate::reference_systems::REASON);
+        }
         let query = format!(
             ", imported AS (SELECT * FROM relations WHERE name <> ALL ({}))\n{}",
             text_array(&self.plan.left_out),

@@ -170,6 +170,7 @@ impl Import<'_> {
             // Replicated DDL may be waiting for a new role.
             self.synchronize_roles()?;
             self.require_unchanged_schema()?;
+            crate::reference_systems::require_no_additions(&mut self.source)?;
             let mismatches = self.compare_sessions()?;
             session::require_matched(&mismatches, &options.accepted)?;
             let warnings = session::require_accepted(&mismatches, &options.accepted)?;
@@ -291,6 +292,9 @@ impl Import<'_> {
         // A table that was created since the preparation has no trigger.
         if !fence::gaps(stream.from)?.is_empty() || Layout::read(stream.from, &left_out)? != prepared.layout {
             return Err(failure(format!("the schema of the {old} has just changed")));
+        }
+        if old == Side::Source {
+            crate::reference_systems::require_no_additions(stream.from)?;
         }
         let locks = fence::lock_foreign_tables(stream.from, &left_out)?;
         stream.drain()?;

@@ -49,11 +49,6 @@ UNION ALL SELECT 'unsupported', 'cron.job', 'cannot be read in full; give the im
         AND (row_security_active(c.oid) OR NOT has_schema_privilege(relnamespace, 'USAGE'))
 UNION ALL SELECT 'warning', 'postgis', 'has only the most used functions in Alluvium, and its own built-in rows of spatial_ref_sys'
     FROM pg_extension WHERE extname = 'postgis'
--- The condition selects the rows that a dump would have, which are those that a user has added.
-UNION ALL SELECT 'error', 'TABLE ' || extconfig[1]::regclass, 'has added reference systems, which Alluvium cannot store'
-    FROM pg_extension
-    WHERE CASE WHEN extname = 'postgis' AND extconfig IS NOT NULL THEN
-        query_to_xml(format('SELECT srid FROM %s %s LIMIT 1', extconfig[1]::regclass, extcondition[1]), false, true, '')::text <> '' END
 UNION ALL SELECT 'warning', 'pg_cron', 'is imported without its history, its time zone and the jobs that run in other databases'
     FROM pg_extension WHERE extname = 'pg_cron'
 UNION ALL SELECT 'warning', 'pg_cron', format('keeps its jobs in database %s, so they are not imported', setting)
