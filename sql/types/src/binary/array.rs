@@ -94,9 +94,10 @@ pub(super) fn encode_record(record: &Record, context: &ValueContext, out: &mut V
 }
 
 /// Returns whether a client may send this type OID for an array element or a field. The OIDs of user-defined types
-/// differ between databases, so they are not compared.
+/// and of the types of extensions differ between databases, so they are not compared.
 fn is_acceptable(oid: u32, expected: DataType) -> bool {
-    oid == expected.oid() || expected.custom != 0 && DataType::from_oid(oid).is_none()
+    let has_local_oid = expected.custom != 0 || expected.base.has_extension_oid();
+    oid == expected.oid() || has_local_oid && DataType::from_oid(oid).is_none()
 }
 
 /// Reads a value of a named row type. Its fields must obey their domains.
