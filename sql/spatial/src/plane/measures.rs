@@ -7,7 +7,7 @@ use alluvium_base::error::Result;
 use super::edges::{Outline, check_range, point_distance};
 use crate::errors::{invalid, same_srid};
 use crate::shape::{Part, Shape};
-use crate::{Kind, Vertex, stored};
+use crate::{Kind, Vertex, parts, stored};
 
 /// Returns the least distance between two shapes (Distance and `<->`), or `None` if one is empty.
 pub fn distance(a: &[u8], b: &[u8]) -> Result<Option<f64>> {
@@ -19,6 +19,10 @@ pub fn distance(a: &[u8], b: &[u8]) -> Result<Option<f64>> {
 pub fn is_within_distance(a: &[u8], b: &[u8], limit: f64) -> Result<bool> {
     if limit < 0.0 {
         return Err(invalid("Tolerance cannot be less than zero"));
+    }
+    // An index returns every empty shape, whatever its SRID is.
+    if parts::is_empty(a)? || parts::is_empty(b)? {
+        return Ok(false);
     }
     same_srid("LWGEOM_dwithin", stored::header(a)?, stored::header(b)?)?;
     Ok(distance_or_less(a, b, limit)?.is_some_and(|distance| distance <= limit))

@@ -30,6 +30,10 @@ pub fn test(predicate: Predicate, a: &[u8], b: &[u8]) -> Result<bool> {
     use Predicate::*;
     let headers = [stored::header(a)?, stored::header(b)?];
     if headers[0].srid != headers[1].srid {
+        // An index returns every empty shape, where that of PostGIS returns none. Their SRIDs must not make the search fail.
+        if !matches!(predicate, Disjoint | Equals) && (parts::is_empty(a)? || parts::is_empty(b)?) {
+            return Ok(false);
+        }
         same_srid(&format!("ST_{predicate:?}"), headers[0], headers[1])?;
     }
     let operator = match predicate {

@@ -118,7 +118,7 @@ impl Binder<'_> {
     }
 
     /// Fails with 0A000 if the database has the extension `postgis`, and the name is that of a function that only PostGIS has.
-    fn refuse_absent(&self, name: &str) -> Result<()> {
+    pub(crate) fn refuse_absent(&self, name: &str) -> Result<()> {
         let catalog = &self.context.catalog;
         let may_be_absent = catalog.extension_named(postgis::EXTENSION.name).is_some()
             && extension_of_function(name).is_none()

@@ -437,6 +437,9 @@ impl Binder<'_> {
         {
             return self.xml_table(call, columns, alias, &scope).map_err(|error| self.place(error, expr.pos));
         }
+        if call.is_some() {
+            self.refuse_absent(&function_name).map_err(|error| self.place(error, expr.pos))?;
+        }
         let visible = alias.map_or_else(|| function_name.clone(), |alias| alias.name.name.clone());
         let form = call.and_then(|call| BuiltinForm::of(&function_name, &self.overloads(&call.name.0)));
         let mut bound = None;
