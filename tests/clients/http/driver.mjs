@@ -53,7 +53,7 @@ function compareQuery(text, values = []) {
 }
 
 await reference.query(`
-  CREATE EXTENSION citext; CREATE EXTENSION hstore; CREATE EXTENSION vector; CREATE EXTENSION cube;
+  CREATE EXTENSION citext; CREATE EXTENSION hstore; CREATE EXTENSION vector; CREATE EXTENSION cube; CREATE EXTENSION postgis;
   CREATE TYPE mood AS ENUM ('glad'); CREATE TYPE pair AS (n int, t text); CREATE DOMAIN positive AS int CHECK (VALUE > 0);
   INSERT INTO t VALUES (1)`);
 

@@ -2,7 +2,7 @@
 //!
 //! Rows, row counts and SQLSTATEs are compared, but not the texts of errors and notices. A step may differ only if it expects
 //! 0A000, if it follows a comment `# ours`, or if `tests/sql/replay/known_differences.txt` lists it. `BLESS=1` rewrites that list;
-//! review what it adds. Scripts that create the extension `vector` are left out, because that server has no pgvector.
+//! review what it adds. Scripts that create the extension `vector` or `postgis` are left out, because that server lacks them.
 //! So are those of `sql/tests/sessions/ours`, which test features that PostgreSQL lacks.
 
 use std::collections::BTreeSet;
@@ -128,6 +128,7 @@ async fn the_scripts_hold_the_answers_of_postgres() {
         reset(&admin).await;
         let found = match blocks.contains(path) {
             true if script.to_lowercase().contains("create extension vector") => continue,
+            true if script.to_lowercase().contains("create extension postgis") => continue,
             true if path.parent().is_some_and(|folder| folder.ends_with("ours")) => continue,
             true => replay_blocks(&postgres, &script).await,
             // They would need a hot standby.
