@@ -158,6 +158,21 @@ fn a_stored_extension_is_dumped_as_its_name_and_its_configuration() {
 }
 
 #[test]
+fn shapes_and_their_indexes_come_back_the_same() {
+    const MEANING: &str = "SELECT id FROM near ORDER BY id; SELECT * FROM alluvium_check()";
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(temporary.path());
+    load(program.address, "origin", include_str!("shapes.sql"));
+    let dumped = dump(program.address, "origin");
+    assert!(dumped.contains("spot public.geometry(PointZ,4326)"), "{dumped}");
+    assert!(!dumped.contains("spatial_ref_sys"), "{dumped}");
+    load(program.address, "restored", &dumped);
+    assert_same("the restored database", &dump(program.address, "restored"), &dumped);
+    assert_eq!(psql_text(program.address, &["-qAt", "-d", "restored"], MEANING), "1\n2\n");
+    program.stop();
+}
+
+#[test]
 fn rights_and_constraints_of_newer_versions_keep_their_meaning() {
     const SCHEMA: &str = "
         CREATE ROLE admins; CREATE ROLE bob; CREATE ROLE carol; CREATE ROLE zed;

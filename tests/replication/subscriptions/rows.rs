@@ -90,6 +90,30 @@ fn every_kind_of_change_arrives_from_alluvium_and_does_not_return() {
 }
 
 #[test]
+fn shapes_arrive_from_alluvium_and_are_sent_in_binary_form() {
+    const SHAPES: &str = include_str!("../../clients/dump/shapes.sql");
+    const EDITS: &str = "SELECT FROM pg_create_logical_replication_slot('as_binary', 'pgoutput');
+        UPDATE place SET shape = 'POINT(8 8)' WHERE id = 1;
+        DELETE FROM place WHERE id IN (3, 4);
+        INSERT INTO place (id, shape) VALUES (6, 'LINESTRING(0 1,1 0)')";
+    // Only the new row has this line. Each of the four changed rows has the route.
+    const SENT: &str = "SELECT count(*) FILTER (WHERE position(geometry_send('LINESTRING(0 1,1 0)') IN data) > 0),
+            count(*) FILTER (WHERE position(geography_send('LINESTRING(179 -20,-179 -21)') IN data) > 0)
+        FROM pg_logical_slot_peek_binary_changes(
+            'as_binary', NULL, NULL, 'proto_version', '1', 'publication_names', 'p', 'binary', 'true')";
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let programs = directories.each_ref().map(|directory| Program::start(directory.path()));
+    let [source, target] = programs.each_ref().map(|program| program.address);
+    run(source, &format!("{SHAPES} CREATE PUBLICATION p FOR ALL TABLES"));
+    run(target, &format!("{SHAPES} TRUNCATE place; {}", create(source)));
+    wait_until_equal(source, target, &["place"]);
+    run(source, EDITS);
+    wait_until_equal(source, target, &["place"]);
+    assert_eq!(run(target, "SELECT id FROM near ORDER BY id; SELECT * FROM alluvium_check()"), "2\n6");
+    wait_for_rows(source, SENT, "1|4");
+}
+
+#[test]
 fn publications_select_rows_and_columns_for_tables_of_another_form() {
     let pair = Pair::start("");
     let source = pair.source;
