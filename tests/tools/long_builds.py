@@ -91,6 +91,11 @@ class Builds:
         subprocess.run([self.source / "tests/setup", "spark"], check=True, env=os.environ | {"CARGO_TARGET_DIR": str(self.target)})
 
     @property
+    def postgis(self):
+        """Installs PostGIS, Django and GeoAlchemy2. The command keeps the terminal, because `sudo` may ask for a password."""
+        subprocess.run([self.source / "tests/setup", "postgis"], check=True, env=os.environ | {"CARGO_TARGET_DIR": str(self.target)})
+
+    @property
     def debug(self):
         """The program with its debug assertions."""
         return self.tests / "debug/alluvium"

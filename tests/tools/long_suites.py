@@ -124,6 +124,12 @@ def spark(builds, _):
     builds.run("tests/clients/spark/run", "--binary", builds.debug)
 
 
+def postgis(builds, seeds):
+    builds.run("tests/clients/postgis/run", "--binary", builds.debug, "django", "geoalchemy2")
+    for seed in seeds:
+        builds.run("tests/clients/postgis/run", "--binary", builds.debug, "--seed", seed, "shapes")
+
+
 def benchmarks(builds, _):
     builds.run("benches/smallest", "--binary", builds.shipped)
 
@@ -169,6 +175,7 @@ SUITES = {
     "drivers": drivers(),
     "drivers-kills": drivers("--kills=100", "pdo", "laravel"),
     "spark": Suite(spark, ("spark", "debug")),
+    "postgis": Suite(postgis, ("postgis", "debug"), seeds=3),
     "lock-oracle": search(2_000, "test(lock_oracle::)", "ALLUVIUM_SCHEDULES_SEED"),
     "analytic": streams("test(analytic::random_queries)", "ALLUVIUM_ANALYTIC_SEED", ALLUVIUM_ANALYTIC_QUERIES=300),
     "patterns": streams("test(patterns::patterns_match)", "ALLUVIUM_SEED", ALLUVIUM_PATTERNS=2000),
