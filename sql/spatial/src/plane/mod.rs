@@ -2,6 +2,7 @@
 
 mod edges;
 mod measures;
+mod noding;
 mod predicates;
 mod relate;
 mod validity;

@@ -11,6 +11,7 @@ use geo::dimensions::Dimensions;
 use geo::{Geometry, LineString, MultiLineString, MultiPoint, MultiPolygon, Point, Polygon, Relate};
 
 use super::edges::Outline;
+use super::noding::vertices_to_insert;
 use crate::errors::invalid;
 use crate::shape::{Part, is_closed};
 use crate::{Kind, Vertex};
@@ -19,7 +20,7 @@ use crate::{Kind, Vertex};
 const MAX_EDGES: usize = 1_000_000;
 
 /// The greatest number of pairs of edges whose boxes overlap.
-const MAX_CANDIDATES: usize = 20_000_000;
+pub(super) const MAX_CANDIDATES: usize = 20_000_000;
 
 /// The greatest number of pairs of edges that meet, apart from neighbours in a path. Each becomes a node of the graph.
 const MAX_CROSSINGS: usize = 1_000_000;
@@ -35,13 +36,16 @@ pub(super) struct Matrix([Option<u8>; 9]);
 
 impl Matrix {
     pub fn of(a: &Part, b: &Part) -> Result<Self> {
-        let items = estimate(&Outline::new(a)?, &Outline::new(b)?)?;
+        let outlines = [Outline::new(a)?, Outline::new(b)?];
+        let items = estimate(&outlines[0], &outlines[1])?;
         let _reserved = memory::reserve(items * ITEM_BYTES)?;
         if items > 1000 {
             announce_long_work();
         }
-        let a = convert(a)?;
-        let b = convert(b)?;
+        let inserted = vertices_to_insert(&outlines[0], &outlines[1])?;
+        let (into_a, into_b) = inserted.split_at(inserted.len().min(outlines[0].edges.len()));
+        let a = convert(a, into_a)?;
+        let b = convert(b, into_b)?;
         // `geo` asserts properties of the topology that an invalid shape can lack.
         let matrix = catch_unwind(|| a.relate(&b)).map_err(|_| invalid("TopologyException: side location conflict"))?;
         let places = [CoordPos::Inside, CoordPos::OnBoundary, CoordPos::Outside];
@@ -92,14 +96,19 @@ fn estimate(a: &Outline, b: &Outline) -> Result<usize> {
         let paths: usize = first.part.leaves().iter().map(|leaf| leaf.paths.len()).sum();
         let nodes = if is_same { 2 * paths + crossings - before } else { 0 };
         if is_too_much || nodes * (edges - first.edges.len()) > MAX_LOCATION_STEPS {
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "geometries are too complex to relate")
-                .with_hint("ST_Intersects, ST_DWithin and tests of a point in a polygon have no such limit."));
+            return Err(too_complex());
         }
     }
     Ok(edges + crossings)
 }
 
-fn convert(part: &Part) -> Result<Geometry> {
+pub(super) fn too_complex() -> SqlError {
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "geometries are too complex to relate")
+        .with_hint("ST_Intersects, ST_DWithin and tests of a point in a polygon have no such limit.")
+}
+
+/// Converts a part to the form of `geo`. `inserted` is empty, or has further vertices for each edge of the part's outline.
+fn convert(part: &Part, inserted: &[Vec<[f64; 2]>]) -> Result<Geometry> {
     let leaves = part.leaves();
     let kind = leaves.first().map_or(Kind::Point, |leaf| leaf.kind);
     if leaves.iter().any(|leaf| leaf.kind != kind) {
@@ -108,7 +117,18 @@ fn convert(part: &Part) -> Result<Geometry> {
     if kind == Kind::Polygon && leaves.len() > 1 && part.kind == Kind::GeometryCollection {
         return Err(SqlError::unsupported("this predicate on a GeometryCollection with several polygons"));
     }
-    let line = |path: &Vec<Vertex>| path.iter().map(|vertex| vertex.xy()).collect::<LineString>();
+    let mut inserted = inserted.iter();
+    let mut line = |path: &Vec<Vertex>| {
+        let mut points = Vec::with_capacity(path.len());
+        for (at, vertex) in path.iter().enumerate() {
+            // A path of one vertex counts as one edge.
+            if at > 0 || path.len() == 1 {
+                points.extend(inserted.next().into_iter().flatten().copied());
+            }
+            points.push(vertex.xy());
+        }
+        points.into_iter().collect::<LineString>()
+    };
     let mut paths = leaves.iter().flat_map(|leaf| &leaf.paths);
     Ok(match kind {
         Kind::Point => MultiPoint(paths.map(|path| Point::from(path[0].xy())).collect()).into(),
@@ -117,7 +137,8 @@ fn convert(part: &Part) -> Result<Geometry> {
             return Err(invalid("Points of LinearRing do not form a closed linestring"));
         }
         _ => {
-            let polygon = |leaf: &&Part| Polygon::new(line(&leaf.paths[0]), leaf.paths[1..].iter().map(line).collect());
+            let polygon =
+                |leaf: &&Part| Polygon::new(line(&leaf.paths[0]), leaf.paths[1..].iter().map(&mut line).collect());
             MultiPolygon(leaves.iter().map(polygon).collect()).into()
         }
     })
