@@ -112,12 +112,7 @@ impl Database {
             for _ in 0..25 {
                 end = client.append(MAIN_BRANCH, epoch, end, vec![7; 6000].into()).await.unwrap();
             }
-            // The wait is refused until the archiver has announced itself.
-            let deadline = Instant::now() + Duration::from_secs(30);
-            while let Err(error) = wait_until_archived(&*client, &*metadata).await {
-                assert!(Instant::now() < deadline, "{error}");
-                sleep(Duration::from_millis(10)).await;
-            }
+            wait_until_archived(&*client, &*metadata).await.unwrap();
         }
         let ticks = AtomicU64::new(0);
         let scrubber = Scrubber {

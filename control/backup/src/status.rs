@@ -18,6 +18,8 @@ use crate::record::apparent_age;
 const BRANCHES: &str = "pages/branches/";
 /// Longest wait in [`wait_until_archived`].
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(60);
+/// Longest wait for the leader of a new log to begin its archive. Until then, the log looks like one without a store.
+const ARCHIVE_BEGINS_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// A log that does not answer within this time is taken to be down. An election takes less.
 const LOG_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
@@ -47,7 +49,7 @@ async fn stream_ends(log: &dyn LogClient, metadata: &dyn MetadataClient) -> Resu
 
 async fn are_archived(metadata: &dyn MetadataClient, ends: &[(BranchId, Lsn)]) -> Result<bool, LogError> {
     for (branch, end) in ends {
-        if recoverable_end(metadata, *branch).await?.is_some_and(|archived| archived < *end) {
+        if recoverable_end(metadata, *branch).await?.is_none_or(|archived| archived < *end) {
             return Ok(false);
         }
     }
@@ -88,9 +90,14 @@ pub async fn wait_until_archived(log: &dyn LogClient, metadata: &dyn MetadataCli
     let values = metadata.list("").await?;
     let is_archived = |key: &str| !VOLATILE_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
     let version = values.iter().filter(|(key, _)| is_archived(key)).map(|(_, value)| value.version).max();
-    let deadline = Instant::now() + ARCHIVED_WITHIN;
+    let begun = Instant::now();
+    let deadline = begun + ARCHIVED_WITHIN;
     loop {
         let Some(point) = RecoveryPointRecord::read(metadata).await? else {
+            if begun.elapsed() < ARCHIVE_BEGINS_WITHIN {
+                tokio::time::sleep(LOOK_AGAIN).await;
+                continue;
+            }
             return Err(BackupError::Refused("the log is not archived: start the log nodes with --store".to_owned()));
         };
         if point.index >= version.unwrap_or(0) && are_archived(metadata, &ends).await? {

@@ -213,3 +213,17 @@ async fn an_option_that_differs_from_the_stored_retention_is_reported_and_change
     bed.service.change_retention(HOUR * 2, true).await.unwrap();
     assert_eq!((stored().await, bed.service.list().await.unwrap().retention), (HOUR * 2, Some(HOUR * 2)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_waits_for_a_new_log_to_begin_its_archive() {
+    let bed = Bed::start(|_| {}).await;
+    let new_log = MemoryMetadata::of(LogState::default()).0;
+    let refusal = wait_until_archived(&*bed.world, &*new_log).await.unwrap_err();
+    assert!(refusal.to_string().contains("the log is not archived"), "{refusal}");
+
+    let first_round = async {
+        sleep(Duration::from_secs(2)).await;
+        new_log.set(ARCHIVE_KEY, Bytes::new());
+    };
+    tokio::join!(wait_until_archived(&*bed.world, &*new_log), first_round).0.unwrap();
+}
