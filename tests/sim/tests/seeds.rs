@@ -99,6 +99,15 @@ fn branch_computes_start_take_over_and_stop() {
     }
 }
 
+/// In these seeds, the pages that concurrent commits pin would fill the smallest page cache.
+#[test]
+fn commits_that_pin_pages_do_not_starve_each_other() {
+    for seed in ["324052000031", "324052000040"] {
+        let (holds, _, failure) = simulate(&["--vectors", "--seed", seed]);
+        assert!(holds, "seed {seed}: {failure}");
+    }
+}
+
 /// `ALLUVIUM_SIM_SEEDS` sets how many. A fifth of them run with `--failover`, because few ordinary seeds promote a standby.
 #[test]
 fn seeds_hold() {

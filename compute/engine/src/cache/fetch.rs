@@ -83,7 +83,7 @@ impl PageCache {
             if let Some(found) = self.load_from_disk(page, at, &take)? {
                 return Ok(found);
             }
-            let Some(_guard) = self.claim(&[page]) else {
+            let Some(claim) = self.claim(&[page]) else {
                 self.wait_for_fetch(page)?;
                 continue;
             };
@@ -91,7 +91,7 @@ impl PageCache {
             if let Some(found) = self.pin_version(page, at) {
                 return Ok(found);
             }
-            let (frame, tier) = self.fetch(page, at, &take)?;
+            let (frame, tier) = self.fetch(page, at, claim, &take)?;
             self.counters.reads.fetched(tier, 1);
             statistics::charge(tier, 1);
             return Ok(PinnedPage::new(self.pool.clone(), frame));
@@ -148,17 +148,27 @@ impl PageCache {
         &self,
         page: PageNo,
         at: Lsn,
+        claim: FetchGuard,
         take: impl Fn(&Self) -> Result<Frame, CacheError>,
     ) -> Result<(Frame, Tier), CacheError> {
+        let mut claim = Some(claim);
+        let mut frame = || match self.frame_at_hand() {
+            Some(frame) => Ok(frame),
+            None => {
+                // The claim ends before a wait for a frame. A commit that waits for this page may hold the pins that fill the cache.
+                drop(claim.take());
+                take(self)
+            }
+        };
         let from = |route| {
             let answer = self.round_trip(self.request_one(page, at, Priority::Foreground, route))?;
             Ok::<_, CacheError>((answer.0?, answer.1))
         };
         let (image, tier) = from(Route::AnyTier)?;
-        match self.accept(page, at, take(self)?, &image) {
+        match self.accept(page, at, frame()?, &image) {
             Err(_) if tier != Tier::PageServer => {
                 let (image, tier) = from(Route::PageServers)?;
-                Ok((self.accept(page, at, take(self)?, &image)?, tier))
+                Ok((self.accept(page, at, frame()?, &image)?, tier))
             }
             accepted => Ok((accepted?, tier)),
         }

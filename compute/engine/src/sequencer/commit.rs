@@ -9,7 +9,7 @@ use alluvium_base::supervision::check_interrupt;
 use alluvium_storage::batch::{CatalogChange, CatalogKeys, Receipt};
 use alluvium_storage::btree::{self, Depth, Location, Prepared};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
-use alluvium_storage::{Lsn, TreeId};
+use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
@@ -114,16 +114,24 @@ impl Sequencer {
     pub(crate) fn commit(&self, commit: &Commit) -> Result<Option<Lsn>> {
         self.check_size(commit)?;
         self.wait_for_log()?;
-        // The pages that were missing stay in memory until the commit is through.
+        // The pages that were missing stay in memory until the commit is through. A commit never waits for a frame while it holds
+        // pins, because commits whose pins fill the cache would wait for each other.
         let mut pins = Vec::new();
         let mut staged = Staged::new(commit);
-        self.gather(commit, &mut staged, &mut pins, false)?;
+        let were_in_memory = self.gather(commit, &mut staged)?;
+        if !were_in_memory && !self.pin(staged.pages(), &mut pins)? {
+            return Ok(None);
+        }
         for attempt in 0.. {
             if attempt > 0 && attempt % 8 == 0 {
                 // A later attempt usually lacks only one page, unless other commits have changed the trees so much that the pages
                 // are worth locating again.
+                pins.clear();
                 staged = Staged::new(commit);
-                self.gather(commit, &mut staged, &mut pins, true)?;
+                self.gather(commit, &mut staged)?;
+                if !self.pin(staged.pages(), &mut pins)? {
+                    return Ok(None);
+                }
             }
             let mut copies = if attempt == 0 { staged.stage(&self.cache) } else { Copies::new() };
             let mut inner = self.enter()?;
@@ -139,10 +147,15 @@ impl Sequencer {
                 }
                 Err(SequencerError::NotResident(page)) => {
                     // The page was evicted after it was located, or a concurrent split has moved a key to it.
-                    pins.push(self.cache.load_current(page)?);
+                    if !self.pin([page], &mut pins)? {
+                        return Ok(None);
+                    }
                 }
                 // The cache has too few free frames, because eviction lags or other commits have taken them.
-                Err(SequencerError::NoRoom(pages)) if attempt < 4 => self.cache.make_room_for(pages)?,
+                Err(SequencerError::NoRoom(pages)) if attempt < 4 => {
+                    pins.clear();
+                    self.cache.make_room_for(pages)?;
+                }
                 // Eviction has not helped. The caller continues with a large commit, which needs few pages at a time.
                 Err(SequencerError::NoRoom(_)) => return Ok(None),
                 Err(error) => return Err(error.into_sql()),
@@ -181,31 +194,35 @@ impl Sequencer {
         })
     }
 
-    /// Finds the leaves of a commit outside the sequencer, and loads the missing pages. `pins_all` says that the pages which are in
-    /// memory are pinned too.
-    pub(super) fn gather(
-        &self,
-        commit: &Commit,
-        staged: &mut Staged<'_>,
-        pins: &mut Vec<PinnedPage>,
-        pins_all: bool,
-    ) -> Result<()> {
+    /// Pins the current versions of pages, and fetches those that are missing. It does not wait for frames, and returns `false`
+    /// if the cache has none.
+    fn pin(&self, pages: impl IntoIterator<Item = PageNo>, pins: &mut Vec<PinnedPage>) -> Result<bool> {
+        for page in pages {
+            match self.cache.load_current(page) {
+                Ok(pin) => pins.push(pin),
+                Err(CacheError::NoRoom) => return Ok(false),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(true)
+    }
+
+    /// Finds the leaves of a commit outside the sequencer, and loads the missing pages. Returns whether all pages were in memory.
+    /// A load may wait for frames, so the caller must hold no pins.
+    pub(super) fn gather(&self, commit: &Commit, staged: &mut Staged<'_>) -> Result<bool> {
         let mut is_loaded = false;
-        for (number, tree) in commit.trees.iter().enumerate() {
+        for tree in &commit.trees {
             let count = tree.in_memory().len();
             let keys = staged.next_keys(count);
             let (location, at) = match self.locate_in_memory(tree.tree, keys) {
-                Ok(found) if !pins_all => found,
-                // A page is not in memory, or an earlier attempt has lost pages to eviction. The pages are now pinned.
-                Ok(_) | Err(CacheError::Missing { .. }) => {
+                Ok(found) => found,
+                Err(CacheError::Missing { .. }) => {
                     if !std::mem::replace(&mut is_loaded, true) {
-                        // The load would evict pages of the earlier trees, and each would take a round trip of its own.
-                        for page in staged.pages() {
-                            pins.push(self.cache.load_current(page)?);
-                        }
-                        self.load_written(&commit.trees[number..], Depth::Leaves)?;
+                        // The earlier trees are part of the load, because it would otherwise evict their pages, and each would
+                        // take a round trip of its own.
+                        self.load_written(&commit.trees, Depth::Leaves)?;
                     }
-                    self.gather_slowly(tree.tree, keys, pins)?
+                    self.locate_with_fetches(tree.tree, keys)?
                 }
                 Err(error) => {
                     // The tree was created after the sealed LSN, or it is damaged. The sequencer reads the newest
@@ -216,7 +233,7 @@ impl Sequencer {
             };
             staged.add_tree(tree.tree, count, location, at);
         }
-        Ok(())
+        Ok(!is_loaded)
     }
 
     /// Loads the newest pages on the paths to the ascending keys of some trees, level by level.
@@ -246,8 +263,8 @@ impl Sequencer {
         }
     }
 
-    /// Loads and pins the pages that a tree's writes will touch, when they are not all in memory.
-    fn gather_slowly(&self, tree: TreeId, keys: &[&[u8]], pins: &mut Vec<PinnedPage>) -> Result<(Location, Lsn)> {
+    /// Returns the pages that a tree's writes will touch, and fetches those that are not in memory.
+    fn locate_with_fetches(&self, tree: TreeId, keys: &[&[u8]]) -> Result<(Location, Lsn)> {
         let at = self.positions.sealed();
         let _protected = self.cache.protect(at);
         let reader = SnapshotReader::new(self.cache.clone(), at);
@@ -256,9 +273,6 @@ impl Sequencer {
             Err(CacheError::Tree(_) | CacheError::Page(_)) => Location::default(),
             Err(error) => return Err(error.into()),
         };
-        for page in location.pages() {
-            pins.push(self.cache.load_current(page)?);
-        }
         Ok((location, at))
     }
 
@@ -314,12 +328,14 @@ impl Sequencer {
 
     /// Loads and pins the pages that the writes will touch. Called outside the sequencer.
     pub(crate) fn pin_for(&self, trees: &[CommitTree]) -> Result<Vec<PinnedPage>> {
-        let mut pins = Vec::new();
         self.load_written(trees, Depth::Leaves)?;
+        // Locating may wait for frames, so it ends before the first page is pinned.
+        let mut pages = Vec::new();
         for tree in trees {
-            self.gather_slowly(tree.tree, &tree.keys().collect::<Vec<_>>(), &mut pins)?;
+            let (location, _) = self.locate_with_fetches(tree.tree, &tree.keys().collect::<Vec<_>>())?;
+            pages.extend(location.pages());
         }
-        Ok(pins)
+        pages.into_iter().map(|page| Ok(self.cache.load_current(page)?)).collect()
     }
 
     /// Memory for every page that may be copied or made must be there before the first record.

@@ -244,7 +244,7 @@ mod tests {
 
         let commit = commit_of(tree, own);
         let mut staged = Staged::new(&commit);
-        sequencer.gather(&commit, &mut staged, &mut Vec::new(), false).unwrap();
+        sequencer.gather(&commit, &mut staged).unwrap();
         let located = staged.pages();
         let mut copies = staged.stage(&engine.cache);
         sequencer.commit(&commit_of(tree, other)).unwrap();
