@@ -5,6 +5,7 @@ mod allocator_decay;
 mod documentation_tests;
 mod options;
 mod roles;
+mod system;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -21,25 +22,6 @@ use crate::roles::dev::temporary_options;
 /// beyond `--memory`, whereas jemalloc returns it to the system.
 #[global_allocator]
 static ALLOCATOR: Metered<tikv_jemallocator::Jemalloc> = Metered(tikv_jemallocator::Jemalloc);
-
-/// The jemalloc settings: one arena per processor instead of four, and memory that is not reused within 200 ms is
-/// returned to the system. With these settings, loading and indexing 1 GB at `--memory 128MiB` peaked at 267 MiB. With
-/// jemalloc's defaults (10 s), half as much data took 510 MiB. The environment variable `_RJEM_MALLOC_CONF` overrides
-/// them. Log nodes keep freed memory longer (see [`allocator_decay`]).
-// SAFETY: jemalloc looks for a string under this name, ended by a zero.
-#[unsafe(export_name = "_rjem_malloc_conf")]
-static ALLOCATOR_SETTINGS: Settings = Settings(if cfg!(target_os = "linux") {
-    c"percpu_arena:percpu,background_thread:true,dirty_decay_ms:200,muzzy_decay_ms:0".as_ptr()
-} else {
-    c"dirty_decay_ms:200,muzzy_decay_ms:0".as_ptr()
-});
-
-/// A pointer to a constant, as jemalloc reads it.
-#[repr(transparent)]
-struct Settings(*const std::ffi::c_char);
-
-// SAFETY: the string is never written to.
-unsafe impl Sync for Settings {}
 
 /// A disaggregated, Postgres-compatible database engine.
 #[derive(Parser)]
