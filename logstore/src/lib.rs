@@ -49,6 +49,7 @@ pub mod state_machine;
 mod store;
 pub mod stream;
 pub mod survivor;
+mod system;
 
 pub use node::ClusterView;
 pub use store::{LogStore, LogStoreConfig, OpenError};

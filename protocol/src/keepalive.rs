@@ -8,6 +8,8 @@ use std::time::Duration;
 use alluvium_base::connection::TcpSettings;
 use socket2::{SockRef, TcpKeepalive};
 
+use crate::system;
+
 /// The options in force on one socket.
 #[derive(Default)]
 pub struct Keepalive {
@@ -40,8 +42,7 @@ impl Keepalive {
         if wanted.keepalive_count > 0 {
             probes = probes.with_retries(wanted.keepalive_count);
         }
-        #[cfg(target_os = "linux")]
-        socket.set_tcp_user_timeout(Some(Duration::from_millis(wanted.user_timeout_ms)))?;
+        system::set_user_timeout(&socket, Duration::from_millis(wanted.user_timeout_ms))?;
         socket.set_tcp_keepalive(&probes)
     }
 }

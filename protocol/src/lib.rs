@@ -35,6 +35,7 @@ pub mod selector;
 pub mod socket;
 pub mod startup;
 pub mod stream;
+mod system;
 pub mod tls;
 pub mod trusted_proxies;
 pub mod web;

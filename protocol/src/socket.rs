@@ -17,11 +17,7 @@ use socket2::SockRef;
 use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The event of `poll(2)` for a peer that has closed its sending side. Other systems report that as `POLLHUP`.
-#[cfg(target_os = "linux")]
-const PEER_CLOSED: libc::c_short = libc::POLLRDHUP;
-#[cfg(not(target_os = "linux"))]
-const PEER_CLOSED: libc::c_short = libc::POLLHUP;
+use crate::system::PEER_CLOSED;
 
 /// A client's non-blocking TCP socket, for which either the runtime or the connection's own thread waits.
 pub struct Socket {

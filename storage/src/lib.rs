@@ -30,6 +30,7 @@ pub mod page;
 pub mod record;
 pub mod row;
 pub mod spill;
+pub mod system;
 pub mod testing;
 pub mod varint;
 

@@ -10,6 +10,8 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
+use crate::system;
+
 /// An alignment that every device accepts.
 const BLOCK_BYTES: usize = 4096;
 /// The size of the part of a file that is mirrored in memory. The window is read once each time this much has been
@@ -29,21 +31,11 @@ pub(super) struct DirectWriter {
 
 impl DirectWriter {
     /// Opens `file` for direct I/O. Fails if the file system or platform does not support it.
-    #[cfg(target_os = "linux")]
     pub(super) fn open(file: &File) -> io::Result<DirectWriter> {
-        use std::os::fd::AsRawFd;
-        use std::os::unix::fs::OpenOptionsExt;
-        // The file's name may be another's by now.
-        let same = format!("/proc/self/fd/{}", file.as_raw_fd());
-        let file = std::fs::OpenOptions::new().write(true).custom_flags(libc::O_DIRECT).open(same)?;
+        let file = system::open_direct(file)?;
         let memory = vec![0; WINDOW_BYTES + BLOCK_BYTES];
         let aligned = memory.as_ptr().align_offset(BLOCK_BYTES);
         Ok(DirectWriter { file, memory, aligned, begin: None })
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    pub(super) fn open(_: &File) -> io::Result<DirectWriter> {
-        Err(io::ErrorKind::Unsupported.into())
     }
 
     /// Invalidates the window if it overlaps a range that another handle has written.

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::direct::DirectWriter;
 use super::{Disk, DiskFile};
+use crate::system::write_back;
 
 const LOCK_FILE: &str = "LOCK";
 const FILL_BLOCK_BYTES: usize = 1 << 20;
@@ -124,25 +125,6 @@ impl Disk for LocalDisk {
     fn location(&self) -> String {
         self.directory.display().to_string()
     }
-}
-
-/// Passes a file's dirty pages to the device and waits for them, without making them durable. A commit's sync then queues behind
-/// one block of a new segment, not behind all of it.
-#[cfg(target_os = "linux")]
-fn write_back(file: &File) -> io::Result<()> {
-    let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-    // SAFETY: the descriptor is open, and the call changes no content.
-    if unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, flags) } == 0 {
-        return Ok(());
-    }
-    // The kernel reports a failed writeback only once, so the sync that follows would miss it.
-    let error = io::Error::last_os_error();
-    if error.kind() == io::ErrorKind::Unsupported { Ok(()) } else { Err(error) }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn write_back(_: &File) -> io::Result<()> {
-    Ok(())
 }
 
 struct LocalFile {

@@ -40,7 +40,7 @@ use tokio::net::{TcpListener, TcpStream};
 pub(crate) use versions::NODE_AND_CLIENT;
 pub use versions::{CLIENT_VERSIONS, PEER_VERSIONS};
 
-use crate::LogStore;
+use crate::{LogStore, system};
 
 /// The first bytes of a connection. The first byte distinguishes it from HTTP/2, and the last byte is the version.
 const PREFACE: [u8; 8] = [FRAMES_MARKER, b'A', b'L', b'V', b'L', b'O', b'G', 1];
@@ -48,7 +48,6 @@ const PREFACE: [u8; 8] = [FRAMES_MARKER, b'A', b'L', b'V', b'L', b'O', b'G', 1];
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time after which unacknowledged data breaks the connection.
-#[cfg(target_os = "linux")]
 const UNACKNOWLEDGED: Duration = Duration::from_secs(4);
 /// An idle connection is probed after this.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
@@ -79,8 +78,7 @@ async fn open(address: &str, secret: &Secret) -> std::io::Result<TierStream> {
 fn prepare(stream: &TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
-    #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
+    system::set_user_timeout(&socket, UNACKNOWLEDGED)?;
     let probes = TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(Duration::from_secs(2));
     socket.set_tcp_keepalive(&probes)
 }

@@ -3,10 +3,11 @@
 use std::fs::File;
 use std::io::{self, IoSliceMut, Read, Write};
 use std::ops::Range;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
+
+use crate::system::{read_ahead, read_cached, start_writeback};
 
 pub(super) const CHECKSUM_BYTES: usize = 4;
 /// The file counts as cold until so many reads in a row have not waited for the device.
@@ -51,24 +52,6 @@ impl LocalFile {
     }
 }
 
-/// Reads without waiting for the device, and returns whether that has filled `bytes`. Returns `None` where the system cannot tell
-/// whether a read would wait.
-#[cfg(target_os = "linux")]
-pub fn read_cached(file: &File, bytes: &mut [u8], offset: u64) -> Option<bool> {
-    let part = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: bytes.len() };
-    // SAFETY: the descriptor is open, and the one buffer is `bytes`, which is borrowed for the call.
-    let read = unsafe { libc::preadv2(file.as_raw_fd(), &part, 1, offset.try_into().ok()?, libc::RWF_NOWAIT) };
-    match usize::try_from(read) {
-        Ok(length) => Some(length == bytes.len()),
-        Err(_) => (io::Error::last_os_error().kind() == io::ErrorKind::WouldBlock).then_some(false),
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-pub fn read_cached(_: &File, _: &mut [u8], _: u64) -> Option<bool> {
-    None
-}
-
 impl Disk for LocalFile {
     fn read(&self, _: &str, offset: u64, bytes: &mut [u8]) -> io::Result<Option<u32>> {
         // Handing a runtime's worker to another thread costs more than a read from the kernel's cache.
@@ -93,12 +76,8 @@ impl Disk for LocalFile {
         self.cold_reads.load(Ordering::Relaxed) > 0
     }
 
-    #[cfg(target_os = "linux")]
     fn read_ahead(&self, bytes: Range<u64>) {
-        let offset = bytes.start.cast_signed();
-        let length = (bytes.end - bytes.start).cast_signed();
-        // SAFETY: the descriptor is open. The advice changes no content, and failing costs only speed.
-        unsafe { libc::posix_fadvise(self.file.as_raw_fd(), offset, length, libc::POSIX_FADV_WILLNEED) };
+        read_ahead(&self.file, bytes);
     }
 
     fn start_writeback(&self) {
@@ -108,13 +87,6 @@ impl Disk for LocalFile {
     fn truncate(&self, length: u64) -> io::Result<()> {
         self.file.set_len(length)
     }
-}
-
-/// Starts to pass the written bytes of a file on to the device.
-pub fn start_writeback(_file: &File) {
-    #[cfg(target_os = "linux")]
-    // SAFETY: the descriptor is open. The call changes no content, and failing leaves the writeback to the kernel.
-    let _ = unsafe { libc::sync_file_range(_file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
 }
 
 /// A file for each entry: its bytes and its checksum. The directory may be deleted at any time.

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use disk::{CHECKSUM_BYTES, Directory};
-pub use disk::{Disk, LocalFile, read_cached, start_writeback};
+pub use disk::{Disk, LocalFile};
 use encrypted::{EncryptedSlots, Seals};
 pub use headroom::Headroom;
 pub use policy::Replacement;

@@ -16,7 +16,7 @@ use super::extents::Extents;
 use super::{SpillError, create_nameless};
 use crate::encryption::TAG_BYTES;
 use crate::encryption::local::FileKey;
-use crate::local_cache::start_writeback;
+use crate::system::{punch_hole, start_writeback};
 
 /// The unit of allocation. Values share no page of the kernel's cache, so a write needs no read.
 const UNIT_BYTES: u64 = 4 << 10;
@@ -133,17 +133,6 @@ impl Drop for Extent {
 
 fn space_of(length: u32) -> u64 {
     u64::from(length).max(1).next_multiple_of(UNIT_BYTES)
-}
-
-/// Returns a range of a file to the file system. Where that is not supported, the space stays with the file for later values.
-fn punch_hole(_file: &File, _range: Range<u64>) {
-    #[cfg(target_os = "linux")]
-    {
-        let mode = libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_KEEP_SIZE;
-        let length = (_range.end - _range.start).cast_signed();
-        // SAFETY: the descriptor is open, and the call touches no memory. Failing costs only disk space.
-        unsafe { libc::fallocate(std::os::fd::AsRawFd::as_raw_fd(_file), mode, _range.start.cast_signed(), length) };
-    }
 }
 
 #[cfg(test)]

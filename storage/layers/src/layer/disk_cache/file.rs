@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-use alluvium_storage::local_cache::{read_cached, start_writeback};
+use alluvium_storage::system::{punch_hole, read_cached, start_writeback};
 use smallvec::SmallVec;
 
 use super::frames::STORED_FRAME_BYTES;
@@ -82,15 +82,7 @@ impl FrameFile {
     }
 
     /// Gives the space of some frames back to the file system, if it supports holes.
-    pub fn punch(&self, _positions: Range<u64>) {
-        #[cfg(target_os = "linux")]
-        {
-            let descriptor = std::os::fd::AsRawFd::as_raw_fd(&self.0);
-            let mode = libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_KEEP_SIZE;
-            let offset = offset_of(_positions.start).cast_signed();
-            let length = offset_of(_positions.end - _positions.start).cast_signed();
-            // SAFETY: the descriptor is open. After a failure the space stays allocated until its next use.
-            unsafe { libc::fallocate(descriptor, mode, offset, length) };
-        }
+    pub fn punch(&self, positions: Range<u64>) {
+        punch_hole(&self.0, offset_of(positions.start)..offset_of(positions.end));
     }
 }

@@ -159,7 +159,7 @@ async fn a_hit_in_the_cache_of_the_kernel_needs_no_other_thread() {
     let cache = fixture.open(LIMIT_BYTES);
     assert!(fixture.keep(&cache, &layer).await);
     // A file system that cannot tell whether a read would wait has all its reads on other threads.
-    let is_supported = alluvium_storage::local_cache::read_cached(&fixture.file(DATA_FILE), &mut [0], 0).is_some();
+    let is_supported = alluvium_storage::system::read_cached(&fixture.file(DATA_FILE), &mut [0], 0).is_some();
     let before = thread_read_bytes();
     assert!(fixture.is_local(&cache, &layer, 0..8000).await);
     assert_eq!(thread_read_bytes() - before > 8000, is_supported);
