@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use alluvium_base::system::priority::ask_for_short_slices;
 use alluvium_base::thread::Thread;
 use parking_lot::Mutex;
 
@@ -72,21 +73,6 @@ fn run(scheduler: &Weak<Scheduler>) {
         let pause_us = pace.step(&branches, clocks::now_us());
         drop(branches);
         std::thread::park_timeout(Duration::from_micros(pause_us));
-    }
-}
-
-/// Lets the thread preempt a statement as soon as it wakes. Linux before 6.12 ignores the request, and ticks are then less punctual.
-fn ask_for_short_slices() {
-    #[cfg(target_os = "linux")]
-    // SAFETY: the attributes are plain numbers, of `size` bytes. The calls concern only the scheduling of the calling thread.
-    unsafe {
-        let attributes = libc::sched_attr {
-            size: size_of::<libc::sched_attr>() as u32,
-            sched_nice: libc::getpriority(libc::PRIO_PROCESS, 0),
-            sched_runtime: 100_000,
-            ..std::mem::zeroed()
-        };
-        libc::syscall(libc::SYS_sched_setattr, 0, &attributes, 0);
     }
 }
 

@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::handoff::priority::has_low_priority;
 use alluvium_base::interrupt::Wait;
 use alluvium_base::store::Interrupt;
 use alluvium_base::supervision::wait_interrupt;
+use alluvium_base::system::priority::has_low_priority;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 

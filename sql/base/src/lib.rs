@@ -46,6 +46,7 @@ pub mod stack;
 pub mod store;
 pub mod striped;
 pub mod supervision;
+pub mod system;
 pub mod testing;
 pub mod thread;
 pub mod tree_counters;

@@ -15,6 +15,7 @@ use std::cell::Cell;
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
 use crate::supervision::{self, DEPTH};
+use crate::system;
 
 /// The approximate factor by which this build uses more stack than an optimised build.
 const FRAME_FACTOR: usize = if cfg!(debug_assertions) { 4 } else { 1 };
@@ -88,8 +89,9 @@ impl Depth {
         let start = (here - remaining + RESERVE_BYTES).next_multiple_of(RESERVE_BYTES);
         let end = (here - RESERVE_BYTES) / RESERVE_BYTES * RESERVE_BYTES;
         if start < end {
-            // SAFETY: the range lies in this thread's stack, well below the frames in use, so nothing refers to it.
-            unsafe { libc::madvise(start as *mut libc::c_void, end - start, libc::MADV_DONTNEED) };
+            // SAFETY: the range lies in this thread's stack, well below the frames in use, so nothing refers to it. Its ends are
+            // multiples of `RESERVE_BYTES`, and so of every system's page size.
+            unsafe { system::memory::discard(start as *mut u8, end - start) };
         }
     }
 }

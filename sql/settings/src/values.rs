@@ -4,6 +4,7 @@ use alluvium_base::connection::TcpSettings;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::IsolationLevel;
+use alluvium_base::system::HAS_TCP_USER_TIMEOUT;
 use alluvium_storage::Lsn;
 use alluvium_types::datetime::{DateFormat, IntervalStyle, setting_zone};
 use alluvium_types::functions::DateOrder;
@@ -149,7 +150,7 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
     let is_supported = match definition.effect {
         Effect::Limited(supported) => supported.iter().any(|value| value.eq_ignore_ascii_case(&text)),
         Effect::Full | Effect::Fixed | Effect::None => {
-            cfg!(target_os = "linux") || definition.name != "tcp_user_timeout" || text == "0"
+            HAS_TCP_USER_TIMEOUT || definition.name != "tcp_user_timeout" || text == "0"
         }
     };
     if !is_supported {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use alluvium_base::handoff::priority::has_low_priority;
+use alluvium_base::system::priority::has_low_priority;
 use alluvium_pagecache::disk::Demand;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use tokio::time::Instant;

@@ -30,10 +30,13 @@ mod last_changes;
 mod loom_tests;
 mod lower;
 mod pool;
+#[cfg(all(test, not(miri)))]
+mod pool_tests;
 mod reader;
 pub(crate) mod reclamation;
 mod region;
 mod statistics;
+mod surplus;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tiers;

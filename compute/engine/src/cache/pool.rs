@@ -14,11 +14,13 @@
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
+use alluvium_base::system;
 use alluvium_storage::page::prefetch::{prefetch, prefetch_at};
 use alluvium_storage::page::{PAGE_SIZE_BYTES, PREFETCH_BYTES, Page};
 use alluvium_storage::{Lsn, PageNo};
 
 use super::region::Region;
+use super::surplus::Surplus;
 use crate::sync::{AtomicU32, AtomicU64, Mutex};
 
 /// A frame's index; never zero.
@@ -118,8 +120,8 @@ struct FreeFrames {
     untouched: u32,
     /// Frames taken and not yet released.
     in_use: u32,
-    /// Free frames whose memory was returned to the system after the limit was lowered.
-    released: Vec<u32>,
+    /// Free frames that were set aside after the limit was lowered.
+    surplus: Surplus,
     /// More frames have memory than the lowered limit allows.
     has_surplus: bool,
 }
@@ -138,6 +140,11 @@ fn with_reserve(limit: u32) -> u32 {
 impl FramePool {
     /// A pool of `limit_bytes` of pages (at least 16 of them), which can grow to `most_bytes`.
     pub(crate) fn new(limit_bytes: usize, most_bytes: usize) -> Self {
+        Self::with_system_pages(limit_bytes, most_bytes, system::memory::page_bytes())
+    }
+
+    /// A pool that returns memory in units of `system_page_bytes`, which must be a multiple of the system's page size.
+    pub(super) fn with_system_pages(limit_bytes: usize, most_bytes: usize, system_page_bytes: usize) -> Self {
         let limit = frames_of(limit_bytes);
         let most = frames_of(most_bytes.max(limit_bytes));
         let capacity = with_reserve(most);
@@ -149,7 +156,7 @@ impl FramePool {
             frames: Vec::new(),
             untouched: 1,
             in_use: 0,
-            released: Vec::new(),
+            surplus: Surplus::new(system_page_bytes),
             has_surplus: false,
         });
         Self { pages, headers, limit: AtomicU32::new(limit), most, capacity, free, available: AtomicU32::new(limit) }
@@ -181,11 +188,12 @@ impl FramePool {
         // The lock is taken for each frame, so that commits go on.
         loop {
             let mut free = self.free.lock();
-            free.has_surplus &= free.untouched - 1 - free.released.len() as u32 > self.limit();
+            free.has_surplus &= free.untouched - 1 - free.surplus.released_frames() > self.limit();
             let Some(index) = free.has_surplus.then(|| free.frames.pop()).flatten() else { return };
-            // SAFETY: the frame is free, and the lock keeps it so.
-            unsafe { self.pages.release(index as usize * PAGE_SIZE_BYTES, PAGE_SIZE_BYTES) };
-            free.released.push(index);
+            // SAFETY: the run consists of whole system pages. Its frames are free, and the lock keeps them so.
+            free.surplus.add(index, |run| unsafe {
+                self.pages.release(run.start as usize * PAGE_SIZE_BYTES, run.len() * PAGE_SIZE_BYTES)
+            });
         }
     }
 
@@ -221,10 +229,9 @@ impl FramePool {
         if free.in_use >= limit {
             return None;
         }
-        if free.frames.is_empty()
-            && let Some(released) = free.released.pop()
-        {
-            free.frames.push(released);
+        if free.frames.is_empty() {
+            let FreeFrames { frames, surplus, .. } = &mut *free;
+            surplus.take_run(frames);
         }
         if free.frames.is_empty() {
             let from = free.untouched;
@@ -253,7 +260,7 @@ impl FramePool {
                 let ahead = AHEAD_FRAMES.min(self.limit() as usize / 8).min(free.in_use as usize);
                 let from = free.untouched;
                 let to = free.untouched.saturating_add(CHUNK_FRAMES);
-                if free.frames.len() >= ahead || to > self.limit() || !free.released.is_empty() {
+                if free.frames.len() >= ahead || to > self.limit() || !free.surplus.is_empty() {
                     return;
                 }
                 free.untouched = to;

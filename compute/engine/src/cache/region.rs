@@ -2,6 +2,9 @@
 
 use std::ptr::NonNull;
 
+#[cfg(all(unix, not(miri)))]
+use alluvium_base::system::memory;
+
 /// A region of memory that never moves. All-zero bytes must be a valid value of the type stored in it.
 pub(super) struct Region {
     base: NonNull<u8>,
@@ -37,37 +40,24 @@ impl Region {
     /// Requests huge pages for the first `bytes`. This reduces TLB misses, because lookups touch pages all over the
     /// pool.
     pub(super) fn advise_huge_pages(&self, bytes: usize) {
-        #[cfg(target_os = "linux")]
-        // SAFETY: the range lies within the mapping; the advice changes no content. Failing costs only speed.
-        unsafe {
-            libc::madvise(self.base.as_ptr().cast(), bytes.min(self.bytes), libc::MADV_HUGEPAGE);
-        }
-        #[cfg(not(target_os = "linux"))]
-        let _ = bytes;
+        // SAFETY: the range lies within the mapping.
+        unsafe { memory::advise_huge_pages(self.base.as_ptr(), bytes.min(self.bytes)) };
     }
 
     /// Disables huge pages for the region. The kernel would otherwise repopulate released frames when it merges their
     /// neighbours into a huge page.
     pub(super) fn forbid_huge_pages(&self) {
-        #[cfg(target_os = "linux")]
-        // SAFETY: as in `advise_huge_pages`.
-        unsafe {
-            libc::madvise(self.base.as_ptr().cast(), self.bytes, libc::MADV_NOHUGEPAGE);
-        }
+        // SAFETY: the range is the mapping.
+        unsafe { memory::forbid_huge_pages(self.base.as_ptr(), self.bytes) };
     }
 
-    /// Returns a range's memory to the system. Its content is unspecified afterwards.
+    /// Returns a range's memory to the system, and reports whether that has succeeded. Its content is unspecified afterwards.
     ///
     /// # Safety
-    /// The range lies within the region, and nothing refers to it.
-    pub(super) unsafe fn release(&self, offset: usize, bytes: usize) {
-        // Where the system's pages are larger, the call would also discard the neighbours.
-        // SAFETY: `sysconf` has no preconditions; the rest is the caller's promise. Failing costs only memory.
-        unsafe {
-            if usize::try_from(libc::sysconf(libc::_SC_PAGESIZE)).is_ok_and(|size| bytes.is_multiple_of(size)) {
-                libc::madvise(self.base.as_ptr().add(offset).cast(), bytes, libc::MADV_DONTNEED);
-            }
-        }
+    /// The range consists of whole system pages within the region, and nothing refers to it.
+    pub(super) unsafe fn release(&self, offset: usize, bytes: usize) -> bool {
+        // SAFETY: the caller's promise.
+        unsafe { memory::discard(self.base.as_ptr().add(offset), bytes) }
     }
 }
 
@@ -104,7 +94,9 @@ impl Region {
     ///
     /// # Safety
     /// None here; the signature is that of the mapped region.
-    pub(super) unsafe fn release(&self, _offset: usize, _bytes: usize) {}
+    pub(super) unsafe fn release(&self, _offset: usize, _bytes: usize) -> bool {
+        false
+    }
 }
 
 #[cfg(not(all(unix, not(miri))))]

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use alluvium_base::handoff::priority::{has_low_priority, lower_priority};
 use alluvium_base::store::Interrupt;
 use alluvium_base::supervision::interruptible;
+use alluvium_base::system::priority::{has_low_priority, lower_priority};
 use alluvium_logstore_api::client::EpochGrant;
 use alluvium_pagecache::disk::DiskCacheConfig;
 use alluvium_pagecache::testing::MemoryDisk;

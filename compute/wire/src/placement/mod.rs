@@ -19,8 +19,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::handoff::priority::lower_priority;
 use alluvium_base::stack::STACK_BYTES;
+use alluvium_base::system::priority::lower_priority;
 use alluvium_protocol::socket::Socket;
 use alluvium_session::SchedulingClass;
 use parking_lot::Mutex;

@@ -80,7 +80,7 @@ async fn a_connection_becomes_a_task_again_after_point_work_or_a_pause() {
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn only_bulk_work_has_a_low_priority() {
-    use alluvium_base::handoff::priority::has_low_priority;
+    use alluvium_base::system::priority::has_low_priority;
 
     drive(async |placement| {
         for next in [SchedulingClass::Point, SchedulingClass::Normal] {

@@ -13,7 +13,6 @@
 //! - `tests/repository/tidy.rs` refuses every other way to start a thread or a task in the crates that statements reach, unless a
 //!   comment that begins with `UNSUPERVISED:` gives the reason.
 
-pub mod priority;
 #[cfg(test)]
 mod tests;
 
@@ -26,6 +25,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::{Interrupt, InterruptReason};
 use crate::stack::STACK_BYTES;
 use crate::supervision;
+use crate::system::priority;
 use crate::thread::Thread;
 
 /// A guard for the work that a statement, or a request of another compute, has handed to other threads. Dropping the

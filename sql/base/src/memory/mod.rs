@@ -212,8 +212,10 @@ pub fn shortages() -> u64 {
     SHORTAGES.load(Relaxed)
 }
 
+/// Returns the resident memory, or 0 in a process that has set no limit. If the system does not report it, the memory of
+/// the sessions stands in for it.
 fn resident_bytes() -> usize {
-    RESIDENT_BYTES.get().and_then(|read| read()).map_or(0, |bytes| bytes as usize)
+    RESIDENT_BYTES.get().map_or(0, |read| read().map_or_else(account::total_bytes, |bytes| bytes as usize))
 }
 
 /// Returns the out-of-memory error, 53200.

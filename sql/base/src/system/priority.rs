@@ -39,3 +39,18 @@ pub fn has_low_priority() -> bool {
 /// Does nothing: on other systems a nice value applies to the whole process.
 #[cfg(not(target_os = "linux"))]
 pub fn lower_priority() {}
+
+/// Lets this thread preempt a statement as soon as it wakes. Linux before 6.12 ignores the request.
+pub fn ask_for_short_slices() {
+    #[cfg(target_os = "linux")]
+    // SAFETY: the attributes are plain numbers, of `size` bytes. The calls concern only the scheduling of the calling thread.
+    unsafe {
+        let attributes = libc::sched_attr {
+            size: size_of::<libc::sched_attr>() as u32,
+            sched_nice: libc::getpriority(libc::PRIO_PROCESS, 0),
+            sched_runtime: 100_000,
+            ..std::mem::zeroed()
+        };
+        libc::syscall(libc::SYS_sched_setattr, 0, &attributes, 0);
+    }
+}
