@@ -16,6 +16,7 @@ pub mod reload;
 pub mod server_log;
 pub mod shell;
 pub mod size;
+mod system;
 pub mod temporary;
 pub mod threads;
 pub mod tokens;

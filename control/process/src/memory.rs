@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::cgroup;
-use crate::{CommandError, size};
+pub use crate::system::resident_bytes;
+use crate::{CommandError, size, system};
 
 /// The total size of all `Extra` reservations.
 static EXTRA_BYTES: AtomicU64 = AtomicU64::new(0);
@@ -28,19 +29,18 @@ fn parse_or(text: &str, unlimited_bytes: u64) -> Result<u64, CommandError> {
 }
 
 fn own_container_limit() -> Option<u64> {
-    container_limit(&std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default(), Path::new("/sys/fs/cgroup"))
+    container_limit(&system::control_groups(), Path::new("/sys/fs/cgroup"))
 }
 
 /// Memory beyond `--memory` that the container and the machine can spare. Until it is dropped, it does not count against statements.
 pub struct Extra(u64);
 
 impl Extra {
-    /// Reserves as much spare memory as there is, up to `memory_bytes`, the value of `--memory`.
+    /// Reserves as much spare memory as there is, up to `memory_bytes`, the value of `--memory`. Reserves nothing if the
+    /// system does not report its memory, of which [`limit_statements`] has warned.
     pub fn take(memory_bytes: u64) -> Self {
-        let info = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        let line = info.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
-        let available = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) << 10;
-        let reachable = (available / 2 + resident_bytes().unwrap_or(0)).min(own_container_limit().unwrap_or(u64::MAX));
+        let (Some(available), Some(resident)) = (system::available_bytes(), resident_bytes()) else { return Self(0) };
+        let reachable = (available / 2 + resident).min(own_container_limit().unwrap_or(u64::MAX));
         let bytes = spare_bytes(memory_bytes, reachable, EXTRA_BYTES.load(Ordering::Relaxed));
         EXTRA_BYTES.fetch_add(bytes, Ordering::Relaxed);
         Self(bytes)
@@ -72,18 +72,17 @@ fn container_limit(groups: &str, root: &Path) -> Option<u64> {
 
 /// Makes statements fail if they would take the process beyond `memory_bytes`.
 pub fn limit_statements(memory_bytes: u64) {
+    if resident_bytes().is_none() {
+        tracing::warn!(
+            "cannot read the resident memory of this process, so --memory limits only what sessions allocate"
+        );
+    }
+    if system::available_bytes().is_none() {
+        tracing::warn!("cannot read the available memory of this machine, so no memory beyond --memory will be used");
+    }
     alluvium_base::memory::set_limit(memory_bytes, || {
         Some(resident_bytes()?.saturating_sub(EXTRA_BYTES.load(Ordering::Relaxed)))
     });
-}
-
-/// The resident memory without pages of files, which the system can take back.
-pub fn resident_bytes() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let mut pages = text.split(' ').skip(1).map_while(|number| number.parse::<u64>().ok());
-    // SAFETY: the call only reads a constant of the system.
-    let page_bytes = u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?;
-    Some(pages.next()?.saturating_sub(pages.next()?) * page_bytes)
 }
 
 #[cfg(test)]
@@ -95,6 +94,12 @@ mod tests {
         let spare = [(150, 0), (120, 0), (210, 0), (9000, 0), (9000, 70), (9000, 100)]
             .map(|(reachable, taken)| spare_bytes(100, reachable, taken));
         assert_eq!(spare, [0, 0, 40, 100, 30, 0]);
+    }
+
+    #[test]
+    fn the_system_reports_its_memory() {
+        assert!(resident_bytes().unwrap() > 0);
+        assert!(system::available_bytes().unwrap() > 0);
     }
 
     #[test]

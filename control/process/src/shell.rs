@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tonic::transport::Endpoint;
 use uuid::Uuid;
 
-use crate::{CommandError, Context, command_error};
+use crate::{CommandError, Context, command_error, system};
 
 /// Log that `alluvium dev` retains after the page server has stored it: the default of `--log-retention`.
 pub const LOG_RETENTION_BYTES: u64 = 256 << 20;
@@ -58,14 +58,14 @@ pub fn run_with<F: Future<Output = Result<(), CommandError>>>(
     result
 }
 
-/// Raises the limit of open files to its hard limit. All sessions share it, and the usual 1,024 are meant for `select(2)`.
+/// Raises the limit of open files as far as the system allows. All sessions share it, and the usual 1,024 are meant for `select(2)`.
 fn raise_file_limit() {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: both calls get a valid structure that outlives them.
-    let is_raised = unsafe {
-        libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) == 0
-            && libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur: limit.rlim_max, ..limit }) == 0
-    };
+    // SAFETY: the call gets a valid structure that outlives it.
+    let is_read = unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) } == 0;
+    let raised = libc::rlimit { rlim_cur: system::highest_file_limit(limit.rlim_max).max(limit.rlim_cur), ..limit };
+    // SAFETY: as above.
+    let is_raised = is_read && unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raised) } == 0;
     if !is_raised {
         tracing::warn!(files = limit.rlim_cur, "cannot raise the limit of open files");
     }

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use super::cgroup;
-use crate::{CommandError, command_error};
+use crate::{CommandError, command_error, system};
 
 /// The number of threads that each compute needs besides those of its connections. The process itself needs as many
 /// again.
@@ -26,12 +26,11 @@ struct Limit(u64, &'static str);
 /// Fails if this number of computes, each with `max_connections`, may need more threads than the system allows the
 /// process.
 pub fn check(computes: u32, max_connections: usize) -> Result<(), CommandError> {
-    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     // The runtime has a worker for each core, and so has the columnar engine of each compute.
     let of_compute = max_connections.saturating_mul(THREADS_PER_CONNECTION).saturating_add(SPARE_THREADS + cores);
     let needed = of_compute.saturating_mul(computes as usize).saturating_add(WORKER_THREADS + SPARE_THREADS + cores);
-    match lowest_limit(&read("/proc/self/limits"), &read("/proc/self/cgroup"), Path::new("/sys/fs/cgroup")) {
+    match lowest_limit(&system::resource_limits(), &system::control_groups(), Path::new("/sys/fs/cgroup")) {
         Some(Limit(threads, name)) if threads < needed as u64 => {
             let options = if computes > 1 { "--max-connections or --replicas" } else { "--max-connections" };
             Err(command_error!(

@@ -9,12 +9,11 @@ use std::process::{Command, ExitCode};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::owner::EndingSignals;
-use crate::{CommandError, Context, command_error, server_log};
+use crate::{CommandError, Context, command_error, server_log, system};
 
 /// Runs a command to its end, and returns its status as a shell reports it. The call must be made on the main thread.
 pub fn run_command(mut command: Command) -> Result<ExitCode, CommandError> {
-    #[cfg(target_os = "linux")]
-    end_with_this_thread(&mut command);
+    system::end_with_this_thread(&mut command);
     // `shell::run` would raise the limit of open files, which the command inherits.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
     runtime.context("cannot start the runtime")?.block_on(supervise(command))
@@ -52,22 +51,4 @@ async fn supervise(mut command: Command) -> Result<ExitCode, CommandError> {
 fn is_in_foreground() -> bool {
     // SAFETY: the descriptor is open, and the calls take no pointers.
     File::open("/dev/tty").is_ok_and(|terminal| unsafe { libc::tcgetpgrp(terminal.as_raw_fd()) == libc::getpgrp() })
-}
-
-/// Has the kernel send SIGTERM to the command if this process is killed. Unlike SIGKILL, that lets it end its own children.
-#[cfg(target_os = "linux")]
-fn end_with_this_thread(command: &mut Command) {
-    use std::os::unix::process::{CommandExt, parent_id};
-
-    let parent = std::process::id();
-    let request = move || {
-        // SAFETY: this request takes only the number of a signal.
-        if unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM as libc::c_ulong) } != 0 {
-            return Err(std::io::Error::last_os_error());
-        }
-        // The parent may have been killed before the request.
-        if parent_id() == parent { Ok(()) } else { Err(ErrorKind::Interrupted.into()) }
-    };
-    // SAFETY: the closure makes two system calls, and neither allocates nor locks.
-    unsafe { command.pre_exec(request) };
 }
