@@ -446,6 +446,24 @@ fn only_the_log_the_local_object_store_and_secrets_are_synced() {
     assert_eq!(syncing.iter().map(String::as_str).collect::<Vec<_>>(), SYNCING);
 }
 
+/// The gate runs only on Linux. Code for one system would compile on another and then misbehave, so it is kept where a reader finds it.
+#[test]
+fn only_modules_named_system_differ_between_systems() {
+    // The catalog's module of that name holds the system catalogs.
+    let is_system = |path: &str| path.ends_with("/src/system.rs") || path.contains("/src/system/");
+    let is_exempt = |path: &str| is_test(path) || is_system(path) && !path.starts_with("sql/catalog/");
+    let mut offenders = Vec::new();
+    for (path, text) in texts(&[".rs"]).into_iter().filter(|(path, _)| !is_exempt(path)) {
+        for (number, line) in (1..).zip(text.lines().map(str::trim_start)) {
+            let is_program = !line.starts_with("//") && !line.starts_with("#[cfg(all(test, ");
+            if is_program && ["\"/proc/", "\"/proc\"", "target_os"].iter().any(|word| line.contains(word)) {
+                offenders.push(format!("{path}:{number}: {line}"));
+            }
+        }
+    }
+    report("only a crate's module `system` names `/proc` or `target_os`", &offenders);
+}
+
 #[test]
 fn nothing_is_left_undone() {
     // Put together here, so that this file does not find itself.
