@@ -370,7 +370,7 @@ impl DdlTransaction<'_> {
         self.lock(sequence.oid, TableLockMode::ShareRowExclusive)?;
         self.refresh()?;
         let newest = self.catalog.sequence(sequence.oid).cloned();
-        let sequence = newest.as_deref().filter(|newest| newest.state != sequence.state).unwrap_or(sequence);
+        let sequence = newest.as_deref().unwrap_or(sequence);
         let changed = define(Some(sequence), spec)?;
         let store = self.context.manager.store();
         let standing = match self.is_temporary(sequence.schema) {

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::TableLockMode;
 use alluvium_catalog::{Oid, Table};
 
 use super::Target;
@@ -48,10 +47,7 @@ impl DdlTransaction<'_> {
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
         self.cascade_notice(&names.map(|user| format!("drop cascades to {user}")).collect::<Vec<_>>());
-        for user in &users {
-            self.lock(user.table().unwrap_or(user.oid()), TableLockMode::AccessExclusive)?;
-        }
-        self.refresh()?;
+        let users = self.lock_targets(|work| work.index_users(index))?;
         self.drop_targets(users, true)
     }
 }

@@ -8,6 +8,8 @@ mod index_users;
 mod target;
 pub(crate) mod temporary;
 
+use std::collections::BTreeSet;
+
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::functions::address::Address;
@@ -274,7 +276,7 @@ impl DdlTransaction<'_> {
     /// Drops targets with everything that depends on them.
     pub fn drop_targets(&mut self, roots: Vec<Target>, cascade: bool) -> Result<()> {
         self.protect_extension_members(&roots)?;
-        let targets = self.closure(roots)?;
+        let targets = self.lock_found(|work| work.closure(&roots), |(target, _)| *target)?;
         self.report(&targets, cascade)?;
         self.note_drop(
             targets.iter().filter(|(_, reason)| *reason == Reason::Named).map(|(target, _)| *target),
@@ -292,10 +294,33 @@ impl DdlTransaction<'_> {
         Ok(())
     }
 
-    /// Locks and returns the targets and all objects that are dropped with them.
-    fn closure(&mut self, roots: Vec<Target>) -> Result<Vec<(Target, Reason)>> {
+    /// Locks and returns the targets that `find` lists. A transaction that was waited for may have added a target or taken one away,
+    /// so the search is repeated until it finds only targets that were locked before it began.
+    pub(crate) fn lock_targets(&mut self, find: impl Fn(&Self) -> Vec<Target>) -> Result<Vec<Target>> {
+        self.lock_found(find, |target| *target)
+    }
+
+    fn lock_found<T>(&mut self, find: impl Fn(&Self) -> Vec<T>, target_of: impl Fn(&T) -> Target) -> Result<Vec<T>> {
+        let mut locked = BTreeSet::new();
+        // Each further round needs a commit that adds a target.
+        loop {
+            self.context.transaction.interrupt().check()?;
+            let found = find(self);
+            let holders = found.iter().filter_map(|item| target_of(item).locked_object());
+            let missing: Vec<Oid> = holders.filter(|oid| locked.insert(*oid)).collect();
+            missing.iter().try_for_each(|oid| self.lock(*oid, TableLockMode::AccessExclusive))?;
+            let version = self.catalog.version();
+            self.refresh()?;
+            if missing.is_empty() || self.catalog.version() == version {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// Returns the targets and all objects that are dropped with them.
+    fn closure(&self, roots: &[Target]) -> Vec<(Target, Reason)> {
         let mut targets: Vec<(Target, Reason)> = Vec::new();
-        for root in roots {
+        for &root in roots {
             if !targets.iter().any(|(known, _)| *known == root) {
                 targets.push((root, Reason::Named));
             }
@@ -307,31 +332,7 @@ impl DdlTransaction<'_> {
                 match targets.iter_mut().find(|(known, _)| *known == next) {
                     Some((_, reason)) if part && *reason != Reason::Named => *reason = Reason::Part,
                     Some(_) => {}
-                    None => {
-                        if let Target::Table(oid)
-                        | Target::Schema(oid)
-                        | Target::View(oid)
-                        | Target::Sequence(oid)
-                        | Target::TextSearch(oid)
-                        | Target::Collation(oid)
-                        | Target::Type(oid)
-                        | Target::Function(oid)
-                        | Target::Operator(oid)
-                        | Target::Cast(oid)
-                        | Target::Column(oid, _)
-                        | Target::Attribute(oid, _)
-                        | Target::Index(oid, _)
-                        | Target::Check(oid, _)
-                        | Target::Policy(oid, _)
-                        | Target::Trigger(oid, _)
-                        | Target::DomainCheck(oid, _)
-                        | Target::Default(oid, _)
-                        | Target::ForeignKey(oid, _) = next
-                        {
-                            self.lock(oid, TableLockMode::AccessExclusive)?;
-                        }
-                        targets.push((next, if part { Reason::Part } else { Reason::Dependent(at) }));
-                    }
+                    None => targets.push((next, if part { Reason::Part } else { Reason::Dependent(at) })),
                 }
             }
             at += 1;
@@ -344,9 +345,7 @@ impl DdlTransaction<'_> {
                 targets[at].1 = Reason::Part;
             }
         }
-        // Whatever was waited for may have changed meanwhile; what is locked now stays.
-        self.refresh()?;
-        Ok(targets)
+        targets
     }
 
     /// Returns the objects dropped together with `target`. Each flag says whether the object is a component of `target`

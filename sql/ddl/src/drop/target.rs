@@ -76,6 +76,19 @@ impl Target {
         }
     }
 
+    /// Returns the object whose exclusive lock a DROP of the target needs. The other targets take their locks themselves.
+    pub fn locked_object(self) -> Option<Oid> {
+        match self {
+            Target::Extension(_)
+            | Target::EventTrigger(_)
+            | Target::Publication(_)
+            | Target::PublicationMember(..)
+            | Target::Statistics(..) => None,
+            Target::DomainCheck(domain, _) => Some(domain),
+            _ => Some(self.table().unwrap_or(self.oid())),
+        }
+    }
+
     /// Returns the table, view or composite type that the target is part of.
     pub fn table(self) -> Option<Oid> {
         match self {

@@ -83,9 +83,8 @@ pub(crate) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
     Ok(())
 }
 
-/// `DROP OWNED BY role, …`: their objects in this database, and what they have been granted there and on databases.
-pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Result<()> {
-    let roles = roles(work, &statement.roles, "drop")?;
+/// Returns the objects of this database that some roles own.
+fn owned_targets(work: &DdlTransaction<'_>, roles: &[Oid]) -> Vec<Target> {
     let owned = |owner: Oid| roles.contains(&owner);
     let mut targets: Vec<Target> =
         work.catalog.schemas().filter(|schema| owned(schema.owner)).map(|schema| Target::Schema(schema.oid)).collect();
@@ -104,6 +103,14 @@ pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Resu
     targets.extend(work.event_trigger_targets(|trigger| owned(trigger.owner)));
     let searches = work.text_search_targets(|object| owned(object.owner) && object.extension.is_none());
     targets.extend(searches.into_iter().map(|(target, _)| target));
+    targets
+}
+
+/// `DROP OWNED BY role, …`: their objects in this database, and what they have been granted there and on databases.
+pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Result<()> {
+    let roles = roles(work, &statement.roles, "drop")?;
+    let owned = |owner: Oid| roles.contains(&owner);
+    let targets = work.lock_targets(|work| owned_targets(work, &roles))?;
     work.drop_targets(targets, statement.cascade)?;
     roles.iter().for_each(|role| work.disown_elsewhere(*role, None));
     work.remove_from_policies(&roles)?;

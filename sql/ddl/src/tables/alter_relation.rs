@@ -9,6 +9,7 @@ use alluvium_catalog::{Index, IndexMethod, Oid, Privilege, Relation, Sequence, T
 use alluvium_syntax::ast::Definition;
 
 use super::options::{self, OptionTarget};
+use crate::drop::Target;
 use crate::transaction::{DdlTransaction, QualifiedName, duplicate_relation, system_relation, undefined_relation};
 
 fn locked(work: &mut DdlTransaction<'_>, name: &QualifiedName) -> Result<Relation> {
@@ -65,13 +66,19 @@ pub(crate) fn set_owner(work: &mut DdlTransaction<'_>, name: &QualifiedName, own
     if found.owner() != owner {
         work.require_new_owner(owner, found.schema())?;
     }
-    let owned = owned_sequences(work, found.oid());
+    let owned = work.lock_owned_sequences(found.oid())?;
     work.give_relation(found, owner)?;
-    owned.into_iter().try_for_each(|sequence| work.give_relation(sequence, owner))
+    owned.into_iter().try_for_each(|sequence| work.give_relation(Relation::Sequence(sequence), owner))
 }
 
-fn owned_sequences(work: &DdlTransaction<'_>, table: Oid) -> Vec<Relation> {
-    work.catalog.owned_sequences(table).cloned().map(Relation::Sequence).collect()
+impl DdlTransaction<'_> {
+    /// Locks the sequences that a locked table owns, and returns them as they are after the wait.
+    pub(crate) fn lock_owned_sequences(&mut self, table: Oid) -> Result<Vec<Arc<Sequence>>> {
+        let locked = self.lock_targets(|work| {
+            work.catalog.owned_sequences(table).map(|sequence| Target::Sequence(sequence.oid)).collect()
+        })?;
+        Ok(locked.iter().filter_map(|target| self.catalog.sequence(target.oid()).cloned()).collect())
+    }
 }
 
 /// SET SCHEMA. Indexes and owned sequences go along.
@@ -94,8 +101,8 @@ pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &QualifiedName, sc
         names.extend(table.declared_indexes().map(|index| index.name.clone()));
         names.extend(table.primary_key.iter().map(|key| key.name.clone()));
     }
-    let owned = owned_sequences(work, found.oid());
-    names.extend(owned.iter().map(|sequence| sequence.name().to_owned()));
+    let owned = work.lock_owned_sequences(found.oid())?;
+    names.extend(owned.iter().map(|sequence| sequence.name.clone()));
     for name in names {
         work.lock_name(to, &name)?;
         if work.catalog.relation_in(to, &name).is_some() {
@@ -107,7 +114,7 @@ pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &QualifiedName, sc
         let message = format!("type \"{}\" already exists in schema \"{schema}\"", found.name());
         return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
     }
-    for relation in owned.into_iter().chain([found]) {
+    for relation in owned.into_iter().map(Relation::Sequence).chain([found]) {
         put_relation(work, relation, |current, _, _| *current = to)?;
     }
     Ok(())

@@ -608,19 +608,15 @@ impl DdlTransaction<'_> {
             let table = table_of(self, old.oid)?;
             self.remove_column(&table, &old.columns[column].name, true, true)?;
         }
-        views
-            .iter()
-            .filter_map(|reader| reader.table())
-            .try_for_each(|oid| self.lock(oid, TableLockMode::AccessExclusive))?;
+        let views = self.lock_targets(|work| work.column_users(old, at))?;
         self.drop_targets(views, true)?;
         let old = &table_of(self, old.oid)?;
 
-        let owned: Vec<_> = self
-            .catalog
-            .owned_sequences(old.oid)
-            .filter(|sequence| sequence.owned_by == Some((old.oid, at)))
-            .map(|sequence| Target::Sequence(sequence.oid))
-            .collect();
+        let owned = self.lock_targets(|work| {
+            let sequences = work.catalog.owned_sequences(old.oid);
+            let own = sequences.filter(|sequence| sequence.owned_by == Some((old.oid, at)));
+            own.map(|sequence| Target::Sequence(sequence.oid)).collect()
+        })?;
         let mut table = Table::clone(old);
         let column = &mut table.columns[at];
         column.dropped = true;

@@ -67,7 +67,7 @@ pub(crate) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> R
             crate::maintenance::analyze::note_truncation(work, oid)?;
         }
         if statement.restart_identity {
-            let owned: Vec<_> = work.catalog.owned_sequences(table.oid).cloned().collect();
+            let owned = work.lock_owned_sequences(table.oid)?;
             owned.iter().try_for_each(|sequence| work.restart_sequence(sequence, sequence.start))?;
         }
     }
