@@ -244,9 +244,17 @@ impl DdlTransaction<'_> {
             self.context.transaction.wait_for_lockers(self.catalog.lock_key(parent.oid), exclusive)?;
             // The partition is still attached. A single long transaction on it must not make the parent's queries queue.
             self.context.transaction.wait_for_lockers(self.catalog.lock_key(child.oid), exclusive)?;
-            self.lock_yielding(&[(child.oid, exclusive)], &mut ())?;
+            let referenced = self.referenced_through_parent(&child).into_iter();
+            let shared = referenced.map(|oid| (oid, TableLockMode::ShareRowExclusive));
+            self.lock_yielding(&Vec::from_iter(shared.chain([(child.oid, exclusive)])), &mut ())?;
         }
         self.lock_descendants(child.oid, TableLockMode::AccessExclusive)?;
+        // A transaction that has removed a referenced key searches only the parent, and would miss the rows of this table.
+        for table in self.referenced_through_parent(&child) {
+            self.lock(table, TableLockMode::ShareRowExclusive)?;
+            self.refresh()?;
+            self.lock_descendants(table, TableLockMode::ShareRowExclusive)?;
+        }
         self.require_unused_except_by_checks(&child, "ALTER TABLE")?;
         for trigger in child.triggers.iter().filter(|trigger| child.attached_to(trigger.oid).is_some()) {
             self.drop_trigger(child.oid, trigger.oid)?;
@@ -286,6 +294,16 @@ impl DdlTransaction<'_> {
             })?;
         }
         Ok(())
+    }
+
+    /// Returns the tables, with their partitions, that a partition references by the foreign keys of its parent.
+    fn referenced_through_parent(&self, partition: &Table) -> Vec<Oid> {
+        let keys = partition.foreign_keys.iter().filter(|key| partition.attached_to(key.oid).is_some());
+        let with_partitions = |oid: Oid| {
+            let below = self.catalog.descendants(oid).into_iter().map(|table| table.oid);
+            Vec::from_iter(std::iter::once(oid).chain(below))
+        };
+        keys.flat_map(|key| with_partitions(key.parent)).collect()
     }
 
     /// Returns a foreign key with its table if the key is valid, and otherwise its topmost valid parts in partitions.
