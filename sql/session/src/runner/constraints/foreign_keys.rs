@@ -14,7 +14,7 @@ use alluvium_base::store::{StatementMode, TableLockMode, WaitPolicy};
 use alluvium_catalog::{Catalog, ForeignKeyAction, Oid};
 use alluvium_executor::Execution;
 use alluvium_executor::events::{StatementEvents, TakenKey, action_statement, wanted_values};
-use alluvium_executor::table::{KeyPlace, RunContext};
+use alluvium_executor::table::{ForeignKeyAccess, KeyPlace, RunContext};
 use alluvium_plpgsql::CallSite;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::range::Ranges;
@@ -43,6 +43,13 @@ impl Runner {
         eval: &Arc<EvalContext>,
         state: &mut ActionState,
     ) -> Result<()> {
+        // The statement's own lock is taken first, so that the table and its columns keep their names and types.
+        let only_reads = matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict);
+        let mode = if only_reads { TableLockMode::RowShare } else { TableLockMode::RowExclusive };
+        let lock_key = self.context.lock_space | u64::from(key.constraint.child().oid);
+        self.transaction.lock_table(lock_key, mode, WaitPolicy::Block)?;
+        let retyped = self.with_present_types(key, eval)?;
+        let key = retyped.as_ref().unwrap_or(key);
         let Some((mut old, types)) = wanted_values(&key.constraint, &key.old, eval) else { return Ok(()) };
         if key.constraint.constraint().has_period {
             for period in self.lacking_periods(key, eval)? {
@@ -56,6 +63,28 @@ impl Runner {
             return Ok(());
         }
         self.act_on_referring(key, action, old, types, eval, state)
+    }
+
+    /// Returns the key under the present definition of the referencing table, if its columns have got other types since the event was
+    /// queued. The table must be locked. A wider column can hold a reference that the former type could not.
+    fn with_present_types(&self, key: &TakenKey, eval: &EvalContext) -> Result<Option<TakenKey>> {
+        let known = &key.constraint;
+        let catalog = self.context.catalog()?;
+        let Some(child) = catalog.table(known.child().oid) else { return Ok(None) };
+        let Some(own) = child.foreign_keys.iter().find(|own| own.oid == known.constraint().oid) else {
+            return Ok(None);
+        };
+        if own.columns.iter().map(|at| child.columns[*at].data_type).eq(known.child_types()) {
+            return Ok(None);
+        }
+        let parent = catalog.table(own.parent).unwrap_or(known.parent());
+        let constraint = Arc::new(ForeignKeyAccess::new(own, child, parent, eval)?);
+        Ok(Some(TakenKey {
+            constraint,
+            is_new_reference: key.is_new_reference,
+            old: key.old.clone(),
+            new: key.new.clone(),
+        }))
     }
 
     /// Returns the periods of a removed key that no referencing row may overlap. For the key of a new reference,
@@ -90,11 +119,7 @@ impl Runner {
         eval: &Arc<EvalContext>,
         state: &mut ActionState,
     ) -> Result<()> {
-        // The statement's own lock is taken first, so that the table and its columns keep their names.
         let only_reads = matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict);
-        let mode = if only_reads { TableLockMode::RowShare } else { TableLockMode::RowExclusive };
-        let lock_key = self.context.lock_space | u64::from(key.constraint.child().oid);
-        self.transaction.lock_table(lock_key, mode, WaitPolicy::Block)?;
         let missing = key.is_new_reference.then(|| old.clone());
         let mut values = old;
         let mut types = types;
