@@ -18,6 +18,8 @@ pub struct RelationVersion {
     object: Option<RowVersion>,
     statistics: Option<RowVersion>,
     schema: Option<Box<str>>,
+    /// The name of a sequence, whose catalog row has no version.
+    sequence_name: Option<Box<str>>,
     /// The tables with foreign keys to the relation. They are searched when rows of the relation are deleted.
     referencing: Vec<(Oid, Option<RowVersion>)>,
     /// A digest of the relation's descendants and ancestors.
@@ -67,6 +69,7 @@ impl Catalog {
             object: row(ObjectKind::Table, oid).or_else(|| row(ObjectKind::View, oid)),
             statistics: row(ObjectKind::Statistics, oid),
             schema: schema.map(Box::from),
+            sequence_name: self.sequence(oid).map(|sequence| Box::from(&*sequence.name)),
             hierarchy: self.hierarchy_version(oid),
             referencing,
         }
