@@ -166,9 +166,16 @@ impl ForeignKeyAccess {
 
     /// The values that the referenced columns must have for a row of the referencing table, in the constraint's order.
     pub fn referenced_values(&self, row: &[Datum], eval: &EvalContext) -> Option<Row> {
-        // A bigint that no integer holds has no parent; the other families convert without loss.
+        // Neither a bigint that no integer holds nor a text that a name would cut short has a parent. The other families convert
+        // without loss.
+        let convert = |value: &Datum, from: DataType, to: DataType| {
+            let converted = cast(value, from, to.with_modifier(-1), false, eval).ok()?;
+            let is_cut = (from.base, to.base) == (BaseType::Text, BaseType::Name)
+                && text::to_string(value, from, eval).ok() != text::to_string(&converted, to, eval).ok();
+            (!is_cut).then_some(converted)
+        };
         let types = self.child_types().zip(self.parent_types()).zip(&self.constraint.columns);
-        types.map(|((from, to), child)| cast(&row[*child], from, to.with_modifier(-1), false, eval).ok()).collect()
+        types.map(|((from, to), child)| convert(&row[*child], from, to)).collect()
     }
 
     /// The referenced key of these values of the referenced columns; `None` when one is NULL.
