@@ -1,6 +1,8 @@
 # The program and the few libraries that it is linked with, and `sleep` for the Helm chart: no shell, not root.
 #
 #     docker build -f deploy/Dockerfile -t alluvium .
+#
+# The image is for the processor that builds it. The context must include .cargo, which sets the allocator's page size for ARM.
 ARG BUILD_IMAGE=docker.io/library/rust:1.95-bookworm
 FROM ${BUILD_IMAGE} AS build
 # The profile `release` is built sooner, and gives a slower program. See docs/internals/build-time.md.

@@ -10,12 +10,11 @@ from commands import run
 LICENCE_FILE = re.compile(r"(licen[cs]e|unlicense|copying|copyright|notice)(?!.*\.(rs|py|sh)$)", re.IGNORECASE)
 
 
-def linked_crates():
+def linked_crates(triple):
     """Returns the metadata of other authors' crates, without those that only tests and the build use."""
-    tree = run("cargo", "tree", "--locked", "-p", "alluvium", "--edges", "normal,no-proc-macro", "--prefix", "none")
+    tree = run("cargo", "tree", "--locked", "--target", triple, "-p", "alluvium", "--edges", "normal,no-proc-macro", "--prefix", "none")
     linked = set(re.findall(r"^(\S+) v(\S+)", tree, re.MULTILINE))
-    host = run("rustc", "--print", "host-tuple").strip()
-    crates = json.loads(run("cargo", "metadata", "--locked", "--format-version", "1", "--filter-platform", host))["packages"]
+    crates = json.loads(run("cargo", "metadata", "--locked", "--format-version", "1", "--filter-platform", triple))["packages"]
     return [crate for crate in crates if crate["source"] and (crate["name"], crate["version"]) in linked]
 
 
@@ -26,11 +25,11 @@ def texts_of(crate):
     return [path.read_text(encoding="utf-8", errors="replace").strip() for path in paths]
 
 
-def collect():
+def collect(triple):
     """Returns a list of the crates, followed by each distinct text once."""
     lines = ["Alluvium contains Rust's standard library (MIT OR Apache-2.0) and the following crates.", ""]
     numbers = {}
-    for crate in linked_crates():
+    for crate in linked_crates(triple):
         own = sorted({numbers.setdefault(text, len(numbers) + 1) for text in texts_of(crate)})
         authors = ", ".join(crate["authors"]) or "its contributors"
         reference = f"texts {', '.join(map(str, own))}" if own else f"by {authors}; the crate includes no text"

@@ -7,6 +7,8 @@ int main(void) { return puts("alluvium $VERSION") < 0 || gettid() < 0; }
 END
 if deploy/packages/build small 2>refusal; then exit 1; fi
 grep 'newer than glibc 2.28.*gettid' refusal
+if deploy/packages/build "$(command -v ldd)" --local 2>refusal; then exit 1; fi
+grep 'is not a program for' refusal
 
 deploy/packages/build small --local
 (cd dist && sha256sum --check SHA256SUMS)

@@ -20,7 +20,7 @@ def write_tar(release, name, folder, files):
 
 
 def folder_of(release):
-    return f"alluvium-{release.version}-linux-{release.machine}"
+    return f"alluvium-{release.version}-{release.target.system}-{release.target.machine}"
 
 
 def build(release):

@@ -29,7 +29,7 @@ def contents(release, maintainer):
         "usr/share/doc/alluvium/THIRD-PARTY-LICENSES": release.licences["THIRD-PARTY-LICENSES"].read_bytes(),
         "usr/share/doc/alluvium/changelog.gz": gzip.compress(changelog.encode(), mtime=0),
         "usr/share/doc/alluvium/copyright": (SOURCES / "copyright").read_bytes(),
-    } | {path: run(release.binary, "completions", shell).encode() for shell, path in COMPLETIONS.items()}
+    } | {path: run(*release.command, "completions", shell).encode() for shell, path in COMPLETIONS.items()}
 
 
 def build(release):
@@ -38,10 +38,10 @@ def build(release):
     files = contents(release, maintainer)
     control = (SOURCES / "control").read_text().format(
         version=release.version,
-        architecture=ARCHITECTURES[release.machine],
+        architecture=ARCHITECTURES[release.target.machine],
         maintainer=maintainer,
         size_kib=sum(len(content) // 1024 + 1 for content in files.values()),
-        glibc=release.glibc,
+        glibc=release.oldest_system,
     )
     checksums = "".join(f"{hashlib.md5(content).hexdigest()}  {name}\n" for name, content in files.items())
     files |= {"DEBIAN/control": control.encode(), "DEBIAN/md5sums": checksums.encode(), "DEBIAN/prerm": (SOURCES / "prerm").read_bytes()}

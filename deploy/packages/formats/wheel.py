@@ -9,6 +9,8 @@ import zipfile
 
 from commands import ROOT, run
 
+SYSTEMS = {"linux": "manylinux", "darwin": "macosx"}
+
 
 def record_line(name, content):
     digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).decode().rstrip("=")
@@ -23,7 +25,7 @@ def build(release):
     if not pure_path.exists():
         sys.exit(f"packages/python/pyproject.toml must have the version {release.version}")
 
-    tag = f"py3-none-manylinux_{release.glibc.replace('.', '_')}_{release.machine}"
+    tag = f"py3-none-{SYSTEMS[release.target.system]}_{release.oldest_system.replace('.', '_')}_{release.target.machine}"
     script = f"{stem}.data/scripts/alluvium"
     record = f"{stem}.dist-info/RECORD"
     files = {script: release.binary.read_bytes()}

@@ -1,5 +1,7 @@
-// Finds the server's binary, which npm installs as part of an optional package for each platform.
+// Finds the server's binary, which is in a package of its own for each platform.
 "use strict";
+
+const PACKAGES = ["alluvium-linux-x64", "alluvium-linux-arm64", "alluvium-darwin-arm64"];
 
 /** @type {typeof import("../index").binaryPath} */
 function binaryPath() {
@@ -8,11 +10,11 @@ function binaryPath() {
   try {
     return require.resolve(`${name}/bin/alluvium`);
   } catch (cause) {
-    throw new Error(
-      `The package ${name}, which holds the Alluvium server, is not installed. Either optional dependencies were omitted, or no ` +
-        "such package exists for this platform. Install the package, or set ALLUVIUM_BINARY to the path of a binary.",
-      { cause },
-    );
+    const problem = PACKAGES.includes(name)
+      ? `The package ${name}, which holds the Alluvium server, is not installed. Install it from its file`
+      : `No package holds the Alluvium server for ${process.platform} on ${process.arch}. The packages are ${PACKAGES.join(", ")}. ` +
+        "Use one of their platforms";
+    throw new Error(`${problem}, or set ALLUVIUM_BINARY to the path of a binary.`, { cause });
   }
 }
 
