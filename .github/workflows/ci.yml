@@ -1,4 +1,4 @@
-# Runs the gate, `.ci/run`, and lints the Helm chart, for every pull request and every commit on main.
+# Runs the gate, `.ci/run`, on x86-64 and on ARM, and lints the Helm chart, for every pull request and every commit on main.
 name: CI
 
 on:
@@ -15,7 +15,11 @@ concurrency:
 
 jobs:
   gate:
-    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 150
     container:
       # The older peer of the tests is PostgreSQL 15, which is the version of this Debian release.
@@ -37,8 +41,8 @@ jobs:
           path: |
             /usr/local/cargo/registry
             /var/cache/alluvium
-          key: gate-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
-          restore-keys: gate-
+          key: gate-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
+          restore-keys: gate-${{ runner.arch }}-
       - run: .ci/run
 
   chart:

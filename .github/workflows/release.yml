@@ -1,7 +1,8 @@
 # Builds the packages, the image and the Helm chart for a tag `vVERSION`, and attaches them with their checksums to a draft release.
 #
-# The image is also pushed if the repository variable IMAGE_REPOSITORY is set, in the form HOST/NAMESPACE/alluvium. That needs the
-# secrets REGISTRY_USER and REGISTRY_PASSWORD. The packaged chart then names that image by default.
+# Each target is built on its own processor. The images for x86-64 and ARM are also pushed under one tag if the repository variable
+# IMAGE_REPOSITORY is set, in the form HOST/NAMESPACE/alluvium. That needs the secrets REGISTRY_USER and REGISTRY_PASSWORD.
+# The packaged chart then names that image by default.
 name: Release
 
 on:
@@ -9,15 +10,18 @@ on:
     tags: ["v*"]
 
 permissions:
-  contents: write
+  contents: read
+
+defaults:
+  run:
+    shell: bash
 
 jobs:
-  release:
+  checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
-    defaults:
-      run:
-        shell: bash
+    timeout-minutes: 30
+    outputs:
+      version: ${{ steps.version.outputs.version }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -29,11 +33,26 @@ jobs:
       - name: Check the dependencies against the advisory database
         run: cargo install --locked cargo-deny && cargo deny check
       - name: Check the version
+        id: version
         run: |
           version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
           [ "$GITHUB_REF_NAME" = "v$version" ] || { echo "the tag is $GITHUB_REF_NAME, but Cargo.toml says $version"; exit 1; }
           grep -q "^## $version ([0-9]" CHANGELOG.md || { echo "CHANGELOG.md has no release date for $version"; exit 1; }
-          echo "VERSION=$version" >>"$GITHUB_ENV"
+          echo "version=$version" >>"$GITHUB_OUTPUT"
+
+  linux:
+    needs: checks
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 300
+    env:
+      VERSION: ${{ needs.checks.outputs.version }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
       - name: Build the image
         run: |
           docker build -f deploy/Dockerfile -t "alluvium:$VERSION" .
@@ -49,7 +68,49 @@ jobs:
             deploy/packages/build-binary
             deploy/packages/build /target/production/alluvium'
       - name: Pack the image
-        run: docker save "alluvium:$VERSION" | gzip >"dist/alluvium-$VERSION-linux-x86_64-image.tar.gz"
+        run: docker save "alluvium:$VERSION" | gzip >"dist/alluvium-$VERSION-linux-$(uname -m)-image.tar.gz"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          path: dist
+
+  macos:
+    needs: checks
+    runs-on: macos-15
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Build the packages
+        run: |
+          cargo build --locked --release -p alluvium
+          deploy/packages/build target/release/alluvium
+      - uses: actions/upload-artifact@v4
+        with:
+          name: macos
+          path: dist
+
+  release:
+    needs: [checks, linux, macos]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: write
+    env:
+      VERSION: ${{ needs.checks.outputs.version }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          path: built
+      # Every target has the same npm launcher, of which one copy remains.
+      - name: Collect the packages
+        run: |
+          mkdir dist
+          for folder in built/*; do cp "$folder"/* dist/; done
       - name: Pack the chart
         env:
           IMAGE_REPOSITORY: ${{ vars.IMAGE_REPOSITORY }}
@@ -72,8 +133,12 @@ jobs:
           REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
         run: |
           docker login "${IMAGE_REPOSITORY%%/*}" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_PASSWORD"
-          docker tag "alluvium:$VERSION" "$IMAGE_REPOSITORY:$VERSION"
-          docker push "$IMAGE_REPOSITORY:$VERSION"
+          for machine in x86_64 aarch64; do
+            docker load --input "dist/alluvium-$VERSION-linux-$machine-image.tar.gz"
+            docker tag "alluvium:$VERSION" "$IMAGE_REPOSITORY:$VERSION-$machine"
+            docker push "$IMAGE_REPOSITORY:$VERSION-$machine"
+          done
+          docker buildx imagetools create --tag "$IMAGE_REPOSITORY:$VERSION" "$IMAGE_REPOSITORY:$VERSION"-{x86_64,aarch64}
       - name: Draft the release
         env:
           GH_TOKEN: ${{ github.token }}
