@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 DJANGO_APPS = ("geoapp", "geogapp", "distapp", "relatedapp", "layermap", "inspectapp")
 GEOALCHEMY2_FILES = ("test_functional", "test_functional_postgresql", "test_alembic_migrations")
 # Raise these numbers, and those in docs/applications/postgis.md, when more tests pass.
-LEAST_PASSED = {"django": 155, "geoalchemy2": 181}
+LEAST_PASSED = {"django": 156, "geoalchemy2": 182}
 
 
 def unpack(package, directory):
@@ -35,7 +35,7 @@ def run_tests(package, folder, arguments, **variables):
     run = subprocess.run(command, cwd=folder, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     # A test can have several outcomes, from its subtests and its fixtures. The worst of them counts.
-    ranks = ["passed", "skipped", "missing", "differs", "failed"]
+    ranks = ["passed", "skipped", "missing", "failed"]
     tests = collections.defaultdict(list)
     for line in record.read_text().splitlines():
         test, outcome, reason = json.loads(line)

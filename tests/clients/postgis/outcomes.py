@@ -5,13 +5,6 @@ import os
 
 FEATURE_NOT_SUPPORTED = "0A000"
 IN_FAILED_TRANSACTION = "25P02"
-# The tests that meet a documented difference from PostGIS, each with a part of its error and with the difference.
-DIFFERENCES = {
-    "tests/test_functional_postgresql.py::TestCallFunction::test_ST_Dump[postgresql]": (
-        "isinstance(('{}', '0102",
-        "ST_Dump returns the type record",
-    ),
-}
 tests_with_missing_feature = set()
 
 
@@ -30,7 +23,7 @@ def server_error(error):
 
 
 def record_error(test, error):
-    """Records a failure, and whether a missing feature or a documented difference has caused it."""
+    """Records a failure, and whether a missing feature has caused it."""
     state, message = server_error(error)
     if state == FEATURE_NOT_SUPPORTED or message == 'type "raster" does not exist':
         tests_with_missing_feature.add(test)
@@ -38,8 +31,6 @@ def record_error(test, error):
     elif state == IN_FAILED_TRANSACTION and test in tests_with_missing_feature:
         # The subtests of a test share one transaction, which the missing feature has aborted.
         record(test, "missing")
-    elif test in DIFFERENCES and DIFFERENCES[test][0] in str(error):
-        record(test, "differs", DIFFERENCES[test][1])
     else:
         record(test, "failed", repr(error))
 

@@ -4,6 +4,13 @@
 
 CREATE TYPE {own}.geometry_dump AS (path integer[], geom {own}.geometry);
 
+-- NULL gives no rows even without STRICT, which would keep the planner from inlining a call in FROM.
+CREATE FUNCTION {own}.st_dump({own}.geometry) RETURNS SETOF {own}.geometry_dump IMMUTABLE PARALLEL SAFE
+    BEGIN ATOMIC SELECT path, geom FROM {own}.postgis_dump($1); END;
+
+CREATE FUNCTION {own}.st_dumppoints({own}.geometry) RETURNS SETOF {own}.geometry_dump IMMUTABLE PARALLEL SAFE
+    BEGIN ATOMIC SELECT path, geom FROM {own}.postgis_dump_points($1); END;
+
 CREATE FUNCTION {own}.postgis_refuse_system() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     RAISE feature_not_supported USING MESSAGE = 'changing spatial_ref_sys is not supported';
@@ -11,7 +18,8 @@ END
 $$;
 
 CREATE VIEW {own}.spatial_ref_sys AS
-SELECT srid, 'EPSG'::varchar(256) AS auth_name, srid AS auth_srid, srtext::varchar(2048) AS srtext, proj4text::varchar(2048) AS proj4text
+SELECT srid, auth_name::varchar(256) AS auth_name, srid AS auth_srid, srtext::varchar(2048) AS srtext,
+    proj4text::varchar(2048) AS proj4text
 FROM {own}.postgis_builtin_systems();
 
 -- A dump of PostGIS has a COPY into this relation, which has no rows unless a user has added a system.

@@ -37,7 +37,8 @@ pub fn print(shape: &[u8], decimals: i32, options: i32) -> Result<String> {
         if !systems::exists(shape.srid) {
             return Err(invalid(format!("SRID {} unknown in spatial_ref_sys table", shape.srid)));
         }
-        let prefix = if options & LONG_SYSTEM != 0 { "urn:ogc:def:crs:EPSG::" } else { "EPSG:" };
+        let name = systems::authority(shape.srid);
+        let prefix = if options & LONG_SYSTEM != 0 { format!("urn:ogc:def:crs:{name}::") } else { format!("{name}:") };
         properties += &format!(r#""crs":{{"type":"name","properties":{{"name":"{prefix}{}"}}}},"#, shape.srid);
     }
     if options & BOUNDING_BOX != 0 && !(shape.part.kind == Kind::GeometryCollection && shape.part.members.is_empty()) {
@@ -61,11 +62,15 @@ pub(super) fn read(text: &str, default_srid: i32) -> Result<Shape> {
     let mut reader = Reader { has_z: false };
     let part = reader.object(&object, 0)?;
     let name = field(&object, "crs").and_then(|system| field(field(system, "properties")?, "name")?.as_str());
-    let srid = name.map_or(default_srid, |name| {
-        let code = name.strip_prefix("EPSG:").or_else(|| name.strip_prefix("urn:ogc:def:crs:EPSG::"));
-        code.and_then(|code| code.parse().ok()).filter(|srid| systems::exists(*srid)).unwrap_or(0)
-    });
+    let srid = name.map_or(default_srid, |name| named_srid(name).unwrap_or(0));
     Ok(Shape { srid, dimensions: Dimensions { z: reader.has_z, m: false }, part })
+}
+
+/// Returns the built-in system that has a short or a long name.
+fn named_srid(name: &str) -> Option<i32> {
+    let long = name.strip_prefix("urn:ogc:def:crs:");
+    let (authority, code) = long.map_or_else(|| name.split_once(':'), |rest| rest.split_once("::"))?;
+    code.parse().ok().filter(|srid| systems::exists(*srid) && systems::authority(*srid) == authority)
 }
 
 /// Returns the value under a key, which may be in either case.

@@ -29,7 +29,7 @@ pub const WGS_84: i32 = 4326;
 /// The greatest SRID.
 pub const MAX_SRID: i32 = 999_999;
 
-/// A row of `spatial_ref_sys`. Its `auth_name` is `EPSG`, and its `auth_srid` is the SRID.
+/// A row of `spatial_ref_sys`. Its `auth_name` is that of [`authority`], and its `auth_srid` is the SRID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct System {
     pub srid: i32,
@@ -42,6 +42,11 @@ pub struct System {
 /// Returns whether a system is built in.
 pub fn exists(srid: i32) -> bool {
     position(srid).is_some()
+}
+
+/// Returns the name of the organization that has numbered a built-in system.
+pub fn authority(srid: i32) -> &'static str {
+    if srid == 900_913 { "spatialreferencing.org" } else { "EPSG" }
 }
 
 /// Returns one system. This decompresses about 50 KB.
@@ -73,7 +78,7 @@ pub(crate) fn spheroid(srid: i32) -> Result<Spheroid> {
 }
 
 fn position(srid: i32) -> Option<usize> {
-    CODES.binary_search(&u16::try_from(srid).ok()?).ok()
+    CODES.binary_search(&srid).ok()
 }
 
 fn block(number: usize) -> Result<Vec<System>> {
@@ -83,11 +88,8 @@ fn block(number: usize) -> Result<Vec<System>> {
     decoded
         .map_err(|error| SqlError::internal(format!("the built-in spatial reference systems are damaged: {error}")))?;
     let texts: Vec<&str> = text.split_terminator('\0').collect();
-    let system = |code: u16, texts: &[&str]| System {
-        srid: i32::from(code),
-        srtext: texts[0].to_owned(),
-        proj4text: texts[1].to_owned(),
-    };
+    let system =
+        |srid: i32, texts: &[&str]| System { srid, srtext: texts[0].to_owned(), proj4text: texts[1].to_owned() };
     Ok(CODES[number * BLOCK_ROWS..].iter().zip(texts.chunks(2)).map(|(code, texts)| system(*code, texts)).collect())
 }
 

@@ -42,6 +42,9 @@ pub fn transform(stored: &[u8], srid: i32) -> Result<Vec<u8>> {
     let source = prepared(shape.srid)?;
     let target = prepared(srid)?;
     let source_srid = shape.srid;
+    if !source.reaches(&target) {
+        return Err(SqlError::unsupported(format_args!("ST_Transform from SRID {source_srid} to SRID {srid}")));
+    }
     shape.part.change_vertices(&mut |vertex| {
         check_area(source_srid, vertex.xy())?;
         let converted = source.convert(&target, vertex.xy());
@@ -66,7 +69,8 @@ fn prepared(srid: i32) -> Result<Arc<Projection>> {
     }
     let system = find(srid)?.ok_or_else(|| unknown(srid))?;
     let is_verified = srid == NAD_83 || VERIFIED.split_ascii_whitespace().any(|word| word.parse() == Ok(srid));
-    let projection = is_verified.then(|| Projection::new(&system.proj4text)).flatten().map(Arc::new);
+    let projection =
+        is_verified.then(|| Projection::new(srid, &system.srtext, &system.proj4text)).flatten().map(Arc::new);
     let projection = projection.ok_or_else(|| SqlError::unsupported(format_args!("ST_Transform with SRID {srid}")))?;
     let mut cache = PREPARED.write();
     cache.truncate(CACHED_SYSTEMS - 1);

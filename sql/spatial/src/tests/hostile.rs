@@ -76,6 +76,21 @@ fn degenerate_shapes_give_an_answer_or_an_error() {
 }
 
 #[test]
+fn coordinates_that_could_overflow_are_refused() {
+    let square = "POLYGON((0 0,2 0,2 2,0 2,0 0))";
+    for operation in ["relate", "predicates", "distance", "valid", "centroid"] {
+        let outcome = |x: &str| answer(operation, &[&format!("POLYGON((1 1,{x} 1,1 3,1 1))"), square]);
+        for x in ["1e100", "-1e100"] {
+            assert_eq!(code(outcome(x)), "", "{operation} {x}");
+        }
+        for x in ["1.0000000000000002e100", "-1.0000000000000002e100", "1e308"] {
+            let error = outcome(x).expect_err(operation);
+            assert_eq!((error.code(), error.message()), ("22023", "Geometry contains coordinates that are too large"));
+        }
+    }
+}
+
+#[test]
 fn too_many_crossings_are_refused() {
     let zigzag = |vertex: fn(i32) -> String| {
         shape(&format!("LINESTRING({})", (0..1100).map(vertex).collect::<Vec<_>>().join(",")))
@@ -95,6 +110,11 @@ fn unsupported_features_are_named() {
         (formats::input("011100000000000000").unwrap_err(), "Triangle"),
         (systems::transform(&shape("SRID=4326;POINT(-157.8 21.3)"), 4269).unwrap_err(), "Hawaii"),
         (systems::transform(&point, 5514).unwrap_err(), "SRID 5514"),
+        (systems::transform(&point, 900_913).unwrap_err(), "SRID 900913"),
+        (
+            systems::transform(&shape("SRID=2774;POINT(992386 481454)"), 3501).unwrap_err(),
+            "from SRID 2774 to SRID 3501",
+        ),
         (plane::relate(&polygons, &point).unwrap_err(), "several polygons"),
     ] {
         assert!(error.code() == "0A000" && error.message().contains(feature), "{error:?}");

@@ -3,7 +3,7 @@
 use super::shape;
 use crate::boxes::Box3d;
 use crate::formats::wkb::Flavor;
-use crate::formats::wkt;
+use crate::formats::{geojson, wkt};
 use crate::spheroid::Spheroid;
 use crate::{modifier, stored, systems};
 
@@ -49,6 +49,15 @@ fn a_geography_has_longitudes_and_latitudes() {
     assert_eq!(modifier::parse_geography(&["point"]).unwrap(), 1_107_460);
     assert_eq!(modifier::print(modifier::parse_geography(&["PointZ", "4269"]).unwrap()), "(PointZ,4269)");
     assert_eq!(modifier::parse_geography(&["point", "3857"]).unwrap_err().code(), "22023");
+}
+
+#[test]
+fn geojson_names_the_authority_of_a_system() {
+    let point = shape("SRID=900913;POINT(1 2)");
+    let text = geojson::print(&point, 9, geojson::SHORT_SYSTEM).unwrap();
+    assert!(text.contains(r#""spatialreferencing.org:900913""#), "{text}");
+    assert_eq!(geojson::parse(&text).unwrap(), point);
+    assert_eq!(geojson::parse(&text.replace("spatialreferencing.org", "EPSG")).unwrap(), shape("POINT(1 2)"));
 }
 
 #[test]

@@ -8,18 +8,19 @@ use super::{GEOMETRY, PLANAR};
 use crate::functions::{FunctionRows, TableBody, TableFunction};
 use crate::{BaseType, DataType as T, Datum, Parts, Row};
 
-/// The attributes of the type `geometry_dump`.
+/// The attributes of the type `geometry_dump`. A built-in function cannot return a stored type, so the extension's script defines
+/// `ST_Dump` and `ST_DumpPoints` over the functions below.
 const DUMPED: &[(&str, T)] = &[("path", T::array_of(BaseType::Int4)), ("geom", PLANAR)];
 
 pub(super) static FUNCTIONS: &[TableFunction] = &[
     TableFunction {
-        name: "st_dump",
+        name: "postgis_dump",
         args: &[PLANAR],
         columns: DUMPED,
         body: TableBody::Plain(|_, args| dump(&args[0], parts::dump)),
     },
     TableFunction {
-        name: "st_dumppoints",
+        name: "postgis_dump_points",
         args: &[PLANAR],
         columns: DUMPED,
         body: TableBody::Plain(|_, args| dump(&args[0], parts::dump_points)),
@@ -27,7 +28,7 @@ pub(super) static FUNCTIONS: &[TableFunction] = &[
     TableFunction {
         name: "postgis_builtin_systems",
         args: &[],
-        columns: &[("srid", T::INT4), ("srtext", T::TEXT), ("proj4text", T::TEXT)],
+        columns: &[("srid", T::INT4), ("auth_name", T::TEXT), ("srtext", T::TEXT), ("proj4text", T::TEXT)],
         body: TableBody::Plain(|_, _| Ok(Box::new(systems::all()?.into_iter().map(system_row).map(Ok)))),
     },
 ];
@@ -41,5 +42,6 @@ fn dump(shape: &Datum, split: fn(&[u8]) -> Result<Vec<Dumped>>) -> Result<Functi
 }
 
 fn system_row(system: System) -> Row {
-    vec![Datum::Int4(system.srid), Datum::text(system.srtext), Datum::text(system.proj4text)]
+    let authority = Datum::text(systems::authority(system.srid));
+    vec![Datum::Int4(system.srid), authority, Datum::text(system.srtext), Datum::text(system.proj4text)]
 }
