@@ -32,6 +32,22 @@ fn binary_input() {
 }
 
 #[test]
+fn ewkt() {
+    Target { name: "ewkt", function: targets::ewkt, has_header: false, corpus: corpus("ewkt") }.run(10_000);
+}
+
+#[test]
+fn ewkb() {
+    let inputs = corpus("ewkt").iter().filter_map(|input| targets::ewkb_forms(input)).flatten().collect();
+    Target { name: "ewkb", function: targets::ewkb, has_header: false, corpus: inputs }.run(10_000);
+}
+
+#[test]
+fn geojson() {
+    Target { name: "geojson", function: targets::geojson, has_header: false, corpus: corpus("geojson") }.run(10_000);
+}
+
+#[test]
 fn change() {
     let mut inputs = vec![b"int4~\x04\x03".to_vec(), b"int4~\x05\x01pcontent".to_vec()];
     inputs.extend(corpus("values").iter().filter_map(|input| targets::change_form(input)));
