@@ -1,24 +1,50 @@
-//! The spatial reference systems that users have added to PostGIS. Alluvium has only built-in ones, so an import cannot carry them.
+//! The rows of `spatial_ref_sys` that users have added, changed or deleted. Alluvium has only built-in ones, so an import cannot carry them.
+
+use std::collections::BTreeSet;
 
 use alluvium_base::error::Result;
 
-use crate::failure;
 use crate::server::Server;
+use crate::{Finding, Level, failure};
 
-/// The explanation that follows the name of the table.
-pub(crate) const REASON: &str = "has added reference systems, which Alluvium cannot store";
+const POSTGIS: &str = "FROM pg_extension WHERE extname = 'postgis'";
 
-/// Returns the name of `spatial_ref_sys` if it has such rows. The extension's condition selects the rows that a dump would have.
-pub(crate) fn table_with_additions(server: &mut Server) -> Result<Option<String>> {
-    let mut tables = server.names(
-        "SELECT extconfig[1]::regclass::text FROM pg_extension
-         WHERE CASE WHEN extname = 'postgis' AND extconfig IS NOT NULL THEN
-             query_to_xml(format('SELECT srid FROM %s %s LIMIT 1', extconfig[1]::regclass, extcondition[1]), false, true, '')::text <> '' END",
-    )?;
-    Ok(tables.pop_first())
+/// The greatest number of SRIDs that a finding names.
+const NAMED_SYSTEMS: usize = 10;
+
+/// Returns an error if the source has added a system, or lacks one in the form in which the target has it.
+pub(crate) fn compare(source: &mut Server, target: &mut Server) -> Result<Option<Finding>> {
+    let query = format!("SELECT extconfig[1]::regclass::text, extcondition[1] {POSTGIS} AND extconfig IS NOT NULL");
+    let Some(extension) = source.rows(&query)?.pop() else { return Ok(None) };
+    let table = extension.text(0)?;
+    let finding = |message: &str| Ok(Some(Finding::new(Level::Error, &format!("TABLE {table}"), message)));
+    // The extension's condition selects the rows that a dump would have.
+    if source.exists(&format!("SELECT srid FROM {table} {} LIMIT 1", extension.text(1)?))? {
+        return finding("has added reference systems, which Alluvium cannot store");
+    }
+    // The target lacks the extension if the user has left it out.
+    if !target.exists(&format!("SELECT 1 {POSTGIS}"))? {
+        return Ok(None);
+    }
+    let changed = &digests(target, table)? - &digests(source, table)?;
+    if changed.is_empty() {
+        return Ok(None);
+    }
+    let named = Vec::from_iter(changed.iter().take(NAMED_SYSTEMS).map(|system| system.0.to_string())).join(", ");
+    let more = if changed.len() > NAMED_SYSTEMS { " and more" } else { "" };
+    finding(&format!("has changed or deleted reference systems ({named}{more}), which Alluvium cannot store"))
 }
 
-/// Fails if a system has been added. The table is not replicated, so a cutover would lose that row.
-pub(crate) fn require_no_additions(server: &mut Server) -> Result<()> {
-    table_with_additions(server)?.map_or(Ok(()), |table| Err(failure(format!("{table} {REASON}"))))
+/// Fails if [`compare`] finds a difference. The table is not replicated, so a cutover would lose that change.
+pub(crate) fn require_unchanged(source: &mut Server, target: &mut Server) -> Result<()> {
+    compare(source, target)?.map_or(Ok(()), |found| Err(failure(format!("{} {}", found.object, found.message))))
+}
+
+/// Returns the SRID and a hash of each system of the EPSG. Alluvium transforms no others.
+fn digests(server: &mut Server, table: &str) -> Result<BTreeSet<(i32, String)>> {
+    let rows = server.rows(&format!(
+        "SELECT srid, encode(sha256(convert_to(format('%s|%s|%s', auth_srid, srtext, btrim(proj4text)), 'UTF8')), 'hex')
+         FROM {table} WHERE auth_name = 'EPSG'"
+    ))?;
+    rows.iter().map(|row| Ok((row.parse(0)?, row.parse(1)?))).collect()
 }

@@ -1,4 +1,4 @@
-"""Runs the spatial tests of Django and GeoAlchemy2 on Alluvium, and compares its answers for generated shapes with those of PostGIS."""
+"""Runs the spatial tests of Django and GeoAlchemy2 on Alluvium, compares its answers with those of PostGIS, and imports from it."""
 
 import argparse
 import os
@@ -7,13 +7,14 @@ import tempfile
 from pathlib import Path
 
 import frameworks
+import move
 import shapes
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "benches"))
 import harness
 
-PARTS = ("django", "geoalchemy2", "shapes")
-ORACLE_SETTINGS = {"fsync": "off", "jit": "off"}
+PARTS = ("django", "geoalchemy2", "shapes", "import")
+ORACLE_SETTINGS = {"fsync": "off", "jit": "off", "wal_level": "logical"}
 
 
 def parse_options():
@@ -41,9 +42,12 @@ def main():
             have_passed &= frameworks.check_django(alluvium, Path(directory), prefix)
         if "geoalchemy2" in parts:
             have_passed &= frameworks.check_geoalchemy2(alluvium, Path(directory))
-        if "shapes" in parts:
+        if "shapes" in parts or "import" in parts:
             with harness.PostgreSQL(directory, prefix / "bin", "32MB", ORACLE_SETTINGS, ["--locale=C", "--encoding=UTF8"]) as oracle:
-                have_passed &= shapes.compare(alluvium, oracle, options.seed)
+                if "shapes" in parts:
+                    have_passed &= shapes.compare(alluvium, oracle, options.seed)
+                if "import" in parts:
+                    have_passed &= move.check(alluvium, oracle, options.binary)
     return have_passed
 
 

@@ -141,9 +141,6 @@ impl<'a> Check<'a> {
     }
 
     fn catalogs(&mut self) -> Result<()> {
-        if let Some(table) = crate::reference_systems::table_with_additions(&mut self.source)? {
-            self.add(Level::Error, &format!("TABLE {table}"), crate::reference_systems::REASON);
-        }
         let query = format!(
             ", imported AS (SELECT * FROM relations WHERE name <> ALL ({}))\n{}",
             text_array(&self.plan.left_out),
@@ -288,6 +285,7 @@ impl<'a> Check<'a> {
                 }
                 dumped.extend(jobs::read(&mut self.source)?);
                 self.try_definitions(&mut scratch, dumped, fates)?;
+                self.findings.extend(crate::reference_systems::compare(&mut self.source, &mut scratch)?);
                 let trusted = &self.options.trusted_roles;
                 let authors = schema::check_authors(&mut self.source, &mut scratch, trusted)?;
                 self.findings.extend(assessment::routines::check(&mut self.source, &mut scratch)?);

@@ -170,7 +170,7 @@ impl Import<'_> {
             // Replicated DDL may be waiting for a new role.
             self.synchronize_roles()?;
             self.require_unchanged_schema()?;
-            crate::reference_systems::require_no_additions(&mut self.source)?;
+            crate::reference_systems::require_unchanged(&mut self.source, &mut self.target)?;
             let mismatches = self.compare_sessions()?;
             session::require_matched(&mismatches, &options.accepted)?;
             let warnings = session::require_accepted(&mismatches, &options.accepted)?;
@@ -294,7 +294,7 @@ impl Import<'_> {
             return Err(failure(format!("the schema of the {old} has just changed")));
         }
         if old == Side::Source {
-            crate::reference_systems::require_no_additions(stream.from)?;
+            crate::reference_systems::require_unchanged(stream.from, stream.to)?;
         }
         let locks = fence::lock_foreign_tables(stream.from, &left_out)?;
         stream.drain()?;
