@@ -125,9 +125,11 @@ def spark(builds, _):
 
 
 def postgis(builds, seeds):
-    builds.run("tests/clients/postgis/run", "--binary", builds.debug, "django", "geoalchemy2")
+    builds.run("tests/clients/postgis/run", "--binary", builds.debug, "django", "geoalchemy2", "import")
     for seed in seeds:
         builds.run("tests/clients/postgis/run", "--binary", builds.debug, "--seed", seed, "shapes")
+    for entries in ("statement=shapes-*", "event=shapes-*"):
+        builds.run("tests/sql/crossing/run", "--binary", builds.debug, "--postgis", "--seed", seeds[0], "--cases", 600, entries)
 
 
 def benchmarks(builds, _):

@@ -59,7 +59,7 @@ class Search:
             print(f"accepted as {rule.__name__}: {self.accepted[rule.__name__]}")
         print(f"{self.cases} cases, {len(self.findings)} findings in {self.findings.total()} of them")
 
-    def omissions(self, has_whole_lists, has_all_pairs):
+    def omissions(self, choices, has_whole_lists, has_all_pairs):
         """Yields the reasons why the run proves less than it seems to."""
         if not self.cases:
             yield "no case was compared"
@@ -67,8 +67,8 @@ class Search:
             if has_whole_lists and self.evidence[node, "were compared"] >= enough and not self.evidence[node, fact]:
                 yield f"{node}: no cases {fact}"
         if has_whole_lists and has_all_pairs:
-            for kind, entries in LISTS.items():
-                yield from (f"{kind}={name} always fails in PostgreSQL" for name in entries if (kind, name) not in self.effective)
+            for kind, names in choices.items():
+                yield from (f"{kind}={name} always fails in PostgreSQL" for name in names if (kind, name) not in self.effective)
 
     def _compare(self, case):
         try:

@@ -1,6 +1,6 @@
 """An entry of a list, and the traits that decide which entries can be combined."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Flag, auto
 
 
@@ -46,7 +46,10 @@ class Trait(Flag):
     OWN_EVENT = auto()
     # The statement runs during the commit.
     DEFERRED = auto()
+    # The entry uses the types of PostGIS, which only one of the oracles has.
+    SHAPES = auto()
     # The forms of the table `child`.
+    SHAPELESS = auto()
     KEYED = auto()
     KEYLESS = auto()
     PARTITIONED = auto()
@@ -68,3 +71,11 @@ class Entry:
     def suits(self, other):
         """Returns whether both entries can be in one case."""
         return not (self.traits & other.excludes or self.excludes & other.traits)
+
+
+def on_shapes(entries):
+    """Returns statements or events for the schemas that have the column `shape`. Their names get the prefix `shapes-`."""
+    return {
+        f"shapes-{name}": replace(entry, traits=entry.traits | Trait.SHAPES, excludes=entry.excludes | Trait.SHAPELESS)
+        for name, entry in entries.items()
+    }

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from .entry import Entry, Trait
+from .entry import Entry, Trait, on_shapes
 
 
 def rewrite(sql, excludes=Trait.NONE):
@@ -105,3 +105,13 @@ ON_TABLES = {
 }
 
 EVENTS = ON_RELATIONS | {name: replace(event, excludes=event.excludes | Trait.MATERIALIZED) for name, event in ON_TABLES.items()}
+
+EVENTS |= on_shapes(
+    {
+        "move": Entry("UPDATE child SET shape = ST_Point(8 - id, 2) WHERE id IN (2, 6)"),
+        "index": Entry("CREATE INDEX ON child USING gist (shape)"),
+        "exclusion": Entry("ALTER TABLE child ADD EXCLUDE USING gist (shape WITH &&)", excludes=Trait.PARTITIONED),
+        "to-geography": rewrite("ALTER TABLE child ALTER shape DROP DEFAULT, ALTER shape TYPE geography(Point)"),
+        "to-any-kind": rewrite("ALTER TABLE child ALTER shape TYPE geometry USING ST_Multi(shape)"),
+    }
+)

@@ -1,5 +1,7 @@
 """The tables that statements and events use, and the queries that examine them at the end of a case."""
 
+from dataclasses import replace
+
 from .entry import Entry, Trait
 
 DEFERRED = "DEFERRABLE INITIALLY DEFERRED"
@@ -35,13 +37,27 @@ MATERIALIZED = f"""{schema().setup};
     CREATE INDEX by_amount ON child (amount);
     UPDATE source SET amount = 5, parent = 2 WHERE id = 2"""
 
-SCHEMAS = {
+WITHOUT_SHAPES = {
     "keyed": schema(),
     "keyless": schema(has_key=False),
     "cascading": schema(reference="ON DELETE CASCADE ON UPDATE CASCADE"),
     "partitioned": schema(layout="PARTITION BY RANGE (id)", more=PARTITIONS),
     "indexed": schema(more="CREATE INDEX ON child (parent) WHERE label <> 'A'; CREATE UNIQUE INDEX ON child ((label || state))"),
     "materialized": Entry(traits=Trait.MATERIALIZED, excludes=Trait.STATEMENT_WRITES, setup=MATERIALIZED),
+}
+
+# The last index makes the writes of `amount` and `parent` move shapes too.
+SHAPES = """
+    ALTER TABLE child ADD shape geometry(Point, 4326) DEFAULT 'POINT(2 3)';
+    UPDATE child SET shape = CASE WHEN id < 7 THEN ST_Point(id, id) WHEN id = 7 THEN 'POINT EMPTY' END;
+    CREATE INDEX ON child USING gist (shape);
+    CREATE INDEX ON child USING gist ((shape::geography));
+    CREATE INDEX ON child USING gist (ST_Point(amount, parent))"""
+
+SCHEMAS = {name: replace(entry, traits=entry.traits | Trait.SHAPELESS) for name, entry in WITHOUT_SHAPES.items()} | {
+    f"shapes-{name}": replace(entry, traits=entry.traits | Trait.SHAPES, setup=f"{entry.setup};{SHAPES}")
+    for name, entry in WITHOUT_SHAPES.items()
+    if name in ("keyed", "keyless", "partitioned")
 }
 
 # A case gets one of these objects only if its SQL has the name, because DDL is most of a case's cost.

@@ -4,7 +4,7 @@
 `counted_guard` (STABLE) return their argument, and their calls are counted. Use them only where the number of calls follows from no cost.
 """
 
-from .entry import Entry, Trait
+from .entry import Entry, Trait, on_shapes
 
 
 def write(sql, traits=Trait.NONE, excludes=Trait.NONE):
@@ -54,3 +54,14 @@ STATEMENTS = {
         WHEN MATCHED THEN UPDATE SET amount = amount + 1 WHEN NOT MATCHED THEN INSERT (id) VALUES (v.id) RETURNING c.id, c.amount"""
     ),
 }
+
+STATEMENTS |= on_shapes(
+    {
+        "in-box": Entry("SELECT id, shape FROM child WHERE ST_Intersects(shape, ST_MakeEnvelope(@2, 0, 5, 9, 4326))"),
+        "in-metres": Entry("SELECT id FROM child WHERE ST_DWithin(shape::geography, ST_Point(@2, 2, 4326)::geography, 200000)"),
+        "by-expression": Entry("SELECT id FROM child WHERE ST_DWithin(ST_Point(amount, parent), ST_Point(@20, 3), 11)"),
+        "nearest": Entry("SELECT ST_AsText(shape) FROM child ORDER BY shape <-> ST_Point(@2, 2.1, 4326) LIMIT 2"),
+        "join": Entry("SELECT p.code, c.id FROM parent p JOIN child c ON ST_DWithin(c.shape, ST_Point(p.id, p.code, 4326), @1)"),
+        "move": write("UPDATE child SET shape = ST_Point(id, 9) WHERE shape && ST_MakeEnvelope(@2, 2, 3, 3, 4326) RETURNING id, shape"),
+    }
+)
