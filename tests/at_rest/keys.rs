@@ -10,7 +10,7 @@ use crate::faults::damage::largest_file;
 use crate::harness::cluster::{Cluster, query};
 use crate::harness::log_nodes::{CLUSTER, LogNodes};
 use crate::harness::tools::psql;
-use crate::harness::{Program, state, wait_for};
+use crate::harness::{Program, shapes, state, wait_for};
 
 const TABLE: &str = "CREATE TABLE t AS SELECT n, md5(n::text) AS v FROM generate_series(1, 8000) n";
 const COUNT: &str = "SELECT count(v) FROM t";
@@ -91,6 +91,7 @@ async fn a_running_cluster_is_rotated_twice_and_restored_with_the_last_key_alone
     cluster.start_pages("a");
     cluster.start_compute();
     cluster.query(TABLE);
+    cluster.query(shapes::CREATE);
     let log = format!("--log {}", cluster.log.addresses().join(","));
     let all = format!("{store} --backup-to {backups} {log}");
     run(&format!("ctl backup create {all} {key}"));
@@ -126,6 +127,7 @@ async fn a_running_cluster_is_rotated_twice_and_restored_with_the_last_key_alone
     cluster.start_pages("b");
     cluster.start_compute();
     assert_eq!(cluster.query(COUNT), "10000");
+    assert_eq!(cluster.query(shapes::SEARCH), "t");
     drop(cluster);
 
     // The first backup, which has the first data key, under another master key.

@@ -10,7 +10,7 @@ use crate::harness::api::Api;
 use crate::harness::cluster::query;
 use crate::harness::tier::{TestLog, Tier};
 use crate::harness::tools::{client_program, succeeded};
-use crate::harness::{PASSWORD, Program, binary, connect, state, wait_for};
+use crate::harness::{PASSWORD, Program, binary, connect, shapes, state, wait_for};
 
 /// `alluvium ctl`, with the option that names the database.
 pub(super) struct Ctl([String; 2]);
@@ -104,7 +104,9 @@ async fn dev_has_branches_at_its_one_address() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start_with(directory.path(), &["--branch-computes", "2"]);
     let ctl = Ctl::of_dev(&program);
+    query(program.address, shapes::CREATE);
     let rescue = bring_back_a_table(&ctl, program.address);
+    assert_eq!(at(&rescue, shapes::SEARCH), "t");
     cancels(&rescue).await;
     // All branches share the objects of COPY.
     query(program.address, "COPY orders TO 'store://orders'");

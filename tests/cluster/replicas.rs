@@ -7,10 +7,10 @@ use alluvium_storage::BranchId;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::branches::Ctl;
-use crate::harness::Program;
 use crate::harness::api::Api;
 use crate::harness::cluster::signal;
 use crate::harness::tier::{TestLog, Tier};
+use crate::harness::{Program, shapes};
 
 async fn reader(address: std::net::SocketAddr) -> Client {
     crate::harness::connect(&crate::harness::config(address)).await
@@ -45,7 +45,9 @@ async fn replicas_follow_data_and_schema() {
         .await
         .expect("DDL");
     primary.batch_execute("COPY (VALUES (2, 'y')) TO 'store://rows'").await.expect("an export");
+    primary.batch_execute(shapes::CREATE).await.expect("DDL");
     catch_up(&primary, &replica).await;
+    assert!(replica.query_one(shapes::SEARCH, &[]).await.expect("a search").get::<_, bool>(0));
     assert_eq!(number(&replica, "SELECT count(*) FROM t WHERE b = 'x'").await, 1);
     for (statement, expected) in [
         ("INSERT INTO t VALUES (2, 'y')", "25006"),

@@ -89,7 +89,10 @@ async fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
     let mut program = Program::start(directory.path());
     pgbench::initialise(program.address, setting("ALLUVIUM_PGBENCH_SCALE", 1));
     let table = "CREATE TABLE recorded (writer int, n bigint, payload text, PRIMARY KEY (writer, n));
-                 CREATE INDEX recorded_payload ON recorded (payload)";
+                 CREATE INDEX recorded_payload ON recorded (payload);
+                 CREATE EXTENSION postgis;
+                 ALTER TABLE recorded ADD spot geometry GENERATED ALWAYS AS (ST_Point(writer, n)) STORED;
+                 CREATE INDEX recorded_spot ON recorded USING gist (spot)";
     program.connect().await.batch_execute(table).await.expect("the table is made");
 
     let acknowledged: Vec<_> = (0..WRITERS).map(|_| Arc::new(AtomicU64::new(0))).collect();

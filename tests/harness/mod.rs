@@ -18,6 +18,7 @@ pub mod s3;
 pub mod schema_changes;
 pub mod scripts;
 pub mod seeds;
+pub mod shapes;
 pub mod sizes;
 pub mod small_disk;
 pub mod teller;

@@ -7,7 +7,7 @@ use alluvium_workload::{ch, tpch};
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-use crate::harness::Program;
+use crate::harness::{Program, shapes};
 
 pub async fn rows(client: &Client, query: &str) -> Vec<String> {
     let answer = client.simple_query(query).await.unwrap_or_else(|error| panic!("{error:?}: {query}"));
@@ -63,6 +63,11 @@ async fn both_engines_answer_alike() {
     }
     println!("of CH-benCHmark by columns: {columnar:?}");
     assert!(columnar.len() >= 10, "{columnar:?}");
+
+    client.batch_execute(shapes::CREATE).await.expect("the shapes are loaded");
+    let query = "SELECT n % 3, ST_Extent(spot::geometry), count(DISTINCT spot) FROM spots GROUP BY 1";
+    let ([by_rows, by_columns], is_columnar) = both(&client, query).await;
+    assert_eq!((by_rows, true), (by_columns, is_columnar));
     program.stop();
 }
 
