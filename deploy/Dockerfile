@@ -25,6 +25,7 @@ RUN mkdir -p /image/bin /image/tmp /image/etc/ssl/certs /mounts/data /mounts/all
 
 FROM scratch
 COPY --from=build /image /
+COPY deploy/packages/EPSG-NOTICE /
 # Docker gives a new volume the owner of its mount point in the image, and root if the image lacks that path.
 COPY --from=build --chown=10001:10001 /mounts /
 USER 10001:10001

@@ -8,6 +8,8 @@ from pathlib import Path
 from commands import run
 
 LICENCE_FILE = re.compile(r"(licen[cs]e|unlicense|copying|copyright|notice)(?!.*\.(rs|py|sh)$)", re.IGNORECASE)
+# The terms of the data demand that each copy names its owner and the terms. Only the build uses the crate, so the list of crates lacks it.
+EPSG_NOTICE = Path(__file__).with_name("EPSG-NOTICE").read_text(encoding="utf-8")
 
 
 def linked_crates(triple):
@@ -26,8 +28,8 @@ def texts_of(crate):
 
 
 def collect(triple):
-    """Returns a list of the crates, followed by each distinct text once."""
-    lines = ["Alluvium contains Rust's standard library (MIT OR Apache-2.0) and the following crates.", ""]
+    """Returns the notice for the EPSG's data, a list of the crates, and each distinct text once."""
+    lines = [EPSG_NOTICE, "Alluvium contains Rust's standard library (MIT OR Apache-2.0) and the following crates.", ""]
     numbers = {}
     for crate in linked_crates(triple):
         own = sorted({numbers.setdefault(text, len(numbers) + 1) for text in texts_of(crate)})

@@ -20,4 +20,5 @@ for program in python/bin/alluvium node/node_modules/.bin/alluvium debian/usr/bi
 done
 for folder in python node debian; do
     grep -rq '^tokio [0-9]' "$folder" --include THIRD-PARTY-LICENSES
+    grep -rq 'epsg.org/terms-of-use' "$folder" --include THIRD-PARTY-LICENSES
 done

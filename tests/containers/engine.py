@@ -225,7 +225,8 @@ class Engine:
             arguments["PROFILE"] = "release"
             print(f"stand-in: the build image is not used; `cargo build` is replaced by a copy of {binary}")
             context = self.directory / f"{name}-context"
-            context.mkdir()
+            (context / "deploy/packages").mkdir(parents=True)
+            shutil.copy(REPOSITORY / "deploy/packages/EPSG-NOTICE", context / "deploy/packages")
             cargo = context / "cargo"
             cargo.write_text('#!/bin/sh\nmkdir -p "target/$PROFILE" && cp /bin/alluvium "target/$PROFILE/"\n')
             cargo.chmod(0o755)
