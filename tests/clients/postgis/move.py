@@ -1,4 +1,4 @@
-"""Moves a database with shapes from PostGIS into Alluvium. The check and the cutover must refuse each change of `spatial_ref_sys`."""
+"""Moves a database with shapes from PostGIS into Alluvium. The check and the cutover must refuse a system that was added or redefined."""
 
 import subprocess
 
@@ -13,9 +13,11 @@ ANSWER = "SELECT ST_AsText(ST_Transform(shape, 4326), 6), spot FROM place"
 # Each change has a part of its refusal.
 CHANGES = {
     "INSERT INTO spatial_ref_sys (srid) VALUES (990000)": "has added reference systems",
-    "UPDATE spatial_ref_sys SET proj4text = '+proj=utm +zone=33' WHERE srid = 25832": "deleted reference systems (25832)",
-    "DELETE FROM spatial_ref_sys WHERE srid = 25832": "deleted reference systems (25832)",
+    "UPDATE spatial_ref_sys SET auth_name = NULL, proj4text = '+proj=utm +zone=33' WHERE srid = 25832": "redefined reference systems (25832)",
+    "UPDATE spatial_ref_sys SET auth_srid = 25833 WHERE srid = 25832": "redefined reference systems (25832)",
 }
+# Other versions of PostGIS differ in these ways, which change no answer and must not stop an import.
+OTHER_VERSION = "UPDATE spatial_ref_sys SET proj4text = proj4text || '+wktext' WHERE srid = 2154; DELETE FROM spatial_ref_sys WHERE srid = 2155"
 UNDO = "DELETE FROM spatial_ref_sys WHERE srid IN (25832, 990000); INSERT INTO spatial_ref_sys TABLE original"
 
 
@@ -44,6 +46,7 @@ def check(alluvium, postgres, binary):
         return all(outcomes)
 
     psql(source, SCHEMA)
+    psql(source, OTHER_VERSION)
     has_passed = refuses_changes(["--check"]) and expect([]) and refuses_changes(["cutover"]) and expect(["verify"]) and expect(["cutover"])
     has_passed = has_passed and psql(source, ANSWER) == psql(target, ANSWER)
     print(f"{'ok' if has_passed else 'FAILED'}: import: {len(CHANGES)} changes of spatial_ref_sys, before the import and before the cutover")
