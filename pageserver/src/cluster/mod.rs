@@ -1,7 +1,8 @@
 //! Placement of shards on servers, kept and decided in the log's metadata map.
 //!
-//! Every server runs an [`agent`] that reads the directory, decides by [`plan`] (pure, the same for all who see the same) and claims
-//! by compare-and-swap what falls to itself. Computes read the directory to find their pages ([`routes`]).
+//! Every server runs an [`agent`], which reads the directory and computes a [`plan`]. The plan is a pure function, so servers that
+//! see the same directory agree. Each server claims its shards by compare-and-swap. Computes read the directory to find their pages
+//! ([`routes`]).
 //!
 //! Placement is not needed for correctness: a shard's pages are safe because its manifest has one owner, by generation. A
 //! server that is wrongly thought dead is disturbed, not contradicted.

@@ -75,8 +75,8 @@ fn planning_reads_the_role_but_calls_only_functions_of_values() {
     }
 }
 
-/// PostgreSQL declares some functions IMMUTABLE although they read the catalog, such as `to_tsvector(regconfig, text)`. They read only
-/// what the input and output of values need, so there is no exception here.
+/// PostgreSQL declares some functions IMMUTABLE although they read the catalog, such as `to_tsvector(regconfig, text)`. The reach of
+/// values includes that part of the catalog, so these functions need no exception from this test.
 #[test]
 fn an_immutable_function_reaches_only_values() {
     fn offenders<F: Builtin>(all: impl Iterator<Item = &'static F>) -> Vec<&'static str> {

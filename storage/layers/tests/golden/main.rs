@@ -103,7 +103,7 @@ async fn check_layer(file: &str, bytes: &[u8], expected: LayerDescriptor, entrie
     for length in 0..bytes.len() {
         assert!(read(&bytes[..length]).await.is_err(), "{file}: cut to {length} bytes");
     }
-    // The head is for people who look at the file: readers go by footer and index.
+    // The first eight bytes only identify the file to a person. Readers use the footer and the index, so they ignore damage there.
     for bit in 8 * 8..8 * bytes.len() {
         let mut damaged = bytes.to_vec();
         damaged[bit / 8] ^= 1 << (bit % 8);
