@@ -3,6 +3,7 @@
 mod allocator_decay;
 #[cfg(test)]
 mod documentation_tests;
+mod hypot;
 mod options;
 mod roles;
 mod system;

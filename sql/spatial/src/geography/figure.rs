@@ -168,7 +168,7 @@ fn ring_encloses(ring: &[Arc], point: Vector) -> bool {
         if a.dot(a) <= TOLERANCE * TOLERANCE {
             return false;
         }
-        half_area += point.dot(a.cross(b)).atan2(a.dot(b));
+        half_area += libm::atan2(point.dot(a.cross(b)), a.dot(b));
     }
     half_area.abs() > PI
 }

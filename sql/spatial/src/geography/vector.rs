@@ -14,9 +14,11 @@ pub(crate) struct Vector(pub [f64; 3]);
 
 impl Vector {
     /// Returns the unit vector for a longitude and a latitude in degrees.
+    ///
+    /// The keys of every index on a geography derive from this vector, so it must not depend on the system's library.
     pub fn of(vertex: Vertex) -> Self {
-        let (sin_longitude, cos_longitude) = vertex.x.to_radians().sin_cos();
-        let (sin_latitude, cos_latitude) = vertex.y.to_radians().sin_cos();
+        let (sin_longitude, cos_longitude) = libm::sincos(vertex.x.to_radians());
+        let (sin_latitude, cos_latitude) = libm::sincos(vertex.y.to_radians());
         Self([cos_latitude * cos_longitude, cos_latitude * sin_longitude, sin_latitude])
     }
 

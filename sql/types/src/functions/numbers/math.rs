@@ -45,10 +45,11 @@ pub static FLOAT_FUNCTIONS: &[ScalarFunction] = float_functions! {
     "asinh" => |x| Ok(inverse_hyperbolic(x, f64::asinh)),
     "acosh" => |x| if x < 1.0 { Err(input_range()) } else { Ok(inverse_hyperbolic(x, f64::acosh)) },
     "atanh" => |x| if x.abs() > 1.0 { Err(input_range()) } else { Ok(x.atanh()) },
-    "erf" => |x| Ok(erf(x)),
-    "erfc" => |x| Ok(erfc(x)),
-    "gamma" => |x| gamma(x, tgamma(x), false),
-    "lgamma" => |x| gamma(x.abs(), lgamma_r(x, &mut 0), true),
+    // The C library's versions of these four give other last bits on ARM than on x86-64.
+    "erf" => |x| Ok(libm::erf(x)),
+    "erfc" => |x| Ok(libm::erfc(x)),
+    "gamma" => |x| gamma(x, libm::tgamma(x), false),
+    "lgamma" => |x| gamma(x.abs(), libm::lgamma(x), true),
     "sind" => |x| angle(x).map(sine_of_degrees),
     "cosd" => |x| angle(x).map(cosine_of_degrees),
     "cotd" => |x| angle(x).map(|x| cosine_of_degrees(x) / sine_of_degrees(x) + 0.0),
@@ -57,14 +58,6 @@ pub static FLOAT_FUNCTIONS: &[ScalarFunction] = float_functions! {
     "atand" => |x| Ok(in_degrees(x.atan())),
     "tand" => |x| angle(x).map(|x| sine_of_degrees(x) / cosine_of_degrees(x) + 0.0),
 };
-
-// SAFETY: these are the C library's signatures. The functions take any number, and write only `errno` and the sign.
-unsafe extern "C" {
-    safe fn erf(x: f64) -> f64;
-    safe fn erfc(x: f64) -> f64;
-    safe fn tgamma(x: f64) -> f64;
-    safe fn lgamma_r(x: f64, sign: &mut std::ffi::c_int) -> f64;
-}
 
 /// Returns the value of a gamma function. Fails with 22003 at a pole, and for a value that is out of range.
 fn gamma(x: f64, value: f64, may_be_zero: bool) -> Result<f64> {
