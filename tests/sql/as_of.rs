@@ -159,3 +159,44 @@ async fn the_past_has_the_rights_of_today() {
     .await;
     program.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unchanged_guard_does_not_lead_to_a_replaced_one() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let root = program.connect().await;
+    let before =
+        "CREATE ROLE visitor LOGIN IN ROLE pg_read_history; CREATE TABLE hidden AS SELECT generate_series(1, 3) AS n;
+        CREATE TABLE by_function AS TABLE hidden; CREATE TABLE by_view AS TABLE hidden;
+        CREATE TABLE moved AS TABLE hidden; GRANT SELECT ON moved TO PUBLIC; CREATE SCHEMA private;
+        CREATE VIEW below AS SELECT n FROM hidden; CREATE VIEW above AS SELECT n FROM below;
+        CREATE FUNCTION mask(int) RETURNS int LANGUAGE sql AS 'SELECT $1';
+        CREATE VIEW masked AS SELECT mask(n) FROM hidden; CREATE VIEW kept AS SELECT min(n) FROM hidden;
+        CREATE FUNCTION peek() RETURNS int SECURITY DEFINER LANGUAGE sql AS 'SELECT max(n) FROM below';
+        CREATE FUNCTION total() RETURNS bigint SECURITY DEFINER LANGUAGE sql AS 'SELECT count(*) FROM hidden';
+        CREATE FUNCTION admits(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN mask($1) > 0; END'";
+    expect(&root, &[(before, "")]).await;
+    let set = format!("SET alluvium.as_of = '{}'", ask(&root, "SELECT pg_current_wal_flush_lsn()").await);
+    let after = "CREATE OR REPLACE VIEW below AS SELECT n FROM hidden WHERE n = 1;
+        CREATE OR REPLACE FUNCTION mask(int) RETURNS int LANGUAGE sql AS 'SELECT 0';
+        ALTER TABLE by_function ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON by_function USING (admits(n));
+        ALTER TABLE by_view ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON by_view USING (n IN (TABLE above));
+        ALTER TABLE moved SET SCHEMA private; GRANT SELECT ON above, masked, kept, by_function, by_view TO visitor";
+    expect(&root, &[(after, "")]).await;
+    let mut config = program.config();
+    let visitor = connect(config.user("visitor")).await;
+    let in_the_past = [
+        (set.as_str(), ""),
+        ("TABLE above", "42501"),
+        ("TABLE masked", "42501"),
+        ("SELECT peek()", "42501"),
+        ("TABLE by_function", "42501"),
+        ("TABLE by_view", "42501"),
+        ("TABLE moved", "42501"),
+        ("TABLE kept", "1"),
+        ("SELECT total()", "3"),
+    ];
+    expect(&visitor, &in_the_past).await;
+    expect(&root, &[(&set, ""), ("TABLE above", "1 2 3")]).await;
+    program.stop();
+}

@@ -7,8 +7,11 @@
 //! | a dropped relation; a view or SECURITY DEFINER routine that was dropped or replaced | its owner's only |
 //! | row-level security | today's policies; 42501 if they use a column, view or routine that was missing or different then |
 //!
-//! A replaced view or routine loses its grants because they were given for the new definition, which may show less.
+//! A replaced view or routine loses its grants because they were given for the new definition, which may show less. A view,
+//! routine or policy that uses a replaced one counts as replaced too, at any depth. A relation that has moved to another schema
+//! counts as dropped, because its present schema may be closed to roles that can use the old one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
@@ -45,9 +48,10 @@ impl PastCatalog {
         let mut catalog = Catalog::clone(&self.then);
         update_cluster(&mut catalog, then, today);
         update_privileges(&mut catalog, then, today);
-        restrict_relations(&mut catalog, then, today);
-        update_routines(&mut catalog, then, today);
-        catalog.past = Some(update_policies(&mut catalog, then, today).into());
+        let outdated = outdated_objects(then, today);
+        restrict_relations(&mut catalog, then, today, &outdated);
+        update_routines(&mut catalog, then, today, &outdated);
+        catalog.past = Some(update_policies(&mut catalog, then, today, &outdated).into());
         Ok(known.insert((today.version(), Arc::new(catalog))).1.clone())
     }
 }
@@ -84,22 +88,77 @@ fn has_same_routine(then: &Catalog, today: &Catalog, oid: Oid) -> bool {
     stored.is_some_and(|(old, new)| old == new)
 }
 
-fn restrict_relations(catalog: &mut Catalog, then: &Catalog, today: &Catalog) {
-    for old in then.tables().filter(|old| today.table(old.oid).is_none()) {
-        catalog.insert(Object::Table(Table { privileges: Vec::new(), ..Table::clone(old) }));
+/// Returns the objects of `then` that may show more than they do today. These are the relations and routines that have been
+/// dropped, moved or replaced, and all views, routines, operators and casts that use one of them.
+fn outdated_objects(then: &Catalog, today: &Catalog) -> BTreeSet<Oid> {
+    let is_gone = |oid: &Oid| {
+        let schema_in = |catalog: &Catalog| catalog.relation_by_oid(*oid).map(|relation| relation.schema());
+        schema_in(then) != schema_in(today)
+    };
+    let sequences = then.sequences().map(|sequence| sequence.oid);
+    let stored = then.tables().map(|table| table.oid).chain(sequences).filter(is_gone);
+    let views = then.views().map(|view| view.oid).filter(|oid| is_gone(oid) || !has_same_view(then, today, *oid));
+    let routines = then.functions().map(|function| function.oid).filter(|oid| !has_same_routine(then, today, *oid));
+    let mut newest: BTreeSet<Oid> = stored.chain(views).chain(routines).collect();
+    let mut outdated = BTreeSet::new();
+    while !newest.is_empty() {
+        outdated.extend(&newest);
+        newest = users_of(&newest, then);
+        newest.retain(|oid| !outdated.contains(oid));
     }
-    for old in then.sequences().filter(|old| today.sequence(old.oid).is_none()) {
-        catalog.insert(Object::Sequence(Sequence { privileges: Vec::new(), ..Sequence::clone(old) }));
+    outdated
+}
+
+/// Returns the views, routines, operators and casts that directly use one of some objects.
+fn users_of(objects: &BTreeSet<Oid>, catalog: &Catalog) -> BTreeSet<Oid> {
+    let is_one = |dependency: &Dependency| dependency.object().is_some_and(|oid| objects.contains(&oid));
+    let views = catalog.views().filter(|view| view.query.dependencies().iter().any(is_one)).map(|view| view.oid);
+    let functions = catalog.functions().map(|function| function.oid);
+    let operators = catalog.operators().map(|operator| operator.oid);
+    let routines = functions.chain(operators).chain(catalog.casts().map(|cast| cast.oid));
+    let bound = routines.filter(|oid| catalog.edges_of(*oid).iter().any(|(_, dependency)| is_one(dependency)));
+    // A body that is a string has no dependencies. It counts as a user if it has the name of an object, or builds its statements.
+    let name_of = |oid: &Oid| {
+        let relation = catalog.relation_by_oid(*oid).map(|relation| relation.name().to_lowercase());
+        let function = || Some(catalog.function(*oid)?.name.to_lowercase());
+        relation.or_else(function).or_else(|| Some(catalog.operator(*oid)?.name.clone()))
+    };
+    let words: Vec<String> = objects.iter().filter_map(name_of).chain(["execute".to_owned()]).collect();
+    let unbound = catalog.functions().filter(|function| {
+        let source = function.source.to_lowercase();
+        function.body.is_none() && words.iter().any(|word| has_word(&source, word))
+    });
+    views.chain(bound).chain(unbound.map(|function| function.oid)).collect()
+}
+
+/// Returns whether a text has a name or an operator, other than as a part of a longer name.
+fn has_word(text: &str, word: &str) -> bool {
+    let is_letter = |character: char| character.is_alphanumeric() || character == '_';
+    text.match_indices(word).any(|(at, _)| {
+        let begins_earlier = word.starts_with(is_letter) && text[..at].ends_with(is_letter);
+        let ends_later = word.ends_with(is_letter) && text[at + word.len()..].starts_with(is_letter);
+        !begins_earlier && !ends_later
+    })
+}
+
+fn restrict_relations(catalog: &mut Catalog, then: &Catalog, today: &Catalog, outdated: &BTreeSet<Oid>) {
+    for old in then.tables().filter(|old| outdated.contains(&old.oid)) {
+        let owner = today.table(old.oid).map_or(old.owner, |new| new.owner);
+        catalog.insert(Object::Table(Table { owner, privileges: Vec::new(), ..Table::clone(old) }));
     }
-    for old in then.views().filter(|old| !has_same_view(then, today, old.oid)) {
+    for old in then.sequences().filter(|old| outdated.contains(&old.oid)) {
+        let owner = today.sequence(old.oid).map_or(old.owner, |new| new.owner);
+        catalog.insert(Object::Sequence(Sequence { owner, privileges: Vec::new(), ..Sequence::clone(old) }));
+    }
+    for old in then.views().filter(|old| outdated.contains(&old.oid)) {
         catalog.insert(Object::View(View { privileges: Vec::new(), ..View::clone(old) }));
     }
 }
 
-fn update_routines(catalog: &mut Catalog, then: &Catalog, today: &Catalog) {
+fn update_routines(catalog: &mut Catalog, then: &Catalog, today: &Catalog, outdated: &BTreeSet<Oid>) {
     for old in then.functions() {
         let privileges = match today.function(old.oid) {
-            _ if old.security_definer && !has_same_routine(then, today, old.oid) => {
+            _ if old.security_definer && outdated.contains(&old.oid) => {
                 let privileges = vec![(Privilege::Execute, false)];
                 vec![Grant { grantee: old.owner, grantor: old.owner, privileges, column: None }]
             }
@@ -114,14 +173,17 @@ fn update_routines(catalog: &mut Catalog, then: &Catalog, today: &Catalog) {
 
 /// Applies the current row security policies to the tables of a historical catalog. Returns the tables whose policies
 /// cannot be evaluated there.
-fn update_policies(catalog: &mut Catalog, then: &Catalog, today: &Catalog) -> Vec<Oid> {
+fn update_policies(catalog: &mut Catalog, then: &Catalog, today: &Catalog, outdated: &BTreeSet<Oid>) -> Vec<Oid> {
     let mut refused = Vec::new();
     for (old, new) in then.tables().filter_map(|old| Some((old, today.table(old.oid)?))) {
         let mut row_security = new.row_security.clone();
         let fits = {
             let definitions = row_security.policies.iter().flat_map(|policy| policy.definitions());
             let mut dependencies = definitions.flat_map(|definition| definition.dependencies());
-            dependencies.all(|dependency| is_unchanged(dependency, old.oid, then, today))
+            dependencies.all(|dependency| {
+                is_unchanged(dependency, old.oid, then, today)
+                    && dependency.object().is_none_or(|oid| !outdated.contains(&oid))
+            })
         };
         if !fits {
             refused.push(old.oid);
