@@ -124,8 +124,13 @@ impl Drop for Workers {
         // Dropping a runtime waits for its threads, which this thread may not do. If no thread can be started, the runtime is leaked.
         let runtime = ManuallyDrop::new(runtime);
         let builder = std::thread::Builder::new().name("columnar-stop".to_owned());
+        let pool = self.pool.clone();
+        let stop = move || {
+            pool.stop();
+            drop(ManuallyDrop::into_inner(runtime));
+        };
         // UNSUPERVISED: the thread only waits for the end of the pool.
-        if let Err(error) = Thread::spawn(builder, move || drop(ManuallyDrop::into_inner(runtime))) {
+        if let Err(error) = Thread::spawn(builder, stop) {
             tracing::warn!(%error, "cannot stop the threads of the columnar engine");
         }
     }
