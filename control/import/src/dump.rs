@@ -49,9 +49,9 @@ impl Definition {
     }
 
     /// Returns whether the object is created after the copy, because it would slow the copy down or reject rows that
-    /// the source has.
+    /// the source has. Default privileges must follow all objects, because a dump revokes none of the grants that they add.
     pub(crate) fn follows_copy(&self) -> bool {
-        let kinds = ["INDEX ATTACH", "CHECK CONSTRAINT", "FK CONSTRAINT", "TRIGGER", "EVENT TRIGGER"];
+        let kinds = ["INDEX ATTACH", "CHECK CONSTRAINT", "FK CONSTRAINT", "TRIGGER", "EVENT TRIGGER", "DEFAULT ACL"];
         // Adding a primary key rewrites the table, and changes find their rows by the replica identity.
         let is_key = self.sql.contains(" PRIMARY KEY (") || self.sql.contains(" REPLICA IDENTITY USING INDEX ");
         kinds.contains(&self.kind.as_str()) || (self.builds_index() && !is_key)

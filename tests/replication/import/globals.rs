@@ -84,3 +84,21 @@ fn jobs_run_at_the_target_from_the_cutover_until_the_rollback() {
     import.ctl(&["rollback"]);
     assert_eq!(import.at_target("SELECT detached FROM cron.job_status"), "t");
 }
+
+#[test]
+fn default_privileges_do_not_reach_an_object_that_is_created_after_the_copy() {
+    let import = Move::new("postgres", "app");
+    run(
+        import.source,
+        "CREATE ROLE anon; ALTER DEFAULT PRIVILEGES GRANT EXECUTE ON FUNCTIONS TO anon;
+         CREATE TABLE public.logins (id int PRIMARY KEY, email text CONSTRAINT one_email UNIQUE);
+         CREATE FUNCTION public.enrol() RETURNS void SECURITY DEFINER
+             BEGIN ATOMIC INSERT INTO public.logins VALUES (1, 'a') ON CONFLICT ON CONSTRAINT one_email DO NOTHING; END;
+         REVOKE ALL ON FUNCTION public.enrol FROM PUBLIC, anon",
+    );
+    import.ctl(&START);
+    assert_eq!(import.at_target("SELECT has_function_privilege('anon', 'public.enrol()', 'EXECUTE')"), "f");
+    let defaults =
+        "SELECT defaclacl FROM pg_default_acl WHERE defaclrole = 'postgres'::regrole AND defaclobjtype = 'f'";
+    assert_eq!(import.at_target(defaults), run(import.source, defaults));
+}
