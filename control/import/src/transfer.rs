@@ -168,14 +168,18 @@ pub(crate) fn replace_rows(
         (delete, name, String::new())
     } else {
         let texts = table.list_stored(|column, _| format!("{column} text"));
-        let casts = table.list_stored(|column, type_name| format!("{column}::{type_name}"));
+        let typed = table.list_stored(|column, type_name| format!("{column} {type_name}"));
+        let names = table.list(|column| !column.is_generated);
+        // The input of a row calls the input function of each field, whereas a cast from text could be the user's own.
+        let rows = format!("SELECT ROW({names})::text::pg_temp.incoming_row FROM pg_temp.incoming OFFSET 0");
         let block = as_owner(
             name,
-            &format!(
-                "{delete}; INSERT INTO {name} {columns} OVERRIDING SYSTEM VALUE SELECT {casts} FROM pg_temp.incoming"
-            ),
+            &format!("{delete}; INSERT INTO {name} {columns} OVERRIDING SYSTEM VALUE SELECT (r).* FROM ({rows}) q (r)"),
         );
-        let create = format!("CREATE TEMPORARY TABLE incoming ({texts}) ON COMMIT DROP");
+        let create = format!(
+            "CREATE TEMPORARY TABLE incoming ({texts}) ON COMMIT DROP;
+             CREATE TEMPORARY TABLE incoming_row ({typed}) ON COMMIT DROP"
+        );
         (create, "pg_temp.incoming", block)
     };
     constraints::suspend_checks(to)?;

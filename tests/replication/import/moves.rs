@@ -216,3 +216,18 @@ fn the_owners_of_code_that_tables_can_reach_must_be_trusted() {
     import.fails(&CUTOVER, &[&owners.join(" ")]);
     import.ctl(&[&CUTOVER[..], &owners].concat());
 }
+
+#[test]
+fn a_cast_from_text_does_not_change_the_rows_of_a_table_that_is_not_streamed() {
+    let import = Move::new("postgres", "app");
+    run(
+        import.source,
+        "CREATE TYPE public.temper AS ENUM ('calm', 'Sad');
+         CREATE FUNCTION public.to_temper(text) RETURNS public.temper RETURN 'calm'::public.temper;
+         CREATE CAST (text AS public.temper) WITH FUNCTION public.to_temper(text);
+         CREATE UNLOGGED TABLE public.tempers AS SELECT 'Sad'::public.temper; ALTER TABLE public.tempers OWNER TO shop",
+    );
+    import.ctl(&START);
+    import.ctl(&["cutover"]);
+    assert_eq!(import.at_target("TABLE public.tempers"), "Sad");
+}
