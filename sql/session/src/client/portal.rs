@@ -241,7 +241,8 @@ impl Session {
                 ),
             ));
         }
-        let columns = prepared.columns.as_ref().map_or(0, |columns| columns.len());
+        let present_columns = self.present_columns(&prepared);
+        let columns = present_columns.as_ref().map_or(0, |columns| columns.len());
         if result_formats.len() > 1 && result_formats.len() != columns {
             return Err(SqlError::new(
                 SqlState::PROTOCOL_VIOLATION,
@@ -285,6 +286,7 @@ impl Session {
         // An empty list means text, and needs no allocation here or in Describe.
         let formats = if result_formats.contains(&Format::Binary) { result_formats.to_vec() } else { Vec::new() };
         let mut bound = self.new_portal(prepared, values, formats);
+        bound.columns = present_columns;
         bound.instance = instance;
         if example_hints.is_some() {
             // A statement that is bound many times is still only one statement of its shape.
@@ -484,6 +486,10 @@ impl Session {
             if is_plannable(&parsed_statement(&prepared).ast) {
                 return self.first_fetch(name, &prepared, parameters, limit, sink);
             } else {
+                // The cursor of a FETCH, or the statement of an EXECUTE, may have been replaced since the Bind message.
+                if portal.columns != self.present_columns(&prepared) {
+                    return Err(SqlError::result_type_changed());
+                }
                 let parsed = parsed_statement(&prepared);
                 let ran = match &parsed.ast {
                     Statement::Execute(execute) => return self.execute_sql(name, execute, parsed, limit, sink),

@@ -152,7 +152,8 @@ impl Session {
         if self.must_plan(name) {
             self.plan_unnamed()?;
         }
-        self.statement(name).map(|prepared| prepared.describe())
+        self.statement(name)
+            .map(|prepared| Described { columns: self.present_columns(&prepared), ..prepared.describe() })
     }
 
     /// Handles a Close message for a statement. A missing statement is not an error.

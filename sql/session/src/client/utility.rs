@@ -41,12 +41,25 @@ pub(crate) fn done(tag: &str) -> Result<Utility> {
 
 impl Session {
     /// Result columns of a utility statement, for Describe.
-    pub(crate) fn utility_columns(&mut self, parsed: &ParsedStatement) -> Result<Option<Arc<[OutputColumn]>>> {
+    pub(crate) fn utility_columns(&self, parsed: &ParsedStatement) -> Result<Option<Arc<[OutputColumn]>>> {
         Ok(match &parsed.ast {
             Statement::Fetch(fetch) if !fetch.moves => self.cursor_columns(&fetch.cursor.name)?,
             Statement::Execute(execute) => self.statement(&execute.name.name)?.columns.clone(),
             _ => result_columns(parsed)?,
         })
+    }
+
+    /// Returns the columns that a prepared statement would give now. Those of FETCH and EXECUTE belong to a cursor or to another
+    /// statement, which the client may have replaced since the Parse message.
+    #[inline]
+    pub(crate) fn present_columns(&self, prepared: &Prepared) -> Columns {
+        match &prepared.parsed {
+            // If the cursor or the statement is missing, the execution reports that.
+            Some(parsed @ ParsedStatement { ast: Statement::Fetch(_) | Statement::Execute(_), .. }) => {
+                self.utility_columns(parsed).unwrap_or_else(|_| prepared.columns.clone())
+            }
+            _ => prepared.columns.clone(),
+        }
     }
 
     /// Runs a utility statement.

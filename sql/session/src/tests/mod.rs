@@ -103,6 +103,27 @@ fn savepoints_bring_a_failed_block_back() {
 }
 
 #[test]
+fn a_prepared_fetch_or_execute_has_the_columns_of_its_present_source() {
+    for (text, create, remove) in
+        [("FETCH c", "DECLARE c CURSOR FOR", "CLOSE c"), ("EXECUTE q", "PREPARE q AS", "DEALLOCATE q")]
+    {
+        let mut session = connect(&server());
+        query(&mut session, &format!("BEGIN; {create} SELECT 1 AS a"));
+        session.prepare("s", text, &[]).expect("it is prepared");
+        session.bind("old", "s", &[], &[], &[]).expect("it is bound");
+        query(&mut session, &format!("{remove}; {create} SELECT 2 AS b, 3 AS a"));
+        session.bind("new", "s", &[], &[], &[]).expect("it is bound");
+        let (columns, _) = session.describe_portal("new").expect("it exists").expect("it has columns");
+        assert_eq!(Vec::from_iter(columns.iter().map(|column| &*column.name)), ["b", "a"], "{text}");
+        let mut lines = Lines::default();
+        session.fetch("new", &mut u64::MAX.clone(), &mut lines).expect("it runs");
+        assert_eq!(lines.0, ["2|3"], "{text}");
+        let stale = session.fetch("old", &mut u64::MAX.clone(), &mut lines);
+        assert_eq!(stale.err().map(|error| error.state()), Some(SqlState::FEATURE_NOT_SUPPORTED), "{text}");
+    }
+}
+
+#[test]
 fn prepared_statements_and_cursors() {
     check(&[
         ("CREATE TABLE t (a int PRIMARY KEY, b text)", "CREATE TABLE"),
