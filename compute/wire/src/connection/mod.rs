@@ -482,6 +482,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 let session = &mut self.session;
                 let bind = || session.bind(portal, statement, &parameter_formats, &parameters, &result_formats);
                 self.hooks.run(class, bind).await?;
+                if !portal.is_empty() && self.session.is_named_query(portal) {
+                    self.begin_portal_activity(portal);
+                    let _timer = self.statement_timer();
+                    if self.session.should_catch_up(Request::Execute(portal)) {
+                        self.catch_up().await?;
+                    }
+                    self.hooks.run(SchedulingClass::Normal, || self.session.open_bound(portal)).await?;
+                }
                 backend::bind_complete(&mut self.output);
             }
             Frontend::Describe { target: Target::Statement, name } => {

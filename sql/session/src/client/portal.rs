@@ -12,7 +12,7 @@ use alluvium_executor::{CursorRows, Execution, Keep, Source, Walk, Walked};
 use alluvium_monitoring::statement_statistics::Call;
 use alluvium_planner::PlannedStatement;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_syntax::ast::{Execute, ParsedStatement, Statement, TransactionControl};
+use alluvium_syntax::ast::{Dml, Execute, ParsedStatement, Statement, TransactionControl};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
 use parking_lot::Mutex;
@@ -295,6 +295,39 @@ impl Session {
         bound.runs = Some(runs);
         bound.earlier_eval = earlier_eval;
         self.portals.insert(portal.to_owned(), bound);
+        Ok(())
+    }
+
+    /// Returns whether a portal that has just been bound is a named query, for which [`Session::open_bound`] is due.
+    pub fn is_named_query(&self, name: &str) -> bool {
+        let parsed = self.portals.get(name).and_then(|portal| portal.prepared.parsed.as_ref());
+        !name.is_empty() && parsed.is_some_and(|parsed| matches!(parsed.ast, Statement::Dml(Dml::Query(_))))
+    }
+
+    /// Locks the tables of a named query and takes its snapshot, as PostgreSQL does at Bind. Drivers use such a portal as a
+    /// cursor, and may run other statements before its first Execute message. A query that writes rows begins only then.
+    pub fn open_bound(&mut self, name: &str) -> Result<()> {
+        self.context.interrupt.begin_work();
+        self.leave_template(name)?;
+        let portal = self.portals.get_mut(name).expect("it has just been bound");
+        portal.example_hints = None;
+        let prepared = portal.prepared.clone();
+        let parameters = portal.parameters.clone();
+        let plan = self.runner()?.locked_plan(&prepared, &parameters)?;
+        if plan.compiled.writes_rows() {
+            return Ok(());
+        }
+        if plan.recorded.get().is_none() {
+            record_plan(&self.context, self.portals.get(name).expect("still there"), &prepared, &plan);
+        }
+        let execution = self.open_portal(name, &plan, parameters)?;
+        let mut state = self.run_opened(&plan, execution)?;
+        if let State::Running(running) = &mut state {
+            running.suspend(&self.context)?;
+        }
+        let portal = self.set_started(name, state);
+        portal.is_bulk = plan.bulk;
+        portal.started_plan = Some(plan);
         Ok(())
     }
 

@@ -193,6 +193,20 @@ fn a_suspended_portal_keeps_its_snapshot() {
 }
 
 #[test]
+fn a_named_query_reads_the_rows_of_the_time_of_its_bind() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1), (2); BEGIN");
+    session.prepare("", "SELECT a FROM t", &[]).expect("it is prepared");
+    session.bind("p", "", &[], &[], &[]).expect("it is bound");
+    assert!(session.is_named_query("p"));
+    session.open_bound("p").expect("it opens");
+    assert_eq!(query(&mut session, "DELETE FROM t"), "DELETE 2");
+    let mut lines = Lines::default();
+    session.fetch("p", &mut 10, &mut lines).expect("it runs");
+    assert_eq!(lines.0, ["1", "2"]);
+}
+
+#[test]
 fn a_portal_that_is_left_suspended_has_done_its_unread_writes() {
     let mut session = connect(&server());
     query(&mut session, "CREATE TABLE t (a int); BEGIN");
