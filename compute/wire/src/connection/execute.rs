@@ -24,11 +24,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             self.flush_rows().await?;
         }
         self.expect_commit(|| LastCommit::Statement, false);
+        let executed = self.session.portal_statement(portal);
         loop {
             let class = self.session.scheduling_class(portal);
             let fetch =
                 |session: &mut Session, output: &mut _| session.fetch(portal, &mut limit, &mut Rows::new(output));
-            match self.run_with_notices(class, fetch).await? {
+            let fetched = self.run_with_notices(class, fetch).await?;
+            // A procedure later in the pipeline must neither commit nor undo the work of any earlier message.
+            let must_commit =
+                !matches!(fetched, Fetched::Paused | Fetched::Empty) && self.session.note_executed(executed.as_deref());
+            match fetched {
                 Fetched::Paused => self.flush_rows().await?,
                 Fetched::Suspended => {
                     self.await_dependencies_of_portal().await?;
@@ -41,7 +46,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     break;
                 }
                 Fetched::Complete(tag) => {
-                    if self.session.note_executed(portal) {
+                    if must_commit {
                         self.end_group(Some(&tag), false).await?;
                     }
                     self.await_commit().await?;

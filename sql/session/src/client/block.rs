@@ -17,6 +17,7 @@ use crate::context::SessionContext;
 use crate::context::lifecycle::Savepoint;
 use crate::context::mobility::CommitKind;
 use crate::format::{Severity, TransactionStatus, isolation_name};
+use crate::plans::prepared::Prepared;
 use crate::runner::Runner;
 
 /// The transaction state of a session.
@@ -157,15 +158,20 @@ impl Session {
         parsed.in_implicit_block || self.in_pipeline || self.block.status() != TransactionStatus::Idle
     }
 
-    /// Notes that an Execute message has run a portal to its end. That starts an implicit transaction block, unless the
-    /// statement controls transactions or cannot run in a block.
+    /// Returns the statement of a portal for [`Session::note_executed`], or `None` for a cursor of SQL. It must be called before
+    /// the portal runs, because COMMIT, ROLLBACK, CLOSE and DISCARD ALL may close their own portals.
+    pub fn portal_statement(&self, portal: &str) -> Option<Arc<Prepared>> {
+        self.portals.get(portal).map(|portal| portal.prepared.clone())
+    }
+
+    /// Notes that an Execute message has completed a portal, has suspended it, or has begun a COPY. That starts an implicit
+    /// transaction block, unless the statement controls transactions or cannot run in a block.
     ///
     /// Returns whether the caller must commit at once. That holds for DDL that cannot run in a block, which a later error in
     /// the pipeline must not undo.
-    pub fn note_executed(&mut self, portal: &str) -> bool {
-        // COMMIT, ROLLBACK and DISCARD ALL may have closed their portals.
-        let parsed = self.portals.get(portal).and_then(|portal| portal.prepared.parsed.as_ref());
-        self.in_pipeline = parsed.is_some_and(|parsed| match &parsed.ast {
+    pub fn note_executed(&mut self, executed: Option<&Prepared>) -> bool {
+        let parsed = executed.and_then(|prepared| prepared.parsed.as_ref());
+        self.in_pipeline = parsed.is_none_or(|parsed| match &parsed.ast {
             Statement::Transaction(_) | Statement::Discard(DiscardTarget::All) => false,
             Statement::Ddl(statement) => alluvium_ddl::forbidden_in_block(statement).is_none(),
             _ => true,

@@ -803,8 +803,9 @@ impl OutOfLineSink for Short {
 /// Runs the unnamed statement as the messages Bind and Execute do.
 fn execute_unnamed(session: &mut Session) -> Result<()> {
     session.bind("", "", &[], &[], &[])?;
+    let executed = session.portal_statement("");
     session.fetch("", &mut u64::MAX.clone(), &mut Lines::default())?;
-    if session.note_executed("") {
+    if session.note_executed(executed.as_deref()) {
         session.end_statement_group()?;
     }
     Ok(())
@@ -820,6 +821,7 @@ fn a_pipeline_is_a_transaction_block_after_its_first_statement() {
         ("SELECT 1 | COMMIT | LOCK t", Err(SqlState::NO_ACTIVE_SQL_TRANSACTION)),
         ("SELECT 1 | VACUUM t", Err(SqlState::ACTIVE_SQL_TRANSACTION)),
         ("VACUUM t | SELECT 1", Ok(())),
+        ("SELECT 1 | CLOSE ALL | DO 'BEGIN ROLLBACK; END'", Err(SqlState::INVALID_TRANSACTION_TERMINATION)),
         ("SELECT 1 | DO 'BEGIN COMMIT; END'", Err(SqlState::INVALID_TRANSACTION_TERMINATION)),
     ] {
         let ran = pipeline
