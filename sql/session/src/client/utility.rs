@@ -235,6 +235,14 @@ impl Session {
         let scope = if set.local { Scope::Local } else { Scope::Session };
         if (parsed.in_implicit_block || self.in_pipeline) && changes_transaction(&set.action) {
             self.begin_implicit()?;
+        } else if self.block.is_idle()
+            && changes_transaction(&set.action)
+            && !matches!(set.action, SetAction::Snapshot(_))
+        {
+            // The statement may be the first of a pipeline. As in PostgreSQL, it warns, and its modes last until the Sync.
+            let message = "SET TRANSACTION can only be used in transaction blocks";
+            self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+            self.begin_implicit()?;
         }
         if set.local && !self.is_in_block(parsed) {
             let message = "SET LOCAL can only be used in transaction blocks";

@@ -816,6 +816,7 @@ fn a_pipeline_is_a_transaction_block_after_its_first_statement() {
     let mut session = connect(&server());
     query(&mut session, "CREATE TABLE t (a int)");
     for (pipeline, expected) in [
+        ("SET TRANSACTION READ ONLY | DELETE FROM t", Err(SqlState::new("25006"))),
         ("SELECT 1 | LOCK t", Ok(())),
         ("LOCK t", Err(SqlState::NO_ACTIVE_SQL_TRANSACTION)),
         ("SELECT 1 | COMMIT | LOCK t", Err(SqlState::NO_ACTIVE_SQL_TRANSACTION)),
