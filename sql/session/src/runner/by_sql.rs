@@ -67,6 +67,10 @@ impl Runner {
         execute: &Execute,
         parsed: &ParsedStatement,
     ) -> Result<Arc<[Datum]>> {
+        // Only a Parse message can prepare such a statement.
+        if !prepared.has_plan() {
+            return Err(SqlError::unsupported("EXECUTE of a utility statement or an empty query"));
+        }
         let given = execute.arguments.len();
         let wanted = prepared.parameters.len();
         if given != wanted {

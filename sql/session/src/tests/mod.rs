@@ -150,6 +150,16 @@ fn prepared_statements_and_cursors() {
 }
 
 #[test]
+fn execute_refuses_a_statement_without_a_plan() {
+    for text in ["", "SET work_mem = '1MB'"] {
+        let mut session = connect(&server());
+        session.prepare("s", text, &[]).expect("it is prepared");
+        assert_eq!(query(&mut session, "EXECUTE s"), "0A000", "{text}");
+        assert_eq!(query(&mut session, "EXPLAIN EXECUTE s"), "0A000", "{text}");
+    }
+}
+
+#[test]
 fn settings_follow_the_transaction() {
     check(&[
         ("SET lock_timeout = '2s'", "SET"),
