@@ -463,7 +463,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     self.hooks.run(SchedulingClass::Normal, prepare).await?;
                 }
                 if statement.is_empty() {
-                    self.note_unnamed_statement();
+                    self.note_unnamed_statement(query);
                 }
                 backend::parse_complete(&mut self.output);
             }

@@ -51,6 +51,8 @@ pub(super) struct Attachment {
     /// Whether that message, and the present one, are too large for the gateway to keep.
     is_unnamed_large: bool,
     is_message_large: bool,
+    /// The settings with which the unnamed statement was read, if its text depends on them.
+    unnamed_syntax: Option<String>,
     progress: Progress,
     /// The number of the last message that must not run.
     refused_messages: u64,
@@ -95,6 +97,11 @@ impl Attachment {
         if self.is_unlisted {
             return Some("no room in the roster");
         }
+        // A successor would read the Parse message again, with the present settings.
+        let is_misread = self.unnamed_syntax.as_ref().is_some_and(|syntax| *syntax != syntax_settings(session));
+        if is_misread && session.unnamed_signature().is_some() {
+            return Some("an unnamed statement from before a change of settings");
+        }
         (self.is_unnamed_large && session.unnamed_signature().is_some()).then_some("a large unnamed statement")
     }
 
@@ -123,6 +130,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             unnamed_message: 0,
             is_unnamed_large: false,
             is_message_large: false,
+            unnamed_syntax: None,
             progress: Progress::None,
             refused_messages: 0,
             unfinished: None,
@@ -236,8 +244,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     }
 
     /// Notes that the present message has replaced the unnamed statement.
-    pub(super) fn note_unnamed_statement(&mut self) {
+    pub(super) fn note_unnamed_statement(&mut self, text: &str) {
         if let Some(attachment) = &mut self.attachment {
+            attachment.unnamed_syntax = syntax_of(text, &self.session);
             attachment.unnamed_message = attachment.messages;
             attachment.is_unnamed_large = attachment.is_message_large;
         }
@@ -357,6 +366,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             self.report_checkpoint();
         }
     }
+}
+
+/// Returns the values of the settings that decide how the bytes of a Parse message are read.
+fn syntax_settings(session: &Session) -> String {
+    let settings = session.context().settings();
+    [settings.raw("client_encoding"), settings.raw("standard_conforming_strings")].join(" ")
+}
+
+/// Returns those values if the meaning of a text depends on them.
+fn syntax_of(text: &str, session: &Session) -> Option<String> {
+    (!text.is_ascii() || text.contains('\\')).then(|| syntax_settings(session))
 }
 
 fn tick_interval(park_after: Duration) -> Duration {

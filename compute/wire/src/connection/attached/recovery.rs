@@ -52,6 +52,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         };
         let query = self.session.conforming(query);
         self.session.restore_unnamed(&query, &parameter_types, signature);
+        let syntax = super::syntax_of(&query, &self.session);
+        self.attachment().unnamed_syntax = syntax;
         Ok(())
     }
 
