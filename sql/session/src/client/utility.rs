@@ -239,9 +239,11 @@ impl Session {
             && changes_transaction(&set.action)
             && !matches!(set.action, SetAction::Snapshot(_))
         {
-            // The statement may be the first of a pipeline. As in PostgreSQL, it warns, and its modes last until the Sync.
-            let message = "SET TRANSACTION can only be used in transaction blocks";
-            self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+            // The statement may be the first of a pipeline. As in PostgreSQL, its modes last until the Sync despite the warning.
+            if matches!(set.action, SetAction::Transaction(_)) {
+                let message = "SET TRANSACTION can only be used in transaction blocks";
+                self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+            }
             self.begin_implicit()?;
         }
         if set.local && !self.is_in_block(parsed) {
