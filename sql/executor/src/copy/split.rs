@@ -121,7 +121,7 @@ impl Lines {
     /// The next whole line, as a range of [`Lines::bytes`], without its end. With `last`, what is left counts
     /// as a line.
     pub(super) fn next(&mut self, last: bool) -> Result<Option<std::ops::Range<usize>>> {
-        let found = if self.format == CopyFormat::Csv { self.find_csv_end()? } else { self.find_text_end(last)? };
+        let found = if self.format == CopyFormat::Csv { self.find_csv_end(last)? } else { self.find_text_end(last)? };
         if let (None, Some(conversion)) = (found, &self.conversion) {
             conversion.check(last)?;
         }
@@ -218,14 +218,14 @@ impl Lines {
         }
     }
 
-    fn find_csv_end(&mut self) -> Result<Option<(usize, usize)>> {
+    fn find_csv_end(&mut self, last: bool) -> Result<Option<(usize, usize)>> {
         while self.scanned < self.pending.len() {
             let rest = &self.pending[self.scanned..];
             // The bytes that matter, and after an escape whichever comes.
             let skip = match (self.quoted, self.escaped) {
                 (true, true) => Some(0),
                 (true, false) => memchr2(self.quote, self.escape, rest),
-                (false, _) => memchr2(self.quote, b'\n', rest),
+                (false, _) => memchr3(self.quote, b'\n', b'\r', rest),
             };
             let Some(skip) = skip else {
                 self.scanned = self.pending.len();
@@ -250,13 +250,31 @@ impl Lines {
                 }
             } else if byte == self.quote {
                 self.quoted = true;
-            } else if byte == b'\n' {
-                let carriage = at > self.start && self.pending[at - 1] == b'\r';
-                self.end.get_or_insert(if carriage { LineEnd::Both } else { LineEnd::Newline });
-                return Ok(Some(if carriage { (at - 1, 2) } else { (at, 1) }));
+            } else {
+                // The byte is scanned again if the end of its line is not known yet.
+                self.scanned = at;
+                return Ok(self.csv_line_end(at, last)?.map(|length| (at, length)));
             }
         }
         Ok(None)
+    }
+
+    /// Returns the length of the line end that begins at `at`, or `None` if more bytes are needed. Unlike in PostgreSQL, a file may
+    /// mix the two endings that have a newline.
+    fn csv_line_end(&mut self, at: usize, last: bool) -> Result<Option<usize>> {
+        let end = match (self.pending[at], self.pending.get(at + 1)) {
+            (b'\n', _) => LineEnd::Newline,
+            (_, Some(b'\n')) => LineEnd::Both,
+            (_, None) if !last => return Ok(None),
+            _ => LineEnd::CarriageReturn,
+        };
+        let first = *self.end.get_or_insert(end);
+        if (first == LineEnd::CarriageReturn) != (end == LineEnd::CarriageReturn) {
+            let what = if end == LineEnd::CarriageReturn { "carriage return" } else { "newline" };
+            let error = bad_format(format!("unquoted {what} found in data"));
+            return Err(error.with_hint(format!("Use quoted CSV field to represent {what}.")));
+        }
+        Ok(Some(if end == LineEnd::Both { 2 } else { 1 }))
     }
 }
 

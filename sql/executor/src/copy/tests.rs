@@ -104,10 +104,19 @@ fn csv_lines() {
         ("(format csv, force_not_null (b))", b"1,\n", "1 "),
         ("(format csv, null 'NIL', delimiter ';')", b"NIL;\"NIL\"\n", "null NIL"),
         ("csv header", b"a,b\n1,x\n", "1 x"),
+        ("csv header", b"a,b\r1,x\r2,\"y\rz\"\r", "1 x; 2 y\rz"),
         ("(format csv, header match)", b"a,\"b\"\n1,x\n", "1 x"),
     ];
     for (options, data, expected) in cases {
         assert_eq!(read(options, data).as_deref(), Ok(*expected), "{options} {:?}", String::from_utf8_lossy(data));
+    }
+}
+
+#[test]
+fn csv_refuses_a_stray_line_end() {
+    for (data, what) in [("1,a\n2,b\rc\n", "carriage return"), ("1,a\r2,b\n", "newline")] {
+        let error = read("csv", data.as_bytes()).expect_err("bad data");
+        assert_eq!(error.message(), format!("unquoted {what} found in data"));
     }
 }
 
