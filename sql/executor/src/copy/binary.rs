@@ -70,11 +70,6 @@ impl BinaryReader {
         Ok(())
     }
 
-    /// Whether the end marker has come.
-    pub(super) fn ended(&self) -> bool {
-        self.ended
-    }
-
     fn int(&self, at: usize) -> Option<i32> {
         let bytes = self.pending.get(at..at + 4)?;
         Some(i32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
@@ -106,7 +101,14 @@ impl BinaryReader {
 
     /// Finds the next tuple; false: there is none yet, or the end marker has come.
     pub(super) fn next_tuple(&mut self, columns: usize) -> Result<bool> {
-        if self.ended || (!self.header_done && !self.read_header()?) {
+        if self.ended {
+            // The bytes may be a second file, whose rows would be lost silently.
+            if self.start < self.pending.len() {
+                return Err(bad_format("received copy data after EOF marker"));
+            }
+            return Ok(false);
+        }
+        if !self.header_done && !self.read_header()? {
             return Ok(false);
         }
         let mut at = self.start;
@@ -116,7 +118,7 @@ impl BinaryReader {
         if count == -1 {
             self.ended = true;
             self.start = at;
-            return Ok(false);
+            return self.next_tuple(columns);
         }
         if usize::try_from(count) != Ok(columns) {
             return Err(bad_format(format!("row field count is {count}, expected {columns}")));

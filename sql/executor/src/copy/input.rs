@@ -136,7 +136,7 @@ struct Sink {
     skipped: Option<SkippedRows>,
     /// Whether the next line is a header.
     header: Header,
-    /// The end marker has been met; what follows is ignored.
+    /// The end marker of the text format has been met; what follows is ignored.
     ended: bool,
     /// The line number in the current file, starting at 1.
     line_number: u64,
@@ -449,7 +449,6 @@ impl Sink {
             }
             self.insert().map_err(|rejection| self.rejected_row(rejection))?;
         }
-        self.ended = reader.ended();
         Ok(())
     }
 

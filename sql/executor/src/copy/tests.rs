@@ -267,7 +267,9 @@ fn binary_errors() {
     signature[0] = b'X';
     let mut count = good.clone();
     count[20] = 3;
-    let cases: [(&[u8], &str); 3] = [
+    let twice = good.repeat(2);
+    let cases: [(&[u8], &str); 4] = [
+        (&twice, "received copy data after EOF marker"),
         (&signature, "COPY file signature not recognized"),
         (&count, "row field count is 3, expected 2"),
         (&good[..25], "unexpected EOF in COPY data"),
