@@ -254,6 +254,11 @@ impl Execution {
         self.context.allows_read_ahead &= !self.context.may_read_settings;
     }
 
+    /// Computes further rows with the settings of `later`.
+    pub fn follow_settings(&mut self, later: &EvalContext) {
+        self.context.follow_settings(later);
+    }
+
     /// Runs to the end; [`Execution::complete`] must follow. The rows are kept, so all work is done whatever the client reads of them.
     pub fn run_out(&mut self) -> Result<Finished> {
         let exec = self.context.exec();

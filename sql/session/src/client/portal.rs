@@ -62,6 +62,8 @@ pub struct Portal {
     /// The statement and the values of an EXECUTE.
     pub(crate) executed: Option<Box<(Arc<Prepared>, Arc<[Datum]>)>>,
     earlier_eval: Option<EarlierEval>,
+    /// The count of the changes of settings that the started portal knows.
+    settings_changes: Option<u64>,
     /// The number of savepoints when the portal was created or started. A rollback to any of those savepoints drops the
     /// portal.
     pub(crate) savepoints: usize,
@@ -506,6 +508,7 @@ impl Session {
             portal = self.portals.get(name).expect("still there");
         }
         if portal.of_cursor {
+            self.follow_settings(name);
             let fetched = self.pull(name, limit, sink);
             if !matches!(fetched, Ok(Fetched::Paused)) {
                 self.portals.remove(name);
@@ -556,6 +559,7 @@ impl Session {
             }
         } else {
             self.check_acceptable(Some(&parsed.ast))?;
+            self.follow_settings(name);
         }
         self.pull(name, limit, sink).inspect_err(|_| {
             if let Some(Portal { state: state @ (State::Running(_) | State::Export(_)), .. }) =
@@ -564,6 +568,29 @@ impl Session {
                 *state = State::Failed;
             }
         })
+    }
+
+    /// Makes a started portal compute and show its further rows with the present settings. The client has been told of a new
+    /// `client_encoding` or `DateStyle`, and reads the rows accordingly.
+    fn follow_settings(&mut self, name: &str) {
+        let changes = Some(self.context.settings().changes());
+        let portal = self.portals.get_mut(name).expect("still there");
+        if std::mem::replace(&mut portal.settings_changes, changes) == changes {
+            return;
+        }
+        let present = self.context.eval_context();
+        match &mut portal.state {
+            State::Running(running) => {
+                if let Source::Execution(execution) = &mut running.source {
+                    execution.follow_settings(&present);
+                }
+                running.eval = Arc::new(running.eval.with_settings_of(&present));
+            }
+            State::Cursor(rows) => rows.lock().follow_settings(&present),
+            State::Fetch(fetching) => fetching.cursor.lock().follow_settings(&present),
+            State::Rows { eval, .. } => *eval = present,
+            State::New | State::Export(_) | State::Done | State::Failed => {}
+        }
     }
 
     /// Performs the first fetch of a portal whose statement is an SQL EXECUTE.
@@ -643,6 +670,7 @@ impl Session {
         let portal = self.portals.get_mut(name).expect("still there");
         portal.state = state;
         portal.savepoints = self.block.savepoints();
+        portal.settings_changes = Some(self.context.settings().changes());
         portal
     }
 
@@ -859,6 +887,7 @@ impl Portal {
             runs: None,
             executed: None,
             earlier_eval: None,
+            settings_changes: None,
             savepoints: 0,
             of_cursor: false,
             made_us: None,

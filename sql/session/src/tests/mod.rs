@@ -217,6 +217,21 @@ fn a_named_query_reads_the_rows_of_the_time_of_its_bind() {
 }
 
 #[test]
+fn a_started_portal_follows_the_settings() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE TABLE t (d date); INSERT INTO t VALUES ('2020-01-02'), ('2020-01-02'); BEGIN");
+    session.prepare("", "SELECT d, d::text FROM t", &[]).expect("it is prepared");
+    session.bind("p", "", &[], &[], &[]).expect("it is bound");
+    session.open_bound("p").expect("it opens");
+    let mut lines = Lines::default();
+    for order in ["MDY", "DMY"] {
+        query(&mut session, &format!("SET DateStyle = 'SQL, {order}'"));
+        session.fetch("p", &mut 1, &mut lines).expect("it runs");
+    }
+    assert_eq!(lines.0, ["01/02/2020|01/02/2020", "02/01/2020|02/01/2020"]);
+}
+
+#[test]
 fn a_portal_that_is_left_suspended_has_done_its_unread_writes() {
     let mut session = connect(&server());
     query(&mut session, "CREATE TABLE t (a int); BEGIN");
