@@ -47,6 +47,8 @@ fn a_lost_query_is_repeated_and_a_lost_batch_gets_40001() {
     admin.text("SELECT pg_logical_emit_message(true, 'prefix', 'change')");
     let changes = "pg_logical_slot_get_changes('polled', NULL, NULL) WHERE data LIKE 'message%'";
     let batch = |last: &str| json!({ "queries": [{ "query": "INSERT INTO t VALUES (-1)" }, { "query": last }] });
+    let chained = ["INSERT INTO t VALUES (20)", "COMMIT AND CHAIN", "SELECT stall()"];
+    let chained = json!({ "queries": chained.map(|query| json!({ "query": query })) });
     let cases = [
         (single("INSERT INTO t VALUES (1 + stall()) RETURNING n"), &["1"][..]),
         (single("INSERT INTO late VALUES (2) RETURNING n"), &["2"]),
@@ -55,6 +57,7 @@ fn a_lost_query_is_repeated_and_a_lost_batch_gets_40001() {
         // The effect outside the transaction must not be repeated.
         (single("INSERT INTO late VALUES (setval('s', 3))"), &["400 57P01", "400 08007"]),
         (batch("SELECT stall()").to_string(), &["400 40001"]),
+        (chained.to_string(), &["400 08007"]),
         (batch("INSERT INTO late VALUES (4)").to_string().replace("-1", "-2"), &["400 40001"]),
     ];
     let clients = cases.each_ref().map(|(body, _)| {
@@ -78,7 +81,7 @@ fn a_lost_query_is_repeated_and_a_lost_batch_gets_40001() {
     }
     assert_eq!(run(&mut socket, "COMMIT"), "40001");
     assert_eq!(run(&mut socket, "SHOW work_mem"), "7MB");
-    assert_eq!(site.connect().run("TABLE t UNION ALL TABLE late ORDER BY 1").rows, ["1", "2", "11"]);
+    assert_eq!(site.connect().run("TABLE t UNION ALL TABLE late ORDER BY 1").rows, ["1", "2", "11", "20"]);
     assert_eq!(metric(&gateway, "alluvium_http_repeated_queries_total"), 2.0);
 }
 

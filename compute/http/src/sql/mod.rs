@@ -51,12 +51,21 @@ pub(crate) async fn respond(
         connection.note_login();
         match decode(body.read(&memory).await?, &memory)? {
             Queries::Single(query) => run_single(&mut session, query, &mut answer).await,
-            Queries::Batch(queries) => run_batch(&mut session, &options.begin, queries, &mut answer).await,
+            Queries::Batch(queries) => match run_batch(&mut session, &options.begin, queries, &mut answer).await {
+                Err(failure) if failure.is_loss() && session.has_committed() => Err(partly_committed().into()),
+                outcome => outcome,
+            },
         }
     };
     let outcome = work.await;
     session.close().await;
     outcome.map(|()| json_reply(StatusCode::OK, answer.into_bytes()))
+}
+
+/// The error for a batch that is lost after a COMMIT AND CHAIN. After 40001, the application would send the committed part again.
+fn partly_committed() -> SqlError {
+    let message = "the compute node was lost, and the batch has committed in part";
+    SqlError::new(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, message)
 }
 
 fn decode(body: Vec<u8>, memory: &Memory) -> Result<Queries, SqlError> {

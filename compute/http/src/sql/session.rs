@@ -48,6 +48,8 @@ pub struct Session {
     is_utf8: bool,
     /// Whether the server has reported that it is a replica.
     is_on_replica: bool,
+    /// Whether a query has been answered with the tag of COMMIT.
+    has_committed: bool,
 }
 
 impl Session {
@@ -63,6 +65,7 @@ impl Session {
             is_at_rest: false,
             is_utf8: false,
             is_on_replica: false,
+            has_committed: false,
         }
     }
 
@@ -82,6 +85,11 @@ impl Session {
         self.is_on_replica
     }
 
+    /// Whether a query has committed a transaction block.
+    pub fn has_committed(&self) -> bool {
+        self.has_committed
+    }
+
     /// Runs a query, and adds its result to the answer. An implicit transaction stays open until [`Session::sync`].
     pub async fn execute(&mut self, query: Query, answer: &mut Answer) -> Result<(), Failure> {
         // An earlier query of the batch or a login trigger has changed the encoding. The server would misread this query.
@@ -95,7 +103,11 @@ impl Session {
                 Message::RowDescription(description) => answer.begin_result(Some(&description))?,
                 Message::NoData => answer.begin_result(None)?,
                 Message::DataRow(row) => process(row.buffer().len(), || answer.row(&row))?,
-                Message::CommandComplete(complete) => return Ok(answer.end_result(Some(complete.tag()?))?),
+                Message::CommandComplete(complete) => {
+                    let tag = complete.tag()?;
+                    self.has_committed |= tag == "COMMIT";
+                    return Ok(answer.end_result(Some(tag))?);
+                }
                 Message::EmptyQueryResponse => return Ok(answer.end_result(None)?),
                 Message::CopyInResponse(_) | Message::CopyOutResponse(_) => {
                     let error = SqlError::unsupported("COPY with STDIN or STDOUT over HTTP");
