@@ -333,6 +333,17 @@ impl Session {
         Ok(())
     }
 
+    /// Returns whether an Execute message for the portal `name` would overtake a query in the unnamed portal. Then
+    /// [`Session::open_bound`] is due for that query, which must not see the effects of the other portal.
+    pub fn overtakes_unnamed_query(&self, name: &str) -> bool {
+        if name.is_empty() || matches!(self.block, Block::Failed(_)) {
+            return false;
+        }
+        let unnamed = self.portals.get("").filter(|portal| matches!(portal.state, State::New));
+        let parsed = unnamed.and_then(|portal| portal.prepared.parsed.as_ref());
+        parsed.is_some_and(|parsed| matches!(parsed.ast, Statement::Dml(Dml::Query(_))))
+    }
+
     /// Handles a Describe message for a portal. Returns the portal's columns and their formats.
     pub fn describe_portal(&self, name: &str) -> Result<Option<(Arc<[OutputColumn]>, Vec<Format>)>> {
         let describe = |portal: &Portal| portal.columns.clone().map(|columns| (columns, portal.formats.clone()));

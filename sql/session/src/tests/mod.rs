@@ -203,6 +203,23 @@ fn a_suspended_portal_keeps_its_snapshot() {
 }
 
 #[test]
+fn an_unnamed_query_opens_before_another_portal_runs() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1), (2); BEGIN");
+    for (portal, text) in [("", "SELECT a FROM t"), ("p", "DELETE FROM t")] {
+        session.prepare("", text, &[]).expect("it is prepared");
+        session.bind(portal, "", &[], &[], &[]).expect("it is bound");
+    }
+    assert!(session.overtakes_unnamed_query("p"));
+    session.open_bound("").expect("it opens");
+    let mut lines = Lines::default();
+    for portal in ["p", ""] {
+        session.fetch(portal, &mut 10, &mut lines).expect("it runs");
+    }
+    assert_eq!(lines.0, ["1", "2"]);
+}
+
+#[test]
 fn a_named_query_reads_the_rows_of_the_time_of_its_bind() {
     let mut session = connect(&server());
     query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1), (2); BEGIN");
