@@ -1,6 +1,8 @@
 //! The jobs of `pg_cron` that run in the imported database. They are copied at the cutover, and stay detached until the target accepts
 //! writes.
 
+use std::collections::BTreeSet;
+
 use alluvium_base::error::Result;
 
 use crate::dump::Definition;
@@ -25,6 +27,14 @@ pub(crate) fn read(source: &mut Server) -> Result<Vec<Definition>> {
     rows.iter()
         .map(|row| Ok(Definition { kind: "JOB".to_owned(), label: row.parse(0)?, owner: None, sql: row.parse(1)? }))
         .collect()
+}
+
+/// Returns the names of the roles of the source's jobs. Such a role may have been dropped, or be unable to log in.
+pub(crate) fn roles(source: &mut Server) -> Result<BTreeSet<String>> {
+    if !source.exists(READABLE)? {
+        return Ok(BTreeSet::new());
+    }
+    source.names("SELECT username::name FROM cron.job WHERE database = current_database()")
 }
 
 /// Replaces the target's jobs by those of the source. The sequence is never set back.

@@ -78,6 +78,15 @@ fn jobs_run_at_the_target_from_the_cutover_until_the_rollback() {
     import.ctl(&["--unkeyed", "full", "--skip-unsupported"]);
     import.ctl(&["verify"]);
     run(import.source, "INSERT INTO cron.job VALUES (7, '1 second', 'INSERT INTO audit VALUES (-1)')");
+    // The source lacks the first of these roles, and the second cannot log in there.
+    run(import.target, "CREATE ROLE gone SUPERUSER LOGIN; CREATE ROLE locked SUPERUSER LOGIN");
+    run(
+        import.source,
+        "CREATE ROLE locked;
+         INSERT INTO cron.job (jobid, schedule, command, username) VALUES (8, '1 second', '', 'gone'), (9, '1 second', '', 'locked')",
+    );
+    import.fails(&CUTOVER, &["POWERS of gone", "POWERS of locked"]);
+    run(import.source, "DELETE FROM cron.job WHERE jobid > 7");
     import.ctl(&CUTOVER);
     wait_for_rows(import.source, "SELECT min(id) FROM audit", "-1");
     assert_eq!(import.at_target("SELECT jobid, nextval('cron.jobid_seq') FROM cron.job"), "7|8");

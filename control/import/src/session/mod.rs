@@ -14,7 +14,7 @@ use alluvium_base::error::Result;
 use self::settings::Settings;
 use crate::server::Server;
 use crate::state::Plan;
-use crate::{Context, Finding, Level, failure};
+use crate::{Context, Finding, Level, failure, jobs};
 
 /// The roles that can log in to the database. The superusers of a managed service do not count, because the customer cannot be one.
 const ROLES: &str = "SELECT rolname FROM pg_roles
@@ -70,7 +70,9 @@ pub(crate) fn compare(
     let roles = source.names(ROLES)?;
     let mut mismatches = logins::compare(context, source, target, &roles, &plan.connected_roles)?;
     let trusted = powers::trusted_roles(source, plan)?;
-    mismatches.extend(powers::compare(source, target, &(&roles - &trusted))?);
+    // A job runs as the target's role of its name, even if nobody can log in under that name at the source.
+    let acting = &roles | &jobs::roles(source)?;
+    mismatches.extend(powers::compare(source, target, &(&acting - &trusted))?);
     mismatches.extend(powers::lent_rights(source, target, plan)?);
     mismatches.extend(Settings::read(source)?.compare(&Settings::read(target)?, &roles));
     Ok(mismatches)

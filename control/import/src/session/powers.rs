@@ -105,7 +105,14 @@ pub(super) fn compare(source: &mut Server, target: &mut Server, roles: &BTreeSet
     let mut mismatches = Vec::new();
     for role in roles {
         // A missing role is reported as one that cannot log in.
-        let Some((wanted, present)) = wanted.get(role).zip(present.get(role)) else { continue };
+        let Some(present) = present.get(role) else { continue };
+        let Some(wanted) = wanted.get(role) else {
+            let message =
+                "the role exists only at the target, where jobs of the source would run as it; unschedule them";
+            let label = format!("POWERS of {role}");
+            mismatches.push(Mismatch { label, message: message.to_owned(), stops: Stops::Cutover });
+            continue;
+        };
         let message = if wanted != present {
             format!("the role has {wanted} at the source, but {present} at the target; give it the same")
         } else if promoted.contains(role) {
