@@ -152,6 +152,7 @@ fn replace(
         }
     }
     to.run(&before.join(";"))?;
+    revoke_default_privileges(to, after.iter().map(|(oid, _)| **oid))?;
     let mut pieces = Vec::new();
     let mut bytes = 0;
     for (oid, object) in wanted.iter().filter(|(oid, _)| oids.contains(*oid)) {
@@ -179,6 +180,17 @@ fn replace(
         return Err(failure(format!("large object {oid} differs after its copy")));
     }
     to.run("COMMIT")
+}
+
+/// Takes from new objects what the default privileges of the importing role have given them.
+fn revoke_default_privileges(server: &mut Server, oids: impl Iterator<Item = u32>) -> Result<()> {
+    let list = Vec::from_iter(oids.map(|oid| oid.to_string())).join(",");
+    let statements = server.names(&format!(
+        "SELECT format('REVOKE ALL ON LARGE OBJECT %1$s FROM %2$s; GRANT ALL ON LARGE OBJECT %1$s TO %3$s', oid,
+             CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, lomowner::regrole)
+         FROM pg_largeobject_metadata, aclexplode(lomacl) WHERE oid = ANY ('{{{list}}}'::oid[])"
+    ))?;
+    server.run(&Vec::from_iter(statements).join(";"))
 }
 
 /// Copies pieces, each of which is given as an SQL row of an OID and an offset.

@@ -111,3 +111,19 @@ fn default_privileges_do_not_reach_an_object_that_is_created_after_the_copy() {
         "SELECT defaclacl FROM pg_default_acl WHERE defaclrole = 'postgres'::regrole AND defaclobjtype = 'f'";
     assert_eq!(import.at_target(defaults), run(import.source, defaults));
 }
+
+#[test]
+fn default_privileges_do_not_reach_copied_large_objects() {
+    let import = Move::new("postgres", "app");
+    run(
+        import.source,
+        "CREATE ROLE anon; SELECT lo_from_bytea(70000, 'secret'); ALTER DEFAULT PRIVILEGES GRANT SELECT ON LARGE OBJECTS TO anon",
+    );
+    let readable = "SELECT count(*) FROM pg_largeobject_metadata, aclexplode(lomacl) WHERE grantee = 'anon'::regrole";
+    import.ctl(&START);
+    import.ctl(&CUTOVER);
+    assert_eq!(import.at_target(readable), "0");
+    import.at_target("SET ROLE shop; SELECT lo_from_bytea(70001, 'secret')");
+    import.ctl(&["rollback"]);
+    assert_eq!(run(import.source, readable), "0");
+}

@@ -10,5 +10,8 @@ SELECT oid, concat(
             FROM aclexplode(lomacl) JOIN names ON names.oid = grantee GROUP BY privilege_type, name) grants (statement)),
         format('; COMMENT ON LARGE OBJECT %s IS %L', oid, obj_description(oid, 'pg_largeobject'))),
     length(piece), encode(sha256(piece), 'hex')
-FROM (SELECT m.oid, names.name AS owner, lomacl, lo_get(m.oid, 0, {piece_bytes}) AS piece
+FROM (SELECT m.oid, names.name AS owner,
+        -- No statement makes a list NULL again, so the built-in list counts as none.
+        CASE WHEN lomacl::text <> acldefault('L', lomowner)::text THEN lomacl END AS lomacl,
+        lo_get(m.oid, 0, {piece_bytes}) AS piece
     FROM pg_largeobject_metadata m JOIN names ON names.oid = lomowner WHERE m.oid = ANY ('{oids}'::oid[]) OFFSET 0) objects
