@@ -49,3 +49,15 @@ fn schema_changes_follow_the_writes_there_and_back() {
     assert_eq!(run(moving.source, "TABLE back ORDER BY id; DROP TABLE there, back"), "1|7|\n2|7|new");
     assert_eq!(moving.source_definitions(), before);
 }
+
+#[test]
+fn default_privileges_do_not_reach_the_objects_that_capture_ddl() {
+    let moving = Move::new("postgres", "moved");
+    run(
+        moving.source,
+        "CREATE ROLE web; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO web; ALTER DEFAULT PRIVILEGES GRANT ALL ON SCHEMAS TO web",
+    );
+    moving.ctl(&["--follow-ddl", "--unkeyed", "full"]);
+    let rights = "SELECT has_table_privilege('web', 'alluvium.ddl', 'TRIGGER'), has_schema_privilege('web', 'alluvium', 'CREATE')";
+    assert_eq!(run(moving.source, rights), "f|f");
+}

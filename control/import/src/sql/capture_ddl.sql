@@ -293,6 +293,21 @@ BEGIN
     PERFORM alluvium.handle(TG_EVENT, TG_TAG, stack, pg_catalog.current_schemas(false), pg_catalog.current_setting('standard_conforming_strings'));
 END $$;
 
+-- Default privileges may have let a role add a trigger or overload a function. Its code would run as every role that issues DDL.
+DO $$
+DECLARE
+    receiver text;
+BEGIN
+    FOR receiver IN
+        SELECT DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
+        FROM (SELECT nspowner, nspacl FROM pg_namespace WHERE nspname = 'alluvium'
+            UNION ALL SELECT relowner, relacl FROM pg_class WHERE relnamespace = 'alluvium'::regnamespace) objects (owner, acl),
+            aclexplode(acl)
+        WHERE grantee <> owner
+    LOOP
+        EXECUTE format('REVOKE ALL ON SCHEMA alluvium FROM %1$s; REVOKE ALL ON ALL TABLES IN SCHEMA alluvium FROM %1$s', receiver);
+    END LOOP;
+END $$;
 GRANT USAGE ON SCHEMA alluvium TO PUBLIC;
 GRANT SELECT ON ALL TABLES IN SCHEMA alluvium TO PUBLIC;
 GRANT INSERT ON alluvium.ddl TO PUBLIC;
