@@ -61,3 +61,19 @@ fn default_privileges_do_not_reach_the_objects_that_capture_ddl() {
     let rights = "SELECT has_table_privilege('web', 'alluvium.ddl', 'TRIGGER'), has_schema_privilege('web', 'alluvium', 'CREATE')";
     assert_eq!(run(moving.source, rights), "f|f");
 }
+
+#[test]
+fn a_schema_change_before_the_default_privileges_exist_is_reported() {
+    let moving = Move::new("postgres", "moved");
+    run(moving.source, "ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC");
+    // At the target, the index takes long enough for the statement below.
+    run(
+        moving.source,
+        "CREATE FUNCTION public.slow(a int) RETURNS int IMMUTABLE RETURN a + length(pg_sleep(8 * (current_database() = 'moved')::int)::text);
+         CREATE TABLE public.one (id int PRIMARY KEY); CREATE INDEX ON public.one (public.slow(id)); INSERT INTO public.one VALUES (1)",
+    );
+    let mut command = moving.run_until(&["--follow-ddl", "--unkeyed", "full"], "building indexes");
+    run(moving.source, "CREATE FUNCTION public.danger() RETURNS int SECURITY DEFINER RETURN 1");
+    assert!(!command.wait().expect("it ends").success());
+    moving.fails(&["--follow-ddl", "--unkeyed", "full"], &["created: ACL public.FUNCTION danger()"]);
+}

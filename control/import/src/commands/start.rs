@@ -257,6 +257,12 @@ impl Import<'_> {
         context.say("analyzing tables, and computing materialized views");
         transfer::copy_sequences(&mut stream, &layout)?;
         schema::analyze_tables(stream.to)?;
-        schema::refresh_views(stream.from, stream.to)
+        schema::refresh_views(stream.from, stream.to)?;
+        if !self.state.plan.follows_ddl {
+            return Ok(());
+        }
+        // Replicated DDL may have run before the default privileges existed, and no later step compares the schemas.
+        let dumped = self.dump()?;
+        dump::require_unchanged(&self.state.plan.definitions, &dumped)
     }
 }
