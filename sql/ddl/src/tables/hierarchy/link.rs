@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::{ForeignKey, Inheritance, MAX_HIERARCHY_DEPTH, Oid, Table};
+use alluvium_catalog::{Catalog, ForeignKey, Inheritance, MAX_HIERARCHY_DEPTH, Oid, Table};
 use alluvium_syntax::ast::{self, DetachMode};
 
 use super::{by_names, error, wrong_kind};
@@ -256,6 +256,7 @@ impl DdlTransaction<'_> {
             self.lock_descendants(table, TableLockMode::ShareRowExclusive)?;
         }
         self.require_unused_except_by_checks(&child, "ALTER TABLE")?;
+        let attached = Arc::clone(&self.catalog);
         for trigger in child.triggers.iter().filter(|trigger| child.attached_to(trigger.oid).is_some()) {
             self.drop_trigger(child.oid, trigger.oid)?;
         }
@@ -273,13 +274,13 @@ impl DdlTransaction<'_> {
                 }
             }
         }
-        let references = self.catalog.references_into(&parent).into_iter();
-        for (table, key) in references.flat_map(|(table, key)| self.valid_parts(table.oid, key)).collect::<Vec<_>>() {
+        let references = self.catalog.references_into(&parent).into_iter().filter(|(_, key)| !key.not_enforced);
+        for (table, key) in references.map(|(table, key)| (table.oid, key.clone())).collect::<Vec<_>>() {
             self.lock(table, TableLockMode::AccessShare)?;
             self.refresh()?;
             self.lock_descendants(table, TableLockMode::AccessShare)?;
             let table = self.table(table)?;
-            self.validate_foreign_key(&table, &key).map_err(|error| {
+            self.require_no_new_orphans(&table, &key, &attached).map_err(|error| {
                 match error.fields().detail.as_ref().and_then(|detail| detail.split_once(" is not present")) {
                     Some((values, _)) => {
                         let message = format!(
@@ -294,6 +295,35 @@ impl DdlTransaction<'_> {
             })?;
         }
         Ok(())
+    }
+
+    /// Makes the statement fail with 23503 if a row of a table or of its partitions has lost its referenced row. `before` is the
+    /// catalog before the change. A key that is NOT VALID may keep the orphans that it had then.
+    fn require_no_new_orphans(&self, table: &Arc<Table>, key: &ForeignKey, before: &Arc<Catalog>) -> Result<()> {
+        if !key.not_valid {
+            return self.validate_foreign_key(table, key);
+        }
+        if table.is_partitioned() {
+            for partition in self.catalog.children(table.oid) {
+                let part = partition.foreign_keys.iter().find(|own| partition.attached_to(own.oid) == Some(key.oid));
+                part.map_or(Ok(()), |part| self.require_no_new_orphans(partition, part, before))?;
+            }
+            return Ok(());
+        }
+        self.next_step_at_newest()?;
+        let access = self.foreign_key_access(table, key)?;
+        let statement = self.statement();
+        let context = self.run_context(&statement, access.parent());
+        let store = self.context.manager.store();
+        self.check_references(&access, |check| {
+            self.for_each_row(table, &key.columns, |_, row| {
+                match access.validate(&context, &**store, before, |check_before| check_before(row)) {
+                    Ok(()) => check(row),
+                    Err(error) if error.state() == SqlState::FOREIGN_KEY_VIOLATION => Ok(()),
+                    Err(error) => Err(error),
+                }
+            })
+        })
     }
 
     /// Returns the tables, with their partitions, that a partition references by the foreign keys of its parent.
