@@ -210,7 +210,19 @@ impl DdlTransaction<'_> {
             table.inheritance.parents = vec![parent.oid];
             table.inheritance.bound = Some(bound);
         })?;
-        self.adopt_partition(parent.oid, child.oid)
+        let before = Arc::clone(&self.catalog);
+        self.adopt_partition(parent.oid, child.oid)?;
+        // The rows are new to the parent, so they must obey even those of its foreign keys that are NOT VALID.
+        let attached = self.table(child.oid)?;
+        let tables = std::iter::once(&attached).chain(self.catalog.descendants(child.oid));
+        for table in tables.filter(|table| !table.is_partitioned()) {
+            let old = before.table(table.oid).map_or(&[][..], |old| &old.foreign_keys[..]);
+            for key in table.foreign_keys.iter().filter(|key| key.not_valid && old.iter().all(|own| own.oid != key.oid))
+            {
+                self.validate_foreign_key(table, key)?;
+            }
+        }
+        Ok(())
     }
 
     /// DETACH PARTITION. With CONCURRENTLY, it waits for the present users of the parent without holding up later ones, and then locks
