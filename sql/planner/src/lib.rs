@@ -97,7 +97,7 @@ pub use physical::columnar::OtherEngine;
 pub use physical::older_snapshot::plan_adapted;
 pub use physical::triggers::plan_triggers;
 pub use plan_eval::PlanEval;
-pub use proofs::keys::is_unique_column;
+pub use proofs::keys::{is_unique_column, is_valid_in_partitions};
 pub use statistics::late_bounds::Distribution;
 pub use statistics::value_classes::{CLASS_RATIO, ValueClass, ValueClassifier};
 pub use wanted_rows::WantedRows;

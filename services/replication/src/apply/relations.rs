@@ -63,7 +63,7 @@ impl SourceTable {
             match &mut self.writer {
                 Some(writer) if Arc::ptr_eq(&writer.target.table, &table) => writer.epoch = epoch,
                 stale => {
-                    let target = Target::new(table, &name, &self.columns, &self.identity)?;
+                    let target = Target::new(&*runner.context.catalog()?, table, &name, &self.columns, &self.identity)?;
                     *stale = Some(TableWriter::new(target, epoch));
                 }
             }
@@ -242,8 +242,9 @@ impl Relations {
         {
             return Ok(None);
         }
-        let table = runner.context.catalog()?.table(found.oid).cloned();
-        Ok(table.and_then(|table| Target::new(table, &source.name, &source.columns, &source.identity).ok()))
+        let catalog = runner.context.catalog()?;
+        let table = catalog.table(found.oid).cloned();
+        Ok(table.and_then(|table| Target::new(&catalog, table, &source.name, &source.columns, &source.identity).ok()))
     }
 
     /// Applies a TRUNCATE. The source names every table that a CASCADE has reached.

@@ -153,7 +153,8 @@ impl WorkerSession {
         let may_lock =
             catalog.table(*destination).is_some_and(|found| catalog.can_set_role(self.subscription.owner, found.owner));
         let has_new_trees = may_lock && renew_trees_if_empty(&runner, *destination)?;
-        let target = Target::new(lock_table(&runner, *destination, name)?, name, columns, &[])?;
+        let locked = lock_table(&runner, *destination, name)?;
+        let target = Target::new(&*runner.context.catalog()?, locked, name, columns, &[])?;
         let progress = {
             let _frame = runner.context.enter(self.rights().frame(
                 &target.table,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::{Catalog, Column, Oid, Relation, Table};
+use alluvium_planner::is_valid_in_partitions;
 use alluvium_session::Runner;
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{BaseType, DataType};
@@ -63,7 +64,13 @@ pub(super) struct Target {
 
 impl Target {
     /// Matches the source's columns to a local table. `identity` holds the fields of the source's replica identity.
-    pub fn new(table: Arc<Table>, name: &RelationName, columns: &[String], identity: &[usize]) -> Result<Self> {
+    pub fn new(
+        catalog: &Catalog,
+        table: Arc<Table>,
+        name: &RelationName,
+        columns: &[String],
+        identity: &[usize],
+    ) -> Result<Self> {
         let position = |column: &String| {
             let found = table.column(column);
             found.filter(|at| table.columns[*at].generated.is_none()).ok_or_else(|| {
@@ -73,7 +80,7 @@ impl Target {
             })
         };
         let positions = columns.iter().map(position).collect::<Result<Vec<_>>>()?;
-        let unique = unique_key(&table, &positions, identity);
+        let unique = unique_key(catalog, &table, &positions, identity);
         let is_unique = unique.is_some();
         let key = unique.unwrap_or_else(|| identity.to_vec());
         Ok(Self { table, name: name.clone(), positions, key, is_unique })
@@ -179,13 +186,16 @@ pub(super) fn without_children(table: &Table, name: &RelationName) -> String {
 }
 
 /// The fields of a unique key without NULLs that lies within the source's replica identity.
-fn unique_key(table: &Table, positions: &[usize], identity: &[usize]) -> Option<Vec<usize>> {
+fn unique_key(catalog: &Catalog, table: &Table, positions: &[usize], identity: &[usize]) -> Option<Vec<usize>> {
     let field = |column: usize| {
         identity.iter().copied().find(|field| positions[*field] == column && table.columns[column].has_no_nulls())
     };
-    let primary: Option<Vec<usize>> =
-        table.primary_key.as_ref().and_then(|key| key.columns.iter().copied().map(field).collect());
-    let mut indexes =
-        table.indexes.iter().filter(|index| index.is_key() && !index.is_checked_later() && index.collations.is_empty());
+    // A key that was made with ONLY does not keep the rows of the partitions unique.
+    let is_enforced = |index: Oid| is_valid_in_partitions(catalog, table, index);
+    let primary = table.primary_key.as_ref().filter(|key| is_enforced(key.oid));
+    let primary: Option<Vec<usize>> = primary.and_then(|key| key.columns.iter().copied().map(field).collect());
+    let mut indexes = table.indexes.iter().filter(|index| {
+        index.is_key() && !index.is_checked_later() && index.collations.is_empty() && is_enforced(index.oid)
+    });
     primary.or_else(|| indexes.find_map(|index| index.columns.iter().map(|indexed| field(indexed.column)).collect()))
 }

@@ -120,6 +120,20 @@ fn the_copy_into_an_empty_table_fills_new_trees_beside_readers() {
 }
 
 #[test]
+fn a_key_that_the_partitions_lack_does_not_locate_a_row() {
+    for key in ["CREATE UNIQUE INDEX ON ONLY t (id)", "ALTER TABLE ONLY t ADD PRIMARY KEY (id)"] {
+        let mut world = World::after(&format!(
+            "DROP TABLE t; CREATE TABLE t (id int NOT NULL) PARTITION BY LIST (id);
+             CREATE TABLE t1 PARTITION OF t DEFAULT; {key}"
+        ));
+        let delete = Message::Delete { relation: 1, old: OldRow::Key(vec![Value::Text(b"1")]) };
+        world.send(&[begin(20), insert(1, "1"), insert(1, "1"), delete, commit(20)]).unwrap();
+        world.applier.commit().unwrap();
+        assert_eq!(query(&mut world.client, "SELECT count(*) FROM t"), "1 SELECT 1", "{key}");
+    }
+}
+
+#[test]
 fn nothing_commits_after_the_subscription_has_changed() {
     let mut world = World::new();
     world.send(&[begin(20), insert(1, "1"), commit(20)]).unwrap();

@@ -42,7 +42,7 @@ pub(crate) fn has_all_rows(catalog: &Catalog, table: &Table, index: &Index) -> b
 
 /// Returns whether every partition at every level has a valid index attached to the given partitioned index or primary
 /// key.
-fn is_valid_in_partitions(catalog: &Catalog, table: &Table, index: Oid) -> bool {
+pub fn is_valid_in_partitions(catalog: &Catalog, table: &Table, index: Oid) -> bool {
     let has_valid_part = |partition: &Table| {
         partition.part_of(index).is_some_and(|part| {
             // The part of a primary key is not among the indexes, and is always valid.
