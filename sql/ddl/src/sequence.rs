@@ -337,7 +337,10 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, name: &QualifiedName, options
         let detail = format!("Sequence \"{}\" is linked to table \"{table}\" (column {}).", sequence.name, at + 1);
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
     }
-    work.redefine_sequence(&sequence, &clauses.spec, clauses.restart)?;
+    // OWNED BY alone keeps the state, as in PostgreSQL. A rollback would otherwise undo later calls of `nextval` and `setval`.
+    if !options.iter().all(|option| matches!(option.kind, SequenceOptionKind::OwnedBy(_))) {
+        work.redefine_sequence(&sequence, &clauses.spec, clauses.restart)?;
+    }
     if let Some(owner) = clauses.owned_by {
         let owned_by = work.resolve_owned_by(&owner)?;
         let changed = work.catalog.sequence(sequence.oid).map(|found| Sequence { owned_by, ..Sequence::clone(found) });

@@ -162,3 +162,12 @@ fn restarts_do_not_use_up_oids() {
     }
     assert_eq!(own.session.manager.allocate_oid().unwrap(), before + 2);
 }
+
+#[test]
+fn owned_by_alone_keeps_the_state_that_a_rollback_must_not_undo() {
+    let mut sequences = Sequences::new("");
+    let state = sequences.sequence().state;
+    run(&mut sequences.session, &["create table t (id int)", "alter sequence s owned by t.id"]);
+    assert_eq!(sequences.sequence().state, state);
+    assert!(sequences.sequence().owned_by.is_some());
+}
