@@ -134,6 +134,14 @@ def refused_for_checks_of_partition(seen):
     return is_affected and case.entry("event").sql.startswith("ALTER TABLE") and seen.has_only_failed("55006")
 
 
+def refused_under_query_of_parent(seen):
+    """A transaction's own open query on a partitioned table refuses every ALTER TABLE of that table. In PostgreSQL, the query keeps only
+    the partitions open, and some actions do not look at them."""
+    case = seen.case
+    is_affected = case.timing == "own-in-caller" and case.has(Trait.PARTITIONED)
+    return is_affected and case.entry("event").sql.startswith("ALTER TABLE") and seen.has_only_failed("55006")
+
+
 def deadlock_in_postgres(seen):
     """PostgreSQL has a deadlock, whose victim depends on timers. Alluvium may choose either victim, or may avoid the deadlock."""
     if "40P01" not in (seen.theirs.error, seen.theirs.event_error):
@@ -155,5 +163,6 @@ ACCEPTED = [
     refused_after_forwarding,
     ddl_beside_pending_checks,
     refused_for_checks_of_partition,
+    refused_under_query_of_parent,
     deadlock_in_postgres,
 ]
