@@ -18,11 +18,11 @@ use alluvium_base::store::{
 use alluvium_base::usage::{Counter, Meter};
 use alluvium_catalog::access_method::IndexCondition;
 use alluvium_catalog::{Index, Table};
-use alluvium_storage::key::KeyReader;
+use alluvium_storage::key::{KeyOrder, KeyReader};
 use alluvium_types::codec::{decode_key, encode_key};
 use alluvium_types::functions::{EvalContext, FunctionRef, Intrinsic, Overloads};
 use alluvium_types::range::Span;
-use alluvium_types::{Datum, Row};
+use alluvium_types::{BaseType, DataType, Datum, Row};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
@@ -81,7 +81,10 @@ impl IndexAccess {
     /// Whether all operators of the constraint are true for the values of two rows.
     fn excludes(&self, operators: &[FunctionRef], a: &[Datum], b: &[Datum], eval: &EvalContext) -> Result<bool> {
         for (((operator, column), a), b) in operators.iter().zip(self.columns()).zip(a).zip(b) {
-            if !matches!(operator.call(eval, &[a.clone(), b.clone()], &[column.data_type; 2])?, Datum::Bool(true)) {
+            let pair = [a.clone(), b.clone()];
+            let pair =
+                if column.data_type.base == BaseType::Record { as_decoded(pair, column.data_type)? } else { pair };
+            if !matches!(operator.call(eval, &pair, &[column.data_type; 2])?, Datum::Bool(true)) {
                 return Ok(false);
             }
         }
@@ -99,6 +102,17 @@ impl IndexAccess {
     fn removal_mark(&self, values: &[Datum]) -> Result<Vec<u8>> {
         Ok(Sha256::digest(self.excluded_key(values)?).to_vec())
     }
+}
+
+/// Returns two values as they are read back from keys. A composite value then lacks its trailing NULL fields, so it can be compared
+/// only with another such value.
+fn as_decoded(pair: [Datum; 2], data_type: DataType) -> Result<[Datum; 2]> {
+    let decoded = |value: &Datum| -> Result<Datum> {
+        let mut key = Vec::new();
+        encode_key(value, data_type, KeyOrder::ASCENDING, &mut key)?;
+        decode_key(&mut KeyReader::new(&key), data_type, KeyOrder::ASCENDING)
+    };
+    Ok([decoded(&pair[0])?, decoded(&pair[1])?])
 }
 
 /// Returns the conditions that find the searched values themselves, if `conditions` do not. No range is adjacent to itself.
