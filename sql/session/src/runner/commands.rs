@@ -157,7 +157,8 @@ impl Runner {
                     }
                 }
                 if let Relation::View(view) = &relation {
-                    let role = if view.has_option("security_invoker") { role } else { view.owner };
+                    // As in a query, the invoker is the current role, and not the owner of a view above this one.
+                    let role = if view.has_option("security_invoker") { self.context.role() } else { view.owner };
                     let read = view.query.relations().filter_map(|oid| catalog.relation_by_oid(oid));
                     found.extend(read.filter(is_lockable).map(|relation| (relation, role)));
                 }
