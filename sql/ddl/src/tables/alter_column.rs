@@ -124,6 +124,10 @@ impl DdlTransaction<'_> {
         let sequence = sequence.ok_or_else(|| SqlError::internal("an identity column has no sequence"))?;
         let clauses = Clauses::of_sequence(options)?;
         self.put_table(table)?;
+        // SET GENERATED alone keeps the state, as in PostgreSQL. A rollback would otherwise undo later calls of `nextval`.
+        if options.is_empty() {
+            return Ok(());
+        }
         self.redefine_sequence(&sequence, &clauses.spec, clauses.restart)
     }
 
