@@ -41,6 +41,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 Fetched::Suspended => {
                     self.await_dependencies_of_portal().await?;
                     backend::portal_suspended(&mut self.output);
+                    self.follow_encoding();
                     self.note_end_of_answer();
                     break;
                 }

@@ -102,7 +102,7 @@ pub struct Connection<S> {
     interrupted: Arc<Notify>,
     hooks: Hooks,
     keepalive: Keepalive,
-    /// The client encoding, as last reported to the client.
+    /// The client encoding, as the last statement has left it.
     encoding: Encoding,
     is_replication: bool,
     /// The stream that START_REPLICATION has opened, until it runs.
@@ -684,9 +684,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.tell_notices();
         backend::command_complete(&mut self.output, tag);
         self.note_end_of_answer();
-        if matches!(tag, "SET" | "RESET") {
-            self.encoding = self.session.context().settings().typed().client_encoding;
-        }
+        self.follow_encoding();
+    }
+
+    /// Takes over the client encoding. Any statement can change it, with `set_config` or by ending a transaction.
+    fn follow_encoding(&mut self) {
+        self.encoding = self.session.context().settings().typed().client_encoding;
     }
 
     fn tell_notices(&mut self) {

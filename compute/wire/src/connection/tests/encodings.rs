@@ -82,3 +82,16 @@ async fn text_is_converted_wherever_it_crosses_the_wire() {
     check(client, &copy([b"a\tb\nc\t\x95", b"\n"]), &[(b'E', "22021"), (b'E', "line 2")]).await;
     check(client, &copy([b"a\tb\n", b"c\t\x95"]), &[(b'E', "22021"), (b'E', "line 2")]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pipeline_follows_every_change_of_the_encoding() {
+    let (mut client, _, _temporary) = connect().await;
+    let run = |text: &[u8]| {
+        [message(b'P', &[b"\0", text, b"\0\0\0"]), message(b'B', &[&[0; 8]]), message(b'E', &[&[0; 5]])].concat()
+    };
+    let select = "SELECT ascii('表')";
+    let sync = message(b'S', &[]);
+    let to_sjis = run(b"SELECT set_config('client_encoding', 'SJIS', false)");
+    check(&mut client, &[to_sjis, run(&sjis(select)), sync.clone()], &[(b'D', "34920")]).await;
+    check(&mut client, &[run(b"DISCARD ALL"), run(select.as_bytes()), sync], &[(b'D', "34920")]).await;
+}
