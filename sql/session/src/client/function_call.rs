@@ -24,6 +24,9 @@ impl Session {
     ) -> Result<()> {
         self.check_not_failed()?;
         self.context.catch_up()?;
+        if self.overtakes_unnamed_query(NAME) {
+            self.open_bound("")?;
+        }
         let call = DirectCall::new(&*self.context.catalog()?, oid)?;
         let given = arguments.len();
         let wanted = call.parameters.len();

@@ -203,6 +203,21 @@ fn a_suspended_portal_keeps_its_snapshot() {
 }
 
 #[test]
+fn an_unnamed_query_opens_before_a_function_call() {
+    const LO_CREATE: u32 = 715;
+    let mut session = connect(&server());
+    query(&mut session, "SELECT lo_create(1)");
+    query(&mut session, "BEGIN");
+    session.prepare("", "SELECT count(*) FROM pg_largeobject_metadata", &[]).expect("it is prepared");
+    session.bind("", "", &[], &[], &[]).expect("it is bound");
+    let mut lines = Lines::default();
+    let text = crate::format::Format::Text;
+    session.call_function(LO_CREATE, &[], &[Some(&b"2"[..])], text, &mut lines).expect("it is called");
+    session.fetch("", &mut 10, &mut lines).expect("it runs");
+    assert_eq!(lines.0, ["2", "1"]);
+}
+
+#[test]
 fn an_unnamed_query_opens_before_another_portal_runs() {
     let mut session = connect(&server());
     query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1), (2); BEGIN");
