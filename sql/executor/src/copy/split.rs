@@ -307,6 +307,10 @@ pub(super) fn split_text<'a>(line: &'a [u8], options: &CopyOptions, fields: &mut
             if line.get(at + 1) == Some(&b'.') {
                 return Err(bad_format("end-of-copy marker is not alone on its line"));
             }
+            // As in PostgreSQL, a backslash at the very end of the input belongs to no field.
+            if at + 1 == line.len() {
+                return finish(&line[start..at], escaped);
+            }
             // Whatever else follows it is data.
             escaped = true;
             at += 2;

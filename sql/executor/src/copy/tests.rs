@@ -80,6 +80,8 @@ fn text_lines() {
         ("", b"1\t\\N\n\\N\t\n", "1 null; null "),
         ("", b"1\ta\\tb\\\\c\\x41\\101\\q\n", "1 a\tb\\cAAq"),
         ("", b"1\ta\\\nb\n", "1 a\nb"),
+        ("", b"1\ta\\", "1 a"),
+        ("", b"1\t\\N\\", "1 null"),
         ("", b"1\ta\n\\.\nrubbish", "1 a"),
         ("", b"", ""),
         ("(delimiter '|', null '')", b"1|one\n|\n", "1 one; null null"),
