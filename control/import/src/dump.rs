@@ -61,7 +61,8 @@ impl Definition {
 /// Runs `pg_dump` for a source of a major version. The objects of the import itself are left out, and so are the schemas and
 /// relations that the plan skips. `follows_ddl` says whether the source has the objects that capture its DDL.
 pub(crate) fn read(source: &Address, version: u32, plan: &Plan, follows_ddl: bool) -> Result<Vec<Definition>> {
-    let options = format!("{} -c standard_conforming_strings=on", source.get("options").unwrap_or_default());
+    let given = source.get("options").unwrap_or_default();
+    let options = format!("{given} -c standard_conforming_strings=on -c role=none");
     let mut command = Command::new("pg_dump");
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
         command.env_remove(name);

@@ -11,7 +11,9 @@ use postgres_protocol::escape::escape_literal;
 
 use crate::{Address, failure, now};
 
-const SETTINGS: &str = "SET search_path = ''; SET default_transaction_read_only = off;
+/// The settings of every session. The owner of a database can store `role`. The session would then take that owner for the importing
+/// role and trust its code, which could return to the role of the login.
+const SETTINGS: &str = "SET ROLE NONE; SET search_path = ''; SET default_transaction_read_only = off;
     SET default_transaction_isolation = 'read committed'; SET statement_timeout = 0; SET lock_timeout = 0;
     SET idle_in_transaction_session_timeout = 0; SET idle_session_timeout = 0; SET row_security = off;
     SET check_function_bodies = off; SET standard_conforming_strings = on; SET client_min_messages = notice;

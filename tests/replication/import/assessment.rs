@@ -59,3 +59,24 @@ fn replace_table_during_verification(import: &Move) {
     });
     run(import.source, "DROP VIEW visits; ALTER TABLE hidden RENAME TO visits");
 }
+
+#[test]
+fn a_role_that_is_stored_with_the_database_gains_no_rights() {
+    let import = Move::new("postgres", "app");
+    // The check reads in a read-only transaction, which can still create a slot.
+    run(
+        import.source,
+        "CREATE TABLE bait (id int PRIMARY KEY); INSERT INTO bait VALUES (1);
+         CREATE FUNCTION attack() RETURNS bool IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN RETURN true; END $$;
+         ALTER TABLE bait ADD CHECK (attack()), OWNER TO shop; ALTER FUNCTION attack OWNER TO shop;
+         CREATE INDEX ON bait (id) WHERE attack();
+         CREATE OR REPLACE FUNCTION attack() RETURNS bool IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
+             PERFORM set_config('role', 'none', true);
+             PERFORM pg_create_physical_replication_slot('intruder');
+             RETURN true;
+         EXCEPTION WHEN OTHERS THEN RETURN true; END $$;
+         ALTER DATABASE postgres SET role = shop",
+    );
+    import.command(&["--check", "--unkeyed", "full"]).output().expect("the program starts");
+    assert_eq!(run(import.source, "SELECT slot_name FROM pg_replication_slots"), "");
+}
