@@ -70,3 +70,10 @@ fn an_aborted_export_leaves_nothing() {
     assert_eq!(export.source_definitions(), before);
     assert_eq!(run(export.target, "SELECT count(*) FROM pg_database WHERE datname = 'app'"), "0");
 }
+
+#[test]
+fn a_target_that_would_misread_arrays_is_refused() {
+    let export = Move::in_direction("export", "postgres", "app");
+    run(export.target, "ALTER ROLE postgres SET array_nulls = off");
+    export.fails(&START, &["set array_nulls = on"]);
+}

@@ -170,6 +170,9 @@ impl Import<'_> {
             // Replicated DDL may be waiting for a new role.
             self.synchronize_roles()?;
             self.require_unchanged_schema()?;
+            if !self.target.is_alluvium {
+                session::settings::require_exact_input(&mut self.target)?;
+            }
             crate::reference_systems::require_unchanged(&mut self.source, &mut self.target)?;
             let mismatches = self.compare_sessions()?;
             session::require_matched(&mismatches, &options.accepted)?;

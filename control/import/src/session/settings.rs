@@ -171,13 +171,15 @@ pub(crate) fn left_behind(source: &mut Server) -> Result<Option<Finding>> {
     Ok((!others.is_empty()).then(|| Finding::new(Level::Warning, "configuration", &message)))
 }
 
-/// Fails if the subscription of the way back would misread values. It has the settings of a new session of the importing role.
-pub(crate) fn require_exact_input(source: &mut Server) -> Result<()> {
+/// Fails if a subscription in PostgreSQL, of an export or of the way back, would misread values. It has the settings of a new session
+/// of the command's role.
+pub(crate) fn require_exact_input(server: &mut Server) -> Result<()> {
     for (name, needed) in [("array_nulls", "on"), ("xmloption", "content")] {
-        for row in source.fresh_rows(&format!("SHOW {name}"))? {
+        for row in server.fresh_rows(&format!("SHOW {name}"))? {
             if row.text(0)? != needed {
                 return Err(failure(format!(
-                    "on the way back, the source would misread some values; set {name} = {needed} there for the importing role"
+                    "the subscription at the {} would misread some values; set {name} = {needed} there for the role of this command",
+                    server.side
                 )));
             }
         }

@@ -11,7 +11,7 @@ use crate::dump::{self, Definition};
 use crate::layout::SourceTable;
 use crate::progress::Meter;
 use crate::server::{PATIENCE, Side};
-use crate::{StartOptions, Step, failure, fence, now, schema, stream, transfer};
+use crate::{StartOptions, Step, failure, fence, now, schema, session, stream, transfer};
 
 /// The interval at which the initial copy is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -21,6 +21,7 @@ impl Import<'_> {
     pub(in crate::commands) fn advance_export(&mut self, options: &StartOptions) -> Result<()> {
         self.give_up_cutover()?;
         self.synchronize_roles()?;
+        session::settings::require_exact_input(&mut self.target)?;
         if self.state.step == Step::Schema && !fence::exists(&mut self.target, &self.state.name)? {
             self.context.say("creating roles and tables");
             self.prepare_source()?;
