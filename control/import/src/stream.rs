@@ -83,6 +83,12 @@ impl Stream<'_> {
         }
         // An earlier attempt may have created its slot without committing.
         drop_slot(self.from, name)?;
+        // PostgreSQL's worker takes the `role` that the owner of the database has stored. It then runs that role's code without
+        // restrictions, and the code can return to the subscription's owner. The setting of a role in a database has precedence.
+        if !self.to.is_alluvium {
+            let database = escape_identifier(self.to.database());
+            self.to.run(&format!("ALTER ROLE SESSION_USER IN DATABASE {database} SET role = none"))?;
+        }
         self.to.run(&format!("CREATE SUBSCRIPTION {name} CONNECTION {connection} PUBLICATION {name} WITH ({options})"))
     }
 
@@ -263,6 +269,10 @@ pub(crate) fn unsubscribe(subscriber: &mut Server, name: &str) -> Result<()> {
         subscriber.run(&format!("ALTER SUBSCRIPTION {name} DISABLE"))?;
         subscriber.run(&format!("ALTER SUBSCRIPTION {name} SET (slot_name = NONE)"))?;
         subscriber.run(&format!("DROP SUBSCRIPTION {name}"))?;
+        if !subscriber.is_alluvium {
+            let database = escape_identifier(subscriber.database());
+            subscriber.run(&format!("ALTER ROLE SESSION_USER IN DATABASE {database} RESET role"))?;
+        }
     }
     Ok(())
 }

@@ -43,3 +43,13 @@ fn a_write_is_refused_or_reaches_the_source() {
     assert_eq!(at_source("SELECT * FROM odd, events"), "1|2");
     assert_eq!(import.at_target("SELECT count(*) FROM pg_publication"), "0");
 }
+
+#[test]
+fn the_subscription_ignores_the_role_that_is_stored_with_the_database() {
+    let import = Move::new("postgres", "app");
+    import.ctl(&super::START);
+    import.ctl(&super::CUTOVER);
+    run(import.source, "SET default_transaction_read_only = off; ALTER DATABASE postgres SET role = shop");
+    // A worker begins with the settings of a new session of the subscription's owner.
+    assert_eq!(run(import.source, "SELECT current_user"), "postgres");
+}

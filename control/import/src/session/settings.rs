@@ -15,7 +15,8 @@ const MAX_NAMED_ROLES: usize = 3;
 /// The values of ALTER ROLE and ALTER DATABASE that apply in this database, in rising order of precedence: role, setting and value.
 const STORED: &str = "SELECT rolname, lower(split_part(setting, '=', 1)), substr(setting, strpos(setting, '=') + 1)
     FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) setting
-    WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) ORDER BY setrole <> 0, setdatabase <> 0";
+    WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+        AND (rolname, setting) IS DISTINCT FROM (session_user::name, 'role=none'::text) ORDER BY setrole <> 0, setdatabase <> 0";
 
 /// The settings of the configuration that differ from their built-in values, with the name of each in lower case.
 const CONFIGURED: &str = "SELECT lower(name), name || ' = ' || reset_val || coalesce(' ' || unit, '') FROM pg_settings

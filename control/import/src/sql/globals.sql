@@ -24,6 +24,8 @@ settings AS (
     SELECT setdatabase, rolname, split_part(setting, '=', 1) AS key, substr(setting, strpos(setting, '=') + 1) AS value
     FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) setting
     WHERE setdatabase IN (0, (SELECT oid FROM db))
+        -- This one protects the subscription of the way back.
+        AND (rolname, setting) IS DISTINCT FROM (session_user::name, 'role=none'::text)
         -- This one belongs to the fence.
         AND NOT (setrole = 0 AND setting ~ '^default_transaction_read_only='))
 (SELECT format('MEMBERSHIP of %s in %s%s', member::regrole, roleid::regrole, granted_by),
