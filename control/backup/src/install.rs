@@ -115,6 +115,10 @@ async fn copy_tail(
             piece.chunks.clear();
         }
     }
+    if !piece.chunks.is_empty() {
+        let reason = format!("the archived WAL of branch {branch} does not end at {end}, as its recovery point says");
+        return Err(BackupError::Damaged(reason));
+    }
     while uploads.next().await.transpose()?.is_some() {}
     Ok(range)
 }

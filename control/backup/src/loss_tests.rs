@@ -626,3 +626,16 @@ async fn silence_does_not_confirm_that_a_log_is_down() {
         assert_eq!(outcome.is_ok(), is_down, "{nodes:?}: {outcome:?}");
     }
 }
+
+#[tokio::test]
+async fn a_database_that_was_put_back_from_a_copy_is_not_backed_up_among_its_later_backups() {
+    let backups = BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1);
+    let histories: [(&[u64], bool); 5] =
+        [(&[2, 1], true), (&[1], false), (&[7, 1], false), (&[8, 7, 1], false), (&[3, 2, 1], true)];
+    for (marks, is_accepted) in histories {
+        let source = database(&[(starts::STARTS_KEY, json!({ "count": marks.len(), "marks": marks }))]).await;
+        let mut writer = BackupWriter::new(source, backups.clone());
+        let outcome = writer.run(BackupKind::OnDemand, RENEWAL.now, &Progress::default()).await;
+        assert_eq!(outcome.is_ok(), is_accepted, "{marks:?}: {outcome:?}");
+    }
+}

@@ -46,6 +46,7 @@ use crate::record::{BackupKind, BackupRecord, MAX_NAMED_BRANCHES};
 use crate::region::LagMeter;
 use crate::salvage::{LostBranches, leave_out_lost};
 use crate::scrub::publish;
+use crate::starts::Starts;
 use crate::{Stores, chunks, layers};
 
 /// The maximum number of attempts at one backup, each with a new image.
@@ -74,6 +75,8 @@ struct Inventory {
     chunks: ChunkKeys,
     /// The lineage of the newest backup, and the ends of its streams.
     ends: (Lineage, BTreeMap<BranchId, Lsn>),
+    /// The starts of the database that the newest backup knows.
+    starts: Starts,
     /// The background copy of layers for a later backup.
     copying: Option<BackgroundCopy>,
     /// `known` was emptied for [`MORE_SUSPECTS`], and no backup has completed since.
@@ -291,6 +294,16 @@ impl BackupWriter {
                 "the source database differs from that of the existing backups".to_owned(),
             ));
         }
+        let starts = Starts::of(&point.state)?;
+        let is_put_back =
+            |inventory: &Inventory| inventory.ends.0 == point.lineage && !starts.continues(&inventory.starts);
+        if self.inventory.as_ref().is_some_and(is_put_back) {
+            return Err(BackupError::Refused(
+                "the data directory was put back from a copy that is older than the newest backup: choose an empty location \
+                 for further backups"
+                    .to_owned(),
+            ));
+        }
         let Captured { mut image, ahead, lost } =
             Image::capture_as(&self.source.objects, &point, &Default::default(), Reading::Backup, &mut self.branches)
                 .await?;
@@ -420,6 +433,7 @@ impl BackupWriter {
         }
         copier.inventory.is_rechecking = false;
         copier.inventory.ends = ends_of(&point);
+        copier.inventory.starts = starts;
         self.base = (!is_rewound).then_some(descriptor.image);
         // Only the newest backup's objects are remembered, so that the inventory stays small.
         copier.inventory.known = descriptor.objects.into_iter().map(|object| (object.key.clone(), object)).collect();
@@ -486,6 +500,7 @@ async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inve
             Ok((descriptor, chunks)) => {
                 inventory.chunks.stored = chunks;
                 inventory.ends = ends_of(&descriptor.image.point);
+                inventory.starts = Starts::of(&descriptor.image.point.state)?;
                 descriptor.objects
             }
             // A damaged backup must not prevent the next one.

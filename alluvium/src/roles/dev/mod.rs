@@ -216,6 +216,9 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
     }
     if arguments.temporary {
         Directory::new(log.metadata()).change_policy(|_| temporary::HISTORY).await?;
+    } else {
+        let (mark, _) = identity.as_u64_pair();
+        alluvium_backup::record_start(&*log.metadata(), mark).await.context("cannot record the start in the log")?;
     }
     step("log service open");
 
