@@ -246,6 +246,7 @@ impl<'a> DdlTransaction<'a> {
         if table.columns.iter().any(|column| column.is_virtual) {
             self.tables_with_virtual_columns.push(table.oid);
         }
+        self.requests.note_written(&table);
         self.put(Object::Table(table))
     }
 

@@ -131,8 +131,17 @@ impl DdlTransaction<'_> {
 
     /// Asks for an index of a table whose writers the statement locks out, and returns it with its new tree.
     pub fn build_locked(&self, table: &Arc<Table>, index: Index) -> Result<Arc<Index>> {
-        let index = Arc::new(Index { tree: self.create_tree_in(table.oid)?.0.0, ..index });
-        self.submit_index(table, &index).map(|()| index)
+        Ok(self.build_all_locked(table, vec![index])?.remove(0))
+    }
+
+    /// Does the same for several indexes that enter the catalog together.
+    pub fn build_all_locked(&self, table: &Arc<Table>, indexes: Vec<Index>) -> Result<Vec<Arc<Index>>> {
+        let with_tree = |index| Ok(Arc::new(Index { tree: self.create_tree_in(table.oid)?.0.0, ..index }));
+        let indexes = indexes.into_iter().map(with_tree).collect::<Result<Vec<_>>>()?;
+        if !indexes.is_empty() {
+            self.submit_indexes(table, &indexes)?;
+        }
+        Ok(indexes)
     }
 
     /// Checks existing rows against a new constraint whose index does not reject conflicts by itself. Fails with 23505

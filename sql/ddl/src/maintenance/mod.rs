@@ -466,7 +466,7 @@ fn rebuild_trees(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, c
     let built: Vec<Arc<Index>> = match is_online {
         // Readers are locked out, too: one that has planned with an old tree must not take its snapshot after the switch.
         true => work.build_online(&old, &chosen)?,
-        false => chosen.into_iter().map(|index| work.build_locked(&old, index)).collect::<Result<_>>()?,
+        false => work.build_all_locked(&old, chosen)?,
     };
     let mut table = Table::clone(&old);
     for built in built {

@@ -78,8 +78,7 @@ impl DdlTransaction<'_> {
 
     /// Takes the submitted work in the form in which it can run online. `before` is the catalog with which the statement began.
     pub(super) fn take_online_plan(&self, before: &Catalog) -> Result<Plan> {
-        let mut plan = self.requests.plan.take();
-        plan.retarget(&self.catalog);
+        let mut plan = self.requests.take_plan(&self.catalog)?;
         plan.add_referenced(&self.catalog);
         let committed = self.committed_catalog()?;
         let manager = self.context.manager;

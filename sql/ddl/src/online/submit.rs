@@ -11,6 +11,7 @@ use alluvium_catalog::relations::progress::Registration;
 use alluvium_catalog::stored::{Definition, Dependency};
 use alluvium_catalog::{Catalog, ForeignKey, Index, Oid, Table};
 use alluvium_planner::plan::Expr;
+use alluvium_storage::TreeId;
 
 use super::follower::Follower;
 use super::obstacles::{NEW_SEQUENCE, calls_routine};
@@ -41,6 +42,8 @@ pub(crate) struct Requests {
     /// The name of the statement in the progress views.
     pub(super) command: Option<&'static str>,
     pub(super) plan: RefCell<Plan>,
+    /// The trees of the submitted indexes that no descriptor in the catalog has named yet.
+    pub(super) unwritten_indexes: RefCell<BTreeSet<TreeId>>,
     /// The strongest mode for each object that the statement has asked to lock.
     pub(super) locks: RefCell<BTreeMap<Oid, TableLockMode>>,
     /// A sentence that says why the statement cannot run online.
@@ -70,6 +73,30 @@ impl Requests {
     pub(super) fn abandon(&self) -> SqlError {
         self.is_abandoned.set(true);
         SqlError::internal("a run of a schema change has been abandoned")
+    }
+
+    /// Notes that a descriptor is written to the catalog.
+    pub fn note_written(&self, table: &Table) {
+        let mut unwritten = self.unwritten_indexes.borrow_mut();
+        for index in &table.indexes {
+            unwritten.remove(&index.tree());
+        }
+    }
+
+    /// Takes the outstanding work, directed at the descriptors of a catalog. An index that the catalog lacks counts as dropped, and is
+    /// not built. It is therefore an error if the index has never been there, because it would stay empty.
+    pub(super) fn take_plan(&self, catalog: &Catalog) -> Result<Plan> {
+        let mut plan = self.plan.take();
+        let unwritten = self.unwritten_indexes.take();
+        let mut indexes = plan.passes.iter().flat_map(|pass| &pass.indexes);
+        if let Some(index) = indexes.find(|index| unwritten.contains(&index.tree())) {
+            return Err(SqlError::internal(format!(
+                "index \"{}\" is to be built, but is not in the catalog",
+                index.name
+            )));
+        }
+        plan.retarget(catalog);
+        Ok(plan)
     }
 
     /// Returns whether a rewrite of a table is outstanding. The trees in its descriptor are then still empty.
@@ -110,11 +137,12 @@ impl DdlTransaction<'_> {
         })
     }
 
-    /// Asks for the new, empty tree of an index to be filled, and for its constraint to be validated.
-    pub fn submit_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
-        self.submit(table, self.builds_at_once(std::slice::from_ref(index)), |pass| {
-            pass.indexes.push(Arc::clone(index))
-        })
+    /// Asks for the new, empty trees of some indexes to be filled, and for their constraints to be validated. The caller must write
+    /// a descriptor with these indexes before it submits other work.
+    pub fn submit_indexes(&self, table: &Arc<Table>, indexes: &[Arc<Index>]) -> Result<()> {
+        self.submit(table, self.builds_at_once(indexes), |pass| pass.indexes.extend_from_slice(indexes))?;
+        self.requests.unwritten_indexes.borrow_mut().extend(indexes.iter().map(|index| index.tree()));
+        Ok(())
     }
 
     /// Asks for a test of all rows. The statement fails with `error` if a row violates it.
@@ -217,8 +245,7 @@ impl DdlTransaction<'_> {
         // A rehearsal lacks the locks for the work, and an adoption has done it already.
         let may_work = matches!(self.requests.stage, Stage::Immediate | Stage::Blocking);
         assert!(may_work, "work runs in a stage that only collects it");
-        let mut plan = self.requests.plan.take();
-        plan.retarget(&self.catalog);
+        let plan = self.requests.take_plan(&self.catalog)?;
         if !plan.passes.iter().any(|pass| may_run_code(&pass.indexes)) {
             return self.run_blocking(plan);
         }

@@ -413,7 +413,7 @@ impl DdlTransaction<'_> {
             self.validate_foreign_key(old, &table.foreign_keys[old.foreign_keys.len()])?;
         }
         if table.indexes.len() > old.indexes.len() {
-            self.submit_index(old, &table.indexes[old.indexes.len()])?;
+            self.submit_indexes(old, &table.indexes[old.indexes.len()..][..1])?;
         }
         self.put_table(table)
     }

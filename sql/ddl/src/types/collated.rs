@@ -176,9 +176,11 @@ impl DdlTransaction<'_> {
     /// Rebuilds the indexes of a table for which `is_chosen` holds, and writes the table's descriptor.
     pub fn rebuild_indexes(&mut self, mut table: Table, is_chosen: impl Fn(&Index) -> bool) -> Result<()> {
         let rows = Arc::new(table.clone());
-        for index in table.indexes.iter_mut().filter(|index| is_chosen(index)) {
-            self.context.transaction.drop_tree(index.tree())?;
-            *index = self.build_locked(&rows, Index::clone(index))?;
+        let chosen: Vec<&mut Arc<Index>> = table.indexes.iter_mut().filter(|index| is_chosen(index)).collect();
+        chosen.iter().try_for_each(|index| self.context.transaction.drop_tree(index.tree()))?;
+        let built = self.build_all_locked(&rows, chosen.iter().map(|index| Index::clone(index)).collect())?;
+        for (index, built) in chosen.into_iter().zip(built) {
+            *index = built;
         }
         self.put_table(table)?;
         self.next_step_at_newest()
