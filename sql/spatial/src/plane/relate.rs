@@ -10,8 +10,9 @@ use geo::coordinate_position::CoordPos;
 use geo::dimensions::Dimensions;
 use geo::{Geometry, LineString, MultiLineString, MultiPoint, MultiPolygon, Point, Polygon, Relate};
 
-use super::edges::Outline;
+use super::edges::{Edge, Outline};
 use super::noding::vertices_to_insert;
+use crate::box_tree::BoxTree;
 use crate::errors::invalid;
 use crate::shape::{Part, is_closed};
 use crate::{Kind, Vertex};
@@ -43,6 +44,7 @@ impl Matrix {
             announce_long_work();
         }
         let inserted = vertices_to_insert(&outlines[0], &outlines[1])?;
+        let _reserved_pieces = memory::reserve(estimate_pieces(&outlines, &inserted)? * ITEM_BYTES)?;
         let (into_a, into_b) = inserted.split_at(inserted.len().min(outlines[0].edges.len()));
         let a = convert(a, into_a)?;
         let b = convert(b, into_b)?;
@@ -100,6 +102,35 @@ fn estimate(a: &Outline, b: &Outline) -> Result<usize> {
         }
     }
     Ok(edges + crossings)
+}
+
+/// Returns the number of edges after the vertices are inserted, or 54000 if `geo` would take too long for them. Edges that overlap
+/// are all divided at each crossing, so their pieces can have far more pairs than [`estimate`] has counted.
+fn estimate_pieces(outlines: &[Outline; 2], inserted: &[Vec<[f64; 2]>]) -> Result<usize> {
+    if inserted.is_empty() {
+        return Ok(0);
+    }
+    let mut pieces = Vec::new();
+    for (edge, inner) in outlines.iter().flat_map(|outline| &outline.edges).zip(inserted) {
+        let mut start = edge.start;
+        for end in inner.iter().copied().chain([edge.end]) {
+            pieces.push(Edge { start, end });
+            start = end;
+        }
+        if pieces.len() > MAX_EDGES {
+            return Err(too_complex());
+        }
+    }
+    let tree = BoxTree::new(pieces.iter().map(Edge::extent))?;
+    let mut candidates = 0;
+    let is_too_much = tree.any_pair(&tree, 0.0, &mut |_, _| {
+        candidates += 1;
+        Ok(candidates > MAX_CANDIDATES)
+    })?;
+    if pieces.len() > 1000 {
+        announce_long_work();
+    }
+    if is_too_much { Err(too_complex()) } else { Ok(pieces.len()) }
 }
 
 pub(super) fn too_complex() -> SqlError {
