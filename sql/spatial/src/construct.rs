@@ -8,18 +8,26 @@ use crate::shape::{Part, Shape, is_closed};
 use crate::systems::normal_srid;
 use crate::{Dimensions, Kind, Vertex};
 
+/// Gives every NaN the same bits. The sign of a computed NaN depends on the processor, and shapes are compared by their bytes.
+fn with_one_nan(vertex: Vertex) -> Vertex {
+    let nan = f64::from_bits(0x7ff8 << 48);
+    let [x, y, z, m] = [vertex.x, vertex.y, vertex.z, vertex.m].map(|value| if value.is_nan() { nan } else { value });
+    Vertex { x, y, z, m }
+}
+
 /// Makes a point (Point, MakePoint).
 pub fn point(vertex: Vertex, dimensions: Dimensions, srid: i32) -> Result<Vec<u8>> {
-    Shape { srid: normal_srid(srid), dimensions, part: Part::path(Kind::Point, vec![vertex]) }.store()
+    Shape { srid: normal_srid(srid), dimensions, part: Part::path(Kind::Point, vec![with_one_nan(vertex)]) }.store()
 }
 
 /// Makes a line from the vertices of a built-in `path`.
 pub fn line(vertices: Vec<Vertex>) -> Result<Vec<u8>> {
-    Shape::flat(0, Part::path(Kind::LineString, vertices)).store()
+    Shape::flat(0, Part::path(Kind::LineString, vertices.into_iter().map(with_one_nan).collect())).store()
 }
 
 /// Makes a polygon from the vertices of a built-in `polygon`, and closes its ring.
 pub fn polygon(mut vertices: Vec<Vertex>) -> Result<Vec<u8>> {
+    vertices.iter_mut().for_each(|vertex| *vertex = with_one_nan(*vertex));
     if !is_closed(&vertices) {
         vertices.push(vertices[0]);
     }
@@ -32,6 +40,7 @@ pub fn make_envelope(low: [f64; 2], high: [f64; 2], srid: i32) -> Result<Vec<u8>
 }
 
 fn rectangle(low: Vertex, high: Vertex) -> Part {
+    let [low, high] = [low, high].map(with_one_nan);
     Part::path(Kind::Polygon, vec![low, Vertex { y: high.y, ..low }, high, Vertex { y: low.y, ..high }, low])
 }
 
@@ -182,6 +191,7 @@ pub fn snap_to_grid(stored: &[u8], origin: Vertex, size: Vertex) -> Result<Vec<u
         snap(&mut vertex.y, origin.y, size.y);
         snap(&mut vertex.z, origin.z, if z { size.z } else { 0.0 });
         snap(&mut vertex.m, origin.m, if m { size.m } else { 0.0 });
+        *vertex = with_one_nan(*vertex);
         Ok(())
     })?;
     remove_collapsed(&mut shape.part);

@@ -91,6 +91,12 @@ fn coordinates_that_could_overflow_are_refused() {
 }
 
 #[test]
+fn the_sign_of_a_computed_nan_is_not_stored() {
+    let point = |x| crate::construct::point(crate::Vertex::new(x, 1.0), crate::Dimensions::default(), 0).unwrap();
+    assert_eq!(point(f64::NAN), point(-f64::NAN));
+}
+
+#[test]
 fn too_many_crossings_are_refused() {
     let zigzag = |vertex: fn(i32) -> String| {
         shape(&format!("LINESTRING({})", (0..1100).map(vertex).collect::<Vec<_>>().join(",")))
