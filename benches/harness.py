@@ -71,6 +71,20 @@ def exact_cpu_seconds(pid):
     return time.clock_gettime((~pid << 3) | 2)
 
 
+def stored_mib(directory):
+    total = 0
+    for parent, _, names in os.walk(directory):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                total += os.path.getsize(os.path.join(parent, name))
+    return total >> 20
+
+
+def resident_mib(process):
+    with open(f"/proc/{process.pid}/status") as status:
+        return int(re.search(r"VmRSS:\s*(\d+)", status.read()).group(1)) >> 10
+
+
 def postgres_identity():
     """Who PostgreSQL's programs run as: they refuse to run as root."""
     if os.getuid() != 0:

@@ -43,11 +43,11 @@ def program(name):
     return found
 
 
-def run(*command, timeout=600):
+def run(*command, timeout=600, environment=None):
     """The standard output of a command that must succeed."""
     command = [str(word) for word in command]
     try:
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout)
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout, env=environment)
     except (subprocess.TimeoutExpired, FileNotFoundError) as error:
         raise Failure(str(error)) from error
     if done.returncode != 0:
