@@ -34,9 +34,13 @@ class Application:
     """
 
     def __init__(self, directory, logs, timeline):
-        self.directory, self.logs, self.timeline = directory / self.name, logs, timeline
+        self.directory = directory / self.name
+        self.logs = logs
+        self.timeline = timeline
         self.directory.mkdir()
-        self.port, self.password, self.token = harness.free_port(), secrets.token_hex(16), secrets.token_hex(16)
+        self.port = harness.free_port()
+        self.password = secrets.token_hex(16)
+        self.token = secrets.token_hex(16)
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.directory), "LC_ALL": "C.UTF-8"}
         self.processes = []
         # The time since which it runs on Alluvium.
@@ -88,7 +92,9 @@ def node_packages():
 class Gitea(Application):
     """A forge in Go, with XORM and lib/pq. Its users open, discuss, search and close issues."""
 
-    name, gateway, table = "gitea", "gateway1", "issue"
+    name = "gitea"
+    gateway = "gateway1"
+    table = "issue"
     # A queue of Gitea logs an error, and then in a second line that it will try again.
     error_line = r"\[[EF]\](?! Queue .* backoff for a few seconds)|^panic"
     facts = """SELECT 'issue ' || name, CASE WHEN is_closed THEN 'closed' ELSE 'open' END FROM issue
@@ -138,7 +144,9 @@ class Gitea(Application):
 class Queue(Application):
     """pg-boss, a job queue in JavaScript, with node-postgres. Its users send, fetch and complete jobs."""
 
-    name, gateway, table = "queue", "gateway2", "pgboss.job"
+    name = "queue"
+    gateway = "gateway2"
+    table = "pgboss.job"
     error_line = r"^ERROR|Error"
     facts = """SELECT 'job ' || (data ->> 'key'), 'sent' FROM pgboss.job WHERE name = 'work'
         UNION ALL SELECT 'result ' || (data ->> 'key'), output ->> 'by' FROM pgboss.job WHERE name = 'work' AND state = 'completed'"""
@@ -170,13 +178,17 @@ class Queue(Application):
 class JupyterHub(Application):
     """A server of notebooks in Python, with SQLAlchemy and psycopg2. Its administrators add, change and remove users and tokens."""
 
-    name, gateway, table = "jupyterhub", "gateway1", "users"
+    name = "jupyterhub"
+    gateway = "gateway1"
+    table = "users"
     # The last line of a traceback.
     error_line = r"^\s*(\w+\.)*(\w+(Error|Exception)|errors\.\w+): "
     facts = "SELECT 'user ' || name, CASE WHEN admin THEN 'administrator' ELSE 'ordinary' END FROM users"
 
     def launch(self, url):
-        packages, public, routes = node_packages(), harness.free_port(), harness.free_port()
+        packages = node_packages()
+        public = harness.free_port()
+        routes = harness.free_port()
         hub = {
             "db_url": url.replace("postgresql:", "postgresql+psycopg2:"),
             "bind_url": f"http://127.0.0.1:{public}",

@@ -30,7 +30,9 @@ class Cluster(Clients):
     """The services that `compose up` starts, with continuous backups and the read pool `reads`."""
 
     def __init__(self, directory, logs, binary, compute_memory_mib):
-        self.directory, self.logs, self.compute_memory_mib = directory, logs, compute_memory_mib
+        self.directory = directory
+        self.logs = logs
+        self.compute_memory_mib = compute_memory_mib
         self.services = yaml.safe_load(COMPOSE_FILE.read_text())["services"]
         self.servers = [name for name, service in self.services.items() if service.get("restart") == "unless-stopped" and not service.get("profiles")]
         self.binaries = dict.fromkeys(self.services, binary)
@@ -106,10 +108,12 @@ class Cluster(Clients):
         if name == "control":
             return wait_for("control", lambda: self.api("clusters"))
         if name == "store":
-            url, authority = "https://store:9000/minio/health/cluster", "store"
+            url = "https://store:9000/minio/health/cluster"
+            authority = "store"
         else:
             scheme = "http" if name.startswith("gateway") else "https"
-            url, authority = f"{scheme}://{name}:{ADMIN_PORT}/{'healthz' if name.startswith(('pages', 'compactor')) else 'readyz'}", "cluster"
+            url = f"{scheme}://{name}:{ADMIN_PORT}/{'healthz' if name.startswith(('pages', 'compactor')) else 'readyz'}"
+            authority = "cluster"
         context = ssl.create_default_context(cafile=self.volume("secrets") / f"{authority}-authority.pem")
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
         return wait_for(f"{name} to be ready", lambda: opener.open(self.translate(name, url), timeout=10).close() is None)

@@ -72,7 +72,8 @@ def explain(error, events):
 
 def judge(timeline):
     """The number of documented errors by source and entry, and a line for each other error and each request that failed without one."""
-    counts, problems = collections.Counter(), []
+    counts = collections.Counter()
+    problems = []
     for error in timeline.errors:
         if entry := explain(error, timeline.events):
             counts[error.source, entry.name, f"docs/{entry.page}"] += 1

@@ -14,7 +14,9 @@ class Ledger:
     """A file with one line of JSON for each entry."""
 
     def __init__(self, path):
-        self.path, self.length, self.lock = path, 0, threading.Lock()
+        self.path = path
+        self.length = 0
+        self.lock = threading.Lock()
         self.file = open(path, "w", buffering=1)
 
     def append(self, **entry):
@@ -43,7 +45,8 @@ class Ledger:
 
     def differences(self, application, rows, length=None):
         """The facts in which rows of key and value contradict the ledger: those that are lost, wrong, doubled or never asked for."""
-        allowed, found = self.allowed(application, length), dict(rows)
+        allowed = self.allowed(application, length)
+        found = dict(rows)
         problems = [f"{application}: {key} exists {count} times" for key, count in collections.Counter(key for key, _ in rows).items() if count > 1]
         for key in sorted(allowed.keys() | found.keys()):
             if found.get(key) not in allowed[key]:

@@ -21,12 +21,18 @@ class Client:
     """A user of an application. It sends at most `rate` requests a second, and gives up a round at its first failure."""
 
     def __init__(self, application, number, rate, ledger, timeline):
-        self.application, self.number, self.rate, self.ledger, self.timeline = application, number, rate, ledger, timeline
+        self.application = application
+        self.number = number
+        self.rate = rate
+        self.ledger = ledger
+        self.timeline = timeline
         self.due = 0
 
     def request(self, *request):
         time.sleep(max(self.due - time.time(), 0))
-        begun, failure, is_moved = time.time(), None, self.application.moved
+        begun = time.time()
+        failure = None
+        is_moved = self.application.moved
         self.due = begun + 1 / self.rate
         try:
             return self.application.call(*request)
@@ -57,10 +63,12 @@ def read(cluster, timeline, rate):
     """Reads TPC-C's count of orders from the read pool. A session must never see an older state than it has seen."""
     connection = None
     while not timeline.is_over.wait(1 / rate):
-        begun, failure = time.time(), None
+        begun = time.time()
+        failure = None
         try:
             if not connection or connection.closed:
-                connection, seen = psycopg2.connect(cluster.url("tpcc", gateway="gateway2", port="read")), 0
+                connection = psycopg2.connect(cluster.url("tpcc", gateway="gateway2", port="read"))
+                seen = 0
                 connection.autocommit = True
             cursor = connection.cursor()
             cursor.execute(NEXT_ORDERS)
@@ -75,7 +83,8 @@ def read(cluster, timeline, rate):
 class Tpcc:
     """`alluvium bench tpcc` through both gateways. Its rate is set by the number of terminals, which think as the specification says."""
 
-    name, table = "tpcc", "orders"
+    name = "tpcc"
+    table = "orders"
 
     def __init__(self, cluster, options):
         password = secrets.token_hex(16)
@@ -85,11 +94,14 @@ class Tpcc:
         self.command = [options.binary, "bench", "tpcc", "--url", f"postgres://tpcc:{password}@{hosts}/tpcc"]
         self.command += ["--warehouses", options.warehouses, "--percent", options.percent]
         run(*self.command, "--clients", 1, "--time", "1s", timeout=7200)
-        self.report, self.moved, self.process = cluster.logs / "tpcc.json", time.time(), None
+        self.report = cluster.logs / "tpcc.json"
+        self.moved = time.time()
+        self.process = None
 
     def start(self, terminals, seconds):
         options = ["--think", "--clients", terminals, "--time", f"{seconds:.0f}s", "--json", self.report]
-        self.begun, self.process = time.time(), Process([*self.command, *options], {}, self.report.with_suffix(".log"))
+        self.begun = time.time()
+        self.process = Process([*self.command, *options], {}, self.report.with_suffix(".log"))
 
     def problems(self):
         """Waits for the end of the run, which checks TPC-C's conditions of consistency."""

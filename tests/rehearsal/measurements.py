@@ -7,7 +7,9 @@ import time
 
 import harness
 
-MEMORY, FILES, STORAGE = "memory", "files", "storage"
+MEMORY = "memory"
+FILES = "files"
+STORAGE = "storage"
 # The second half of the quiet part may exceed the first by a fifth and by this much.
 ALLOWANCES = {MEMORY: 32, FILES: 16}
 TOLERANCE = 1.2
@@ -17,7 +19,8 @@ class Measurements:
     """Series of (time, value), by kind and name. Memory and storage are in MiB."""
 
     def __init__(self, cluster, timeline):
-        self.cluster, self.timeline = cluster, timeline
+        self.cluster = cluster
+        self.timeline = timeline
         self.series = {kind: collections.defaultdict(list) for kind in (MEMORY, FILES, STORAGE)}
 
     def run(self, interval_seconds):
@@ -41,7 +44,8 @@ class Measurements:
 
     def growth(self, begun, ended):
         """The series whose peak in the second half of a period is too far above that in the first."""
-        middle, problems = (begun + ended) / 2, []
+        middle = (begun + ended) / 2
+        problems = []
         for kind, allowance in ALLOWANCES.items():
             for name, points in self.series[kind].items():
                 first = max((value for moment, value in points if begun <= moment < middle), default=0)

@@ -7,7 +7,11 @@ import statistics
 
 from measurements import FILES, MEMORY, STORAGE
 
-WIDTH, HEIGHT, LEFT, TOP, BOTTOM = 1100, 210, 56, 28, 22
+WIDTH = 1100
+HEIGHT = 210
+LEFT = 56
+TOP = 28
+BOTTOM = 22
 INTERVALS = 120
 SHOWN_PROBLEMS = 6
 COLOURS = ["#1f6fb2", "#d9730d", "#2e8b57", "#b5348c", "#6b5bd2", "#8a6d1f"]
@@ -44,7 +48,8 @@ def chart(title, series, timeline, ended, is_logarithmic=False):
         share = lambda value: value / ticks[-1]
     x = lambda moment: round(LEFT + (WIDTH - LEFT - 20) * (moment - timeline.begun) / (ended - timeline.begun), 1)
     y = lambda value: round(HEIGHT - BOTTOM - (HEIGHT - BOTTOM - TOP) * share(value), 1)
-    parts, legend = [], []
+    parts = []
+    legend = []
     for number, event in enumerate(timeline.events, 1):
         box = f'x="{x(event.begun)}" y="{TOP}" width="{max(x(event.ended) - x(event.begun) - 1, 1):.1f}" height="{HEIGHT - TOP - BOTTOM}"'
         parts.append(f'<rect {box} fill="{"#f6d5d2" if event.tiers else "#e4e7ec"}"><title>{html.escape(event.name)}</title></rect>')
@@ -66,7 +71,8 @@ def chart(title, series, timeline, ended, is_logarithmic=False):
 
 def write(path, summary, verdicts, counts, timeline, ended, measurements, tpcc):
     """`verdicts` has a list of problems for each claim, and `counts` is the first result of `errors.judge`."""
-    seconds, latencies = (ended - timeline.begun) / INTERVALS, collections.defaultdict(list)
+    seconds = (ended - timeline.begun) / INTERVALS
+    latencies = collections.defaultdict(list)
     for request in timeline.requests:
         latencies[request.source].append((request.begun, (request.ended - request.begun) * 1000))
     outcomes = [(claim, "\n".join([f"FAILED ({len(problems)})", *problems[:SHOWN_PROBLEMS]]) if problems else "yes") for claim, problems in verdicts.items()]

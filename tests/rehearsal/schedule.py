@@ -16,8 +16,13 @@ class Schedule:
     """The steps. `programs` are the applications, and `source` is the PostgreSQL on which they begin."""
 
     def __init__(self, cluster, timeline, ledger, programs, source, options):
-        self.cluster, self.timeline, self.ledger, self.programs, self.source = cluster, timeline, ledger, programs, source
-        self.binary, self.seconds = options.binary, options.minutes * 60
+        self.cluster = cluster
+        self.timeline = timeline
+        self.ledger = ledger
+        self.programs = programs
+        self.source = source
+        self.binary = options.binary
+        self.seconds = options.minutes * 60
         # The length of the ledger at each restore point.
         self.lengths = {}
         # The time for which a killed process stays away.
@@ -25,7 +30,8 @@ class Schedule:
 
     def run(self):
         """Runs all steps. Returns the time at which the quiet part began."""
-        cluster, begun = self.cluster, time.time()
+        cluster = self.cluster
+        begun = time.time()
         primary = lambda: cluster.node("primary", "PRIMARY")
         steps = [
             (0.06, self.upgrade),
@@ -100,7 +106,8 @@ class Schedule:
 
     def rotate_key(self):
         """Replaces the master key as docs/deployment/encryption.md says. The later restarts and the restore have only the new one."""
-        cluster, key = self.cluster, secrets.token_hex(32)
+        cluster = self.cluster
+        key = secrets.token_hex(32)
 
         def distribute(keys):
             (cluster.volume("own") / "encryption-key").write_text("\n".join(keys) + "\n")
@@ -113,8 +120,11 @@ class Schedule:
 
     def branch(self, restore_point=None):
         """Compares a new branch with the ledger, and then deletes rows in it. The final comparison would find them missing in `main`."""
-        cluster, name, length = self.cluster, f"trial-{secrets.token_hex(2)}", self.lengths.get(restore_point, self.ledger.length)
-        moved, user = [each for each in self.programs if each.moved], f"pg_branch.{name}.postgres"
+        cluster = self.cluster
+        name = f"trial-{secrets.token_hex(2)}"
+        length = self.lengths.get(restore_point, self.ledger.length)
+        moved = [each for each in self.programs if each.moved]
+        user = f"pg_branch.{name}.postgres"
         with self.timeline.event(f"branch from {restore_point or 'now'}"):
             cluster.ctl("branch", "create", name, *(["--restore-point", restore_point] if restore_point else []))
             for problem in applications.differences(cluster, self.ledger, moved, length, user=user)[:10]:

@@ -17,7 +17,10 @@ class Timeline:
 
     def __init__(self):
         self.begun = time.time()
-        self.requests, self.errors, self.events, self.problems = [], [], [], []
+        self.requests = []
+        self.errors = []
+        self.events = []
+        self.problems = []
         self.is_over = threading.Event()
         self.threads = []
 
