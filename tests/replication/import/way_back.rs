@@ -53,3 +53,12 @@ fn the_subscription_ignores_the_role_that_is_stored_with_the_database() {
     // A worker begins with the settings of a new session of the subscription's owner.
     assert_eq!(run(import.source, "SELECT current_user"), "postgres");
 }
+
+#[test]
+fn a_stored_session_user_has_no_effect_on_either_side() {
+    let import = Move::new("postgres", "app");
+    run(import.source, "ALTER DATABASE postgres SET session_authorization = shop");
+    import.ctl(&super::START);
+    import.ctl(&super::CUTOVER);
+    assert_eq!(import.at_target("SELECT session_user"), "postgres");
+}

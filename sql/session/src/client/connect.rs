@@ -101,7 +101,7 @@ impl Server {
         // A stored default that is not valid must not keep a client out. The client's own settings come last and win.
         let set_all = || {
             for (stored, source) in stored_defaults(&own, database, role) {
-                for (name, value) in stored.iter().filter(|(name, _)| !budget::is_budget(name)) {
+                for (name, value) in stored.iter().filter(|(name, _)| applies_at_login(name)) {
                     match set(&mut settings, name, value) {
                         Ok(()) => settings.note_source(name, source),
                         Err(error) => invalid.push(error),
@@ -232,6 +232,12 @@ impl Server {
             failed_files: Default::default(),
         })
     }
+}
+
+/// Returns whether a new session takes the stored value of a setting. As in PostgreSQL, a stored `session_authorization` has no
+/// effect. Otherwise the owner of a database could choose the session user of a superuser.
+fn applies_at_login(name: &str) -> bool {
+    !budget::is_budget(name) && !name.eq_ignore_ascii_case("session_authorization")
 }
 
 /// Returns the role and the database of a request, if both exist and allow connections.
