@@ -17,6 +17,11 @@ use crate::{Address, Context, failure, now};
 pub(crate) const ERROR_TEXT: &str = "nullif(concat_ws('; ', error_message, error_detail, 'table ' || error_table,
     'key ' || error_key, 'position ' || error_lsn), '')";
 
+/// Finds a value of `role`, other than `none`, that is stored for the session user in this database.
+const OWN_STORED_ROLE: &str = "SELECT 1 FROM pg_db_role_setting JOIN pg_roles r ON r.oid = setrole
+    JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting
+    WHERE rolname = session_user AND datname = current_database() AND setting ~ '^role=' AND setting <> 'role=none'";
+
 /// Writes are paused once the subscriber needs less than this time to catch up, or after `MAX_ROUNDS` rounds.
 const SMALL_LAG: Duration = Duration::from_millis(200);
 const MAX_ROUNDS: usize = 10;
@@ -85,11 +90,25 @@ impl Stream<'_> {
         drop_slot(self.from, name)?;
         // PostgreSQL's worker takes the `role` that the owner of the database has stored. It then runs that role's code without
         // restrictions, and the code can return to the subscription's owner. The setting of a role in a database has precedence.
-        if !self.to.is_alluvium {
-            let database = escape_identifier(self.to.database());
-            self.to.run(&format!("ALTER ROLE SESSION_USER IN DATABASE {database} SET role = none"))?;
+        let create = format!("CREATE SUBSCRIPTION {name} CONNECTION {connection} PUBLICATION {name} WITH ({options})");
+        if self.to.is_alluvium {
+            return self.to.run(&create);
         }
-        self.to.run(&format!("CREATE SUBSCRIPTION {name} CONNECTION {connection} PUBLICATION {name} WITH ({options})"))
+        if self.to.exists(OWN_STORED_ROLE)? {
+            return Err(failure(format!(
+                "the role of this command has a stored value of `role` at the {}, which the subscription would replace; \
+                 use another role, or reset that value",
+                self.to.side
+            )));
+        }
+        let alter = format!("ALTER ROLE SESSION_USER IN DATABASE {}", escape_identifier(self.to.database()));
+        self.to.run(&format!("{alter} SET role = none"))?;
+        let outcome = self.to.run(&create);
+        // Only the removal of a subscription resets the value. After a lost connection, the subscription may exist.
+        if outcome.is_err() && has_subscription(self.to, name).is_ok_and(|exists| !exists) {
+            self.to.run(&format!("{alter} RESET role"))?;
+        }
+        outcome
     }
 
     /// Returns the tables whose changes the stream carries. A table that was dropped and created again is not among

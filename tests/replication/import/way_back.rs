@@ -62,3 +62,12 @@ fn a_stored_session_user_has_no_effect_on_either_side() {
     import.ctl(&super::CUTOVER);
     assert_eq!(import.at_target("SELECT session_user"), "postgres");
 }
+
+#[test]
+fn the_way_back_does_not_replace_the_stored_role_of_the_importing_role() {
+    let import = Move::new("postgres", "app");
+    import.ctl(&super::START);
+    run(import.source, "ALTER ROLE postgres IN DATABASE postgres SET role = shop");
+    import.fails(&super::CUTOVER, &["has a stored value of `role`"]);
+    assert_eq!(run(import.source, "SELECT current_user"), "shop");
+}
