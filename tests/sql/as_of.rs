@@ -174,6 +174,8 @@ async fn an_unchanged_guard_does_not_lead_to_a_replaced_one() {
         CREATE VIEW masked AS SELECT mask(n) FROM hidden; CREATE VIEW kept AS SELECT min(n) FROM hidden;
         CREATE FUNCTION peek() RETURNS int SECURITY DEFINER LANGUAGE sql AS 'SELECT max(n) FROM below';
         CREATE FUNCTION total() RETURNS bigint SECURITY DEFINER LANGUAGE sql AS 'SELECT count(*) FROM hidden';
+        CREATE TABLE people AS TABLE hidden;
+        CREATE FUNCTION person() RETURNS int SECURITY DEFINER LANGUAGE sql AS 'SELECT max(n) FROM people';
         CREATE FUNCTION admits(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN mask($1) > 0; END'";
     expect(&root, &[(before, "")]).await;
     let set = format!("SET alluvium.as_of = '{}'", ask(&root, "SELECT pg_current_wal_flush_lsn()").await);
@@ -181,6 +183,7 @@ async fn an_unchanged_guard_does_not_lead_to_a_replaced_one() {
         CREATE OR REPLACE FUNCTION mask(int) RETURNS int LANGUAGE sql AS 'SELECT 0';
         ALTER TABLE by_function ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON by_function USING (admits(n));
         ALTER TABLE by_view ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON by_view USING (n IN (TABLE above));
+        ALTER TABLE people RENAME TO all_people; CREATE VIEW people AS SELECT n FROM all_people WHERE n = 1;
         ALTER TABLE moved SET SCHEMA private; GRANT SELECT ON above, masked, kept, by_function, by_view TO visitor";
     expect(&root, &[(after, "")]).await;
     let mut config = program.config();
@@ -193,6 +196,7 @@ async fn an_unchanged_guard_does_not_lead_to_a_replaced_one() {
         ("TABLE by_function", "42501"),
         ("TABLE by_view", "42501"),
         ("TABLE moved", "42501"),
+        ("SELECT person()", "42501"),
         ("TABLE kept", "1"),
         ("SELECT total()", "3"),
     ];

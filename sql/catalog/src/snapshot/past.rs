@@ -99,7 +99,15 @@ fn outdated_objects(then: &Catalog, today: &Catalog) -> BTreeSet<Oid> {
     let stored = then.tables().map(|table| table.oid).chain(sequences).filter(is_gone);
     let views = then.views().map(|view| view.oid).filter(|oid| is_gone(oid) || !has_same_view(then, today, *oid));
     let routines = then.functions().map(|function| function.oid).filter(|oid| !has_same_routine(then, today, *oid));
-    let mut newest: BTreeSet<Oid> = stored.chain(views).chain(routines).collect();
+    // The name of a renamed relation may mean another one today, which shows less.
+    let is_renamed = |oid: &Oid| {
+        let name_in = |catalog: &Catalog| catalog.relation_by_oid(*oid).map(|relation| relation.name().to_owned());
+        name_in(then) != name_in(today)
+    };
+    let relations = then.tables().map(|table| table.oid).chain(then.views().map(|view| view.oid));
+    let renamed: BTreeSet<Oid> = relations.filter(is_renamed).collect();
+    let misled = if renamed.is_empty() { Vec::new() } else { users_by_name(&renamed, then) };
+    let mut newest: BTreeSet<Oid> = stored.chain(views).chain(routines).chain(misled).collect();
     let mut outdated = BTreeSet::new();
     while !newest.is_empty() {
         outdated.extend(&newest);
@@ -117,7 +125,12 @@ fn users_of(objects: &BTreeSet<Oid>, catalog: &Catalog) -> BTreeSet<Oid> {
     let operators = catalog.operators().map(|operator| operator.oid);
     let routines = functions.chain(operators).chain(catalog.casts().map(|cast| cast.oid));
     let bound = routines.filter(|oid| catalog.edges_of(*oid).iter().any(|(_, dependency)| is_one(dependency)));
-    // A body that is a string has no dependencies. It counts as a user if it has the name of an object, or builds its statements.
+    views.chain(bound).chain(users_by_name(objects, catalog)).collect()
+}
+
+/// Returns the routines whose body is a string that may use one of some objects. Such a body has no dependencies. It counts as a
+/// user if it has the name of an object, or builds its statements.
+fn users_by_name(objects: &BTreeSet<Oid>, catalog: &Catalog) -> Vec<Oid> {
     let name_of = |oid: &Oid| {
         let relation = catalog.relation_by_oid(*oid).map(|relation| relation.name().to_lowercase());
         let function = || Some(catalog.function(*oid)?.name.to_lowercase());
@@ -128,7 +141,7 @@ fn users_of(objects: &BTreeSet<Oid>, catalog: &Catalog) -> BTreeSet<Oid> {
         let source = function.source.to_lowercase();
         function.body.is_none() && words.iter().any(|word| has_word(&source, word))
     });
-    views.chain(bound).chain(unbound.map(|function| function.oid)).collect()
+    unbound.map(|function| function.oid).collect()
 }
 
 /// Returns whether a text has a name or an operator, other than as a part of a longer name.
