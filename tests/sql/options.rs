@@ -264,6 +264,19 @@ async fn statements_are_logged_without_passwords() {
 }
 
 #[tokio::test]
+async fn the_query_of_a_named_portal_is_logged_once() {
+    let (server, mut admin) = Server::start("SET log_statement = 'all'").await;
+    let transaction = admin.transaction().await.expect("a transaction");
+    let portal = transaction.bind("SELECT 'in parts' FROM generate_series(1, 3)", &[]).await.expect("a valid query");
+    for _ in 0..2 {
+        transaction.query_portal(&portal, 2).await.expect("some rows");
+    }
+    transaction.batch_execute("SELECT 'last'").await.expect("a valid query");
+    let log = server.log_with("'last'").await;
+    assert_eq!(log.lines().filter(|line| line.contains("'in parts'")).count(), 1, "{log}");
+}
+
+#[tokio::test]
 async fn the_log_has_the_format_of_postgres_on_request() {
     let setup = "ALTER ROLE app SET log_connections = on; ALTER ROLE app SET log_disconnections = on; \
         ALTER ROLE app SET log_min_duration_statement = 0; ALTER ROLE app SET log_statement = ddl";

@@ -64,6 +64,8 @@ pub struct Portal {
     earlier_eval: Option<EarlierEval>,
     /// The count of the changes of settings that the started portal knows.
     settings_changes: Option<u64>,
+    /// Whether [`Session::open_bound`] has started the portal, and no Execute message has come for it yet.
+    pub(crate) awaits_execute: bool,
     /// The number of savepoints when the portal was created or started. A rollback to any of those savepoints drops the
     /// portal.
     pub(crate) savepoints: usize,
@@ -329,6 +331,7 @@ impl Session {
         }
         let portal = self.set_started(name, state);
         portal.is_bulk = plan.bulk;
+        portal.awaits_execute = true;
         portal.started_plan = Some(plan);
         Ok(())
     }
@@ -444,10 +447,10 @@ impl Session {
         self.count_without_commit();
         self.has_open_work = true;
         // COMMIT takes its portal with it.
-        let prepared = self
-            .portals
-            .get_mut(name)
-            .map(|portal| (portal.prepared.clone(), portal.spent_us, portal.io.take(), portal.suspended_rows));
+        let prepared = self.portals.get_mut(name).map(|portal| {
+            portal.awaits_execute = false;
+            (portal.prepared.clone(), portal.spent_us, portal.io.take(), portal.suspended_rows)
+        });
         let reads_before = self.context.server.store.page_reads();
         let writes_before = LogWrites::of_thread();
         let begun_us = (self.context.server.clock)();
@@ -899,6 +902,7 @@ impl Portal {
             executed: None,
             earlier_eval: None,
             settings_changes: None,
+            awaits_execute: false,
             savepoints: 0,
             of_cursor: false,
             made_us: None,

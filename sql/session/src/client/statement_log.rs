@@ -43,7 +43,8 @@ impl Session {
         let mut is_text_logged = false;
         if settings.statements.is_some()
             && let Request::Execute(name) = request
-            && let Some(portal) = self.portals.get(name).filter(|portal| matches!(portal.state, State::New))
+            && let Some(portal) = self.portals.get(name)
+            && (matches!(portal.state, State::New) || portal.awaits_execute)
             && let Some(parsed) = &portal.prepared.parsed
         {
             is_text_logged = self.log_start(Phase::Execute, &parsed.ast, portal.text());
