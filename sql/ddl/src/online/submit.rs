@@ -12,6 +12,7 @@ use alluvium_catalog::stored::{Definition, Dependency};
 use alluvium_catalog::{Catalog, ForeignKey, Index, Oid, Table};
 use alluvium_planner::plan::Expr;
 use alluvium_storage::TreeId;
+use alluvium_types::DataType;
 
 use super::follower::Follower;
 use super::obstacles::{NEW_SEQUENCE, calls_routine};
@@ -196,6 +197,26 @@ impl DdlTransaction<'_> {
         let reason = format!("Function {} must be called before the rows are read.", function.name());
         self.requests.obstacle.replace(Some(reason));
         Err(self.requests.abandon())
+    }
+
+    /// Prepares the making of a value of some type, even from a literal. The check of a domain in that type may call a routine, which
+    /// must not read trees that are still empty.
+    pub fn prepare_value(&self, data_type: DataType) -> Result<()> {
+        let fills = |pass: &Pass| pass.is_rewrite() || !pass.indexes.is_empty();
+        if !self.requests.plan.borrow().passes.iter().any(fills) {
+            return Ok(());
+        }
+        let types = self.catalog.objects_in([data_type]);
+        let domains = types.into_iter().filter_map(|oid| self.catalog.custom_type(oid)?.domain());
+        if !domains.flat_map(|domain| &domain.checks).any(|check| check.expression.calls_routines()) {
+            return Ok(());
+        }
+        if self.requests.is_rehearsal() {
+            let reason = "The check of a domain calls a function. Add the column in a statement of its own.";
+            self.requests.obstacle.replace(Some(reason.to_owned()));
+            return Err(self.requests.abandon());
+        }
+        if self.requests.stage == Stage::Blocking { self.run_submitted() } else { Ok(()) }
     }
 
     /// Prepares a change of a sequence. The existing rows get their values for a new column before that change.

@@ -273,6 +273,7 @@ impl DdlTransaction<'_> {
         let name = new.column.name.clone();
         let mut column = new.column;
         let at = old.columns.len();
+        self.prepare_value(column.data_type)?;
         let default = match (&column.default, column.identity) {
             (Some(default), _) => Some(self.check_default(default, &name, column.data_type)?),
             (None, Some(identity)) => {

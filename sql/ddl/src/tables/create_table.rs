@@ -203,6 +203,7 @@ impl DdlTransaction<'_> {
             Some(data_type) => data_type,
             None => column_type(self, &definition.data_type, &name)?,
         };
+        self.prepare_value(data_type)?;
         let mut column = Column::new(&name, data_type);
         if let Some(mode) = &definition.storage {
             super::tuning::set_storage(&mut column, &mode.name, self.context.eval)?;
