@@ -639,3 +639,20 @@ async fn a_database_that_was_put_back_from_a_copy_is_not_backed_up_among_its_lat
         assert_eq!(outcome.is_ok(), is_accepted, "{marks:?}: {outcome:?}");
     }
 }
+
+#[tokio::test]
+async fn a_copy_that_was_put_back_is_noticed_across_a_disaster_recovery() {
+    let backups = BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1);
+    let histories: [(u32, &[u64], bool); 4] =
+        [(0, &[2, 1], true), (1, &[3, 2, 1], true), (0, &[7, 1], false), (2, &[8, 7, 1], false)];
+    for (timeline, marks, is_accepted) in histories {
+        let source = database(&[(starts::STARTS_KEY, json!({ "count": marks.len(), "marks": marks }))]).await;
+        let (mut found, version) = RecoveryObject::read(&source.archive).await.unwrap().unwrap();
+        found.point.lineage.timeline = timeline;
+        found.fence = timeline;
+        found.swap(&source.archive, Some(&version)).await.unwrap();
+        let mut writer = BackupWriter::new(source, backups.clone());
+        let outcome = writer.run(BackupKind::OnDemand, RENEWAL.now, &Progress::default()).await;
+        assert_eq!(outcome.is_ok(), is_accepted, "{marks:?}: {outcome:?}");
+    }
+}

@@ -295,9 +295,8 @@ impl BackupWriter {
             ));
         }
         let starts = Starts::of(&point.state)?;
-        let is_put_back =
-            |inventory: &Inventory| inventory.ends.0 == point.lineage && !starts.continues(&inventory.starts);
-        if self.inventory.as_ref().is_some_and(is_put_back) {
+        // A disaster recovery keeps the starts, so this holds across timelines too.
+        if self.inventory.as_ref().is_some_and(|inventory| !starts.continues(&inventory.starts)) {
             return Err(BackupError::Refused(
                 "the data directory was put back from a copy that is older than the newest backup: choose an empty location \
                  for further backups"
