@@ -79,7 +79,8 @@ fn jobs_run_at_the_target_from_the_cutover_until_the_rollback() {
     import.ctl(&["verify"]);
     run(import.source, "INSERT INTO cron.job VALUES (7, '1 second', 'INSERT INTO audit VALUES (-1)')");
     // The source lacks the first of these roles, and the second cannot log in there.
-    run(import.target, "CREATE ROLE gone SUPERUSER LOGIN; CREATE ROLE locked SUPERUSER LOGIN");
+    let powerful = "CREATE ROLE gone SUPERUSER LOGIN; CREATE ROLE locked SUPERUSER LOGIN";
+    run(import.target, &format!("SET default_transaction_read_only = off; {powerful}"));
     run(
         import.source,
         "CREATE ROLE locked;
