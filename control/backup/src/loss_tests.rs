@@ -648,9 +648,11 @@ async fn a_copy_that_was_put_back_is_noticed_across_a_disaster_recovery() {
     for (timeline, marks, is_accepted) in histories {
         let source = database(&[(starts::STARTS_KEY, json!({ "count": marks.len(), "marks": marks }))]).await;
         let (mut found, version) = RecoveryObject::read(&source.archive).await.unwrap().unwrap();
-        found.point.lineage.timeline = timeline;
-        found.fence = timeline;
-        found.swap(&source.archive, Some(&version)).await.unwrap();
+        if timeline != found.point.lineage.timeline {
+            found.point.lineage.timeline = timeline;
+            found.fence = timeline;
+            found.swap(&source.archive, Some(&version)).await.unwrap();
+        }
         let mut writer = BackupWriter::new(source, backups.clone());
         let outcome = writer.run(BackupKind::OnDemand, RENEWAL.now, &Progress::default()).await;
         assert_eq!(outcome.is_ok(), is_accepted, "{marks:?}: {outcome:?}");
