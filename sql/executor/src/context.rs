@@ -40,7 +40,8 @@ pub(super) struct Shape {
     pub(super) deferred_columns: Option<Arc<[ColumnDecoder]>>,
     /// The number of INSERT, UPDATE, DELETE and MERGE nodes.
     pub(super) writers: usize,
-    /// The greatest volatility of the user-defined functions that the plan calls, if it calls any.
+    /// The greatest volatility of the user-defined functions that the plan calls, if it calls any. Built-in functions that read
+    /// through the statement count too.
     pub(super) routines: Option<Volatility>,
     /// Whether a domain or partition check, which does not appear in the plan, calls a user-defined function.
     pub(super) has_hidden_routines: bool,
@@ -138,7 +139,7 @@ pub(crate) struct Context {
 
 impl Context {
     pub(super) fn new(mut exec: ExecContext, shape: &Shape, instrumented: bool) -> Self {
-        if shape.routines.is_some() {
+        if shape.routines.is_some() || shape.has_hidden_routines {
             Arc::make_mut(&mut exec.eval).set_statement(Some(exec.statement.clone()));
         }
         Self {

@@ -116,7 +116,9 @@ impl Compiler {
 
     /// Records a function call. The result of a subquery that calls a volatile function is not cached.
     fn note_call<F: Builtin>(&mut self, function: &FunctionRef<F>) {
-        if !function.is_builtin() || function.intrinsic() == Some(alluvium_types::functions::Intrinsic::Snapshot) {
+        // A built-in function that runs queries is like a routine: it reads through the calling statement, and may call any code.
+        let runs_queries = !function.is_builtin() || function.reach() == Reach::Snapshot;
+        if runs_queries || function.intrinsic() == Some(Intrinsic::Snapshot) {
             self.shape.routines = self.shape.routines.max(Some(function.volatility()));
             self.routine_calls += 1;
             self.shape.may_read_settings |= function.volatility() != Volatility::Immutable;
@@ -134,7 +136,10 @@ impl Compiler {
     }
 
     fn call(&mut self, function: &FunctionRef, args: &[Expr]) -> Result<CompiledExpr> {
-        self.note_call(function);
+        // Few domains have checks that run code, and `note_type` finds those.
+        if !function.is_domain_cast() {
+            self.note_call(function);
+        }
         // The binder may have given the call the type beneath the domain.
         if let [_, Expr::Literal { value: Datum::Oid(oid), .. }] = args
             && function.is_domain_cast()
