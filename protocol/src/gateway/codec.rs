@@ -1,4 +1,7 @@
 //! The fields of frames: numbers as in Protocol Buffers, and byte strings that follow their lengths.
+//!
+//! The frames are not messages of `prost`, because their fields have no tags. A gateway and a compute of different versions exchange them
+//! during a rolling upgrade, so a format with tags could only be added beside this one.
 
 use prost::encoding::{decode_varint, encode_varint};
 
