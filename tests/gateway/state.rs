@@ -91,6 +91,28 @@ fn a_large_unnamed_statement_pins_until_it_is_replaced() {
 }
 
 #[test]
+fn an_unnamed_statement_keeps_its_meaning_after_a_change_of_the_settings_that_read_it() {
+    let site = Site::start(1, "--park-after 0");
+    for (sql, setting) in [
+        (r"SELECT length('a\n' || 'b')", "SET standard_conforming_strings = off"),
+        ("SELECT length('äbcd')", "SET client_encoding = LATIN1"),
+    ] {
+        let mut session = site.connect();
+        // A named statement changes the setting, because a Query message would remove the unnamed statement.
+        session.send(&[&parse("change", setting), &parse("", sql), &execute("change", &[]), SYNC].concat());
+        assert_eq!(session.reply().kinds, "112CZ");
+        // Without a pin, the session would be parked before this request.
+        session.send(&[&execute("", &[]), SYNC].concat());
+        assert_eq!(session.reply().rows, ["4"], "{setting}");
+        session.send(&[&parse("", "SELECT 1"), SYNC].concat());
+        assert_eq!(session.reply().kinds, "1Z");
+        await_parked(&site, 1);
+        drop(session);
+        await_parked(&site, 0);
+    }
+}
+
+#[test]
 fn a_temporary_slot_pins_its_session() {
     let mut site = Site::start(2, "--park-after 0");
     let mut session = site.connect();
