@@ -11,6 +11,7 @@ mod routing;
 mod signals;
 mod state;
 mod streams;
+mod timeouts;
 
 use std::net::TcpStream;
 

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use crate::harness::conversation::{SYNC, execute, frame, parse, query};
-use crate::harness::gateway::Site;
+use crate::harness::conversation::{Conversation, SYNC, execute, frame, parse, query};
+use crate::harness::gateway::{Site, knock};
 use crate::harness::tools::psql_text;
 
 #[test]
@@ -55,6 +55,24 @@ fn a_flushed_call_that_has_committed_in_part_is_not_reported_as_rolled_back() {
     session.read_until(b"C");
     site.crash();
     super::assert_ended(&session.reply(), "57P01", "a partly committed request");
+}
+
+#[test]
+fn a_query_that_reports_an_idle_session_has_ended_the_messages_before_it() {
+    let site = Site::start(1, "");
+    let mut admin = site.connect_directly();
+    admin.text("CREATE TABLE t (a int)");
+    for mut session in [site.connect_directly(), site.connect()] {
+        for empty in ["", "-- ping"] {
+            session.send(&[parse("", "INSERT INTO t VALUES (1)"), execute("", &[]), query(empty)].concat());
+            assert_eq!((session.reply().kinds.as_str(), session.status), ("12CIZ", b'I'));
+            assert_eq!(admin.text("DELETE FROM t RETURNING a"), "1", "{empty:?}");
+        }
+    }
+    let mut replicating = Conversation::begin(knock(site.writes, "user\0postgres\0replication\0database\0"));
+    replicating.send(&[parse("", "INSERT INTO t VALUES (1)"), execute("", &[]), query("IDENTIFY_SYSTEM")].concat());
+    assert_eq!(replicating.reply().state(), Some("08P01"));
+    assert_eq!(replicating.text("SELECT count(*) FROM t"), "0");
 }
 
 #[test]

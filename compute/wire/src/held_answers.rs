@@ -40,6 +40,8 @@ struct State<S> {
     /// The future on which a write waits until the session's responses may be sent.
     waiting: Option<Pin<Box<dyn Future<Output = Result<(), SqlError>> + Send>>>,
     held: Vec<u8>,
+    /// The part of `held` that the socket has taken.
+    written_bytes: usize,
     /// Whether answers have been held since the stream was last flushed.
     is_holding: bool,
     /// Whether a task is retrying to send the buffered responses.
@@ -63,14 +65,15 @@ fn record(transcript: &mut Option<Transcript>, bytes: &[u8]) {
 
 impl<S: AsyncWrite + Unpin> State<S> {
     fn poll_flush(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.held.is_empty() {
-            match ready!(Pin::new(&mut self.stream).poll_write(task, &self.held))? {
+        while self.written_bytes < self.held.len() {
+            match ready!(Pin::new(&mut self.stream).poll_write(task, &self.held[self.written_bytes..]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                written => drop(self.held.drain(..written)),
+                written => self.written_bytes += written,
             }
         }
         ready!(Pin::new(&mut self.stream).poll_flush(task))?;
         self.held = Vec::new();
+        self.written_bytes = 0;
         self.is_holding = false;
         Poll::Ready(Ok(()))
     }
@@ -138,6 +141,7 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
             session,
             waiting: None,
             held: Vec::new(),
+            written_bytes: 0,
             is_holding: false,
             is_retrying: false,
             waker: Waker::noop().clone(),
@@ -159,6 +163,15 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
             state.is_holding = true;
         }
         is_taken
+    }
+
+    /// Buffers the rest of a write that was given up, whatever its size. The rest may begin inside a message, so it must not stay in
+    /// the connection's output, from which answers can be withdrawn. The caller has checked that the session may answer.
+    pub fn hold_rest(&self, rest: &[u8]) {
+        let mut state = self.0.lock();
+        record(&mut state.transcript, rest);
+        state.held.extend_from_slice(rest);
+        state.is_holding = true;
     }
 
     /// Takes the output, and from now on sends it with the session's next notice. `output` is left empty.

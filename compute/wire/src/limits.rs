@@ -23,5 +23,5 @@ pub const QUICK_TEXT_BYTES: usize = 2 << 10;
 /// The number of messages that a connection processes without a wait for its client before it yields to others.
 pub const MESSAGES_BEFORE_YIELD: u32 = 16;
 
-/// The interval at which a blocked write checks whether its session has been terminated.
+/// The interval at which a blocked write checks whether its session or its statement has been interrupted.
 pub const END_CHECK: Duration = Duration::from_millis(250);

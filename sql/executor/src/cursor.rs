@@ -101,7 +101,14 @@ impl CursorRows {
         walk: &mut Walk,
         give: &mut dyn FnMut(&[Datum], &EvalContext) -> Result<bool>,
     ) -> Result<Walked> {
-        self.try_walk(walk, give).inspect_err(|_| (self.failed, self.key, self.tables) = (true, None, None))
+        self.try_walk(walk, give).inspect_err(|_| self.fail())
+    }
+
+    /// Makes the cursor unusable, because a fetch has failed after it may have passed rows.
+    pub fn fail(&mut self) {
+        self.failed = true;
+        self.key = None;
+        self.tables = None;
     }
 
     fn try_walk(

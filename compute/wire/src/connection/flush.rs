@@ -5,45 +5,69 @@ use alluvium_base::interrupt::Wait;
 use alluvium_base::store::InterruptReason;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
+use super::timeouts::Timer;
 use super::{Connection, End};
 use crate::limits;
+
+/// The outcome of a write that has not ended the connection.
+enum Written {
+    /// The socket has taken all output.
+    All,
+    /// The running statement has been interrupted. The stream holds the rest of the output.
+    Part,
+}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Writes the output. A client that does not read cannot keep a terminated session alive, with its locks and its
     /// snapshot.
     pub(super) async fn flush(&mut self) -> Result<(), End> {
+        self.write_output(false).await.map(drop)
+    }
+
+    /// Writes the output. If `is_in_statement`, a cancel or a timeout of that statement ends the wait for the client.
+    async fn write_output(&mut self, is_in_statement: bool) -> Result<Written, End> {
         self.has_answer = false;
         self.limit_exception_to_blocks();
-        if !self.output.is_empty() || self.stream.is_holding() {
-            // The stream waits by itself. This only shows the reason.
-            let _wait = (!self.session.context().may_answer()).then(|| self.hooks.interrupt.waiting(Wait::Log));
-            let write = async {
-                self.stream.write_all(&self.output).await?;
-                self.stream.flush().await
-            };
-            let ended = async {
-                while {
-                    tokio::time::sleep(limits::END_CHECK).await;
-                    !self.hooks.interrupt.ends_session()
-                } {}
-            };
-            tokio::select! {
-                biased;
-                written = write => written.map_err(end_of_write)?,
-                () = ended => {
-                    self.note_termination();
-                    // An unknown part has been written, so nothing can follow.
-                    self.hooks.interrupt.raise(InterruptReason::ClientGone);
-                    return Err(End::Io(std::io::ErrorKind::TimedOut.into()));
-                }
-            }
-            self.output.clear();
-            self.waiting_answers = 0;
-            if self.output.capacity() > 4 * limits::OUTPUT_FLUSH_BYTES {
-                self.output = Vec::new();
-            }
+        if self.output.is_empty() && !self.stream.is_holding() {
+            return Ok(Written::All);
         }
-        Ok(())
+        let context = self.session.context();
+        let interrupt = &self.hooks.interrupt;
+        // The stream waits by itself. This only shows the reason.
+        let _wait = (!context.may_answer()).then(|| interrupt.waiting(Wait::Log));
+        let mut rest = &self.output[..];
+        let write = async {
+            self.stream.write_all_buf(&mut rest).await?;
+            self.stream.flush().await
+        };
+        let interrupted = async {
+            let _timer = Timer::of_transaction(context);
+            let ends_statement = || is_in_statement && interrupt.reason().is_some() && context.may_answer();
+            while {
+                tokio::time::sleep(limits::END_CHECK).await;
+                !interrupt.ends_session() && !ends_statement()
+            } {}
+        };
+        let written = tokio::select! {
+            biased;
+            written = write => written.map(|()| Written::All).map_err(end_of_write)?,
+            () = interrupted => Written::Part,
+        };
+        if let Written::Part = written {
+            if interrupt.ends_session() {
+                self.note_termination();
+                // The write may have stopped inside a message, so no error can follow.
+                interrupt.raise(InterruptReason::ClientGone);
+                return Err(End::Io(std::io::ErrorKind::TimedOut.into()));
+            }
+            self.stream.hold_rest(rest);
+        }
+        self.output.clear();
+        self.waiting_answers = 0;
+        if self.output.capacity() > 4 * limits::OUTPUT_FLUSH_BYTES {
+            self.output = Vec::new();
+        }
+        Ok(written)
     }
 
     /// Returns whether the output must be written before another statement adds to it. Each statement counts only its
@@ -53,14 +77,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.output.len() >= limits::OUTPUT_FLUSH_BYTES
     }
 
-    /// Writes result rows out. A client that has gone ends the statement; the next read ends the session.
+    /// Writes result rows out. A client that has gone ends the statement; the next read ends the session. A cancel or a timeout
+    /// fails the statement even if the client does not read, so that the statement's locks are released.
     pub(super) async fn flush_rows(&mut self) -> Result<()> {
         self.report_state();
         self.limit_exception_to_blocks();
         self.await_dependencies().await?;
         let interrupt = self.session.context().interrupt.clone();
         let _wait = interrupt.waiting(Wait::Client);
-        self.flush().await.map_err(|_| SqlError::new(SqlState::CONNECTION_FAILURE, "connection to client lost"))
+        match self.write_output(true).await {
+            Ok(Written::All) => Ok(()),
+            Ok(Written::Part) => interrupt.check(),
+            Err(_) => Err(SqlError::new(SqlState::CONNECTION_FAILURE, "connection to client lost")),
+        }
     }
 }
 

@@ -24,6 +24,7 @@ mod reload;
 mod replication;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -43,9 +44,11 @@ use alluvium_types::text::encoding::Encoding;
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use self::attached::Attachment;
 use self::delivery::Delivery;
+use self::timeouts::Timer;
 use super::client_gone::Watched;
 use super::frontend::{self, Bind, Frontend, Target};
 use super::gateway::journal::LastCommit;
@@ -78,7 +81,7 @@ enum Mode {
     /// An extended-protocol message failed: everything up to Sync is dropped.
     SkipToSync,
     /// COPY FROM STDIN is taking data; `simple` if a Query message began it. The statement timeout keeps running.
-    CopyIn { simple: bool, _timer: Option<StatementTimer> },
+    CopyIn { simple: bool, _timer: Option<Timer> },
 }
 
 /// A connection with its session.
@@ -100,6 +103,8 @@ pub struct Connection<S> {
     unyielding: u32,
     /// Woken when the session is cancelled or terminated.
     interrupted: Arc<Notify>,
+    /// The beginning of the present wait for input, if an idle timeout applies to it.
+    idle_since: Option<Instant>,
     hooks: Hooks,
     keepalive: Keepalive,
     /// The client encoding, as the last statement has left it.
@@ -142,6 +147,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             script,
             unyielding,
             interrupted,
+            idle_since: None,
             hooks,
             keepalive: Keepalive::default(),
             encoding,
@@ -346,64 +352,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             }
         };
         tokio::select! {
-                   biased;
-                   read = self.stream.read_buf(&mut self.input) => match read? {
-                       0 => Err(End::Closed),
-                       _ => Ok(()),
-                   },
-                   () = self.interrupted.notified() => match self.session.context().interrupt.reason() {
-                       Some(InterruptReason::Shutdown) => Err(End::Fatal(shutdown_error())),
-                       Some(InterruptReason::ClientGone) => Err(End::Closed),
-                       Some(InterruptReason::TransactionTimeout) => Err(End::Fatal(Interrupt::transaction_timeout())),
-                       // The next message of the COPY fails with it.
-        _ if matches!(self.mode, Mode::CopyIn { .. }) => Ok(()),
-                       // A cancel that came too late for its statement.
-                       // Or a notification.
-                       _ => {
-                           self.session.context().interrupt.clear();
-                           self.tell_notifications();
-                           Ok(())
-                       }
-                   },
-                   () = Attachment::tick(&mut self.attachment) => {
-                       self.on_tick();
-                       Ok(())
-                   }
-                   () = idle, if !matches!(self.mode, Mode::CopyIn { .. }) => Err(End::Fatal(too_long())),
-               }
-    }
-
-    /// Returns the current idle timeout in milliseconds, or 0 for none, and the error to report when it expires.
-    fn idle_limit(&self) -> (u64, fn() -> SqlError) {
-        let context = self.session.context();
-        let settings = context.settings();
-        let typed = settings.typed();
-        // The ticks of a gateway's session interrupt its wait, and must not restart the timeout.
-        let left_ms = |limit_ms: u64| match &self.attachment {
-            Some(attachment) if limit_ms > 0 => {
-                limit_ms.saturating_sub(attachment.idle_time().as_millis() as u64).max(1)
+            biased;
+            read = self.stream.read_buf(&mut self.input) => {
+                self.idle_since = None;
+                if read? == 0 { Err(End::Closed) } else { Ok(()) }
             }
-            _ => limit_ms,
-        };
-        if self.session.transaction_status() == TransactionStatus::Idle {
-            return (left_ms(typed.idle_session_timeout_ms), || {
-                SqlError::new(SqlState::new("57P05"), "terminating connection due to idle-session timeout")
-            });
+            () = self.interrupted.notified() => match self.session.context().interrupt.reason() {
+                Some(InterruptReason::Shutdown) => Err(End::Fatal(shutdown_error())),
+                Some(InterruptReason::ClientGone) => Err(End::Closed),
+                Some(InterruptReason::TransactionTimeout) => Err(End::Fatal(Interrupt::transaction_timeout())),
+                // The next message of the COPY fails with it.
+                _ if matches!(self.mode, Mode::CopyIn { .. }) => Ok(()),
+                // The cause is a notification, or a cancel that came too late for its statement.
+                _ => {
+                    self.session.context().interrupt.clear();
+                    self.tell_notifications();
+                    Ok(())
+                }
+            },
+            () = Attachment::tick(&mut self.attachment) => {
+                self.on_tick();
+                Ok(())
+            }
+            () = idle, if !matches!(self.mode, Mode::CopyIn { .. }) => Err(End::Fatal(too_long())),
         }
-        let idle_ms = left_ms(typed.idle_in_transaction_session_timeout_ms);
-        match self.earlier_transaction_timeout(typed.transaction_timeout_ms, idle_ms) {
-            Some(left_ms) => (left_ms, Interrupt::transaction_timeout),
-            None => (idle_ms, || {
-                let text = "terminating connection due to idle-in-transaction timeout";
-                SqlError::new(SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, text)
-            }),
-        }
-    }
-
-    /// Milliseconds until the transaction times out, unless another timeout comes first. 0 is no timeout.
-    fn earlier_transaction_timeout(&self, limit_ms: u64, other_ms: u64) -> Option<u64> {
-        let left_ms = (limit_ms > 0).then(|| self.session.context().transaction_time_left_ms(limit_ms))?;
-        (other_ms == 0 || left_ms <= other_ms).then_some(left_ms)
     }
 
     async fn handle(&mut self, message: Frontend<'_>) -> Result<(), End> {
@@ -570,8 +542,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         match self.hooks.run(class, move || session.parse_script(text)).await {
             Ok(statements) if statements.is_empty() => {
                 backend::empty_query(&mut self.output);
-                self.ready();
-                Ok(())
+                // Messages without a Sync may have begun an implicit transaction, which ReadyForQuery would report as ended.
+                let committed = self.end_group(None, true).await;
+                self.after_statement(committed.map(|()| true)).await
             }
             Ok(statements) => {
                 self.script = statements.into();
@@ -755,34 +728,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.forget_late_cancel();
         self.session.context().begin_activity(self.session.portal_text(portal));
     }
-
-    /// Starts a timer for the statement or transaction timeout, if one is set. Dropping the timer cancels it.
-    fn statement_timer(&self) -> Option<StatementTimer> {
-        let context = self.session.context();
-        let (transaction_ms, statement_ms) = {
-            let settings = context.settings();
-            (settings.typed().transaction_timeout_ms, settings.typed().statement_timeout_ms)
-        };
-        (transaction_ms > 0 || statement_ms > 0).then(|| {
-            let context = context.clone();
-            // UNSUPERVISED: the task is only a timer.
-            StatementTimer(tokio::spawn(async move {
-                // A procedure may commit meanwhile, and its next transaction has the whole time again.
-                let transaction = async {
-                    while let left_ms @ 2.. = context.transaction_time_left_ms(transaction_ms) {
-                        tokio::time::sleep(Duration::from_millis(left_ms)).await;
-                    }
-                };
-                let statement = async { tokio::time::sleep(Duration::from_millis(statement_ms)).await };
-                let reason = tokio::select! {
-                    biased;
-                    () = transaction, if transaction_ms > 0 => InterruptReason::TransactionTimeout,
-                    () = statement, if statement_ms > 0 => InterruptReason::StatementTimeout,
-                };
-                context.interrupt.raise(reason);
-            }))
-        })
-    }
 }
 
 /// The next item of the input.
@@ -804,14 +749,6 @@ fn arrived(input: &[u8]) -> Result<Arrived, End> {
         None => Err(End::Fatal(bad_length(message_type, length, longest))),
         Some(bytes) if rest.len() >= bytes => Ok(Arrived::Whole(message_type, bytes)),
         Some(bytes) => Ok(Arrived::Part { missing_bytes: bytes - rest.len() }),
-    }
-}
-
-struct StatementTimer(tokio::task::JoinHandle<()>);
-
-impl Drop for StatementTimer {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }
 

@@ -43,6 +43,11 @@ fn copy_data(out: &mut Vec<u8>, frame: SenderFrame<'_>) {
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Handles a Query message of a replication connection. Returns false if the text is ordinary SQL.
     pub(super) async fn replication_command(&mut self, text: &str) -> Result<bool, End> {
+        // A replication command commits nothing, but its ReadyForQuery would report the end of the implicit transaction.
+        if self.session.has_unfinished_work() {
+            let error = violation("a Sync message must precede a Query message in a replication connection");
+            return self.after_statement(Err(error)).await.map(|()| true);
+        }
         let session = &mut self.session;
         let done = match self
             .hooks

@@ -502,6 +502,7 @@ impl Session {
         self.in_pipeline = false;
         self.count_without_commit();
         self.copy_in = None;
+        self.fail_paused_portal();
         self.context.statement_failed();
         self.context.forget_catch_up();
         match std::mem::take(&mut self.block) {

@@ -66,6 +66,8 @@ pub struct Portal {
     settings_changes: Option<u64>,
     /// Whether [`Session::open_bound`] has started the portal, and no Execute message has come for it yet.
     pub(crate) awaits_execute: bool,
+    /// Whether its last fetch has returned [`Fetched::Paused`], so that its statement is still running.
+    is_paused: bool,
     /// The number of savepoints when the portal was created or started. A rollback to any of those savepoints drops the
     /// portal.
     pub(crate) savepoints: usize,
@@ -449,6 +451,7 @@ impl Session {
         // COMMIT takes its portal with it.
         let prepared = self.portals.get_mut(name).map(|portal| {
             portal.awaits_execute = false;
+            portal.is_paused = false;
             (portal.prepared.clone(), portal.spent_us, portal.io.take(), portal.suspended_rows)
         });
         let reads_before = self.context.server.store.page_reads();
@@ -458,6 +461,8 @@ impl Session {
         let fetched = self.advance(name, limit, sink).map_err(|error| self.with_schema_name(error))?;
         if !matches!(fetched, Fetched::Paused) {
             self.context.forget_catch_up();
+        } else if let Some(portal) = self.portals.get_mut(name) {
+            portal.is_paused = true;
         }
         let Some((prepared, before_us, earlier_io, suspended_rows)) = prepared else { return Ok(fetched) };
         if self.context.interrupt.has_run_long() {
@@ -861,6 +866,18 @@ impl Session {
         Portal { made_us, savepoints: self.block.savepoints(), ..Portal::new(prepared, parameters, formats) }
     }
 
+    /// Fails the portal of a statement that has failed while its rows were being sent, and the cursor that it reads. Clients discard
+    /// the rows of a failed statement, so a later fetch would skip them.
+    pub(crate) fn fail_paused_portal(&mut self) {
+        for portal in self.portals.values_mut().filter(|portal| portal.is_paused) {
+            match std::mem::replace(&mut portal.state, State::Failed) {
+                State::Cursor(rows) => rows.lock().fail(),
+                State::Fetch(fetching) => fetching.cursor.lock().fail(),
+                _ => {}
+            }
+        }
+    }
+
     /// Drops the portals that cannot continue after a statement has failed. `savepoints` is the number of savepoints in
     /// the transaction.
     pub(crate) fn end_portals_of_failure(&mut self, savepoints: usize) {
@@ -903,6 +920,7 @@ impl Portal {
             earlier_eval: None,
             settings_changes: None,
             awaits_execute: false,
+            is_paused: false,
             savepoints: 0,
             of_cursor: false,
             made_us: None,
