@@ -199,7 +199,7 @@ impl Shard {
             view: RwLock::new(Arc::new(ShardVersion::new(manifest))),
             ingested: watch::Sender::new(manifest.durable_lsn),
             received: AtomicU64::new(0),
-            next_sequence: AtomicU64::new(0),
+            next_sequence: AtomicU64::new(first_sequence(manifest.writer)),
             generation: manifest.generation,
             frozen: Notify::new(),
             changes: watch::Sender::new(0),
@@ -740,6 +740,13 @@ impl Shard {
         let lost = || self.strays.lock().names.iter().any(|names| names.contains(&name.sequence));
         name.generation < self.generation || (name.generation == self.generation && lost())
     }
+}
+
+/// Returns the sequence number of an owner's first layer, which is below 2⁶¹. A store that was put back from a copy gives out
+/// generations again. Backups and caches know layers by name, so the names also depend on the random id of the `writer`.
+fn first_sequence(writer: Uuid) -> u64 {
+    let (random, ..) = writer.as_fields();
+    u64::from(random) << 29
 }
 
 /// An upload slower than this counts as failed once buffers are waiting: clients wait 30 s for a page.
