@@ -15,6 +15,8 @@
 //! their disks. So terms form *runs*: a leader continues the run that it and its voters have seen at work, and otherwise begins a new one. In
 //! a new run, a writer waits for another client to pass the check ([`crate::grpc::RemoteConfig::witness_key`]).
 //! A leader that was paused and resumes its term holds no election, so it continues its run even with restarted followers.
+//!
+//! A recovery point includes the history. So the archive ([`crate::archive::read_archived_end`]) and the backups refuse a copy too.
 
 use std::collections::VecDeque;
 
@@ -28,19 +30,21 @@ pub(crate) const MAX_TERMS: usize = 128;
 /// The number of runs of terms that are kept before the recent terms. An older position cannot be checked, and is
 /// rejected.
 pub(crate) const MAX_RUNS: usize = 16_384;
+/// The number of entries of an abridged history.
+const ABRIDGED_ENTRIES: usize = 2 * MAX_TERMS;
 
 /// The last command of each old run and of each recent term, oldest first. Terms without a command are left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct History(VecDeque<LogPosition>);
+pub struct History(VecDeque<LogPosition>);
 
 impl History {
     /// The last command; `None` before the first one.
-    pub(crate) fn newest(&self) -> Option<LogPosition> {
+    pub fn newest(&self) -> Option<LogPosition> {
         self.0.back().copied()
     }
 
     /// Records the next command.
-    pub(crate) fn push(&mut self, position: LogPosition) {
+    pub fn push(&mut self, position: LogPosition) {
         if let Some(newest) = self.0.back_mut().filter(|newest| newest.term_id == position.term_id) {
             *newest = position;
             return;
@@ -71,7 +75,21 @@ impl History {
         self.old_runs() == MAX_RUNS && position.index < self.0[0].index
     }
 
-    pub(crate) fn encode(&self, buffer: &mut Vec<u8>) {
+    /// Whether a command is known not to be part of this history. An empty history, such as that in a recovery point of version
+    /// 0.4.0, proves nothing. Neither does one that may have been cut off after the command.
+    pub fn excludes(&self, position: LogPosition) -> bool {
+        let Some(oldest) = self.0.front() else { return false };
+        let may_be_cut_off = self.0.len() >= ABRIDGED_ENTRIES && position.index < oldest.index;
+        !may_be_cut_off && !self.contains(position)
+    }
+
+    /// Returns the newest part of the history, which is small enough for a value of the metadata map.
+    pub fn abridged(&self) -> History {
+        History(self.0.iter().skip(self.0.len().saturating_sub(ABRIDGED_ENTRIES)).copied().collect())
+    }
+
+    /// Appends the history to `buffer`.
+    pub fn encode(&self, buffer: &mut Vec<u8>) {
         buffer.extend_from_slice(&(self.0.len() as u32).to_le_bytes());
         for last in &self.0 {
             put_u64(buffer, last.term_id);
@@ -79,7 +97,8 @@ impl History {
         }
     }
 
-    pub(crate) fn decode(bytes: &mut Bytes) -> Result<History, Malformed> {
+    /// Reads what [`History::encode`] wrote.
+    pub fn decode(bytes: &mut Bytes) -> Result<History, Malformed> {
         const WHAT: &str = "log history";
         let count = get_length(bytes, MAX_RUNS + MAX_TERMS, WHAT)?;
         let terms =

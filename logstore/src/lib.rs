@@ -29,7 +29,7 @@
 //!   between nodes. A piece is durable before its range is recorded, and a range shrinks before its pieces are deleted.
 //! - A subscription may have a filter, which the host supplies. Its chunks are contiguous with or without one.
 //! - Every term has a random ID (`history`), so all answers that a page server or compute accepts belong to one
-//!   history.
+//!   history. A log that lacks the last command of its stored recovery point serves no request, and archives nothing.
 //! - **Absent:** a wall clock; I/O and threads in the Raft core and the state machine.
 
 // Tests may read clocks, sleep and draw at random.
@@ -51,6 +51,7 @@ pub mod stream;
 pub mod survivor;
 mod system;
 
+pub use history::History;
 pub use node::ClusterView;
 pub use store::{LogStore, LogStoreConfig, OpenError};
 

@@ -428,6 +428,7 @@ impl LogStore {
             append_seconds: histogram!("alluvium_log_append_seconds", "node" => config.node_id.to_string()),
             archive: Arc::default(),
             archive_within: Arc::default(),
+            archived_end: Arc::default(),
             peer_cuts: Arc::default(),
             participants: Arc::default(),
             leases: Arc::default(),

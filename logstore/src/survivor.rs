@@ -14,7 +14,7 @@ use crate::disk::encrypted::with_keys;
 use crate::disk::local::LocalDisk;
 use crate::segment::{BranchCursor, Recovered, SegmentConfig, SegmentLog, Spare, StoreError};
 use crate::state_machine::StateMachine;
-use crate::state_machine::command::Command;
+use crate::state_machine::command::{Command, split_term_id};
 use crate::store::OpenError;
 
 /// The log files of one stopped node, opened for a restore. Opening them truncates a torn tail, as node startup would,
@@ -79,6 +79,9 @@ impl Survivor {
                 }
                 _ => None,
             };
+            if let Some((term_id, _)) = split_term_id(&entry.context) {
+                machine.begin_term(term_id);
+            }
             let counts = |command: &Command| is_committed || !matches!(command, Command::DropBranch { .. });
             // A command that the state machine refuses is part of the log all the same.
             let _ = machine.apply(entry.index, command.filter(counts).as_ref());

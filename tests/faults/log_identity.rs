@@ -8,7 +8,7 @@ use alluvium_logstore_api::client::LogClient;
 use alluvium_storage::BranchId;
 
 use crate::harness::cluster::{Cluster, admin_get, query, signal, wait_for_answer};
-use crate::harness::log_nodes::LogNodes;
+use crate::harness::log_nodes::{CLUSTER, LogNodes};
 use crate::harness::ports::{free_port, wait_for_listener};
 use crate::harness::tier::{Tier, spawn};
 use crate::harness::{Program, binary, config, connect, tools};
@@ -182,4 +182,98 @@ async fn page_servers_refuse_an_older_copy_that_has_overtaken_them() {
     cluster.start_pages("one");
     cluster.start_compute();
     assert_eq!(cluster.query("SELECT count(*), sum(n) FROM t"), "101|7");
+}
+
+/// Runs `alluvium ctl` on the stores `objects` and `backups` of a directory. Returns its complaint if it fails.
+fn ctl_on_stores(directory: &Path, arguments: &[&str]) -> Result<(), String> {
+    let url = |name: &str| format!("file://{}", directory.join(name).display());
+    let mut command = Command::new(binary());
+    command.arg("ctl").args(arguments).args(["--store", &url("objects")]);
+    if arguments[0] == "backup" {
+        command.args(["--backup-to", &url("backups")]);
+    }
+    let output = command.output().expect("the program starts");
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+}
+
+/// Starts a cluster on what `directory` holds, runs a statement, makes a backup, and kills all processes.
+async fn run_and_back_up(directory: &Path, sql: &str) -> Result<(), String> {
+    let store = format!("file://{}", directory.join("objects").display());
+    let log = LogNodes::start_with(directory, 1, &["--store", &store, "--archive-within", "500ms"]);
+    let mut cluster = Cluster::of_log(directory, log).await;
+    cluster.start_pages("one");
+    cluster.start_compute();
+    cluster.query(sql);
+    let outcome = ctl_on_stores(directory, &["backup", "create", "--log", &cluster.log.address(1)]);
+    cluster.kill_compute();
+    cluster.kill_pages("one");
+    cluster.log.kill(1);
+    outcome
+}
+
+/// The commits that the copy lacks have reached no layer, and no process that has seen them is left.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn volumes_that_were_put_back_are_refused_by_the_archive_and_by_the_backups() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = directory.path();
+    let put_back = |name: &str| {
+        std::fs::remove_dir_all(directory.join(name)).expect("the directory is ours");
+        copy(&directory.join(format!("older-{name}")), &directory.join(name));
+    };
+    for name in ["objects", "backups"] {
+        std::fs::create_dir(directory.join(name)).expect("the directory is ours");
+    }
+    run_and_back_up(directory, "CREATE TABLE t (n int)").await.expect("the first backup");
+    for name in ["log-1", "objects"] {
+        copy(&directory.join(name), &directory.join(format!("older-{name}")));
+    }
+    run_and_back_up(directory, "INSERT INTO t VALUES (7)").await.expect("a restart is no copy");
+
+    put_back("log-1");
+    let stderr = directory.join("stderr");
+    let mut command = Command::new(binary());
+    command.args(["logstore", "--node-id", "1", "--cluster-id", CLUSTER]);
+    command.args(["--peers", &format!("1=127.0.0.1:{}", free_port())]);
+    command.args(["--store", &format!("file://{}", directory.join("objects").display())]);
+    command.arg("--data-dir").arg(directory.join("log-1"));
+    command.stderr(std::fs::File::create(&stderr).expect("the directory is ours"));
+    Tier::watched_at(command.spawn().expect("the program starts"), "").wait_for_failure();
+    let complaint = std::fs::read_to_string(stderr).expect("it is text");
+    assert!(complaint.contains("its archive in the object store has"), "{complaint}");
+
+    // The recovery that the message recommends has the later commit, so the backups go on.
+    ctl_on_stores(directory, &["disaster-recovery", "--force", "--yes"]).expect("the archive is intact");
+    std::fs::remove_dir_all(directory.join("log-1")).expect("the directory is ours");
+    run_and_back_up(directory, "SELECT 1 / count(*) FROM t").await.expect("a recovery is no copy");
+
+    for name in ["log-1", "objects"] {
+        put_back(name);
+    }
+    std::fs::remove_dir_all(directory.join("one")).expect("the directory is ours");
+    let complaint = run_and_back_up(directory, "INSERT INTO t VALUES (8)").await.expect_err("it lacks the row 7");
+    assert!(complaint.contains("put back from a copy"), "{complaint}");
+}
+
+/// The log has all commits, so the store catches up. Its new layers must not be taken for those that the backups have.
+#[test]
+fn backups_stay_sound_after_the_store_alone_was_put_back() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = directory.path();
+    let store = format!("file://{}", directory.join("objects").display());
+    let run = |sql: &str| {
+        let program = Program::start_with(&directory.join("data"), &["--store", &store]);
+        query(program.address, sql);
+        program.stop();
+        ctl_on_stores(directory, &["backup", "create"]).expect("the database has all commits");
+    };
+    for name in ["objects", "backups"] {
+        std::fs::create_dir(directory.join(name)).expect("the directory is ours");
+    }
+    run("CREATE TABLE t (n int)");
+    copy(&directory.join("objects"), &directory.join("older"));
+    run("INSERT INTO t VALUES (7)");
+    std::fs::remove_dir_all(directory.join("objects")).expect("the directory is ours");
+    std::fs::rename(directory.join("older"), directory.join("objects")).expect("the directory is ours");
+    run("INSERT INTO t SELECT generate_series(1, 100)");
+    ctl_on_stores(directory, &["backup", "verify"]).expect("the newest backup is sound");
 }

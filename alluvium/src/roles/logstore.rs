@@ -13,6 +13,7 @@ use alluvium_ctl::options::archive::{self, ArchiveArguments};
 use alluvium_ctl::options::encryption::{EncryptionArguments, has_log};
 use alluvium_ctl::options::log::{ClusterOptions, parse_peers};
 use alluvium_logstore::LogStoreConfig;
+use alluvium_logstore::archive::read_archived_end;
 use alluvium_logstore::cluster::{LogMember, MemberConfig};
 use alluvium_logstore::grpc::{Operator, RemoteConfig, RemoteLog};
 use alluvium_logstore::stream::{Credentials, NodeKeys};
@@ -171,6 +172,9 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), CommandError> {
     let member = tokio::task::block_in_place(|| LogMember::start(config)).context("cannot open the WAL")?;
 
     archive::read_from(member.store(), archive.as_ref());
+    if let Some(archive) = &archive {
+        read_archived_end(member.store(), archive.store()).await;
+    }
     let serving = tokio::spawn(serve_grpc(member.incoming(listener), member.services()));
     if let Some(NodeKeys { ring, masters }) = keys {
         let follower = log_keys::Follower { node: node_id, ring, masters, metadata: leader.clone() };

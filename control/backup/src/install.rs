@@ -22,6 +22,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::Stores;
+use crate::ancestry::note_ancestor;
 use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::error::BackupError;
 use crate::image::{Image, write_manifest};
@@ -129,6 +130,7 @@ async fn renewed_state(image: &Image, point: &RecoveryPoint, renewal: Renewal) -
     let timelines = u64::from(point.lineage.timeline.saturating_sub(image.point.lineage.timeline).max(1));
     let index = before.index + timelines * SKIPPED_ENTRIES;
     let mut state = LogState { index, metadata: before.metadata.clone(), ..LogState::default() };
+    note_ancestor(&mut state, &image.point);
     for (stream, mut consumers) in image.consumers().await? {
         let BranchState { epoch, end_lsn, .. } = before.streams.get(&stream).cloned().unwrap_or_default();
         consumers.insert(ARCHIVE_CONSUMER.to_owned(), end_lsn);

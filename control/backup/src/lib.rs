@@ -22,6 +22,7 @@
 //! - An empty log starts beside a used store only from a completed restore, which it claims by compare-and-swap.
 //! - Metadata that changes in an idle cluster must be under one of `VOLATILE_PREFIXES`, or it is archived repeatedly.
 //! - Damage in one branch stops no backup and no restore of another (`salvage.rs`).
+//! - All backups in a store are of one history (`ancestry.rs`), so an object's name stands for its contents.
 //! - A backup exists once the catalog lists it. It pins nothing in the source: after losing a race with compaction, it
 //!   continues with a newer image.
 //! - Backups are ordered by their recovery points' timeline and index, and lag is measured by positions (`region/lag.rs`). A wall clock
@@ -31,6 +32,7 @@
 //! - Damage outside a shard is a `alluvium_storage::object::Finding`. Any process, such as the scrubber (`scrub`), reports it in
 //!   the metadata map, and the cluster's monitor turns reports into events and problems.
 
+mod ancestry;
 mod catalog;
 mod chunks;
 mod copy;
@@ -48,7 +50,6 @@ mod restore;
 mod salvage;
 mod scrub;
 mod service;
-mod starts;
 mod status;
 mod verify;
 mod writer;
@@ -63,6 +64,7 @@ mod scrub_tests;
 mod tests;
 
 use alluvium_objects::ObjectStore;
+pub use ancestry::refuse_other_history;
 pub use catalog::{
     BackupStore, DeletedBackup, FIRST_RETENTION, Lease, Listing, RECOVERABLE_FOR, Removal, RetentionChange,
     Verification, describe_period, ignored_retention,
@@ -74,7 +76,6 @@ pub use record::{BackupKind, BackupRecord};
 pub use restore::{BranchSummary, Restore, Source, Summary};
 pub use salvage::{DamagedBranch, Selection};
 pub use service::{Backups, HistoryStore, Inspector, Job, JobKind, Readiness, Service, StandbyReport};
-pub use starts::record_start;
 pub use status::{ArchiveStatus, archive_status, confirm_no_leader, refuse_running_log, wait_until_archived};
 pub use verify::{repair_archive, verify_objects};
 pub use writer::BackupWriter;

@@ -627,34 +627,81 @@ async fn silence_does_not_confirm_that_a_log_is_down() {
     }
 }
 
-#[tokio::test]
-async fn a_database_that_was_put_back_from_a_copy_is_not_backed_up_among_its_later_backups() {
-    let backups = BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1);
-    let histories: [(&[u64], bool); 5] =
-        [(&[2, 1], true), (&[1], false), (&[7, 1], false), (&[8, 7, 1], false), (&[3, 2, 1], true)];
-    for (marks, is_accepted) in histories {
-        let source = database(&[(starts::STARTS_KEY, json!({ "count": marks.len(), "marks": marks }))]).await;
-        let mut writer = BackupWriter::new(source, backups.clone());
-        let outcome = writer.run(BackupKind::OnDemand, RENEWAL.now, &Progress::default()).await;
-        assert_eq!(outcome.is_ok(), is_accepted, "{marks:?}: {outcome:?}");
+/// The store of a database whose log has these terms, each given by its id and its last index.
+async fn database_with_history(terms: &[(u64, u64)]) -> Stores {
+    let source = database(&[]).await;
+    let (mut found, version) = RecoveryObject::read(&source.archive).await.unwrap().unwrap();
+    for &(term_id, index) in terms {
+        found.point.state.history.push(alluvium_storage::LogPosition { term_id, index });
+        found.point.state.index = index;
+    }
+    found.swap(&source.archive, Some(&version)).await.unwrap();
+    source
+}
+
+async fn is_backed_up(source: Stores, backups: &BackupStore) -> bool {
+    let mut writer = BackupWriter::new(source, backups.clone());
+    match writer.run(BackupKind::OnDemand, RENEWAL.now, &Progress::default()).await {
+        Ok(_) => true,
+        Err(BackupError::Refused(reason)) if reason.contains("put back from a copy") => false,
+        Err(error) => panic!("{error}"),
     }
 }
 
 #[tokio::test]
-async fn a_copy_that_was_put_back_is_noticed_across_a_disaster_recovery() {
+async fn a_database_that_was_put_back_from_a_copy_is_kept_apart_from_its_later_backups() {
     let backups = BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1);
-    let histories: [(u32, &[u64], bool); 4] =
-        [(0, &[2, 1], true), (1, &[3, 2, 1], true), (0, &[7, 1], false), (2, &[8, 7, 1], false)];
-    for (timeline, marks, is_accepted) in histories {
-        let source = database(&[(starts::STARTS_KEY, json!({ "count": marks.len(), "marks": marks }))]).await;
-        let (mut found, version) = RecoveryObject::read(&source.archive).await.unwrap().unwrap();
-        if timeline != found.point.lineage.timeline {
-            found.point.lineage.timeline = timeline;
-            found.fence = timeline;
-            found.swap(&source.archive, Some(&version)).await.unwrap();
-        }
-        let mut writer = BackupWriter::new(source, backups.clone());
-        let outcome = writer.run(BackupKind::OnDemand, RENEWAL.now, &Progress::default()).await;
-        assert_eq!(outcome.is_ok(), is_accepted, "{marks:?}: {outcome:?}");
+    assert!(is_backed_up(database_with_history(&[(1, 10), (2, 20)]).await, &backups).await);
+    let histories: [(&[(u64, u64)], bool); 5] = [
+        (&[(1, 10)], false),
+        (&[(1, 10), (7, 30)], false),
+        // The copy was made while the log ran.
+        (&[(1, 10), (2, 19), (7, 30)], false),
+        (&[(1, 10), (2, 20)], true),
+        (&[(1, 10), (2, 25), (3, 30)], true),
+    ];
+    for (terms, is_accepted) in histories {
+        let source = database_with_history(terms).await;
+        let fencing = region::Fencing::new(source.clone(), backups.clone());
+        assert_eq!(fencing.is_fenced().await.is_ok(), is_accepted, "{terms:?}");
+        assert_eq!(repair_archive(&source.archive, &backups).await.is_ok(), is_accepted, "{terms:?}");
+        assert_eq!(is_backed_up(source, &backups).await, is_accepted, "{terms:?}");
     }
+}
+
+#[tokio::test]
+async fn a_copy_that_was_put_back_is_noticed_across_disaster_recoveries() {
+    let backups = BackupStore::new(ObjectStore::memory(RetryPolicy::none()), 1);
+    assert!(is_backed_up(database_with_history(&[(1, 10), (2, 20)]).await, &backups).await);
+    for (terms, is_accepted) in [([(1, 10), (7, 30)], false), ([(1, 10), (2, 30)], true)] {
+        let source = database_with_history(&terms).await;
+        for attempt in 1..=2 {
+            let renewal = Renewal { identity: Uuid::from_u64_pair(attempt, attempt), archive: attempt, ..RENEWAL };
+            let restore = Restore::plan(source.clone(), Source::Own).await.unwrap();
+            restore.run(renewal, &Progress::default()).await.unwrap();
+            let (found, version) = RecoveryObject::read(&source.archive).await.unwrap().unwrap();
+            RecoveryObject { stage: Stage::Live, ..found }.swap(&source.archive, Some(&version)).await.unwrap();
+        }
+        assert_eq!(is_backed_up(source, &backups).await, is_accepted, "{terms:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_running_writer_notices_that_the_store_of_backups_was_put_back() {
+    let source = database(&[]).await;
+    let store = ObjectStore::memory(RetryPolicy::none());
+    let backups = BackupStore::new(store.clone(), 1);
+    let progress = Progress::default();
+    let mut writer = BackupWriter::new(source.clone(), backups.clone());
+    writer.run(BackupKind::OnDemand, RENEWAL.now, &progress).await.unwrap();
+    let catalog = store.get("backup/catalog").await.unwrap();
+    let layers = store.list("branches").await.unwrap();
+    set_layer(&source.objects, 2).await;
+    writer.run(BackupKind::OnDemand, RENEWAL.now, &progress).await.unwrap();
+    store.put("backup/catalog", catalog).await.unwrap();
+    for key in store.list("branches").await.unwrap().iter().filter(|key| !layers.contains(key)) {
+        store.delete(key).await.unwrap();
+    }
+    writer.run(BackupKind::OnDemand, RENEWAL.now, &progress).await.unwrap();
+    verify_objects(&backups, None, &progress).await.unwrap();
 }

@@ -29,6 +29,9 @@ pub struct BackupRecord {
     pub kind: BackupKind,
     /// The position of the backup's recovery point in the log.
     pub position: RecoveryPosition,
+    /// The id of the term, and the Raft index, of the last command of that point. Version 0.4.0 does not record them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_command: Option<(u64, u64)>,
     /// The start of the backup's retention period: the later of the writer's clock and the log's clock.
     pub created: WallTime,
     /// The backup contains the commits that were acknowledged before this time on the log's clock.

@@ -21,10 +21,12 @@ fn point() -> RecoveryPoint {
     let stream = BranchState { epoch: Epoch(3), end_lsn: Lsn(900), consumers: [("shard".to_owned(), Lsn(7))].into() };
     let value = MetadataValue { version: 5, bytes: Bytes::from_static(b"value") };
     let metadata = [("key".to_owned(), value)].into();
+    let mut history = alluvium_logstore::History::default();
+    history.push(alluvium_storage::LogPosition { term_id: 19, index: 39 });
     RecoveryPoint {
         lineage: Lineage { log: 11, timeline: 2, restored: WallTime::from_unix_us(13) },
         time: WallTime::from_unix_us(17),
-        state: LogState { index: 40, term: 4, streams: [(BranchId(1), stream)].into(), metadata },
+        state: LogState { index: 40, term: 4, streams: [(BranchId(1), stream)].into(), metadata, history },
         ranges: [(BranchId(1), ArchivedRange { archive: ArchiveId(9), begin: Lsn(1), end: Lsn(900) })].into(),
     }
 }
@@ -36,6 +38,7 @@ pub(crate) fn record(id: u64, kind: BackupKind, time_us: u64) -> BackupRecord {
         id,
         kind,
         position: RecoveryPosition { timeline: 0, index: id },
+        last_command: Some((19, id)),
         created: WallTime::from_unix_us(time_us),
         recovery_time: WallTime::from_unix_us(time_us),
         lag: None,

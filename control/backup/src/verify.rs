@@ -8,6 +8,7 @@ use alluvium_objects::rotation::Rotation;
 use alluvium_storage::object::ObjectError;
 use futures::future::BoxFuture;
 
+use crate::ancestry::refuse_other_history;
 use crate::catalog::{BackupStore, MORE_SUSPECTS};
 use crate::copy::{COPIES, Progress, concurrently};
 use crate::descriptor::{Descriptor, StoredObject};
@@ -88,6 +89,7 @@ async fn describe_extent(descriptor: &Descriptor, damaged: &DamagedObjects) -> R
 /// returns their keys. Archive objects are immutable, and each key identifies its archive.
 pub async fn repair_archive(archive: &ObjectStore, backups: &BackupStore) -> Result<Vec<String>, BackupError> {
     let Some((found, _)) = RecoveryObject::read(archive).await? else { return Ok(Vec::new()) };
+    refuse_other_history(archive, backups).await?;
     let lease = backups.lease(None).await?;
     let id = lease.backup();
     lease.during(repair_pieces(archive, &found, backups, id)).await

@@ -31,6 +31,7 @@ use futures::future::BoxFuture;
 use metrics::counter;
 use tokio::time::Instant;
 
+use crate::ancestry::refuse_put_back;
 use crate::catalog::{
     BackupStore, Catalog, FIRST_RETENTION, MAX_BACKUPS, MORE_SUSPECTS, References, Removal, Retention,
 };
@@ -46,7 +47,6 @@ use crate::record::{BackupKind, BackupRecord, MAX_NAMED_BRANCHES};
 use crate::region::LagMeter;
 use crate::salvage::{LostBranches, leave_out_lost};
 use crate::scrub::publish;
-use crate::starts::Starts;
 use crate::{Stores, chunks, layers};
 
 /// The maximum number of attempts at one backup, each with a new image.
@@ -67,6 +67,8 @@ pub(crate) const MAX_BRIDGE_BYTES: u64 = 128 << 20;
 struct Inventory {
     /// The value of [`Catalog::deletions`] when the inventory was taken.
     deletions: u64,
+    /// The number of the last backup that was begun with the inventory.
+    last_id: u64,
     /// The objects whose checksums are known, by key.
     known: HashMap<String, StoredObject>,
     /// The keys of objects that an incomplete backup has left, or that belong to an older backup.
@@ -75,8 +77,6 @@ struct Inventory {
     chunks: ChunkKeys,
     /// The lineage of the newest backup, and the ends of its streams.
     ends: (Lineage, BTreeMap<BranchId, Lsn>),
-    /// The starts of the database that the newest backup knows.
-    starts: Starts,
     /// The background copy of layers for a later backup.
     copying: Option<BackgroundCopy>,
     /// `known` was emptied for [`MORE_SUSPECTS`], and no backup has completed since.
@@ -284,9 +284,13 @@ impl BackupWriter {
             self.backups.wait_for_deleters(catalog.deletions).await?;
             return Ok(None);
         }
-        if self.inventory.as_ref().is_none_or(|inventory| inventory.deletions != catalog.deletions) {
+        // A store that gives out a number again was emptied, or put back from a copy, and has lost objects too.
+        let is_stale =
+            |inventory: &Inventory| inventory.deletions != catalog.deletions || inventory.last_id >= catalog.last_id;
+        if self.inventory.as_ref().is_none_or(is_stale) {
             self.inventory = Some(take_inventory(&self.backups, &catalog).await?);
         }
+        self.inventory.iter_mut().for_each(|inventory| inventory.last_id = catalog.last_id);
         // The point before the manifests: its log reaches back to any manifest that is read later.
         let point = self.source_point().await?;
         if point.lineage.log != catalog.log {
@@ -294,15 +298,7 @@ impl BackupWriter {
                 "the source database differs from that of the existing backups".to_owned(),
             ));
         }
-        let starts = Starts::of(&point.state)?;
-        // A disaster recovery keeps the starts, so this holds across timelines too.
-        if self.inventory.as_ref().is_some_and(|inventory| !starts.continues(&inventory.starts)) {
-            return Err(BackupError::Refused(
-                "the data directory was put back from a copy that is older than the newest backup: choose an empty location \
-                 for further backups"
-                    .to_owned(),
-            ));
-        }
+        refuse_put_back(&catalog, &point)?;
         let Captured { mut image, ahead, lost } =
             Image::capture_as(&self.source.objects, &point, &Default::default(), Reading::Backup, &mut self.branches)
                 .await?;
@@ -389,6 +385,7 @@ impl BackupWriter {
             id: catalog.last_id,
             kind,
             position: point.position(),
+            last_command: point.state.history.newest().map(|command| (command.term_id, command.index)),
             created: clocks.stamp(),
             recovery_time: point.time,
             lag: self.meter.as_ref().and_then(|meter| meter.lag_of(&point.state, numbered_at)),
@@ -432,7 +429,6 @@ impl BackupWriter {
         }
         copier.inventory.is_rechecking = false;
         copier.inventory.ends = ends_of(&point);
-        copier.inventory.starts = starts;
         self.base = (!is_rewound).then_some(descriptor.image);
         // Only the newest backup's objects are remembered, so that the inventory stays small.
         copier.inventory.known = descriptor.objects.into_iter().map(|object| (object.key.clone(), object)).collect();
@@ -499,7 +495,6 @@ async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inve
             Ok((descriptor, chunks)) => {
                 inventory.chunks.stored = chunks;
                 inventory.ends = ends_of(&descriptor.image.point);
-                inventory.starts = Starts::of(&descriptor.image.point.state)?;
                 descriptor.objects
             }
             // A damaged backup must not prevent the next one.

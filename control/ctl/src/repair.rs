@@ -1,5 +1,6 @@
 //! `alluvium ctl repair`: has page servers repair damaged objects, and says what is lost.
 
+use alluvium_backup::refuse_other_history;
 use alluvium_control::admin::{Branches, percent_encoded};
 use alluvium_control::console::Repair;
 use alluvium_objects::ObjectStore;
@@ -12,7 +13,7 @@ use serde_json::json;
 
 use crate::api::{Api, short_name};
 use crate::options::archive::StoreOptions;
-use crate::options::backup::BackupS3Arguments;
+use crate::options::backup::{BackupS3Arguments, open_backups};
 use crate::output::printable;
 
 /// Settings of `alluvium ctl repair`.
@@ -82,12 +83,14 @@ async fn repair(
     let mut outcome: Repair = api.scan(&format!("{path}?scrub={}", u8::from(arguments.scrub)), &()).await?;
     let mut repaired = std::mem::take(&mut outcome.repaired);
     if let Some(url) = &arguments.from {
-        let backups = arguments.backup_s3.or(&arguments.stores.s3).open(url)?;
-        let store = arguments.stores.open_checked().await?.objects;
+        let backups = open_backups(&arguments.backup_s3.or(&arguments.stores.s3), url)?;
+        let stores = arguments.stores.open_checked().await?;
+        refuse_other_history(&stores.archive, &backups).await?;
+        let store = stores.objects;
         let mut staged = Vec::new();
         let again = async {
             for key in outcome.damaged.iter().map(|damage| &damage.object).filter(|key| !key.is_empty()) {
-                if stage(&backups, &store, key).await? {
+                if stage(backups.objects(), &store, key).await? {
                     staged.push(key.to_owned());
                 }
             }

@@ -125,6 +125,8 @@ struct Work {
     archive: Option<ArchiveId>,
     probed: bool,
     is_fence_checked: bool,
+    /// Whether the log is known not to be older than the stored recovery point.
+    is_compared: bool,
     /// The number of conditional PUT probes started.
     probes: u64,
     /// The positions that this process has reported as a consumer, each with the handle that keeps its series.
@@ -156,6 +158,7 @@ impl Work {
             archive: None,
             probed: false,
             is_fence_checked: false,
+            is_compared: false,
             probes: 0,
             reported: Mutex::default(),
             term: 0,
@@ -222,6 +225,7 @@ impl Work {
             return Ok(());
         }
         self.note_leadership(&view);
+        self.refuse_older_copy().await?;
         let archive = self.begin().await?;
         let listed = self.log.list(RANGE_PREFIX).await?;
         let mut ranges = BTreeMap::new();
@@ -291,6 +295,20 @@ impl Work {
             delete_dropped(&self.log, &self.config, known.range.archive, *branch, known.version)
         });
         futures::future::try_join_all(deletions).await.map(drop)
+    }
+
+    /// Checks once that the log is not an older copy, which would mix its pieces with those that the archive has. A copy can only
+    /// appear at the start of a process.
+    async fn refuse_older_copy(&mut self) -> Result<(), ArchiveRoundError> {
+        if !self.is_compared {
+            self.log.read_archived_end(&self.config.store).await?;
+            self.log.check_archived_end().await.map_err(|error| match error {
+                LogError::RolledBack { .. } => ArchiveRoundError::Fatal(error.to_string()),
+                other => ArchiveRoundError::Log(other),
+            })?;
+            self.is_compared = true;
+        }
+        Ok(())
     }
 
     /// Records what decides whether the uploads of a branch may overlap.

@@ -23,6 +23,7 @@
 //!
 //! Absent: a lease. Raft's leader archives; correctness does not rest on there being one.
 
+mod archived_end;
 mod archiver;
 mod dropped;
 mod hedge;
@@ -46,6 +47,8 @@ use alluvium_logstore_api::archive::{ArchiveId, CUT_BYTES, Lineage};
 use alluvium_logstore_api::client::MetadataClient;
 use alluvium_objects::ObjectStore;
 use alluvium_storage::{BranchId, Lsn};
+pub(crate) use archived_end::ArchivedEnd;
+pub use archived_end::{check_alone, read_archived_end};
 pub use archiver::Archiver;
 pub(crate) use peer_cuts::PeerCuts;
 pub use piece::{MAX_PIECE_BYTES, Piece, PieceError};

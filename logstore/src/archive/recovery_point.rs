@@ -27,6 +27,7 @@ use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::members::Members;
+use crate::history::History;
 use crate::state_machine::{BranchState, StateMachine};
 
 /// Key of the object.
@@ -45,6 +46,8 @@ pub struct LogState {
     pub streams: BTreeMap<BranchId, BranchState>,
     /// The metadata map.
     pub metadata: BTreeMap<String, MetadataValue>,
+    /// The commands of this timeline that have led to the state. It is empty after a restore, and in a point of version 0.4.0.
+    pub history: History,
 }
 
 impl LogState {
@@ -58,7 +61,7 @@ impl LogState {
             }
         }
         let streams = machine.branches().map(|(branch, state)| (branch, stream(state))).collect();
-        LogState { index: machine.applied_index(), term, streams, metadata }
+        LogState { index: machine.applied_index(), term, streams, metadata, history: machine.history().clone() }
     }
 
     /// End of a stream; zero for one that was never written.
@@ -66,13 +69,13 @@ impl LogState {
         self.streams.get(&branch).map_or(Lsn::ZERO, |stream| stream.end_lsn)
     }
 
-    /// Returns whether two states are equal apart from their index and term.
+    /// Returns whether two states are equal apart from their index, term and history.
     pub(super) fn has_contents_of(&self, other: &LogState) -> bool {
         self.streams == other.streams && self.metadata == other.metadata
     }
 
     pub(crate) fn into_machine(self, members: Members) -> StateMachine {
-        StateMachine::restored(self.index, members, self.streams, self.metadata)
+        StateMachine::restored(self.index, members, self.streams, self.metadata, self.history)
     }
 }
 

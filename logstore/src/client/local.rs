@@ -18,7 +18,7 @@ use futures::stream::{BoxStream, StreamExt, unfold};
 use metrics::Histogram;
 use tokio::sync::{oneshot, watch};
 
-use crate::archive::{ArchiveReader, PeerCuts};
+use crate::archive::{ArchiveReader, ArchivedEnd, PeerCuts};
 use crate::client::subscription::{subscribe, to_log_error};
 use crate::history::MAX_RUNS;
 use crate::liveness::leases::Leases;
@@ -44,6 +44,8 @@ pub(crate) struct LocalClient {
     pub(crate) archive: Arc<OnceLock<ObjectStore>>,
     /// The longest lag that this node's archiver allows the recovery point, once it has started.
     pub(crate) archive_within: Arc<OnceLock<std::time::Duration>>,
+    /// The end of the stored recovery point, until the log is known to have it.
+    pub(crate) archived_end: Arc<parking_lot::Mutex<Option<ArchivedEnd>>>,
     pub(crate) peer_cuts: Arc<PeerCuts>,
     pub(crate) participants: Arc<Participants>,
     pub(crate) leases: Arc<Leases>,

@@ -46,13 +46,14 @@ impl LogServer {
         checking(LogServiceServer::new(server).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 
-    /// Runs `work`, unless the log lacks the position that the client has already `seen`. Returns the result with a log
-    /// position that includes its effects.
+    /// Runs `work`, unless the log lacks the position that the client has already `seen`, or one that the archive has.
+    /// Returns the result with a log position that includes its effects.
     async fn checked<T>(
         &self,
         seen: Option<wire::Position>,
         work: impl Future<Output = Result<T, LogError>>,
     ) -> Result<(T, Option<wire::Position>), LogError> {
+        self.log.check_archived_end().await?;
         self.log.check_applied(seen.map(from_position)).await?;
         Ok((work.await?, self.log.applied().map(to_position)))
     }

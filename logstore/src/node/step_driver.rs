@@ -33,6 +33,7 @@ impl StepDriver {
             append_seconds: Histogram::noop(),
             archive: Arc::default(),
             archive_within: Arc::default(),
+            archived_end: Arc::default(),
             peer_cuts: Arc::new(PeerCuts::InProcess),
             participants: Arc::default(),
             leases: Arc::default(),

@@ -79,9 +79,11 @@ impl StateMachine {
         members: Members,
         branches: BTreeMap<BranchId, BranchState>,
         metadata: BTreeMap<String, MetadataValue>,
+        history: History,
     ) -> StateMachine {
         let metadata_bytes = metadata.iter().map(|(key, value)| key.len() + value.bytes.len()).sum();
-        StateMachine { applied_index: index, branches, metadata, metadata_bytes, members, ..StateMachine::default() }
+        let dropped = DroppedBranches::default();
+        StateMachine { applied_index: index, branches, metadata, metadata_bytes, members, dropped, history }
     }
 
     /// The nodes that the cluster is to consist of.

@@ -48,9 +48,9 @@ async fn a_write_that_is_never_answered_is_sent_again() {
     let client = log.client();
     let epoch = client.acquire_epoch(BRANCH).await.expect("epoch").epoch;
     let end = fill(&*client, epoch, Lsn(0), 1, 1000).await;
-    // The identity is written and read; then the piece is written twice, and the point is read once and written twice.
+    // The point is read, and the identity is written and read; then the piece is written twice, and the point is read once and written twice.
     let (_, store) = throttled(|throttle, number| {
-        let wait = if [2, 5].contains(&number) { NEVER } else { Duration::ZERO };
+        let wait = if [3, 6].contains(&number) { NEVER } else { Duration::ZERO };
         throttle.config_mut(|config| config.wait_put_per_call = wait);
     });
     let _archiver = Archiver::start(&log, prompt(&store));
@@ -83,9 +83,9 @@ async fn branches_are_archived_concurrently() {
     }
     let pieces = Arc::new(AtomicU64::new(0));
     let counted = pieces.clone();
-    // The first two requests are for the archive's identity.
+    // The first three requests are for the recovery point and the archive's identity.
     let (_, store) = throttled(move |throttle, number| {
-        if number >= 2 {
+        if number >= 3 {
             throttle.config_mut(|config| config.wait_put_per_call = NEVER);
             counted.fetch_add(1, Ordering::SeqCst);
         }

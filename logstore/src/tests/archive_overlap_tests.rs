@@ -83,8 +83,8 @@ async fn the_range_stops_at_a_gap_which_the_next_archiver_closes() {
     let end = fill(&*log.client(), epoch, Lsn(0), 100, 1000).await;
     let inner = Arc::new(InMemory::new());
     let store = plain(inner.clone());
-    // Two requests are for the archive's identity, so the third piece hangs.
-    let archiver = Archiver::start(&log, cutting(&with_hanging_write(&inner, 4)));
+    // One request is for the recovery point and two are for the archive's identity, so the third piece hangs.
+    let archiver = Archiver::start(&log, cutting(&with_hanging_write(&inner, 5)));
     wait_for("the last piece", async || pieces(&store).await.pop().filter(|last| last.1 == end.0)).await;
     wait_for("the prefix", async || range(&log).await.filter(|range| range.end >= Lsn(9_000))).await;
     assert_eq!(pieces(&store).await[..3], [(0, 5_000), (5_000, 9_000), (14_000, 18_000)]);

@@ -5,15 +5,18 @@ use std::time::Duration;
 
 use alluvium_logstore_api::client::{LogClient, LogError, MetadataClient};
 use alluvium_logstore_api::runs::{run_id, witness_value};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
 
 use super::node_tests::Cluster;
 use super::serve;
+use crate::archive::{Archiver, RecoveryObject, check_alone, read_archived_end};
 use crate::grpc::{RemoteConfig, RemoteLog, Seen};
 use crate::history::{History, MAX_RUNS, MAX_TERMS, term_id};
 use crate::segment::parse_file_name;
+use crate::survivor::Survivor;
 use crate::{LogStore, LogStoreConfig};
 
 const BRANCH: BranchId = BranchId(3);
@@ -136,6 +139,36 @@ async fn a_restarted_log_confirms_appends_only_after_a_witness_has_written() {
     assert_eq!(append(&writer, 10, 1, 10).await, Ok(Lsn(20)));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_that_is_older_than_the_archive_refuses_clients_that_have_seen_nothing() {
+    let ours = tempfile::tempdir().expect("tempdir");
+    let older = tempfile::tempdir().expect("tempdir");
+    let archive = ObjectStore::memory(RetryPolicy::none());
+    let config = super::archive_tests::config(&archive);
+    let store = open(ours.path(), 1);
+    store.client().acquire_epoch(BRANCH).await.expect("granted");
+    append(&*store.client(), 0, 1, 10).await.expect("appended");
+    Archiver::catch_up(&store, config.clone()).await.expect("archived");
+    drop(store);
+    copy_files(ours.path(), older.path());
+    let store = open(ours.path(), 2);
+    append(&*store.client(), 10, 2, 10).await.expect("appended");
+    Archiver::catch_up(&store, config.clone()).await.expect("archived");
+    drop(store);
+
+    let copy = open(older.path(), 3);
+    read_archived_end(&copy, &archive).await;
+    assert_refused(client(&[&serve(&copy, None).await.0]).acquire_epoch(BRANCH).await);
+    assert_refused(check_alone(&copy, &archive).await);
+    let refusal = Archiver::catch_up(&copy, config).await.expect_err("it must not write");
+    assert!(refusal.to_string().contains("rolled back"), "{refusal}");
+
+    let (found, _) = RecoveryObject::read(&archive).await.expect("read").expect("written");
+    let (_, surviving) = Survivor::open(ours.path(), None).expect("it opens").states(0).expect("decoded");
+    assert!(surviving.history.contains(found.point.state.history.newest().expect("a command")));
+    check_alone(&open(ours.path(), 4), &archive).await.expect("it is the same log");
+}
+
 #[test]
 fn a_run_lasts_until_all_nodes_are_restarted() {
     let mut cluster = Cluster::new();
@@ -211,6 +244,18 @@ fn old_positions_are_checked_by_their_run() {
     let mut bytes = Vec::new();
     history.encode(&mut bytes);
     assert_eq!(bytes.len(), 4 + 16 * (12 + MAX_TERMS));
+}
+
+#[test]
+fn an_abridged_history_excludes_none_of_its_own_commands() {
+    let mut history = History::default();
+    assert!(!history.excludes(at(7, 1)));
+    let of = |term: u64| at(term_id(1, term, Some(term as u32 / 3)), 10 * term);
+    let terms = 10 * MAX_TERMS as u64;
+    (1..=terms).for_each(|term| history.push(of(term)));
+    let abridged = history.abridged();
+    assert!(abridged != history && (1..=terms).all(|term| !abridged.excludes(of(term))));
+    assert!(abridged.excludes(at(7, 10 * terms)) && abridged.excludes(of(terms + 1)));
 }
 
 #[test]

@@ -184,6 +184,8 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
         recent_bytes: (log_memory / 2).clamp(1 << 20, 32 << 20),
         queue_bytes: (log_memory / 2).clamp(16 << 20, 64 << 20),
         keys: ring.as_ref().map(|ring| ring.keys().clone()),
+        // The ids of terms derive from it, and must differ between the starts of a directory and of its copy.
+        election_seed: shell::renewal().archive,
         ..LogStoreConfig::new(log_directory)
     };
     if archive.is_some() {
@@ -209,6 +211,10 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
             None => command_error!("cannot use the WAL directory log/ with {store} in {shown}: {error}"),
         });
     }
+    if let Some(archive) = &archive {
+        let checked = alluvium_logstore::archive::check_alone(&log, archive.store()).await;
+        checked.with_context(|| format!("cannot use the WAL directory log/ in {}", arguments.data_dir.display()))?;
+    }
     archive::read_from(&log, archive.as_ref());
     if archive.is_none() {
         // There is no other process to say so, and without it the log would never be trimmed.
@@ -216,9 +222,6 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
     }
     if arguments.temporary {
         Directory::new(log.metadata()).change_policy(|_| temporary::HISTORY).await?;
-    } else {
-        let (mark, _) = identity.as_u64_pair();
-        alluvium_backup::record_start(&*log.metadata(), mark).await.context("cannot record the start in the log")?;
     }
     step("log service open");
 

@@ -66,7 +66,9 @@ impl LogSource {
                 let reason = "the surviving log is of another database, or from before an earlier restore of this one";
                 return Err(BackupError::Refused(reason.to_owned()));
             }
-            if !survivor.continues(&point.state) {
+            // An older copy of the log uses the same terms and indexes again, so only its history gives it away.
+            let is_copy = point.state.history.newest().is_some_and(|command| state.history.excludes(command));
+            if is_copy || !survivor.continues(&point.state) {
                 return Ok(LogSource::archived(archive, point.clone()));
             }
         }

@@ -8,6 +8,7 @@ use alluvium_logstore_api::time::WallTime;
 use alluvium_objects::{SwapError, Versioned};
 
 use crate::Stores;
+use crate::ancestry::refuse_put_back;
 use crate::catalog::BackupStore;
 use crate::copy::Progress;
 use crate::error::BackupError;
@@ -36,13 +37,18 @@ impl Fencing {
     /// Reads the old store's recovery object. Fails unless the backups belong to the old store's database.
     pub(super) async fn read(&self) -> Result<(RecoveryObject, Versioned), BackupError> {
         let missing = || BackupError::NotFound(format!("the old store has no object {RECOVERY_OBJECT:?}"));
+        let catalog = self.backups.read().await?.map(|(catalog, _)| catalog);
         let (found, version) = RecoveryObject::read(&self.old.archive).await?.ok_or_else(missing)?;
-        let catalog = self.backups.read().await?.map(|(catalog, _)| catalog.log);
-        if catalog != Some(found.point.lineage.log) || matches!(found.stage, Stage::Backup | Stage::Importing(_)) {
+        let log = catalog.as_ref().map(|catalog| catalog.log);
+        if log != Some(found.point.lineage.log) || matches!(found.stage, Stage::Backup | Stage::Importing(_)) {
             return Err(BackupError::Refused("the old store does not hold the database of these backups".to_owned()));
         }
         if found.stage != Stage::Live {
             return Err(BackupError::Refused("a disaster recovery of the old store is under way".to_owned()));
+        }
+        // After a promotion, the old store only remains to be fenced.
+        if let Some(catalog) = catalog.filter(|catalog| !catalog.is_closed) {
+            refuse_put_back(&catalog, &found.point)?;
         }
         Ok((found, version))
     }

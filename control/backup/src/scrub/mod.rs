@@ -40,6 +40,7 @@ pub(crate) use schedule::make_due;
 use tokio::time::{Instant, sleep};
 
 use crate::Stores;
+use crate::ancestry::refuse_other_history;
 use crate::catalog::{BackupStore, OF_BACKUPS};
 use crate::error::BackupError;
 
@@ -77,6 +78,8 @@ const END: Position = (BranchId(u64::MAX), Lsn::MAX);
 /// One pass of a [`Scrubber`].
 struct Pass<'a> {
     scrubber: &'a Scrubber,
+    /// The backups from which pieces of the archive may be repaired.
+    copies: Option<&'a BackupStore>,
     bytes_per_second: u64,
     /// The findings of the pass, up to [`findings::MAX_REPORTS`].
     findings: Vec<Finding>,
@@ -105,12 +108,16 @@ impl Scrubber {
         bytes_per_second: u64,
     ) -> Result<Vec<Finding>, BackupError> {
         let unconfirmed = findings::lasting(&*self.metadata).await?;
-        let mut pass = Pass { scrubber: self, bytes_per_second, findings: Vec::new(), unconfirmed, position };
+        let mut pass =
+            Pass { scrubber: self, copies: None, bytes_per_second, findings: Vec::new(), unconfirmed, position };
         // It also proves that the store is this cluster's.
         pass.check_identity().await?;
         let staged = self.stores.objects.list(&format!("{STAGED_PREFIX}log")).await?;
         // A store that is away does not keep the other from being checked.
         let of_backups = pass.check_backups().await;
+        if let Some(backups) = &self.backups {
+            pass.copies = refuse_other_history(&self.stores.archive, backups).await.is_ok().then_some(backups);
+        }
         let is_archive_checked = pass.check_archive().await?;
         if is_archive_checked {
             *position.lock() = Some(END);
@@ -209,9 +216,9 @@ impl Pass<'_> {
         branch: BranchId,
         start: Lsn,
     ) -> Result<Option<(Lsn, Option<Outcome>)>, BackupError> {
-        let Scrubber { log, metadata, stores, backups, .. } = self.scrubber;
+        let Scrubber { log, metadata, stores, .. } = self.scrubber;
         let staged = (&stores.objects, STAGED_PREFIX);
-        let copies: Vec<_> = backups.iter().map(|backups| (backups.objects(), "")).chain([staged]).collect();
+        let copies: Vec<_> = self.copies.iter().map(|backups| (backups.objects(), "")).chain([staged]).collect();
         let Some(check) = check_piece(&**log, &**metadata, &stores.archive, branch, start, &copies).await? else {
             return Ok(None);
         };
