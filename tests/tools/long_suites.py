@@ -125,7 +125,7 @@ def spark(builds, _):
 
 
 def postgis(builds, seeds):
-    builds.run("tests/clients/postgis/run", "--binary", builds.debug, "django", "geoalchemy2", "import")
+    builds.run("tests/clients/postgis/run", "--binary", builds.debug, "django", "geoalchemy2", "systems", "import")
     for seed in seeds:
         builds.run("tests/clients/postgis/run", "--binary", builds.debug, "--seed", seed, "shapes")
     for entries in ("statement=shapes-*", "event=shapes-*"):

@@ -9,7 +9,7 @@ use crate::systems::normal_srid;
 use crate::{Dimensions, Kind, Vertex};
 
 /// Gives every NaN the same bits. The sign of a computed NaN depends on the processor, and shapes are compared by their bytes.
-fn with_one_nan(vertex: Vertex) -> Vertex {
+pub(crate) fn with_one_nan(vertex: Vertex) -> Vertex {
     let nan = f64::from_bits(0x7ff8 << 48);
     let [x, y, z, m] = [vertex.x, vertex.y, vertex.z, vertex.m].map(|value| if value.is_nan() { nan } else { value });
     Vertex { x, y, z, m }

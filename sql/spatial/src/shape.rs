@@ -204,6 +204,11 @@ impl Part {
         self.vertices().all(Vertex::is_finite)
     }
 
+    /// Returns whether a part has a distance from others: it has vertices, and they are finite.
+    pub fn is_measurable(&self) -> bool {
+        !self.is_empty() && self.is_finite()
+    }
+
     /// Calls `change` for every vertex.
     pub fn change_vertices(&mut self, change: &mut dyn FnMut(&mut Vertex) -> Result<()>) -> Result<()> {
         for vertex in self.paths.iter_mut().flatten() {

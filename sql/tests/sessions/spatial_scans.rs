@@ -186,7 +186,8 @@ const SHAPES: &[&str] = &[
     "create table t as select n as id, case when n % 3 = 0 then st_expand(p, 1 + n % 4) else p end as g
         from generate_series(1, 600) n, st_point(round(cos(n * 3) * 175), round(sin(n) * 84), 4326) p",
     "insert into t values (-1, null), (-2, 'SRID=4326;POINT EMPTY'), (-3, st_point(0, 90, 4326)), (-4, st_point(180, 0, 4326)),
-        (-5, st_point(1.00000001, 1, 4326)), (-6, 'SRID=4326;LINESTRING(-60 50,60 50)')",
+        (-5, st_point(1.00000001, 1, 4326)), (-6, 'SRID=4326;LINESTRING(-60 50,60 50)'),
+        (-7, 'SRID=4326;LINESTRING(0 NaN,1 1)')",
     "create index on t using gist (g); create index on t using gist ((g::geography))",
 ];
 
@@ -203,7 +204,7 @@ fn predicates_of_postgis_search_the_index() {
     }
     for place in ["POINT(-179 1)", "POINT(100 89)", "POINT(0 67)", "POINT EMPTY"] {
         conditions.push(format!("st_dwithin(g::geography, '{place}', 900000)"));
-        conditions.push(format!("st_dwithin('{place}', g::geography, 300000, false)"));
+        conditions.push(format!("st_dwithin('{place}', geography(g), 300000, false)"));
     }
     conditions.push("st_intersects(g::geography, 'POLYGON((-60 50,60 50,60 80,-60 80,-60 50))'::geography)".into());
     let mut queries: Vec<_> = conditions.iter().map(|own| selecting(own)).collect();

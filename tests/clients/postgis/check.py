@@ -9,11 +9,12 @@ from pathlib import Path
 import frameworks
 import move
 import shapes
+import systems
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "benches"))
 import harness
 
-PARTS = ("django", "geoalchemy2", "shapes", "import")
+PARTS = ("django", "geoalchemy2", "shapes", "systems", "import")
 ORACLE_SETTINGS = {"fsync": "off", "jit": "off", "wal_level": "logical"}
 
 
@@ -42,10 +43,12 @@ def main():
             have_passed &= frameworks.check_django(alluvium, Path(directory), prefix)
         if "geoalchemy2" in parts:
             have_passed &= frameworks.check_geoalchemy2(alluvium, Path(directory))
-        if "shapes" in parts or "import" in parts:
+        if {"shapes", "systems", "import"} & set(parts):
             with harness.PostgreSQL(directory, prefix / "bin", "32MB", ORACLE_SETTINGS, ["--locale=C", "--encoding=UTF8"]) as oracle:
                 if "shapes" in parts:
                     have_passed &= shapes.compare(alluvium, oracle, options.seed)
+                if "systems" in parts:
+                    have_passed &= systems.compare(alluvium, oracle)
                 if "import" in parts:
                     have_passed &= move.check(alluvium, oracle, options.binary)
     return have_passed

@@ -1,4 +1,4 @@
-"""Moves a database with shapes from PostGIS into Alluvium. The check and the cutover must refuse a system that was added or redefined."""
+"""Moves a database with shapes from PostGIS into Alluvium and back. The check and the cutover must refuse a system that was added or redefined."""
 
 import subprocess
 
@@ -9,7 +9,8 @@ SCHEMA = """
     CREATE TABLE place (id int PRIMARY KEY, shape geometry(Point, 25832), spot geography);
     CREATE INDEX ON place USING gist (spot);
     INSERT INTO place VALUES (1, 'POINT(571666 5539109)', 'LINESTRING(179 -20,-179 -21)')"""
-ANSWER = "SELECT ST_AsText(ST_Transform(shape, 4326), 6), spot FROM place"
+ANSWER = "SELECT ST_AsText(ST_Transform(shape, 4326), 6), spot FROM place ORDER BY id"
+LATER_WRITES = "INSERT INTO place VALUES (2, 'POINT(500000 5000000)', 'POINT(0 90)'); UPDATE place SET spot = 'POLYGON EMPTY' WHERE id = 1"
 # Each change has a part of its refusal.
 CHANGES = {
     "INSERT INTO spatial_ref_sys (srid) VALUES (990000)": "has added reference systems",
@@ -22,7 +23,7 @@ UNDO = "DELETE FROM spatial_ref_sys WHERE srid IN (25832, 990000); INSERT INTO s
 
 
 def check(alluvium, postgres, binary):
-    """Returns whether each change is refused, and whether the database moves without them."""
+    """Returns whether each change is refused, and whether the database moves in and back without them."""
     postgres.psql("CREATE DATABASE moved")
     source, target = (f"{server.url.rpartition('/')[0]}/moved" for server in (postgres, alluvium))
 
@@ -47,7 +48,10 @@ def check(alluvium, postgres, binary):
 
     psql(source, SCHEMA)
     psql(source, OTHER_VERSION)
-    has_passed = refuses_changes(["--check"]) and expect([]) and refuses_changes(["cutover"]) and expect(["verify"]) and expect(["cutover"])
-    has_passed = has_passed and psql(source, ANSWER) == psql(target, ANSWER)
-    print(f"{'ok' if has_passed else 'FAILED'}: import: {len(CHANGES)} changes of spatial_ref_sys, before the import and before the cutover")
+    has_passed = refuses_changes(["--check"]) and expect([]) and refuses_changes(["cutover"]) and expect(["verify"])
+    has_passed = has_passed and expect(["cutover", "--keep-source-current"]) and psql(source, ANSWER) == psql(target, ANSWER)
+    if has_passed:
+        psql(target, LATER_WRITES)
+        has_passed = expect(["verify"]) and expect(["rollback"]) and psql(source, ANSWER) == psql(target, ANSWER)
+    print(f"{'ok' if has_passed else 'FAILED'}: import: {len(CHANGES)} changes of spatial_ref_sys, before the import and before the cutover; the way back")
     return has_passed

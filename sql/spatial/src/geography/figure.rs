@@ -9,7 +9,7 @@ use alluvium_base::supervision::poll;
 use super::vector::{Arc, TOLERANCE, Vector};
 use crate::Kind;
 use crate::box_tree::BoxTree;
-use crate::errors::not_finite;
+use crate::errors::{invalid, not_finite};
 use crate::extent::Extent;
 use crate::shape::Part;
 
@@ -27,6 +27,7 @@ pub(crate) struct Figure {
 }
 
 impl Figure {
+    /// Fails for an edge whose ends are opposite each other, because it can take any course. Such a shape thus gets into no index.
     pub fn new(part: &Part) -> Result<Self> {
         if !part.is_finite() {
             return Err(not_finite());
@@ -44,6 +45,9 @@ impl Figure {
                 for vertex in &path[usize::from(path.len() > 1)..] {
                     poll()?;
                     let end = Vector::of(*vertex);
+                    if (start + end).length() <= TOLERANCE {
+                        return Err(invalid("Antipodal (180 degrees long) edge detected!"));
+                    }
                     arcs.push(Arc::new(start, end));
                     start = end;
                 }
@@ -57,17 +61,11 @@ impl Figure {
         Ok(Self { tree: BoxTree::new(arcs.iter().map(Arc::extent))?, arcs, starts, polygons })
     }
 
-    /// Returns whether the ends of an edge are opposite each other. Such an edge can take any course.
-    pub fn has_antipodal_edge(&self) -> bool {
-        self.arcs.iter().any(|arc| (arc.start + arc.end).length() <= TOLERANCE)
-    }
-
     /// Returns the box around the shape. An area reaches beyond the box of its edges only where an axis pierces it.
     pub fn extent(&self) -> Result<Option<Extent>> {
         let Some(mut extent) = self.tree.extent() else { return Ok(None) };
-        let is_ambiguous = self.has_antipodal_edge();
         for axis in Vector::axes() {
-            if is_ambiguous || self.encloses(axis)? {
+            if self.encloses(axis)? {
                 extent = extent.union(Extent::at(axis.0));
             }
         }

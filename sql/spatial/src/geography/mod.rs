@@ -13,9 +13,10 @@ use alluvium_base::error::Result;
 use self::figure::Figure;
 use self::vector::{TOLERANCE, Vector};
 use crate::boxes::{round_down, round_up};
+use crate::construct::with_one_nan;
 use crate::errors::{invalid, not_finite, same_srid};
 use crate::extent::Extent;
-use crate::shape::Shape;
+use crate::shape::{Part, Shape};
 use crate::spheroid::Spheroid;
 use crate::systems::WGS_84;
 use crate::{Kind, Vertex, stored};
@@ -59,8 +60,14 @@ pub fn from_geometry(shape: &[u8]) -> Result<Geography> {
     if shape.srid == 0 {
         shape.srid = WGS_84;
     }
+    let was_coerced = coerce(&mut shape.part)?;
+    Ok(Geography { shape: shape.store()?, was_coerced })
+}
+
+/// Moves all coordinates into their range, and returns whether one was out of it.
+fn coerce(part: &mut Part) -> Result<bool> {
     let mut was_coerced = false;
-    shape.part.change_vertices(&mut |vertex| {
+    part.change_vertices(&mut |vertex| {
         for (value, limit) in [(&mut vertex.x, 180.0), (&mut vertex.y, 90.0)] {
             // Such a small excess is a rounding error.
             if value.abs() > limit && value.abs() - limit <= 1e-10 {
@@ -73,7 +80,7 @@ pub fn from_geometry(shape: &[u8]) -> Result<Geography> {
         }
         Ok(())
     })?;
-    Ok(Geography { shape: shape.store()?, was_coerced })
+    Ok(was_coerced)
 }
 
 /// Wraps the longitude, and reflects the latitude at the poles.
@@ -84,18 +91,24 @@ fn in_range(vertex: Vertex) -> Vertex {
         rest => rest,
     };
     let y = wrap(vertex.y);
-    Vertex { x: wrap(vertex.x), y: if y.abs() > 90.0 { 180.0_f64.copysign(y) - y } else { y }, ..vertex }
+    let y = if y.abs() > 90.0 { 180.0_f64.copysign(y) - y } else { y };
+    with_one_nan(Vertex { x: wrap(vertex.x), y, ..vertex })
 }
 
 /// Returns the least distance between two shapes (Distance, DistanceSphere, DistanceSpheroid), or `None` if one is empty.
 pub fn distance(a: &[u8], b: &[u8], surface: Surface) -> Result<Option<f64>> {
-    let distance = exact_distance(a, b, surface)?;
+    if matches!(surface, Surface::Given(_)) {
+        return exact_distance(&coerced(a)?, &coerced(b)?, surface);
+    }
     // PostGIS rounds to ten nanometres, unless the spheroid is given.
-    Ok(if matches!(surface, Surface::Given(_)) {
-        distance
-    } else {
-        distance.map(|metres| (metres * 1e8).round() / 1e8)
-    })
+    Ok(exact_distance(a, b, surface)?.map(|metres| (metres * 1e8).round() / 1e8))
+}
+
+/// Returns a geometry with its coordinates in range, for a measure on [`Surface::Given`].
+fn coerced(shape: &[u8]) -> Result<Vec<u8>> {
+    let mut shape = Shape::load(shape)?;
+    coerce(&mut shape.part)?;
+    shape.store()
 }
 
 /// Returns the result of `<->`: the distance on the sphere, without rounding.
@@ -138,8 +151,7 @@ fn exact_distance(a: &[u8], b: &[u8], surface: Surface) -> Result<Option<f64>> {
     if spheroid.is_sphere() || angle.is_nan() {
         return Ok(Some(angle * spheroid.mean_radius()));
     }
-    let is_in_range = |points: &[Vertex; 2]| points.iter().all(|point| point.y.abs() <= 90.0);
-    let [first, second] = points.filter(is_in_range).unwrap_or_else(|| pair.map(Vector::vertex));
+    let [first, second] = points.unwrap_or_else(|| pair.map(Vector::vertex));
     Ok(Some(spheroid.geodesics()?.distance(first, second)))
 }
 
@@ -168,24 +180,22 @@ fn common_srid(a: &[u8], b: &[u8]) -> Result<i32> {
     Ok(header.srid)
 }
 
-/// Prepares two shapes, unless one is empty.
+/// Prepares two shapes, unless one is empty or has NaN. An index returns such shapes for every search, which they must not make fail.
 fn figures(a: &[u8], b: &[u8]) -> Result<Option<[Figure; 2]>> {
     let a = Shape::load(a)?.part;
     let b = Shape::load(b)?.part;
-    if a.is_empty() || b.is_empty() {
+    if !(a.is_measurable() && b.is_measurable()) {
         return Ok(None);
     }
-    let figures = [Figure::new(&a)?, Figure::new(&b)?];
-    if figures.iter().any(Figure::has_antipodal_edge) {
-        return Err(invalid("Antipodal (180 degrees long) edge detected!"));
-    }
-    Ok(Some(figures))
+    Ok(Some([Figure::new(&a)?, Figure::new(&b)?]))
 }
 
 /// Returns the length of the lines of a shape (Length). On a given spheroid, rings count too (LengthSpheroid).
 pub fn length(shape: &[u8], surface: Surface) -> Result<f64> {
-    let is_given = matches!(surface, Surface::Given(_));
-    total_length(shape, surface, if is_given { &[Kind::LineString, Kind::Polygon] } else { &[Kind::LineString] })
+    match surface {
+        Surface::Given(_) => total_length(&coerced(shape)?, surface, &[Kind::LineString, Kind::Polygon]),
+        _ => total_length(shape, surface, &[Kind::LineString]),
+    }
 }
 
 /// Returns the length of the rings of a shape (Perimeter).

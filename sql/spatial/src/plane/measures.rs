@@ -9,7 +9,7 @@ use crate::errors::{invalid, same_srid};
 use crate::shape::{Part, Shape};
 use crate::{Kind, Vertex, parts, stored};
 
-/// Returns the least distance between two shapes (Distance and `<->`), or `None` if one is empty.
+/// Returns the least distance between two shapes (Distance and `<->`), or `None` if one is empty or is not finite.
 pub fn distance(a: &[u8], b: &[u8]) -> Result<Option<f64>> {
     same_srid("ST_Distance", stored::header(a)?, stored::header(b)?)?;
     distance_or_less(a, b, 0.0)
@@ -30,11 +30,12 @@ pub fn is_within_distance(a: &[u8], b: &[u8], limit: f64) -> Result<bool> {
 
 fn distance_or_less(a: &[u8], b: &[u8], enough: f64) -> Result<Option<f64>> {
     if let Some((a, b)) = stored::point(a).zip(stored::point(b)) {
-        return Ok(Some(point_distance(a.xy(), b.xy())));
+        return Ok((a.is_finite() && b.is_finite()).then(|| point_distance(a.xy(), b.xy())));
     }
     let a = Shape::load(a)?.part;
     let b = Shape::load(b)?.part;
-    if a.is_empty() || b.is_empty() {
+    // An index returns such shapes for every search, which they must not make fail.
+    if !(a.is_measurable() && b.is_measurable()) {
         return Ok(None);
     }
     Outline::new(&a)?.distance(&Outline::new(&b)?, enough).map(Some)

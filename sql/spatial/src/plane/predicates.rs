@@ -99,6 +99,9 @@ pub fn relate_matches(a: &[u8], b: &[u8], pattern: &str) -> Result<bool> {
     if pattern.len() != 9 {
         return Err(invalid(format!("Should be length 9, is [{pattern}] instead")));
     }
+    if let Some(symbol) = pattern.chars().find(|symbol| !"*TtFf012".contains(*symbol)) {
+        return Err(invalid(format!("Unknown dimension symbol: {symbol}")));
+    }
     Ok(matrix(a, b)?.matches(pattern))
 }
 

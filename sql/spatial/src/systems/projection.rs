@@ -9,11 +9,24 @@ const HARN_SHIFT: &str = "+towgs84=-0.991,1.9072,0.5129,0.0257899075,0.009650099
 /// The systems on NAD83(HARN) for islands in the Pacific and the Caribbean, where [`HARN_SHIFT`] does not apply.
 const HARN_ISLANDS: [i32; 12] = [2156, 2195, 2782, 2783, 2784, 2785, 2786, 2866, 3750, 3751, 3760, 4414];
 
+/// The datums that PostGIS does not convert to some of their neighbours by way of WGS 84, as `proj4rs` does. The results would differ by
+/// up to hundreds of metres. `tests/clients/postgis/run systems` finds such datums.
+const SEPARATE_DATUMS: [&str; 6] = [
+    "Geocentric Datum of Australia 2020",
+    "Luxembourg 1930",
+    "Oman National Geodetic Datum 2014",
+    "Popular Visualisation Datum",
+    "Reseau Geodesique des Antilles Francaises 2009",
+    "Turkish National Reference Frame",
+];
+
 /// The datums that [`Projection::reaches`] tells apart.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Datum {
     Wgs84,
     ShiftedHarn,
+    /// One of [`SEPARATE_DATUMS`].
+    Separate(&'static str),
     Other,
 }
 
@@ -36,15 +49,17 @@ impl Projection {
         } else if wkt.contains(r#"AUTHORITY["EPSG","6326"]"#) {
             Datum::Wgs84
         } else {
-            Datum::Other
+            // The two versions of WKT separate the words of a name differently.
+            let spaced = wkt.replace('_', " ");
+            let separate = SEPARATE_DATUMS.into_iter().find(|name| spaced.contains(&format!(r#"DATUM["{name}""#)));
+            separate.map_or(Datum::Other, Datum::Separate)
         };
         Some(Self { prepared: Proj::from_proj_string(&definition).ok()?, datum })
     }
 
     /// Returns whether the conversions between two systems are those of PostGIS. PostGIS omits [`HARN_SHIFT`] towards most other datums.
     pub fn reaches(&self, other: &Self) -> bool {
-        let datums = [self.datum, other.datum];
-        !(datums.contains(&Datum::ShiftedHarn) && datums.contains(&Datum::Other))
+        self.datum == other.datum || self.datum == Datum::Wgs84 || other.datum == Datum::Wgs84
     }
 
     /// Converts X and Y to the system `target`. Angles are in degrees.

@@ -43,7 +43,8 @@ pub fn transform(stored: &[u8], srid: i32) -> Result<Vec<u8>> {
     let target = prepared(srid)?;
     let source_srid = shape.srid;
     if !source.reaches(&target) {
-        return Err(SqlError::unsupported(format_args!("ST_Transform from SRID {source_srid} to SRID {srid}")));
+        return Err(SqlError::unsupported(format_args!("ST_Transform from SRID {source_srid} to SRID {srid}"))
+            .with_hint("Transform the shape to SRID 4326 first."));
     }
     shape.part.change_vertices(&mut |vertex| {
         check_area(source_srid, vertex.xy())?;

@@ -94,6 +94,7 @@ fn coordinates_that_could_overflow_are_refused() {
 fn the_sign_of_a_computed_nan_is_not_stored() {
     let point = |x| crate::construct::point(crate::Vertex::new(x, 1.0), crate::Dimensions::default(), 0).unwrap();
     assert_eq!(point(f64::NAN), point(-f64::NAN));
+    assert_eq!(answer("geography", &["POINT(1e999 1)"]).unwrap(), answer("geography", &["POINT(NaN 1)"]).unwrap());
 }
 
 #[test]
@@ -128,6 +129,8 @@ fn unsupported_features_are_named() {
             systems::transform(&shape("SRID=2774;POINT(992386 481454)"), 3501).unwrap_err(),
             "from SRID 2774 to SRID 3501",
         ),
+        (systems::transform(&shape("SRID=28992;POINT(155000 463000)"), 3785).unwrap_err(), "to SRID 3785"),
+        (systems::transform(&shape("SRID=7843;POINT(145 -37 0)"), 4283).unwrap_err(), "from SRID 7843"),
         (plane::relate(&polygons, &point).unwrap_err(), "several polygons"),
     ] {
         assert!(error.code() == "0A000" && error.message().contains(feature), "{error:?}");

@@ -245,6 +245,15 @@ impl Binder<'_> {
                 self.note_call(&resolved.function);
                 Ok(Scalar::Call { function: resolved.function, args, data_type: resolved.result })
             }
+            // An index on `geography(shape)` must serve a search for `shape::geography`, and the other way round.
+            Ok(resolved)
+                if let [arg] = args.as_slice()
+                    && postgis::is_cast_function(name)
+                    && resolved.function.is_builtin()
+                    && arg.data_type().same_type(resolved.function.args()[0]) =>
+            {
+                self.coerce(arg.clone(), resolved.result, Context::Explicit)
+            }
             Ok(resolved) => self.call(resolved, args),
             Err(error) => {
                 // `int4('1')`, `text(x)`: a type's name called with one argument is a cast.

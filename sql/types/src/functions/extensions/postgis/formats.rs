@@ -6,6 +6,7 @@ use alluvium_spatial::formats::geojson::{SHORT_SYSTEM, SHORT_SYSTEM_UNLESS_4326}
 use alluvium_spatial::formats::wkb::Flavor::{self, Extended, Iso};
 use alluvium_spatial::formats::wkb::{self, ByteOrder};
 use alluvium_spatial::formats::{geohash, geojson, input, wkt};
+use alluvium_spatial::{stored, systems};
 
 use super::types::to_geography;
 use super::values::{Bytea, Geography, Geometry, Json, Jsonb};
@@ -81,9 +82,10 @@ pub(super) static WITH_CONTEXT: &[ScalarFunction] = &[
     scalar("st_asgeojson", &[T::RECORD, T::TEXT, T::INT4, T::BOOL, T::TEXT], T::TEXT, feature).stable(),
 ];
 
-/// Returns the GeoJSON of a geometry for `to_json` and for the casts to JSON.
+/// Returns the GeoJSON of a geometry for `to_json` and for the casts to JSON. It does not name an unknown system.
 pub(crate) fn json_of(shape: &[u8]) -> Result<String> {
-    geojson::print(shape, TEXT_DECIMALS, SHORT_SYSTEM)
+    let options = if systems::exists(stored::header(shape)?.srid) { SHORT_SYSTEM } else { 0 };
+    geojson::print(shape, TEXT_DECIMALS, options)
 }
 
 fn geography_of_text(context: &ValueContext, args: &[Datum]) -> Result<Datum> {

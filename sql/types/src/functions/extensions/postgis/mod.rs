@@ -78,6 +78,11 @@ pub fn refuse_absent(name: &str) -> Result<()> {
     ABSENT.heading_of(name).map_or(Ok(()), refusal)
 }
 
+/// Returns whether a built-in function with one argument is the function of a cast to `geometry` or `geography`.
+pub fn is_cast_function(name: &str) -> bool {
+    name == GEOMETRY.info.name || name == GEOGRAPHY.info.name
+}
+
 /// Returns whether a type is one of those that the operators of the extension take.
 pub(crate) fn is_operand(of: DataType) -> bool {
     matches!(of.base, BaseType::Geometry | BaseType::Geography | BaseType::Box2d | BaseType::Box3d)
