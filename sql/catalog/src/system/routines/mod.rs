@@ -14,9 +14,9 @@ use alluvium_types::functions::framework::oids::{self, OperatorOids, function_oi
 use alluvium_types::functions::framework::registry::{all_aggregates, all_scalars, all_table_functions};
 use alluvium_types::functions::system::inspection::returns_record;
 use alluvium_types::functions::system::replication::takes_variadic_array;
-use alluvium_types::functions::{FunctionRef, ScalarFunction, Volatility, type_functions};
+use alluvium_types::functions::{FunctionRef, ScalarFunction, TableFunction, Volatility, type_functions};
 use alluvium_types::text::quote_identifier;
-use alluvium_types::{BaseType, DataType, Datum};
+use alluvium_types::{BaseType, DataType, Datum, cast};
 use hashbrown::HashMap;
 
 use super::SystemContext;
@@ -107,6 +107,27 @@ fn is_leakproof(function: &'static ScalarFunction) -> bool {
     FunctionRef::builtin(function).is_leakproof() && (dates == 0 || dates == function.args.len())
 }
 
+/// The set-returning functions whose rows depend only on their arguments.
+const IMMUTABLE_SETS: &str = "_pg_expandarray each generate_series generate_subscripts json_array_elements json_array_elements_text
+    json_each json_each_text json_object_keys jsonb_array_elements jsonb_array_elements_text jsonb_each jsonb_each_text jsonb_object_keys
+    jsonb_path_query pg_snapshot_xip pgp_armor_headers regexp_matches regexp_split_to_table skeys st_dump st_dumppoints string_to_table
+    svals ts_parse ts_token_type txid_snapshot_xip unnest";
+
+/// Returns the `provolatile` of a set-returning function. A function counts as immutable only if it is known to be so.
+fn volatility_of_set(function: &'static TableFunction) -> Volatility {
+    let uses_context = match function.name {
+        // The steps follow the session's time zone, unless a fourth argument names one.
+        "generate_series" => function.args.len() == 3 && function.args[0] == DataType::TIMESTAMPTZ,
+        // The name of a parser is looked up in the search path.
+        "ts_parse" | "ts_token_type" => function.args[0] == DataType::TEXT,
+        _ => false,
+    };
+    match IMMUTABLE_SETS.split_whitespace().any(|name| name == function.name) && !uses_context {
+        true => Volatility::Immutable,
+        false => FunctionRef::builtin(function).volatility(),
+    }
+}
+
 fn type_oids(args: &[DataType]) -> Vec<u32> {
     args.iter().map(|data_type| data_type.oid()).collect()
 }
@@ -186,7 +207,7 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
         };
         let routine = Routine::new(oid, function.name, type_oids(function.args), result);
         let variadic = takes_variadic_array(function.name, function.args.len());
-        let volatility = if function.is_volatile() { Volatility::Volatile } else { routine.volatility };
+        let volatility = volatility_of_set(function);
         all.push(Routine { set: !returns_record(function.name), columns, variadic, volatility, ..routine });
     }
     for (function, found) in operators() {
@@ -196,7 +217,9 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
     }
     for (from, to) in types::casts() {
         if let Some(oid) = types::cast_function(from, to) {
-            all.push(Routine::new(oid, to.builtin_internal_name(), vec![from.oid()], to.oid()));
+            let routine = Routine::new(oid, to.builtin_internal_name(), vec![from.oid()], to.oid());
+            let volatility = if cast::is_immutable(from, to) { Volatility::Immutable } else { Volatility::Stable };
+            all.push(Routine { volatility, ..routine });
         }
     }
     for (oid, name) in super::text_search::SUPPORT_FUNCTIONS {
