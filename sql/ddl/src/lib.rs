@@ -218,8 +218,11 @@ fn run(
         inner.capture_statement(statement, &work.catalog)?;
         inner.protect_other_sessions(statement, &work.catalog).map(|()| tag)
     };
-    // A statement that commits parts of its work cannot be undone.
-    let mut runs_left = if forbidden_in_block(statement).is_some() { 1 } else { MAX_RUNS };
+    // A statement that commits parts of its work cannot be undone. But REINDEX may repeat those parts, and CREATE INDEX commits none
+    // if it blocks.
+    let may_repeat =
+        forbidden_in_block(statement).is_none() || matches!(statement, Ddl::Reindex(_) | Ddl::CreateIndex(_));
+    let mut runs_left = if may_repeat { MAX_RUNS } else { 1 };
     let notices = context.notices.lock().len();
     loop {
         runs_left -= 1;

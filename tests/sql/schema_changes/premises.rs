@@ -73,6 +73,42 @@ fn a_blocking_change_starts_again_twice_for_a_replaced_function() {
 }
 
 #[test]
+fn an_index_build_outside_a_block_starts_again_for_a_replaced_function() {
+    let mut scene = Scene::start(&[]);
+    scene.migrator.text("SET alluvium.online_ddl = off");
+    scene.other.text(&define_factor(1));
+    // REINDEX has committed its work on `earlier` when it pauses in `r`.
+    scene.migrator.text(
+        "CREATE FUNCTION scaled(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
+        'BEGIN PERFORM pg_advisory_xact_lock_shared(7) WHERE n = 3; RETURN n * public.factor(); END';
+        CREATE TABLE earlier (n int UNIQUE); INSERT INTO earlier VALUES (1);
+        CREATE TABLE r AS SELECT generate_series(1, 4) n; CREATE INDEX ON r (scaled(n));
+        CREATE TEMPORARY TABLE own AS TABLE r",
+    );
+    for (statement, table, factor) in [
+        ("REINDEX SCHEMA public", "r", 2),
+        ("REINDEX DATABASE", "r", 3),
+        ("CREATE INDEX CONCURRENTLY ON own (scaled(n))", "own", 4),
+        ("REINDEX TABLE CONCURRENTLY own", "own", 5),
+    ] {
+        scene.writer.text("SELECT pg_advisory_lock(7)");
+        scene.migrator.send(&query(statement));
+        wait_for(statement, || {
+            scene.other.text("SELECT count(*) FROM pg_locks WHERE objid = 7 AND NOT granted") == "1"
+        });
+        scene.other.text(&define_factor(factor));
+        scene.writer.text("SELECT pg_advisory_unlock(7)");
+        assert_eq!(scene.answer(), "", "{statement}");
+        for checked in ["earlier", table] {
+            assert_eq!(
+                scene.migrator.text(&format!("SELECT count(*) FROM alluvium_check('{checked}'::regclass)")),
+                "0"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_writer_that_passes_a_new_constraint_has_its_own_time() {
     let mut scene = Scene::start(&[]);
     scene.other.text("ALTER TABLE t ADD at timestamptz; CREATE DOMAIN past AS timestamptz CHECK (VALUE <= now())");
