@@ -206,8 +206,8 @@ impl DdlTransaction<'_> {
         )
     }
 
-    /// `OWNED BY table.column` or `OWNED BY NONE`.
-    pub fn resolve_owned_by(&self, owner: &ast::QualifiedName) -> Result<Option<(Oid, usize)>> {
+    /// `OWNED BY table.column` or `OWNED BY NONE`. The table is locked, so that a DROP of it or of the column finds the sequence.
+    pub fn resolve_owned_by(&mut self, owner: &ast::QualifiedName) -> Result<Option<(Oid, usize)>> {
         let column = &owner.name;
         let Some(name) = relation_of_column(owner, self)? else {
             if column == "none" {
@@ -216,11 +216,14 @@ impl DdlTransaction<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid OWNED BY option")
                 .with_hint("Specify OWNED BY table.column or OWNED BY NONE."));
         };
-        match self.find(&name)? {
-            Some(Relation::Table(table)) if !self.catalog.acts_as(self.context.role, table.owner) => {
+        let may_link = |work: &Self, found: &Relation| match found {
+            Relation::Table(table) if !work.catalog.acts_as(work.context.role, table.owner) => {
                 let message = "sequence must have same owner as table it is linked to";
                 Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
             }
+            _ => Ok(()),
+        };
+        match self.lock_relation_if(&name, TableLockMode::AccessShare, may_link)? {
             Some(Relation::Table(table)) => match table.column(column) {
                 Some(position) => Ok(Some((table.oid, position))),
                 None => Err(SqlError::new(

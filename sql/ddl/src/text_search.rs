@@ -350,7 +350,9 @@ impl DdlTransaction<'_> {
                 return Err(error.with_hint("Create a copy and change that."));
             }
         }
-        self.lock_text_search(kind, &name, TableLockMode::ShareUpdateExclusive)
+        // After a wait, the name can mean another role's object.
+        let locked = self.lock_text_search(kind, &name, TableLockMode::ShareUpdateExclusive)?;
+        self.require_owner(locked.owner, kind.noun(), &locked.name).map(|()| locked)
     }
 
     /// Writes an object under a name that is new in its schema. Fails with 42710 if the name is taken.

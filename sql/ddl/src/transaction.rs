@@ -10,8 +10,8 @@ use alluvium_catalog::security::acl::Securable;
 use alluvium_catalog::temporary::{AdmittedRow, is_temporary_oid};
 use alluvium_catalog::types::type_name::existing_built_in_type;
 use alluvium_catalog::{
-    Catalog, INFORMATION_SCHEMA_OID, Oid, OidUse, PG_CATALOG_OID, PG_TOAST_OID, Privilege, Relation, Role,
-    TEMPORARY_SCHEMA_PREFIX, Table,
+    Catalog, FIRST_USER_OID, INFORMATION_SCHEMA_OID, Oid, OidUse, PG_CATALOG_OID, PG_TOAST_OID, Privilege, Relation,
+    Role, TEMPORARY_SCHEMA_PREFIX, Table,
 };
 use alluvium_syntax::ast::{self, RoleSpec, TypeName};
 use alluvium_types::DataType;
@@ -232,6 +232,7 @@ impl<'a> DdlTransaction<'a> {
     /// Writes a table.
     pub fn put_table(&mut self, mut table: Table) -> Result<()> {
         assert_ne!(table.key_secret, alluvium_types::KeySecret::NONE, "a stored table has a secret");
+        self.keep_column_types(&table)?;
         self.announce_table(&table)?;
         self.prepare_inheritance(&mut table)?;
         self.prepare_storage(&mut table)?;
@@ -248,6 +249,44 @@ impl<'a> DdlTransaction<'a> {
         }
         self.requests.note_written(&table);
         self.put(Object::Table(table))
+    }
+
+    /// Locks the types and collations that a table's columns newly use against being dropped. A column need not name them, because
+    /// it can come from a query or from another relation.
+    fn keep_column_types(&self, table: &Table) -> Result<()> {
+        let old = self.catalog.table(table.oid);
+        for (at, column) in table.live_columns() {
+            let known = old.and_then(|old| old.columns.get(at));
+            if known.is_none_or(|known| !known.data_type.same_type(column.data_type)) {
+                self.keep_type(column.data_type)?;
+            }
+            if let Some(oid) = column.collation.filter(|oid| known.is_none_or(|known| known.collation != Some(*oid))) {
+                self.keep_object(oid, "collation", |newest| newest.collation(oid).is_some())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Locks a type against being dropped. Fails with 42704 if another session has dropped it already.
+    pub fn keep_type(&self, data_type: DataType) -> Result<()> {
+        let Some(oid) = data_type.defining_object() else { return Ok(()) };
+        self.keep_object(oid, "type", |newest| {
+            newest.custom_type(oid).is_some() || newest.relation_by_oid(oid).is_some()
+        })
+    }
+
+    fn keep_object(&self, oid: Oid, kind: &str, exists_in: impl FnOnce(&Catalog) -> bool) -> Result<()> {
+        if oid < FIRST_USER_OID {
+            return Ok(());
+        }
+        self.lock(oid, TableLockMode::AccessShare)?;
+        let newest = self.context.manager.catalog(self.context.database, &mut self.context.changes.lock())?;
+        match exists_in(&newest) {
+            true => Ok(()),
+            false => {
+                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("referenced {kind} was concurrently dropped")))
+            }
+        }
     }
 
     /// Deletes an object, and its comments.
@@ -354,7 +393,7 @@ impl<'a> DdlTransaction<'a> {
     }
 
     /// Finds and locks a relation, if `check` accepts it. The check runs before the lock is taken, so that a role
-    /// without privileges cannot block other sessions.
+    /// without privileges cannot block other sessions. It runs again afterwards, because the lock's holder may have revoked them.
     pub fn lock_relation_if(
         &mut self,
         name: &QualifiedName,
@@ -374,7 +413,7 @@ impl<'a> DdlTransaction<'a> {
             self.lock(locked, mode)?;
             self.refresh()?;
             match self.find(name)? {
-                Some(again) if again.oid() == found.oid() => return Ok(Some(again)),
+                Some(again) if again.oid() == found.oid() => return check(self, &again).map(|()| Some(again)),
                 _ => {}
             }
         }

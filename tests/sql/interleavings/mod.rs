@@ -344,6 +344,16 @@ async fn outer_joins_and_lateral_columns_follow_a_locked_row() {
 }
 
 #[tokio::test]
+async fn ddl_that_has_waited_uses_the_definitions_that_it_waited_for() {
+    run("waiting_ddl").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_drop_that_has_waited_spares_a_renamed_object() {
+    run("renamed_targets").await.0.stop();
+}
+
+#[tokio::test]
 async fn a_changed_row_runs_through_its_plan_again() {
     run("rechecks").await.0.stop();
 }

@@ -62,9 +62,11 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
                 super::routines::routine::find_root(work, kind, object, if_exists)?
             }
             Kind::TextSearchConfiguration | Kind::TextSearchDictionary => {
-                name().and_then(|name| super::text_search::find_root(work, kind, &name, if_exists))?
+                name().and_then(|name| settled(|| super::text_search::find_root(work, kind, &name, if_exists)))?
             }
-            Kind::Collation => name().and_then(|name| super::types::collation::find_root(work, &name, if_exists))?,
+            Kind::Collation => {
+                name().and_then(|name| settled(|| super::types::collation::find_root(work, &name, if_exists)))?
+            }
             Kind::Statistics => {
                 name().and_then(|name| super::maintenance::statistics::find_root(work, &name, if_exists))?
             }
@@ -81,17 +83,30 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Re
             }
             Kind::Operator => super::routines::operator::find_root(work, object, if_exists)?,
             Kind::Cast => super::routines::cast::find_root(work, object, if_exists)?,
-            Kind::Schema => name().and_then(|name| find_schema(work, &name.name, if_exists))?,
+            Kind::Schema => name().and_then(|name| settled(|| find_schema(work, &name.name, if_exists)))?,
             Kind::Extension => {
                 name().and_then(|name| super::databases::extension::find_root(work, &name.name, if_exists))?
             }
             Kind::Type | Kind::Domain => {
-                name().and_then(|name| super::types::custom_type::find_root(work, &name, statement))?
+                name().and_then(|name| settled(|| super::types::custom_type::find_root(work, &name, statement)))?
             }
             _ => return super::drop::absent::drop(work, statement),
         });
     }
     work.drop_targets(roots, cascade)
+}
+
+/// Repeats a lookup that locks its target, until it finds the target that it has locked before. The session that was waited for
+/// may have given the name to another object.
+fn settled(mut find_and_lock: impl FnMut() -> Result<Option<Target>>) -> Result<Option<Target>> {
+    let mut locked = None;
+    loop {
+        let found = find_and_lock()?;
+        if found.is_none() || found == locked {
+            return Ok(found);
+        }
+        locked = found;
+    }
 }
 
 fn find_schema(work: &mut DdlTransaction<'_>, name: &str, if_exists: bool) -> Result<Option<Target>> {

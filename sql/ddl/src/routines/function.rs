@@ -292,6 +292,8 @@ impl DdlTransaction<'_> {
         }
         match existing(self) {
             Some(old) => {
+                // The routine may have got another owner during the wait, as whom the new body could run.
+                self.require_owner(old.owner, "function", &old.name)?;
                 check_replacement(self, &old, &function)?;
                 function.oid = old.oid;
                 function.owner = old.owner;

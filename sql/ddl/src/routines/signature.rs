@@ -66,6 +66,7 @@ impl DdlTransaction<'_> {
             let message = format!("column \"{}\" of relation \"{}\" does not exist", column.name, name.name);
             SqlError::new(SqlState::UNDEFINED_COLUMN, message)
         })?;
+        self.keep_type(data_type)?;
         let message =
             format!("type reference {}%TYPE converted to {}", column.dotted(), data_type.name(self.context.eval));
         self.notice(SqlState::SUCCESSFUL_COMPLETION, message);

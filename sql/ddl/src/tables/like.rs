@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Column, Index, IndexColumn, Oid, Privilege, Relation, Table, class};
@@ -33,15 +34,17 @@ impl LikeClauses {
                 work.add_own_column(table, Column { collation: own.collation, ..Column::new(own.name, own.data_type) })
             });
         }
-        let found = work.find(&name)?.ok_or_else(|| undefined_relation(&name))?;
-        work.catalog.require_privilege(work.context.role, found.oid(), Privilege::Select)?;
-        let source = match found {
+        let may_read = |work: &DdlTransaction<'_>, found: &Relation| {
+            work.catalog.require_privilege(work.context.role, found.oid(), Privilege::Select)
+        };
+        let found = work.lock_relation_if(&name, TableLockMode::AccessShare, may_read)?;
+        let source = match found.ok_or_else(|| undefined_relation(&name))? {
             Relation::Table(source) => source,
             Relation::View(source) => {
-                let columns = source.columns.iter();
-                return columns
-                    .map(|(name, data_type)| Column::new(name, *data_type))
-                    .try_for_each(|c| work.add_own_column(table, c));
+                return source.columns.iter().enumerate().try_for_each(|(at, (name, data_type))| {
+                    let collation = source.collations.iter().find(|(of, _)| *of == at).map(|(_, oid)| *oid);
+                    work.add_own_column(table, Column { collation, ..Column::new(name, *data_type) })
+                });
             }
             other => {
                 let message = format!("relation \"{}\" is invalid in LIKE clause", other.name());

@@ -226,7 +226,8 @@ impl DdlTransaction<'_> {
         }
         self.lock(oid, TableLockMode::ShareUpdateExclusive)?;
         self.refresh()?;
-        self.catalog.collation(oid).cloned().ok_or_else(|| collation::undefined(&name.dotted()))
+        let locked = self.catalog.collation(oid).cloned().ok_or_else(|| collation::undefined(&name.dotted()))?;
+        self.require_owner(locked.owner, "collation", &locked.name).map(|()| locked)
     }
 
     pub fn describe_collation(&self, oid: Oid) -> String {

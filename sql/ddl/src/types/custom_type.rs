@@ -55,7 +55,7 @@ impl DdlTransaction<'_> {
             self.lock(found.oid, mode)?;
             self.refresh()?;
             match self.find_type(name) {
-                Some(again) if again.oid == found.oid => return Ok(Arc::clone(again)),
+                Some(again) if again.oid == found.oid && again.owner == found.owner => return Ok(Arc::clone(again)),
                 _ => {}
             }
         }
@@ -203,7 +203,7 @@ pub(crate) fn find_root(
         let oid = found.oid;
         work.lock(oid, TableLockMode::AccessExclusive)?;
         work.refresh()?;
-        return Ok(work.catalog.custom_type(oid).map(|_| Target::Type(oid)));
+        return Ok(Some(Target::Type(oid)));
     }
     let required = |message: String| SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message);
     if let Ok(built_in) = DataType::from_name(&name.to_string()) {

@@ -1,6 +1,7 @@
 //! CREATE VIEW, and the parts that materialized views share with it.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
@@ -32,21 +33,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> R
         work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("view \"{}\" will be a temporary view", name.name));
     }
     let schema = work.relation_schema(&name, temporary || reads_temporary)?;
-    work.lock_name(schema, &name.name)?;
-    let existing = match work.catalog.relation_in(schema, &name.name) {
-        None => None,
-        Some(Relation::View(view)) if statement.or_replace => {
-            work.require_owner(view.owner, "view", &view.name)?;
-            work.refuse_reuse_in_script(view.oid, Reuse::OrReplace)?;
-            work.lock(view.oid, TableLockMode::AccessExclusive)?;
-            Some(view)
-        }
-        Some(other) if statement.or_replace => {
-            let message = format!("\"{}\" is not a view", other.name());
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-        }
-        Some(_) => return Err(crate::transaction::duplicate_relation(&name.name)),
-    };
+    let existing = claim_name(work, schema, &name.name, statement.or_replace)?;
     work.require_free_type_name(schema, &name.name)?;
     let named = query.query(&work.catalog)?;
     let outputs = work.query_columns(&named)?;
@@ -87,6 +74,37 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> R
     };
     work.put_view(view)?;
     Ok(())
+}
+
+/// Locks the view that a statement replaces, or else the free name. The name is looked up again after each lock, because the new
+/// descriptor is a copy of the old one. A stale copy would undo the changes of the session that was waited for.
+fn claim_name(work: &mut DdlTransaction<'_>, schema: Oid, name: &str, or_replace: bool) -> Result<Option<Arc<View>>> {
+    let mut locked_view = None;
+    let mut is_name_locked = false;
+    loop {
+        match work.catalog.relation_in(schema, name) {
+            Some(Relation::View(view)) if or_replace => {
+                work.require_owner(view.owner, "view", &view.name)?;
+                work.refuse_reuse_in_script(view.oid, Reuse::OrReplace)?;
+                if locked_view == Some(view.oid) {
+                    return Ok(Some(view));
+                }
+                work.lock(view.oid, TableLockMode::AccessExclusive)?;
+                work.refresh()?;
+                locked_view = Some(view.oid);
+            }
+            _ if !is_name_locked => {
+                work.lock_name(schema, name)?;
+                is_name_locked = true;
+            }
+            None => return Ok(None),
+            Some(other) if or_replace => {
+                let message = format!("\"{}\" is not a view", other.name());
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            Some(_) => return Err(crate::transaction::duplicate_relation(name)),
+        }
+    }
 }
 
 /// ALTER VIEW … ALTER COLUMN … SET DEFAULT, or DROP DEFAULT without a value.
