@@ -83,3 +83,8 @@ CREATE TABLE brief (id int PRIMARY KEY);
 INSERT INTO brief VALUES (1);
 DROP TABLE brief;
 COMMIT;
+SET search_path = "$user", public, pg_temp; SET work_mem = '7MB'; SET DateStyle = 'ISO, DMY';
+CREATE FUNCTION guarded() RETURNS int SECURITY DEFINER SET search_path FROM CURRENT SET work_mem FROM CURRENT RETURN 1;
+SET lock_timeout = '77s';
+ALTER FUNCTION guarded SET lock_timeout FROM CURRENT SET DateStyle FROM CURRENT;
+RESET search_path; RESET work_mem; RESET DateStyle; RESET lock_timeout;

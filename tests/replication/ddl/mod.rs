@@ -178,6 +178,35 @@ fn migrations_arrive_from_postgres_or_stop_with_the_reason() {
 }
 
 #[test]
+fn statements_from_postgres_concern_the_same_roles_and_objects() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let peer = start_peer();
+    let program = Program::start(directory.path());
+    let source = peer.address;
+    let target = program.address;
+    run(source, &format!("{SCHEMA}; CREATE ROLE heir;\n{CAPTURE} CREATE PUBLICATION p FOR ALL TABLES"));
+    run(target, &format!("{SCHEMA}; CREATE ROLE heir"));
+    subscribe(source, target, "WITH (ddl_role = postgres)");
+    run(
+        source,
+        "SET SESSION AUTHORIZATION migrator; CREATE SCHEMA \"Audit\" AUTHORIZATION SESSION_USER;
+         CREATE POLICY own ON account AS RESTRICTIVE TO heir, session_user USING ('a' IS DISTINCT FROM session_user);
+         REVOKE DELETE ON account FROM SESSION_USER; ALTER TABLE account OWNER TO SESSION_USER, ADD who name;
+         ALTER TABLE account ALTER who SET DEFAULT session_user; INSERT INTO account DEFAULT VALUES",
+    );
+    wait_until_equal(source, target, &["account"]);
+    assert_eq!(schema_dump(target), schema_dump(source));
+
+    let reassign = "REASSIGN OWNED BY migrator TO heir";
+    run(source, &format!("{reassign}; SET ROLE migrator; CREATE TABLE doomed (id serial); DROP OWNED BY migrator"));
+    let refusal = "DROP OWNED would drop 4 relations and routines, but dropped 2 at the publisher";
+    wait_for_rows(target, "SELECT error_message FROM alluvium_subscriptions", refusal);
+    run(target, reassign);
+    run(source, "INSERT INTO account DEFAULT VALUES");
+    wait_until_equal(source, target, &["account"]);
+}
+
+#[test]
 fn only_statements_about_permanent_objects_of_the_database_are_published() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());

@@ -24,6 +24,9 @@ ALTER TABLE alluvium.ddl ENABLE ALWAYS TRIGGER discard;
 -- The statements of a query string that fire event triggers. NULL if counting their events would not tell which one is running.
 CREATE FUNCTION alluvium.statements(query text) RETURNS text[] LANGUAGE plpgsql STRICT AS $body$
 DECLARE
+    -- The beginnings of a statement after which the name of a role follows.
+    names_role CONSTANT text := '^((grant|revoke|alter default|drop owned)\M.*|(create|alter) policy [^(]*) (to|from|by|role|user|group|,)$'
+        '|^alter .* owner to$|^create schema (.* )?authorization$|^create schema .* grant .* to( \S+ ,)*$';
     statements text[] := '{}';
     tokens text[] := '{}';  -- of the present statement
     words text[] := '{}';   -- the same without quoted parts, comments and spaces
@@ -60,6 +63,10 @@ BEGIN
             END IF;
             tokens := '{}'; words := '{}';
         ELSIF token !~ '^\s' THEN
+            -- As the name of a role, this word would mean the owner of the subscription at a subscriber.
+            IF lower(token) = 'session_user' AND array_to_string(words, ' ') ~ names_role THEN
+                token := quote_ident(session_user);
+            END IF;
             blocks := blocks + CASE
                 WHEN lower(token) = 'atomic' AND words[cardinality(words)] = 'begin' OR lower(token) = 'case' AND blocks > 0 THEN 1
                 WHEN lower(token) = 'end' AND blocks > 0 THEN -1 ELSE 0 END;
@@ -115,6 +122,16 @@ CREATE FUNCTION alluvium.pinned_defaults(known text[]) RETURNS SETOF text LANGUA
             WHERE p.provolatile <> 'i'))
 $$;
 
+-- Statements that give a routine the values which SET FROM CURRENT had here. A subscriber has other values, even of the search path.
+CREATE FUNCTION alluvium.pinned_settings(statement text) RETURNS SETOF text LANGUAGE sql AS $$
+    SELECT format('ALTER ROUTINE %s SET %I TO %s', p.oid::regprocedure, name, CASE name WHEN 'search_path' THEN (
+        SELECT coalesce(string_agg(quote_literal(coalesce(replace(part[1], '""', '"'), lower(part[2]))), ', '), '''''')
+        FROM regexp_matches(value, '"((?:[^"]|"")*)"|([^", ]+)', 'g') part) ELSE quote_literal(value) END)
+    FROM pg_event_trigger_ddl_commands() c JOIN pg_proc p ON c.classid = 'pg_proc'::regclass AND p.oid = c.objid,
+        unnest(p.proconfig) setting, split_part(setting, '=', 1) name, substr(setting, length(name) + 2) value
+    WHERE statement ~* '\mcurrent\M' AND strpos(lower(statement), lower(substring(name FROM '[^.]*$'))) > 0
+$$;
+
 -- Whether a statement that has rewritten a table, for the reasons of pg_event_trigger_table_rewrite_reason, may compute other rows elsewhere.
 CREATE FUNCTION alluvium.is_unrepeatable(statement text, reasons int) RETURNS bool LANGUAGE sql STRICT AS $$
     SELECT reasons & 1 <> 0 OR reasons & 2 <> 0 AND statement !~* '\mstored\M'
@@ -155,6 +172,7 @@ CREATE FUNCTION alluvium.record(tag text, context text, settings jsonb) RETURNS 
 DECLARE
     statement text := alluvium.running_statement(context);
     has_dropped bool := alluvium.swap('dropped') IS NOT NULL;
+    drops int := coalesce(alluvium.swap('drops'), '0');
     rewritten int := alluvium.swap('rewritten');
     tables oid[] := string_to_array(alluvium.swap('tables'), ',');
     known text[] := alluvium.swap('columns');
@@ -185,10 +203,16 @@ BEGIN
     IF obstacle IS NOT NULL THEN
         RAISE WARNING 'this % stops the replication to Alluvium: %', tag, obstacle;
         statement := format('-- %s: %s', tag, obstacle);
+    ELSIF tag = 'DROP OWNED' THEN
+        -- REASSIGN OWNED fires no event trigger, so the role may own more at a subscriber. That one refuses to drop more objects.
+        statement := format('/* drops %s */ %s', drops, statement);
     END IF;
     INSERT INTO alluvium.ddl VALUES (current_user, settings, statement);
     IF known IS NOT NULL AND statement ~* '\madd\M' THEN
         INSERT INTO alluvium.ddl SELECT current_user, settings, alluvium.pinned_defaults(known);
+    END IF;
+    IF tag ~ '^(CREATE|ALTER) (FUNCTION|PROCEDURE|ROUTINE)$' THEN
+        INSERT INTO alluvium.ddl SELECT current_user, settings, alluvium.pinned_settings(statement);
     END IF;
     PERFORM alluvium.resend(t) FROM unnest(tables) t WHERE obstacle IS NULL;
 END $$;
@@ -262,6 +286,8 @@ BEGIN
     ELSIF event = 'sql_drop' THEN
         PERFORM alluvium.swap('dropped', 'some') FROM pg_event_trigger_dropped_objects()
         WHERE original AND NOT is_temporary AND object_identity !~ '(^| )(pg_temp(_\d+)?|alluvium|alluvium_import)(\.|$)';
+        PERFORM alluvium.swap('drops', count(*)::text) FROM pg_event_trigger_dropped_objects()
+        WHERE NOT is_temporary AND object_type IN ('table', 'view', 'materialized view', 'sequence', 'function', 'procedure', 'aggregate');
     ELSIF event = 'table_rewrite' THEN
         PERFORM alluvium.swap('rewritten', pg_event_trigger_table_rewrite_reason()::text),
             alluvium.swap('tables', concat_ws(',', alluvium.swap('tables'), pg_event_trigger_table_rewrite_oid()))

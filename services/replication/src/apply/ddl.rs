@@ -41,6 +41,7 @@ impl Applier {
             error.with_detail(format!("{detail}The replicated statement was: {shown}"))
         })?;
         let after = runner.context.catalog()?;
+        require_no_further_drops(row, &before, &after)?;
         self.relations.routing().check_ddl(&before, &after)?;
         for old in self.relations.copied_after(commit).filter_map(|oid| before.table(oid)) {
             if after.table(old.oid).is_none_or(|new| !has_same_rows(old, new)) {
@@ -64,6 +65,30 @@ impl Applier {
         }
         Ok(())
     }
+}
+
+/// Fails with 55000 if DROP OWNED has removed more relations and routines than at a PostgreSQL source, which cannot send a preceding
+/// REASSIGN OWNED. The source's count is in a comment, which older subscribers ignore.
+fn require_no_further_drops(row: &DdlRow, before: &Catalog, after: &Catalog) -> Result<()> {
+    let Some((count, _)) = row.statement.strip_prefix("/* drops ").and_then(|rest| rest.split_once(" */")) else {
+        return Ok(());
+    };
+    let expected: usize = count.parse().map_err(|_| violation("invalid count of dropped objects"))?;
+    let dropped = before.tables().filter(|table| after.table(table.oid).is_none()).count()
+        + before.views().filter(|view| after.view(view.oid).is_none()).count()
+        + before.sequences().filter(|sequence| after.sequence(sequence.oid).is_none()).count()
+        + before.functions().filter(|function| after.function(function.oid).is_none()).count();
+    if dropped <= expected {
+        return Ok(());
+    }
+    let message =
+        format!("DROP OWNED would drop {dropped} relations and routines, but dropped {expected} at the publisher");
+    Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_detail(format!(
+            "The replicated statement was: {}",
+            &row.statement[..row.statement.floor_char_boundary(SHOWN_BYTES)]
+        ))
+        .with_hint("Repeat the publisher's REASSIGN OWNED here, or skip the transaction."))
 }
 
 /// Whether two versions of a table have the same values under the same names.

@@ -1,13 +1,15 @@
 //! The text of a published statement. It has the same effect in another session, and can run in a transaction block.
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{Catalog, Column, Table};
 use alluvium_syntax::Printer;
 use alluvium_syntax::ast::{
-    AlterObject, ColumnAction, ColumnDefinition, Comment, ConstraintKind, CreateTableAs, Ddl, DropObjects, Grant,
-    GrantTarget, Literal, ObjectAddress, ObjectKind, QualifiedName, TableAction, TableElement,
+    AlterObject, AlterRoutine, ColumnAction, ColumnDefinition, Comment, ConstraintKind, CreateRoutine, CreateTableAs,
+    Ddl, DropObjects, Grant, GrantTarget, Literal, ObjectAddress, ObjectKind, OptionValue, QualifiedName,
+    RoutineOption, SettingClause, SettingValue, TableAction, TableElement,
 };
-use alluvium_types::text::{self, quote_identifier};
+use alluvium_types::text::{self, quote_identifier, split_identifiers};
 
 use super::Outcome;
 use crate::transaction::DdlTransaction;
@@ -70,12 +72,29 @@ impl DdlTransaction<'_> {
                     alter.actions.extend(std::iter::once(action).chain(restoring));
                 }
             }
+            Ddl::CreateRoutine(CreateRoutine { options, .. }) | Ddl::AlterRoutine(AlterRoutine { options, .. }) => {
+                options.iter_mut().try_for_each(|option| self.pin_setting(option))?;
+            }
             _ => {}
         }
         let session_user = self.catalog.role(self.context.session_role).map(|role| role.name.clone());
         let mut out = Printer::naming_session_user(session_user);
         out.node(&statement);
         Ok(out.finish())
+    }
+
+    /// Replaces FROM CURRENT in the SET clause of a routine by the value of this session.
+    fn pin_setting(&self, option: &mut RoutineOption) -> Result<()> {
+        let RoutineOption::Setting(SettingClause::Set { name, value: value @ SettingValue::Current }) = option else {
+            return Ok(());
+        };
+        let current = self.context.eval.caller()?.setting(name)?;
+        // A single string would be taken for the name of one schema.
+        let schemas = split_identifiers(&current, ',')
+            .filter(|schemas| name.eq_ignore_ascii_case("search_path") && !schemas.is_empty());
+        let parts = schemas.unwrap_or_else(|| vec![current]);
+        *value = SettingValue::List(parts.into_iter().map(OptionValue::Text).collect());
+        Ok(())
     }
 
     /// Replaces a STABLE default in a replicated column definition by the value that it produced here. Returns the
