@@ -98,6 +98,9 @@ pub(crate) struct Plan {
     pub has_way_back: bool,
     /// Whether the streams carry DDL, in both directions.
     pub follows_ddl: bool,
+    /// The differences between the objects of the two sides when the target began to follow DDL, such as those that were left out.
+    #[serde(default)]
+    pub initial_differences: BTreeSet<String>,
     /// The roles whose DDL the source executes even if it can give them a superuser's rights.
     pub trusted_roles: BTreeSet<String>,
 }

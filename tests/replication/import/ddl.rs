@@ -1,6 +1,6 @@
 //! `--follow-ddl`: schema changes on the way in and on the way back.
 
-use super::{CUTOVER, Move, run};
+use super::{BYPASS, CUTOVER, Move, run};
 
 #[test]
 fn schema_changes_follow_the_writes_there_and_back() {
@@ -48,6 +48,27 @@ fn schema_changes_follow_the_writes_there_and_back() {
     assert_eq!(run(moving.source, &format!("{identities}; DROP TABLE loose, keyed")), "d\nd");
     assert_eq!(run(moving.source, "TABLE back ORDER BY id; DROP TABLE there, back"), "1|7|\n2|7|new");
     assert_eq!(moving.source_definitions(), before);
+}
+
+#[test]
+fn the_cutover_refuses_owners_and_privileges_that_the_stream_has_not_carried() {
+    let moving = Move::new("postgres", "moved");
+    run(
+        moving.source,
+        "CREATE ROLE ann; CREATE ROLE bob; CREATE ROLE heir; CREATE VIEW public.wages AS SELECT 1 AS n; GRANT SELECT ON public.wages TO ann;
+         CREATE FUNCTION public.pay() RETURNS int SECURITY DEFINER RETURN 1; ALTER FUNCTION public.pay OWNER TO bob",
+    );
+    moving.ctl(&["--follow-ddl", "--unkeyed", "full"]);
+    run(moving.source, "REASSIGN OWNED BY bob TO heir; DROP ROLE bob; ALTER ROLE ann RENAME TO bob; CREATE ROLE ann");
+    moving.fails(
+        &["cutover"],
+        &["ROUTINE pay() belongs to bob only at the target", "VIEW wages grants SELECT to ann only at the target"],
+    );
+    moving.at_target(&format!(
+        "{BYPASS} REASSIGN OWNED BY bob TO heir; REVOKE ALL ON public.wages FROM ann; GRANT SELECT ON public.wages TO bob"
+    ));
+    moving.ctl(&["verify"]);
+    moving.ctl(&["cutover"]);
 }
 
 #[test]

@@ -36,6 +36,27 @@ fn the_cutover_has_the_latest_roles() {
 }
 
 #[test]
+fn the_cutover_refuses_rights_that_are_left_from_an_aborted_import() {
+    let import = Move::new("postgres", "app");
+    run(
+        import.source,
+        "CREATE ROLE payroll; CREATE VIEW public.wages AS SELECT 1 AS n; GRANT SELECT ON public.wages TO payroll;
+         CREATE USER moved IN ROLE payroll; CREATE USER dropped IN ROLE payroll; CREATE USER locked IN ROLE payroll;
+         CREATE USER auditor IN ROLE pg_read_all_data; CREATE USER kept IN ROLE payroll",
+    );
+    import.ctl(&START);
+    import.ctl(&["abort"]);
+    let revocations =
+        "REVOKE payroll FROM moved; DROP ROLE dropped; ALTER ROLE locked NOLOGIN; REVOKE pg_read_all_data FROM auditor";
+    run(import.source, revocations);
+    import.ctl(&START);
+    let labels = ["POWERS of moved", "POWERS of dropped", "POWERS of locked", "POWERS of auditor"];
+    assert!(!import.fails(&["cutover"], &labels).contains("POWERS of kept"));
+    run(import.target, revocations);
+    import.ctl(&["cutover"]);
+}
+
+#[test]
 fn the_rollback_carries_back_the_roles_of_the_application_only() {
     let import = Move::new("postgres", "app");
     run(import.source, "CREATE ROLE neighbour LOGIN");

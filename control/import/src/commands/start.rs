@@ -13,7 +13,7 @@ use crate::layout::{Layout, SourceTable};
 use crate::server::Side;
 use crate::snapshots::Snapshots;
 use crate::state::Registry;
-use crate::{Context, Direction, Finding, Level, Step, ddl, failure, fence, schema, transfer};
+use crate::{Context, Direction, Finding, Level, Step, ddl, failure, fence, schema, session, transfer};
 
 /// The treatment of tables without a replica identity.
 #[derive(Clone, Copy)]
@@ -261,7 +261,9 @@ impl Import<'_> {
         if !self.state.plan.follows_ddl {
             return Ok(());
         }
-        // Replicated DDL may have run before the default privileges existed, and no later step compares the schemas.
+        self.state.plan.initial_differences =
+            session::objects::differences(&mut self.source, &mut self.target, &self.state.plan)?;
+        // Replicated DDL may have run before the default privileges existed, or have caused some of these differences.
         let dumped = self.dump()?;
         dump::require_unchanged(&self.state.plan.definitions, &dumped)
     }

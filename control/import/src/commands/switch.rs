@@ -186,6 +186,9 @@ impl Import<'_> {
             if self.state.plan.follows_ddl {
                 self.stream(old).catch_up()?;
             }
+            if let Some(mismatch) = session::objects::compare(&mut self.source, &mut self.target, &self.state.plan)? {
+                context.say(mismatch.warning().to_string());
+            }
         }
         self.require_no_subscriber(old)?;
         let mut stream = self.stream(old);
@@ -246,7 +249,9 @@ impl Import<'_> {
 
     fn compare_sessions(&mut self) -> Result<Vec<session::Mismatch>> {
         session::note_connected_roles(&mut self.source, &mut self.state.plan)?;
-        session::compare(self.context, &mut self.source, &mut self.target, &self.state.plan)
+        let mut mismatches = session::compare(self.context, &mut self.source, &mut self.target, &self.state.plan)?;
+        mismatches.extend(session::objects::compare(&mut self.source, &mut self.target, &self.state.plan)?);
+        Ok(mismatches)
     }
 
     /// Fails if the database `old` has a writer that cannot be blocked.

@@ -4,6 +4,7 @@
 //! accepts it by its label.
 
 mod logins;
+pub mod objects;
 pub mod powers;
 pub mod settings;
 
@@ -46,6 +47,11 @@ enum Stops {
 }
 
 impl Mismatch {
+    /// Returns the finding for a mismatch that does not stop the command.
+    pub fn warning(&self) -> Finding {
+        Finding::new(Level::Warning, &self.label, &self.message)
+    }
+
     pub fn finding(&self) -> Finding {
         let remedy = format!("; otherwise the cutover needs --accept '{}'", self.label);
         let message = format!("{}{}", self.message, if self.stops == Stops::Cutover { &remedy } else { "" });
@@ -73,6 +79,7 @@ pub(crate) fn compare(
     // A job runs as the target's role of its name, even if nobody can log in under that name at the source.
     let acting = &roles | &jobs::roles(source)?;
     mismatches.extend(powers::compare(source, target, &(&acting - &trusted))?);
+    mismatches.extend(powers::surplus_roles(source, target, &trusted)?);
     mismatches.extend(powers::lent_rights(source, target, plan)?);
     mismatches.extend(Settings::read(source)?.compare(&Settings::read(target)?, &roles));
     Ok(mismatches)
@@ -83,8 +90,7 @@ pub(crate) fn require_accepted(mismatches: &[Mismatch], accepted: &BTreeSet<Stri
     let (refused, others): (Vec<_>, Vec<_>) =
         mismatches.iter().partition(|mismatch| mismatch.stops != Stops::Nothing && !accepted.contains(&mismatch.label));
     if refused.is_empty() {
-        let warning = |mismatch: &Mismatch| Finding::new(Level::Warning, &mismatch.label, &mismatch.message);
-        return Ok(others.into_iter().map(warning).collect());
+        return Ok(others.into_iter().map(Mismatch::warning).collect());
     }
     let lines = Vec::from_iter(refused.iter().map(|mismatch| format!("{}: {}", mismatch.label, mismatch.message)));
     let options = Vec::from_iter(refused.iter().map(|mismatch| format!("--accept '{}'", mismatch.label)));

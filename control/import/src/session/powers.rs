@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_base::error::Result;
 
-use super::{Mismatch, Stops};
-use crate::server::Server;
+use super::{Mismatch, ROLES, Stops};
+use crate::server::{Server, text_array};
 use crate::state::Plan;
 use crate::{Finding, Level};
 
@@ -16,18 +16,23 @@ use crate::{Finding, Level};
 pub(crate) const REPLICATES: &str = "(rolreplication OR rolcanlogin AND NOT rolsuper AND EXISTS (
     SELECT FROM pg_roles marker WHERE marker.rolname = 'rds_replication' AND pg_has_role(r.oid, marker.oid, 'MEMBER')))";
 
+/// Returns a FROM item with each `way` to reach a role, and the `privilege` of `pg_has_role` that tests it on this server.
+fn ways(server: &Server) -> String {
+    // Before version 16, every member can use SET ROLE.
+    let to_set = if server.version < 16 { "MEMBER" } else { "SET" };
+    format!("(VALUES ('MEMBER', 'MEMBER'), ('SET', '{to_set}'), ('USAGE', 'USAGE')) ways (way, privilege)")
+}
+
 /// The ways in which each role reaches a superuser, as pairs of the role and a privilege of `pg_has_role`.
 #[derive(Default)]
 pub(crate) struct Reach(BTreeSet<(String, String)>);
 
 impl Reach {
     pub fn read(server: &mut Server) -> Result<Self> {
-        // Before version 16, every member can use SET ROLE.
-        let to_set = if server.version < 16 { "MEMBER" } else { "SET" };
         let rows = server.rows(&format!(
-            "SELECT DISTINCT r.rolname, way FROM pg_roles r, pg_roles s,
-                 (VALUES ('MEMBER', 'MEMBER'), ('SET', '{to_set}'), ('USAGE', 'USAGE')) ways (way, privilege)
-             WHERE s.rolsuper AND pg_has_role(r.oid, s.oid, privilege)"
+            "SELECT DISTINCT r.rolname, way FROM pg_roles r, pg_roles s, {}
+             WHERE s.rolsuper AND pg_has_role(r.oid, s.oid, privilege)",
+            ways(server)
         ))?;
         rows.iter().map(|row| Ok((row.parse(0)?, row.parse(1)?))).collect::<Result<_>>().map(Self)
     }
@@ -85,6 +90,50 @@ pub(super) fn lent_rights(source: &mut Server, target: &mut Server, plan: &Plan)
         mismatches.push(Mismatch { label: format!("DEFINERS of {owner}"), message, stops: Stops::Import });
     }
     Ok(mismatches)
+}
+
+/// Returns the ways in which the ordinary roles that can log in reach one of `roles`, as triples of a login, the role that it reaches
+/// and a privilege of `pg_has_role`. Each role reaches itself.
+fn logins_into(server: &mut Server, roles: &BTreeSet<String>) -> Result<BTreeSet<[String; 3]>> {
+    let rows = server.rows(&format!(
+        "SELECT r.rolname, s.rolname, way FROM pg_roles r, pg_roles s, {}
+         WHERE r.rolname IN ({ROLES}) AND s.rolname::text = ANY ({}) AND NOT r.rolsuper AND pg_has_role(r.oid, s.oid, privilege)",
+        ways(server),
+        text_array(roles)
+    ))?;
+    rows.iter().map(|row| Ok([row.parse(0)?, row.parse(1)?, row.parse(2)?])).collect()
+}
+
+/// Finds the roles that get rights in the database only at the target, unless they are `trusted`.
+///
+/// A role that the target had before keeps its LOGIN and its memberships. It may serve another application, or be left from an aborted
+/// import, after which the source has taken its rights away.
+pub(super) fn surplus_roles(
+    source: &mut Server,
+    target: &mut Server,
+    trusted: &BTreeSet<String>,
+) -> Result<Vec<Mismatch>> {
+    // The other comparisons report the roles that reach a superuser.
+    let superusers = target.names("SELECT rolname FROM pg_roles WHERE rolsuper")?;
+    let mut users = &source.names(include_str!("../sql/users.sql"))? - &superusers;
+    users.retain(|role| !role.starts_with("pg_"));
+    users.extend(["pg_read_all_data", "pg_write_all_data"].map(str::to_owned));
+    let known = source.names("SELECT rolname FROM pg_roles")?;
+    let mut gains = BTreeMap::<String, BTreeSet<String>>::new();
+    for [login, role, _] in &logins_into(target, &users)? - &logins_into(source, &users)? {
+        // The target's own roles may have been meant to use all of its databases.
+        if !trusted.contains(&login) && (known.contains(&login) || !role.starts_with("pg_")) {
+            gains.entry(login).or_default().insert(role);
+        }
+    }
+    let mismatch = |(login, roles): (String, BTreeSet<String>)| {
+        let message = format!(
+            "the role can log in and use the rights of {} only at the target; revoke that membership or its LOGIN",
+            Vec::from_iter(roles).join(", ")
+        );
+        Mismatch { label: format!("POWERS of {login}"), message, stops: Stops::Cutover }
+    };
+    Ok(gains.into_iter().map(mismatch).collect())
 }
 
 fn attributes(server: &mut Server) -> Result<BTreeMap<String, String>> {
