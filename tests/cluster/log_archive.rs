@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use alluvium_logstore::grpc::RemoteLog;
-use alluvium_logstore_api::archive::{ArchivedRange, RANGE_PREFIX, archived_ranges};
+use alluvium_logstore_api::archive::{ArchiveLagRecord, ArchivedRange, RANGE_PREFIX, archived_ranges};
 use alluvium_logstore_api::client::{LogClient, MetadataClient};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
 
+use crate::harness::cluster::metric;
 use crate::harness::log_nodes::{CLUSTER, LogNodes};
 use crate::harness::s3::{Fault, Honesty, S3Server};
 
@@ -191,4 +192,46 @@ async fn a_directory_is_an_archive_too() {
     nodes.kill(1);
     nodes.start_node(1);
     check_node(&nodes, 1, end).await;
+}
+
+/// Waits until the lag record of the archive satisfies `is_wanted`.
+async fn wait_for_lag(log: &RemoteLog, is_wanted: impl Fn(Option<&ArchiveLagRecord>) -> bool) {
+    let begun = Instant::now();
+    loop {
+        let found = ArchiveLagRecord::read(log).await;
+        if found.as_ref().is_ok_and(|found| is_wanted(found.as_ref())) {
+            return;
+        }
+        assert!(begun.elapsed() < Duration::from_secs(30), "the lag record is {found:?}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Without the record, the status would claim that a recovery loses no more than `--archive-within`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_a_store_reports_the_archive_as_late() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let archive = format!("file://{}", directory.path().join("archive").display());
+    let mut nodes = LogNodes::start_with(directory.path(), 1, &["--archive", &archive, "--archive-within", "500ms"]);
+    nodes.wait_in_sync(&[1]).await;
+    let log = nodes.client();
+    let grant = log.acquire_epoch(BRANCH).await.expect("an epoch");
+    let mut end = grant.end_lsn;
+    append(&log, grant.epoch, &mut end, 1).await;
+    wait_archived(&log, end).await;
+
+    let archiving = std::mem::take(&mut nodes.options);
+    nodes.kill(1);
+    nodes.start_node(1);
+    append(&log, grant.epoch, &mut end, 1).await;
+    let is_reported = |late: &ArchiveLagRecord| late.lag >= Duration::from_secs(1) && late.reason.contains("--store");
+    wait_for_lag(&log, |late| late.is_some_and(is_reported)).await;
+    let node = nodes.tiers().next().expect("the node runs");
+    assert!(metric(node, "alluvium_log_archive_lag_seconds") > metric(node, "alluvium_log_archive_max_lag_seconds"));
+
+    nodes.options = archiving;
+    nodes.kill(1);
+    nodes.start_node(1);
+    wait_archived(&log, end).await;
+    wait_for_lag(&log, |late| late.is_none()).await;
 }

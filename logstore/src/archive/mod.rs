@@ -40,6 +40,7 @@ mod rest;
 mod retention;
 mod round;
 mod scrub;
+mod unarchived;
 
 use std::time::Duration;
 
@@ -62,6 +63,7 @@ pub use recovery_point::{
 pub use repair::{request_check, request_repair};
 pub use round::ArchiveRoundError;
 pub use scrub::{PieceCheck, check_piece};
+pub use unarchived::report_unarchived;
 
 use crate::LogStore;
 use crate::cluster::members::Members;

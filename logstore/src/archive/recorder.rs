@@ -336,8 +336,7 @@ pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progres
             (_, failure) => failure.unwrap_or_else(|| "the object store is slow or does not answer".to_owned()),
         };
         let reason: Option<String> = is_late.then(|| reason.chars().take(MAX_REASON).collect());
-        let has_grown = is_late && lag >= published_lag + (published_lag / 10).max(Duration::from_secs(1));
-        if published.as_ref() != Some(&reason) || has_grown {
+        if published.as_ref() != Some(&reason) || (is_late && has_grown(published_lag, lag)) {
             let note = reason.clone().map(|reason| ArchiveLagRecord { lag, reason }.encode());
             published_lag = lag;
             published = publish_late(&log, note).await.is_ok().then_some(reason);
@@ -345,7 +344,13 @@ pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progres
     }
 }
 
-async fn publish_late(log: &LocalClient, note: Option<Bytes>) -> Result<(), LogError> {
+/// Returns whether a lag has grown enough to be published again.
+pub(super) fn has_grown(published: Duration, lag: Duration) -> bool {
+    lag >= published + (published / 10).max(Duration::from_secs(1))
+}
+
+/// Stores an encoded [`ArchiveLagRecord`], or withdraws the stored one.
+pub(super) async fn publish_late(log: &LocalClient, note: Option<Bytes>) -> Result<(), LogError> {
     let version = log.get(LATE_KEY).await?.map(|found| found.version);
     if version.is_some() || note.is_some() {
         log.compare_and_swap(LATE_KEY, version, note).await?;

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use alluvium_backup::{Stores, VOLATILE_PREFIXES};
 use alluvium_logstore::LogStore;
-use alluvium_logstore::archive::{ArchiveConfig, ArchiveRoundError, Archiver};
-use alluvium_logstore_api::archive::ARCHIVE_KEY;
+use alluvium_logstore::archive::{ArchiveConfig, ArchiveRoundError, Archiver, report_unarchived};
 use alluvium_objects::ObjectStore;
 use alluvium_process::{CommandError, Context, command_error, shell, size};
 use clap::Args;
@@ -15,8 +14,6 @@ use futures::future::BoxFuture;
 use super::encryption::{check_if_reachable, has_log};
 use super::store::{S3Arguments, probe_key};
 
-/// The interval between warnings that the log's leader is not archiving.
-const REMINDER: Duration = Duration::from_secs(60);
 /// Log that page servers have stored stays in the archive for this long, for backups that are under way.
 const RETENTION_DELAY: Duration = Duration::from_secs(120);
 /// The maximum backoff of the archiver while the store is unavailable.
@@ -171,22 +168,9 @@ pub fn read_from(store: &LogStore, archive: Option<&Archive>) {
 /// Starts archiving at once, and continues until the returned future is dropped. The future resolves, with the reason,
 /// only if the archive cannot be used.
 pub fn start(store: &LogStore, archive: Option<Archive>) -> BoxFuture<'_, CommandError> {
-    let Some(Archive { url, config }) = archive else { return Box::pin(watch_for_an_archive(store)) };
+    let Some(Archive { url, config }) = archive else {
+        return Box::pin(async move { match report_unarchived(store).await {} });
+    };
     let mut archiver = Archiver::start(store, config);
     Box::pin(async move { command_error!("archiving WAL to {url}: {}", archiver.ended().await) })
-}
-
-/// Warns periodically if the cluster has an archive, but this node leads the log without archiving. The log then grows
-/// until it reaches its budget.
-async fn watch_for_an_archive(store: &LogStore) -> CommandError {
-    let metadata = store.metadata();
-    loop {
-        tokio::time::sleep(REMINDER).await;
-        // Answered by the leader only.
-        if let Ok(Some(_)) = metadata.get(ARCHIVE_KEY).await {
-            tracing::warn!(
-                "WAL is accumulating: an archive exists, but the leading log node is not archiving to it; set --store"
-            );
-        }
-    }
 }
