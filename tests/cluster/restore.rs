@@ -214,6 +214,11 @@ async fn a_damaged_piece_of_the_archive_is_repaired_from_the_log_or_a_backup() {
     cluster.log.start_node(1);
     damage();
     let recovery = ["disaster-recovery", "--store", &store, "--force", "--yes"];
+    let point = objects.join("log/recovery");
+    let aside = directory.path().join("recovery");
+    std::fs::rename(&point, &aside).expect("it is ours");
+    assert_refused(&recovery, "Nothing was changed. Recover from a log node's disk");
+    std::fs::rename(&aside, &point).expect("it is ours");
     assert_refused(&recovery, "--repair-from");
     assert!(ctl(&[&recovery[..], &["--repair-from", &backups]].concat()).contains("is repaired from the backup"));
     cluster.start_pages("b");

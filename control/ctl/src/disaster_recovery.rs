@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use alluvium_backup::{BackupError, DamagedBranch, Progress, Restore, Selection, Source, Summary, repair_archive};
 use alluvium_control::admin::{DisasterRecovery, DisasterRecoveryRequest};
+use alluvium_logstore::archive::RECOVERY_OBJECT;
 use alluvium_logstore::survivor::Survivor;
 use alluvium_logstore_api::time::WallTime;
 use alluvium_process::directory::DataDirectory;
@@ -256,6 +257,11 @@ async fn recover(arguments: RecoveryArguments, from: &S3Arguments, output: Outpu
     let progress = Progress::default();
     let planning = async { Ok(Restore::plan_selected(target, source, selection, &progress).await) };
     let restore = with_progress("read", &progress, planning).await?.map_err(|error| match error {
+        // A backup has copies of the archive's pieces, but not of its recovery point.
+        BackupError::Damaged(reason) if is_own_archive && reason.contains(RECOVERY_OBJECT) => command_error!(
+            "{reason}. Nothing was changed. Recover from a log node's disk with --survivor, or restore a backup into an empty \
+             store with --from."
+        ),
         BackupError::Damaged(reason) if is_own_archive && reason.contains("archive") => command_error!(
             "{reason}. Nothing was changed. Take that object from a backup with --repair-from or from a log node's disk with \
              --survivor, or restore a backup into an empty store with --from."
