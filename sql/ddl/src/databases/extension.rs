@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{StatementMode, TableLockMode};
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::reach::ReachesCatalog;
-use alluvium_catalog::{Extension, Oid, PG_CATALOG_OID, Privilege, class};
+use alluvium_catalog::{Catalog, Extension, Oid, PG_CATALOG_OID, Privilege, class};
 use alluvium_settings::TRUSTED_EXTENSIONS;
 use alluvium_syntax::ast::{AlterExtension, CreateExtension, Ddl, ExtensionAction};
 use alluvium_types::functions::extensions::{AvailableExtension, Script};
@@ -18,6 +18,7 @@ use super::extension_schema::{move_members, not_relocatable};
 use super::stored_extension;
 use crate::DdlContext;
 use crate::drop::Target;
+use crate::routines::routine::{duplicate_routine, has_built_in_signature};
 use crate::transaction::{DdlTransaction, QualifiedName};
 
 /// Name space of extensions for name locks: no schema has this OID.
@@ -119,6 +120,7 @@ fn install(work: &mut DdlTransaction<'_>, creation: &Creation<'_>, version: Opti
         None => work.creation_schema(&QualifiedName { schema: None, name: name.clone() })?,
     };
     claim_type_names(work, available, schema, "")?;
+    let before = work.catalog.clone();
     let oid = work.allocate_oid()?;
     let owner = work.context.role;
     let version = available.version.to_owned();
@@ -133,7 +135,8 @@ fn install(work: &mut DdlTransaction<'_>, creation: &Creation<'_>, version: Opti
         None => {}
     }
     work.put(Object::Comment { class: class::EXTENSION, object: oid, sub: 0, text: available.comment.to_owned() })?;
-    work.put(Object::Extension(extension))
+    work.put(Object::Extension(extension))?;
+    require_no_hidden_routine(&before, &work.catalog, schema)
 }
 
 /// Returns whether `alluvium.trusted_extensions` names an extension. The creator gains no privilege by that: built-in
@@ -167,6 +170,14 @@ fn claim_type_names(
         work.require_new_type_name(schema, name).map_err(taken)?;
     }
     Ok(())
+}
+
+/// Fails with 42723 if an extension has brought a function into a schema that had a routine of the same signature.
+fn require_no_hidden_routine(before: &Catalog, after: &Catalog, schema: Oid) -> Result<()> {
+    let mut routines = before.functions().filter(|routine| routine.schema == schema);
+    let hidden =
+        routines.find(|routine| has_built_in_signature(after, routine) && !has_built_in_signature(before, routine));
+    hidden.map_or(Ok(()), |routine| Err(duplicate_routine(&routine.name)))
 }
 
 /// Looks up and locks an extension, which the current role must own.
@@ -228,7 +239,9 @@ pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &str, target: &str
     for member in work.catalog.text_search_objects().filter(moves).cloned().collect::<Vec<_>>() {
         work.put_under_new_name(TextSearchObject { schema, ..TextSearchObject::clone(&member) })?;
     }
-    work.put(Object::Extension(Extension { schema, ..Extension::clone(&found) }))
+    let before = work.catalog.clone();
+    work.put(Object::Extension(Extension { schema, ..Extension::clone(&found) }))?;
+    require_no_hidden_routine(&before, &work.catalog, schema)
 }
 
 /// The extension that DROP EXTENSION names, locked.

@@ -14,6 +14,7 @@ use alluvium_syntax::ast::{
 use alluvium_types::DataType;
 use alluvium_types::functions::Volatility;
 
+use super::routine::{duplicate_routine, has_built_in_signature};
 use super::signature::{check_replacement, invalid_definition};
 use crate::databases::extension_members::Reuse;
 use crate::transaction::{DdlTransaction, qualified};
@@ -273,6 +274,10 @@ impl DdlTransaction<'_> {
     pub fn put_function(&mut self, mut function: Function, or_replace: bool) -> Result<alluvium_catalog::Oid> {
         let types = function.argument_types();
         self.lock_name(function.schema, &format!("{}()", function.name))?;
+        if has_built_in_signature(&self.catalog, &function) {
+            let replacement = || SqlError::unsupported("changing a built-in function");
+            return Err(if or_replace { replacement() } else { duplicate_routine(&function.name) });
+        }
         let existing = |work: &Self| {
             work.catalog
                 .functions_in(function.schema, &function.name)
@@ -282,8 +287,7 @@ impl DdlTransaction<'_> {
         };
         if let Some(old) = existing(self) {
             if !or_replace {
-                let message = format!("function \"{}\" already exists with same argument types", function.name);
-                return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, message));
+                return Err(duplicate_routine(&function.name));
             }
             self.require_owner(old.owner, "function", &old.name)?;
             self.refuse_reuse_in_script(old.oid, Reuse::OrReplace)?;

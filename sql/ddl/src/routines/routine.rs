@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::security::acl::{Securable, grants_of_new_owner};
-use alluvium_catalog::{Function, Oid, RoutineKind, system};
+use alluvium_catalog::{Catalog, Function, Oid, RoutineKind, system};
 use alluvium_syntax::ast::{ObjectAction, ObjectAddress, ObjectKind, RoutineSignature};
 use alluvium_types::DataType;
 
@@ -37,6 +37,19 @@ fn is_of_kind(function: &Function, kind: ObjectKind) -> bool {
         ObjectKind::Aggregate => function.kind == RoutineKind::Aggregate,
         _ => true,
     }
+}
+
+/// Whether a built-in extension has a function with the schema, the name and the argument types of `function`. Calls would find only the
+/// built-in one.
+pub(crate) fn has_built_in_signature(catalog: &Catalog, function: &Function) -> bool {
+    let types = Vec::from_iter(function.argument_types().iter().map(|input| input.declared_oid()));
+    system::function_by_signature(&function.name, &types)
+        .is_some_and(|oid| catalog.built_in_functions_in(function.schema).any(|own| own == oid))
+}
+
+/// Returns the error for a second routine of one signature (42723).
+pub(crate) fn duplicate_routine(name: &str) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_FUNCTION, format!("function \"{name}\" already exists with same argument types"))
 }
 
 impl DdlTransaction<'_> {
@@ -257,7 +270,9 @@ pub(crate) fn alter(
     }
     work.lock_name(new.schema, &format!("{}()", new.name))?;
     let types = new.argument_types();
-    if work.catalog.functions_in(new.schema, &new.name).iter().any(|other| other.takes(&types)) {
+    if work.catalog.functions_in(new.schema, &new.name).iter().any(|other| other.takes(&types))
+        || has_built_in_signature(&work.catalog, &new)
+    {
         let types: Vec<String> = types.iter().map(|data_type| data_type.name(work.context.eval)).collect();
         let schema = work.catalog.schema_name(new.schema).unwrap_or_default();
         let message = format!("function {}({}) already exists in schema \"{schema}\"", new.name, types.join(", "));
