@@ -79,6 +79,60 @@ fn the_transaction_timeout_ends_a_transaction_in_every_state() {
 }
 
 #[test]
+fn the_transaction_timeout_follows_the_changes_of_a_running_transaction() {
+    let site = Site::start(1, "");
+    site.connect_directly().text(
+        "CREATE FUNCTION limited(seconds float8) RETURNS void SET transaction_timeout = '2s' LANGUAGE sql AS 'SELECT pg_sleep(seconds)';
+        CREATE FUNCTION unlimited() RETURNS void SET transaction_timeout = 0 LANGUAGE sql AS 'SELECT pg_sleep(3)'",
+    );
+    let cases = [
+        ("SELECT limited(600)", true),
+        ("DO $$ BEGIN SET LOCAL transaction_timeout = '1s'; PERFORM pg_sleep(600); END $$", true),
+        ("SELECT set_config('transaction_timeout', '1s', true), pg_sleep(600)", true),
+        // Another limit leaves a running timer alone.
+        ("SET transaction_timeout = '2s'; BEGIN; SET transaction_timeout = '1h'; SELECT pg_sleep(600)", true),
+        ("SET transaction_timeout = '2s'; SELECT unlimited()", false),
+        ("SELECT limited(0), pg_sleep(3)", false),
+        // The time before the change does not count.
+        ("BEGIN; SELECT pg_sleep(3); SET LOCAL transaction_timeout = '2s'; SELECT pg_sleep(0.1); COMMIT", false),
+    ];
+    let running = cases.map(|(script, is_ended)| {
+        let mut session = site.connect_directly();
+        session.send(&query(script));
+        (script, is_ended, session)
+    });
+    for (script, is_ended, mut session) in running {
+        assert_eq!(session.reply().state(), is_ended.then_some("25P04"), "{script}");
+    }
+}
+
+#[test]
+fn the_statement_timeout_spares_the_deferred_work_of_a_client_s_commit() {
+    let site = Site::start(1, "");
+    site.connect_directly().text(
+        "CREATE TABLE t (a int);
+        CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(3); RETURN NULL; END $$;
+        CREATE CONSTRAINT TRIGGER slow AFTER INSERT ON t INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION slow()",
+    );
+    let cases = [
+        ("INSERT INTO t VALUES (1)", None),
+        ("BEGIN; INSERT INTO t VALUES (1); COMMIT", None),
+        ("DECLARE c CURSOR WITH HOLD FOR SELECT pg_sleep(3)", None),
+        ("DO $$ BEGIN INSERT INTO t VALUES (1); COMMIT; END $$", Some("57014")),
+        ("BEGIN; INSERT INTO t VALUES (1); SET CONSTRAINTS ALL IMMEDIATE", Some("57014")),
+    ];
+    let running = cases.map(|(script, state)| {
+        let mut session = site.connect_directly();
+        session.text("SET statement_timeout = '2s'");
+        session.send(&query(script));
+        (script, state, session)
+    });
+    for (script, state, mut session) in running {
+        assert_eq!(session.reply().state(), state, "{script}");
+    }
+}
+
+#[test]
 fn notifications_and_late_cancels_do_not_restart_an_idle_timeout() {
     let site = Site::start(1, "");
     let mut admin = site.connect_directly();

@@ -6,7 +6,6 @@ use alluvium_session::SchedulingClass;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
-use super::timeouts::Timer;
 use crate::client_gone;
 use crate::gateway::journal::LastCommit;
 
@@ -17,8 +16,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         if self.session.has_implicit_transaction() {
             self.expect_commit(|| LastCommit::Group(tag.map(str::to_owned)), ends_request);
             let class = SchedulingClass::of(self.session.commit_is_quick());
-            // Deferred triggers may run long or wait, and a Sync has no timer of a statement.
-            let _timer = Timer::of_transaction(self.session.context());
             self.run_with_notices(class, |session, _| session.end_statement_group()).await?;
         } else {
             self.session.end_statement_group()?;

@@ -5,7 +5,6 @@ use alluvium_base::interrupt::Wait;
 use alluvium_base::store::InterruptReason;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
-use super::timeouts::Timer;
 use super::{Connection, End};
 use crate::limits;
 
@@ -41,7 +40,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             self.stream.flush().await
         };
         let interrupted = async {
-            let _timer = Timer::of_transaction(context);
             let ends_statement = || is_in_statement && interrupt.reason().is_some() && context.may_answer();
             while {
                 tokio::time::sleep(limits::END_CHECK).await;

@@ -125,6 +125,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let notify = interrupted.clone();
         let interrupt = session.context().interrupt.clone();
         interrupt.set_idle_waker(Box::new(move || notify.notify_one()));
+        Timer::provide_for_transactions(session.context());
         let stream = BufferedResponses::new(stream, session.context().clone());
         let mode = Mode::Ready;
         let script = VecDeque::new();

@@ -337,7 +337,8 @@ impl Session {
         if chain {
             self.note_block_modes();
         }
-        self.before_commit()?;
+        let kind = CommitKind::Statement { chain };
+        self.before_commit(kind)?;
         let tag = match std::mem::take(&mut self.block) {
             Block::Idle => {
                 self.warn_no_transaction();
@@ -346,11 +347,11 @@ impl Session {
             }
             Block::Implicit(open) => {
                 self.warn_no_transaction();
-                self.commit_open(open, CommitKind::Statement { chain })?;
+                self.commit_open(open, kind)?;
                 "COMMIT"
             }
             Block::Explicit(open) => {
-                self.commit_open(open, CommitKind::Statement { chain })?;
+                self.commit_open(open, kind)?;
                 "COMMIT"
             }
             Block::Failed(open) => {
@@ -388,11 +389,18 @@ impl Session {
     }
 
     /// Runs the work deferred to the end of the transaction. An error rolls it back.
-    fn before_commit(&mut self) -> Result<()> {
+    fn before_commit(&mut self, kind: CommitKind) -> Result<()> {
         if !matches!(self.block, Block::Implicit(_) | Block::Explicit(_)) {
             return Ok(());
         }
-        let prepared = self.finish_deferred_work().and_then(|()| self.context.prepare_commit(|| self.run_on_commit()));
+        let finished = match kind {
+            CommitKind::Inner => self.finish_deferred_work(),
+            // As in PostgreSQL, the client's statement is over when its transaction begins to commit.
+            CommitKind::Group | CommitKind::Statement { .. } => {
+                self.context.without_statement_timeout(|| self.finish_deferred_work())
+            }
+        };
+        let prepared = finished.and_then(|()| self.context.prepare_commit(|| self.run_on_commit()));
         prepared.inspect_err(|_| self.abort_transaction())
     }
 
@@ -478,7 +486,7 @@ impl Session {
         let writes_before = LogWrites::of_thread();
         if self.has_implicit_transaction() {
             self.begin_timing_commit();
-            self.before_commit()?;
+            self.before_commit(kind)?;
         }
         match std::mem::take(&mut self.block) {
             Block::Implicit(open) => {

@@ -41,7 +41,11 @@ impl SessionContext {
         let now_us = (self.server.clock)();
         now.begin_transaction(now_us);
         drop(now);
-        *self.transaction.lock() = Some(TransactionState::new(handle, now_us));
+        let mut state = self.transaction.lock();
+        let timer = state.take().and_then(|replaced| replaced.timer);
+        *state = Some(TransactionState { timer, ..TransactionState::new(handle, now_us) });
+        drop(state);
+        self.follow_transaction_timeout();
     }
 
     /// Lets the services add their writes to a transaction in which no statement of the user runs any more. `on_commit` does the
@@ -67,6 +71,7 @@ impl SessionContext {
     pub(crate) fn commit(&self, kind: CommitKind, awaited: &mut Option<Lsn>) -> Result<()> {
         let TransactionState {
             handle,
+            timer,
             number,
             announcements,
             descriptors,
@@ -102,6 +107,7 @@ impl SessionContext {
         }
         let listed_load = last_load.map(|entry| self.server.copies.enter_again(*entry));
         let committed = self.commit_with_receipt(&*handle, kind, announcing.as_ref());
+        drop(timer);
         drop(listed_load);
         drop(exports);
         let changes = self.end_transaction(number, committed.as_ref().ok().map(|lsn| lsn.unwrap_or(Lsn::ZERO)));
@@ -130,6 +136,7 @@ impl SessionContext {
         self.connection.cursors.end_transaction();
         let mut state = self.running();
         state.exports = None;
+        state.timer = None;
         let handle = state.handle.clone();
         let number = state.number.take();
         drop(state);
@@ -238,6 +245,7 @@ impl SessionContext {
             descriptors,
             started_us: _,
             is_first_message: _,
+            timer: _,
             number: _,
             first_revision: _,
             is_heavy: _,

@@ -29,6 +29,7 @@ mod roster;
 pub(crate) mod server;
 pub(crate) mod service;
 mod statement;
+mod timeouts;
 mod transaction;
 mod transaction_reports;
 
@@ -54,6 +55,7 @@ use self::connection::{Caches, ConnectionState};
 use self::server::Server;
 use self::service::SessionExtension;
 use self::statement::StatementState;
+use self::timeouts::TimerSource;
 use self::transaction::TransactionState;
 use crate::plans::prepared::NamedStatement;
 
@@ -80,6 +82,8 @@ pub struct SessionContext {
     pub(crate) caches: Caches,
     /// The state of the running transaction; `None` between transactions.
     transaction: Mutex<Option<TransactionState>>,
+    /// The source of timers for `transaction_timeout`. Only the session of a connection has one.
+    transaction_timers: OnceLock<TimerSource>,
     pub(crate) statement: StatementState,
     /// This context, for methods that need an [`EvalContext`] and have only a reference.
     pub(crate) own: Weak<SessionContext>,
@@ -107,6 +111,7 @@ impl SessionContext {
             connection: ConnectionState::new(&server, &activity, settings, is_client),
             caches: Caches::new(database.oid),
             transaction: Mutex::default(),
+            transaction_timers: OnceLock::new(),
             statement: StatementState::default(),
             interrupt: activity.interrupt.clone(),
             database: database.oid,
@@ -165,16 +170,9 @@ impl SessionContext {
         Ok(catalog)
     }
 
-    /// Returns the milliseconds until the current transaction has lasted `limit_ms`, and at least 1. Returns `limit_ms`
-    /// if no transaction has begun.
-    pub fn transaction_time_left_ms(&self, limit_ms: u64) -> u64 {
-        let started_us = self.activity.now.lock().transaction_started_us;
-        let elapsed_ms = started_us.map_or(0, |started_us| ((self.server.clock)() - started_us).max(0) as u64 / 1000);
-        limit_ms.saturating_sub(elapsed_ms).max(1)
-    }
-
-    /// Publishes the lock and deadlock timeouts and `application_name`, after the settings may have changed.
+    /// Applies the timeouts and publishes `application_name`, after the settings may have changed.
     pub fn settings_changed(&self) {
+        self.follow_transaction_timeout();
         let settings = self.settings();
         self.interrupt.set_lock_timeout_ms(settings.typed().lock_timeout_ms);
         self.interrupt.set_deadlock_timeout_ms(settings.typed().deadlock_timeout_ms);

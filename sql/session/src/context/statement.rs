@@ -32,6 +32,8 @@ pub(crate) struct StatementState {
     pub unfilled_tables: Mutex<Vec<Oid>>,
     /// Whether the replica has caught up with the log for the client's statement.
     pub(super) has_caught_up: AtomicBool,
+    /// Whether work is running to which `statement_timeout` does not apply.
+    pub(super) is_timeout_suspended: AtomicBool,
     /// The last report that a statement on a replica has got from the primary.
     pub(super) transaction_report: Mutex<Option<KeptReport>>,
     /// Whether work is running whose notices the client does not get.

@@ -17,6 +17,7 @@ use parking_lot::{MappedMutexGuard, MutexGuard};
 
 use super::SessionContext;
 use super::service::TransactionExtension;
+use super::timeouts::RunningTimer;
 use crate::features::exported_snapshots::SnapshotExports;
 use crate::plans::adapted::AdaptedPlans;
 
@@ -31,6 +32,8 @@ pub(super) struct TransactionState {
     /// Whether the client message that began the transaction is still running. The message and the transaction then
     /// have the same timestamp.
     pub is_first_message: bool,
+    /// The timer for `transaction_timeout`, while that setting is not 0.
+    pub timer: Option<RunningTimer>,
     /// The value of `txid_current()`, and the `xmin` of the transaction's rows.
     pub number: Option<u64>,
     /// The revision number in the row versions of the transaction's new rows, which is above those of the rows that it
@@ -62,6 +65,7 @@ impl TransactionState {
             handle,
             started_us,
             is_first_message: true,
+            timer: None,
             number: None,
             first_revision: 0,
             is_heavy: false,

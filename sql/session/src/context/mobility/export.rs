@@ -151,6 +151,7 @@ impl SessionContext {
             own: _,
             // Only the session of a verification has these, and it never moves.
             verified_trees: _,
+            transaction_timers: _,
         } = self;
         Identity { role: login_role.oid, database: *database, started_us: activity.started_us }
     }
