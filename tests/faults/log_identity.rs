@@ -7,7 +7,7 @@ use std::time::Duration;
 use alluvium_logstore_api::client::LogClient;
 use alluvium_storage::BranchId;
 
-use crate::harness::cluster::{Cluster, admin_get, query, signal, wait_for_answer};
+use crate::harness::cluster::{Cluster, admin_get, metric, query, signal, wait_for_answer};
 use crate::harness::log_nodes::{CLUSTER, LogNodes};
 use crate::harness::ports::{free_port, wait_for_listener};
 use crate::harness::tier::{Tier, spawn};
@@ -276,4 +276,59 @@ fn backups_stay_sound_after_the_store_alone_was_put_back() {
     std::fs::rename(directory.join("older"), directory.join("objects")).expect("the directory is ours");
     run("INSERT INTO t SELECT generate_series(1, 100)");
     ctl_on_stores(directory, &["backup", "verify"]).expect("the newest backup is sound");
+}
+
+/// Restarts the compute until the cache node has served it the table `t`, whose rows must all have `letter`.
+async fn read_through_cache(cluster: &mut Cluster<'_>, cache: &Tier, letter: char) {
+    for _ in 0..30 {
+        cluster.kill_compute();
+        let hits = metric(cache, "alluvium_cache_node_hits_total");
+        cluster.start_compute();
+        // The compute finds the node in the background, and the node publishes its counters at intervals.
+        tokio::time::sleep(Duration::from_millis(700)).await;
+        assert_eq!(cluster.query("SELECT DISTINCT left(v, 1) FROM t"), letter.to_string());
+        tokio::time::sleep(Duration::from_millis(700)).await;
+        if metric(cache, "alluvium_cache_node_hits_total") > hits + 20.0 {
+            return;
+        }
+    }
+    panic!("the cache node does not serve the table");
+}
+
+/// A cache node has no volume, so it may keep running. The copy then uses the LSNs of its pages for other commits.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cache_node_shows_no_rows_of_a_history_that_was_abandoned_for_a_copy() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = directory.path();
+    let mut cluster = Cluster::of_log(directory, LogNodes::start(directory, 1)).await;
+    let listen = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"];
+    let cache = Tier::start(&[&["cache", "--memory", "64MiB", "--log", &cluster.log.address(1)], &listen[..]].concat());
+    cluster.compute_options =
+        ["--disk-cache", "0", "--no-warm-up", "--cache-latency-target", "5s"].map(str::to_owned).to_vec();
+    cluster.start_pages("first");
+    cluster.start_compute();
+    cluster.query("CREATE TABLE t AS SELECT n, repeat('a', 100) AS v FROM generate_series(1, 3000) n");
+    let mut pages = "first".to_owned();
+    for letter in ['b', 'c'] {
+        cluster.kill_compute();
+        cluster.kill_pages(&pages);
+        cluster.log.kill(1);
+        for name in ["log-1", "objects"] {
+            let older = directory.join(format!("older-{name}"));
+            if older.exists() {
+                std::fs::remove_dir_all(directory.join(name)).expect("the directory is ours");
+                copy(&older, &directory.join(name));
+            } else {
+                copy(&directory.join(name), &older);
+            }
+        }
+        pages = letter.to_string();
+        cluster.log.start_node(1);
+        cluster.start_pages(&pages);
+        cluster.start_compute();
+        cluster.query(&format!("UPDATE t SET v = repeat('{letter}', 100)"));
+        // The two histories differ in length by a few bytes. After this commit, both updates precede both ends.
+        cluster.query("CREATE TABLE filler AS SELECT generate_series(1, 100)");
+        read_through_cache(&mut cluster, &cache, letter).await;
+    }
 }

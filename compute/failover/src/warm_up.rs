@@ -10,7 +10,8 @@ use std::time::Duration;
 use alluvium_blocking::blocking;
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_directory::Directory;
-use alluvium_logstore_api::client::MetadataClient;
+use alluvium_logstore_api::client::{LogClient, MetadataClient};
+use alluvium_logstore_api::runs::run_id;
 use alluvium_objects::ObjectStore;
 use alluvium_pagecache::page_list::PageList;
 use alluvium_storage::PageNo;
@@ -56,13 +57,22 @@ pub(crate) async fn run(compute: Arc<Compute>, clients: Clients, config: Compute
             Some(database) => {
                 // The warm-up follows, so that it fetches only the pages that the disk cache has not kept.
                 let disk_cache = compute.resume_disk_cache(&database).await;
-                let cache_nodes = compute.use_cache_nodes(&database).await;
+                let cache_nodes = compute.use_cache_nodes(&history_name(&database, &*clients.log)).await;
                 tokio::join!(disk_cache, cache_nodes, lists);
             }
             None => lists.await,
         }
     };
     tokio::join!(refresh_routes, caches);
+}
+
+/// Returns the name under which computes share pages on cache nodes. A log that was put back from a copy keeps the identity of its
+/// database, and uses LSNs again. But it always begins a new run of terms.
+fn history_name(database: &str, log: &dyn LogClient) -> String {
+    match log.position() {
+        Some(position) => format!("{database}/{}", run_id(position)),
+        None => database.to_owned(),
+    }
 }
 
 /// Returns `database` if the log still has that identity. No restore has then happened between reading the identity and
