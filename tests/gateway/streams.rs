@@ -76,6 +76,32 @@ fn a_query_that_reports_an_idle_session_has_ended_the_messages_before_it() {
 }
 
 #[test]
+fn a_row_limit_stops_only_a_plain_query() {
+    let site = Site::start(1, "");
+    let mut session = site.connect();
+    session.text(
+        "CREATE TABLE t (a int);
+        CREATE FUNCTION note(int) RETURNS int LANGUAGE sql AS 'INSERT INTO t VALUES ($1) RETURNING a';
+        PREPARE notes AS SELECT note(n) FROM generate_series(1, 5) n",
+    );
+    let query = "SELECT note(n) FROM generate_series(1, 5) n";
+    let bind = frame(b'B', b"p\0\0\0\0\0\0\0\0");
+    let two_rows = frame(b'E', b"p\0\0\0\0\x02");
+    for (statement, written, third, next_of_cursor) in
+        [(query, "2", "3\n4", "1"), ("EXECUTE notes", "5", "3\n4", "1"), ("FETCH 3 FROM c", "3", "3", "4")]
+    {
+        session.text(&format!("BEGIN; DECLARE c CURSOR FOR {query}"));
+        session.send(&[&parse("", statement), &bind, &two_rows, SYNC].concat());
+        assert_eq!(session.reply().kinds, "12DDsZ", "{statement}");
+        assert_eq!(session.text("SELECT count(*) FROM t"), written, "{statement}");
+        assert_eq!(session.text("FETCH c"), next_of_cursor, "{statement}");
+        session.send(&[&two_rows, SYNC].concat());
+        assert_eq!(session.reply().rows.join("\n"), third, "{statement}");
+        session.text("ROLLBACK");
+    }
+}
+
+#[test]
 fn the_rest_of_a_failed_copy_leaves_the_window() {
     let site = Site::start(1, "--park-after 1s");
     let mut session = site.connect();

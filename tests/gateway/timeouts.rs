@@ -133,6 +133,20 @@ fn the_statement_timeout_spares_the_deferred_work_of_a_client_s_commit() {
 }
 
 #[test]
+fn the_statement_timeout_applies_to_a_parse_message() {
+    let site = Site::start(1, "");
+    let mut session = site.connect();
+    session.text(
+        "CREATE FUNCTION slow() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(600); RETURN true; END $$;
+        CREATE DOMAIN checked AS int CHECK (slow());
+        CREATE TYPE wrapper AS (a checked)",
+    );
+    session.text("SET statement_timeout = '1s'");
+    session.send(&[&parse("", "SELECT '(1)'::wrapper"), SYNC].concat());
+    assert_eq!(session.reply().state(), Some("57014"));
+}
+
+#[test]
 fn notifications_and_late_cancels_do_not_restart_an_idle_timeout() {
     let site = Site::start(1, "");
     let mut admin = site.connect_directly();

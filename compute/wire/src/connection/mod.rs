@@ -432,7 +432,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 let session = &mut self.session;
                 let look_up = || session.prepare_known(statement, query, &parameter_types);
                 if !self.hooks.run(SchedulingClass::Point, look_up).await? {
-                    let prepare = || session.prepare(statement, query, &parameter_types);
+                    // The catalog may have to come from page servers, and a literal may run the checks of a domain.
+                    let _timer = self.statement_timer();
+                    let prepare = || self.session.prepare(statement, query, &parameter_types);
                     self.hooks.run(SchedulingClass::Normal, prepare).await?;
                 }
                 if statement.is_empty() {
@@ -448,6 +450,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     self.begin_activity(text);
                     self.statement_timer()
                 });
+                let _planning_timer = self.session.must_plan(statement).then(|| self.statement_timer());
                 if locking.is_some() && self.session.should_catch_up(Request::Bind(statement)) {
                     self.catch_up().await?;
                 }
@@ -467,6 +470,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             }
             Frontend::Describe { target: Target::Statement, name } => {
                 let described = if self.session.must_plan(name) {
+                    let _timer = self.statement_timer();
                     self.hooks.run(SchedulingClass::Normal, || self.session.describe_statement(name)).await?
                 } else {
                     self.session.describe_statement(name)?

@@ -29,7 +29,7 @@ use crate::plans::kinds::is_plannable;
 use crate::plans::prepared::{CachedPlan, NamedStatement, PlanRuns, Prepared, tag_of};
 use crate::plans::templates::Instance;
 use crate::routines::nested::Nested;
-use crate::runner::cursors::Fetching;
+use crate::runner::cursors::{Fetching, keep_rows};
 use crate::runner::forwarding::Query;
 
 /// A statement bound to its parameters.
@@ -196,6 +196,12 @@ pub trait RowSink {
 
 /// The maximum size of the text and values of a statement that may run on a thread shared with other sessions.
 const MAX_QUICK_BYTES: usize = 8 << 10;
+
+/// Returns whether the client has limited the rows of a fetch. Such a limit has 32 bits. Without one, the count runs down from the
+/// greatest number of 64 bits.
+fn is_limited(limit: u64) -> bool {
+    u32::try_from(limit).is_ok()
+}
 
 impl Session {
     /// Returns whether the parameter values are small enough to be decoded in microseconds.
@@ -562,7 +568,8 @@ impl Session {
                         }
                         return Ok(fetched);
                     }
-                    Utility::Running(state) => {
+                    Utility::Running(mut state) => {
+                        self.finish_before_suspension(&mut state, *limit)?;
                         let portal = self.set_started(name, state);
                         portal.is_bulk = matches!(portal.state, State::Export(_));
                         if portal.is_bulk && sink.pauses_before_bulk() {
@@ -653,7 +660,10 @@ impl Session {
             Ok(()) => self.forward_opened(name, &plan, execution, *limit),
             Err(_) => self.run_opened(&plan, execution),
         };
-        let fetched = started.and_then(|state| {
+        let fetched = started.and_then(|mut state| {
+            if self.portals.get(name).expect("still there").executed.is_some() {
+                self.finish_before_suspension(&mut state, *limit)?;
+            }
             self.set_started(name, state).is_bulk = plan.bulk;
             if plan.bulk && sink.pauses_before_bulk() { Ok(Fetched::Paused) } else { self.pull(name, limit, sink) }
         });
@@ -664,6 +674,23 @@ impl Session {
             portal.state = State::Failed;
         }
         fetched
+    }
+
+    /// Runs a FETCH or an EXECUTE to its end if the client has limited its rows. As in PostgreSQL, only a plain query stops at that
+    /// limit. The other statements have all their effects, even if the client never asks for the remaining rows.
+    fn finish_before_suspension(&self, state: &mut State, limit: u64) -> Result<()> {
+        if !is_limited(limit) {
+            return Ok(());
+        }
+        match state {
+            State::Fetch(fetching) if !fetching.moves => fetching.run_out(&self.context)?,
+            State::Running(running) if matches!(running.source, Source::Execution(_)) => {
+                running.source = Source::Finished(keep_rows(&self.context, |row| running.source.next(row))?);
+                running.tables = None;
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Counts the execution of a portal's plan, whose tables are locked, and begins its statement.
@@ -748,7 +775,7 @@ impl Session {
             plan,
             statement: execution.statement(),
             eval: &eval,
-            is_fetched_in_parts: u32::try_from(limit).is_ok(),
+            is_fetched_in_parts: is_limited(limit),
         };
         let Ok(rows) = runner.forward(&query)?.rows() else { return self.run_opened(plan, execution) };
         let source = Source::Finished(rows);
@@ -792,9 +819,8 @@ impl Session {
                 Ok(Fetched::Complete(tag))
             }
             State::Running(running) => {
-                // A client's limit has 32 bits. Without one, the count runs down from the greatest number of 64 bits.
                 if let Source::Execution(execution) = &mut running.source
-                    && u32::try_from(*limit).is_ok()
+                    && is_limited(*limit)
                 {
                     execution.expect_suspension();
                 }

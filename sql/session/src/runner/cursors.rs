@@ -11,7 +11,7 @@ use std::sync::atomic::AtomicBool;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::snapshot::older_snapshot::Caller;
-use alluvium_executor::{CursorRows, Execution, Keep, Source, Walk};
+use alluvium_executor::{CursorRows, Execution, Finished, Keep, Source, Walk};
 use alluvium_planner::WantedRows;
 use alluvium_syntax::ast::{DeclareCursor, Dml, FetchDirection, ParsedStatement, Statement};
 use alluvium_types::functions::EvalContext;
@@ -19,6 +19,7 @@ use alluvium_types::{Datum, Row};
 use parking_lot::Mutex;
 
 use super::Runner;
+use crate::context::SessionContext;
 use crate::features::cursors::{Cursor, cannot_run};
 use crate::plans::nested_statement::{CursorQuery, CursorTable, Parameters};
 
@@ -52,6 +53,27 @@ impl Fetching {
     pub fn next(&mut self, row: &mut Row) -> Result<bool> {
         self.cursor.try_lock().ok_or_else(|| cannot_run(&self.name))?.step(&mut self.walk, row)
     }
+
+    /// Moves the cursor all the way, and keeps the rows of the FETCH. They no longer depend on the cursor afterwards.
+    pub fn run_out(&mut self, context: &Arc<SessionContext>) -> Result<()> {
+        let rows = keep_rows(context, |row| self.next(row))?;
+        let kept = CursorRows::new(Source::Finished(rows), 0, Keep::All, context.eval_context(), None);
+        self.cursor = Arc::new(Mutex::new(kept));
+        self.walk = walk(FetchDirection::ForwardAll);
+        Ok(())
+    }
+}
+
+/// Returns all rows that `next` gives. Those beyond `work_mem` go to a temporary file.
+pub(crate) fn keep_rows(context: &SessionContext, mut next: impl FnMut(&mut Row) -> Result<bool>) -> Result<Finished> {
+    let (work_mem_bytes, space) = context.work_space();
+    let mut rows = Finished::without_rows(work_mem_bytes, &space);
+    let mut row = Row::new();
+    while next(&mut row)? {
+        context.interrupt.check()?;
+        rows.push(std::mem::take(&mut row))?;
+    }
+    Ok(rows)
 }
 
 impl Runner {
