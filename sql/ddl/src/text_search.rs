@@ -46,13 +46,13 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTextSearch
 }
 
 /// Creates the dictionary of the extension `unaccent`.
-pub(super) fn create_unaccent(work: &mut DdlTransaction<'_>, extension: &Extension) -> Result<()> {
+pub(super) fn create_unaccent(work: &mut DdlTransaction<'_>, extension: &Extension, owner: Oid) -> Result<()> {
     let options = vec![("rules".to_owned(), "unaccent".to_owned())];
     work.put_under_new_name(TextSearchObject {
         oid: work.allocate_oid()?,
         schema: extension.schema,
         name: extension.name.clone(),
-        owner: extension.owner,
+        owner,
         definition: TextSearchDefinition::Dictionary(Dictionary::new(Template::Unaccent, options)),
         extension: Some(extension.oid),
     })

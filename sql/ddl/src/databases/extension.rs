@@ -11,10 +11,12 @@ use alluvium_catalog::{Catalog, Extension, Oid, PG_CATALOG_OID, Privilege, class
 use alluvium_settings::TRUSTED_EXTENSIONS;
 use alluvium_syntax::ast::{AlterExtension, CreateExtension, Ddl, ExtensionAction};
 use alluvium_types::functions::extensions::{AvailableExtension, Script};
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::text::split_identifiers;
 use alluvium_types::text_search::objects::TextSearchObject;
 
 use super::extension_schema::{move_members, not_relocatable};
+use super::script::member_owner;
 use super::stored_extension;
 use crate::DdlContext;
 use crate::drop::Target;
@@ -127,10 +129,10 @@ fn install(work: &mut DdlTransaction<'_>, creation: &Creation<'_>, version: Opti
     let mut extension = Extension { oid, name, owner, schema, version, members: Vec::new(), stored: None };
     match available.script {
         Some(Script::Jobs) => extension.members = super::pg_cron::install(work)?,
-        Some(Script::UnaccentDictionary) => crate::text_search::create_unaccent(work, &extension)?,
+        Some(Script::UnaccentDictionary) => crate::text_search::create_unaccent(work, &extension, member_owner(work))?,
         Some(Script::Earth) => extension.members = super::script::install_earthdistance(work, schema)?,
         Some(Script::LargeObject) => extension.members = super::script::install_lo(work, schema)?,
-        Some(Script::HypotheticalViews) => extension.members = super::hypopg::install(work, &extension)?,
+        Some(Script::HypotheticalViews) => extension.members = super::script::install_hypopg(work, &extension)?,
         Some(Script::Spatial) => extension.members = super::script::install_postgis(work, &extension)?,
         None => {}
     }
@@ -140,7 +142,7 @@ fn install(work: &mut DdlTransaction<'_>, creation: &Creation<'_>, version: Opti
 }
 
 /// Returns whether `alluvium.trusted_extensions` names an extension. The creator gains no privilege by that: built-in
-/// functions belong to the bootstrap role, and the scripts of the extensions that can be named run as the creator.
+/// functions belong to the bootstrap role, and so do the objects of a script.
 fn is_named_as_trusted(work: &DdlTransaction<'_>, available: &AvailableExtension) -> Result<bool> {
     let list = work.context.eval.caller()?.setting(TRUSTED_EXTENSIONS)?;
     let names = split_identifiers(&list, ',').unwrap_or_default();
@@ -232,6 +234,7 @@ pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &str, target: &str
     if schema != found.schema {
         move_members(work, &found, target)?;
         if let Some(available) = found.definition() {
+            work.require_owner(BOOTSTRAP_ROLE_OID, "the objects of extension", name)?;
             claim_type_names(work, available, schema, &format!(" in schema \"{target}\""))?;
         }
     }

@@ -4,7 +4,6 @@ pub(crate) mod database;
 pub(crate) mod extension;
 pub(crate) mod extension_members;
 mod extension_schema;
-mod hypopg;
 mod pg_cron;
 pub(crate) mod schema;
 mod script;

@@ -169,7 +169,7 @@ pub(crate) fn apply(
             if let ast::ConstraintKind::UsingIndex { primary, index } = &constraint.kind {
                 return crate::constraints::using_index::add(work, table, constraint, *primary, &index.name);
             }
-            work.add_constraint(&table, NewConstraint::new(constraint, None)?, constraint.attributes.not_valid)
+            work.add_written_constraint(&table, NewConstraint::new(constraint, None)?, constraint.attributes.not_valid)
         }
         AlterConstraint { name, attributes } => {
             lock(work).and_then(|table| work.alter_constraint(&table, &name.name, attributes))
@@ -295,7 +295,7 @@ impl DdlTransaction<'_> {
             self.rewrite_computed(old, table, vec![(at, computed)])?;
             return new.constraints.into_iter().try_for_each(|constraint| {
                 let table = table_of(self, old.oid)?;
-                self.add_constraint(&table, constraint, false)
+                self.add_written_constraint(&table, constraint, false)
             });
         }
         match default {
@@ -321,8 +321,19 @@ impl DdlTransaction<'_> {
         }
         new.constraints.into_iter().try_for_each(|constraint| {
             let table = table_of(self, old.oid)?;
-            self.add_constraint(&table, constraint, false)
+            self.add_written_constraint(&table, constraint, false)
         })
+    }
+
+    /// Adds a constraint that the statement names. One with an index needs the privilege of CREATE INDEX.
+    fn add_written_constraint(&mut self, table: &Arc<Table>, constraint: NewConstraint, not_valid: bool) -> Result<()> {
+        if matches!(
+            constraint.kind,
+            ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) | ConstraintKind::Exclusion(..)
+        ) {
+            self.require_may_add_relation(table)?;
+        }
+        self.add_constraint(table, constraint, not_valid)
     }
 
     /// Value of a new domain column in existing rows: the domain's default, or NULL where it allows that.

@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::stored::Definition;
-use alluvium_catalog::{Column, Identity, Oid, Table};
+use alluvium_catalog::{Column, Identity, Oid, Privilege, Table};
 use alluvium_executor::table::require_immutable;
 use alluvium_planner::plan::Expr as BoundExpr;
 use alluvium_syntax::ast::{self, ColumnDefinition, CreateTable, Persistence, TableElement, TableOrigin, TypeName};
@@ -338,6 +338,15 @@ impl DdlTransaction<'_> {
         Ok(Identity { always, sequence: self.column_sequence(table, column, &spec, true)? })
     }
 
+    /// Fails with 42501 unless the role may create an index or a sequence in the schema of a table. Such a relation could hide one that
+    /// comes later in the search path of other roles.
+    pub(super) fn require_may_add_relation(&self, table: &Table) -> Result<()> {
+        if self.is_temporary(table.schema) {
+            return Ok(());
+        }
+        self.catalog.require_schema_privilege(self.context.role, table.schema, Privilege::Create)
+    }
+
     fn column_sequence(
         &mut self,
         table: &Table,
@@ -345,6 +354,7 @@ impl DdlTransaction<'_> {
         spec: &SequenceSpec,
         identity: bool,
     ) -> Result<Oid> {
+        self.require_may_add_relation(table)?;
         let mut sequence = define(None, spec)?;
         sequence.is_unlogged = spec.is_unlogged.unwrap_or(table.marks.is_unlogged);
         self.create_column_sequence(table.schema, &table.name, table.oid, column, sequence, identity)

@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::reach::ReachesSession;
-use alluvium_catalog::{Firing, Oid, Relation, Table, Trigger, TriggerEvent, TriggerTiming, View, class};
+use alluvium_catalog::{Firing, Oid, Privilege, Relation, Table, Trigger, TriggerEvent, TriggerTiming, View, class};
 use alluvium_executor::TriggerCall;
 use alluvium_syntax::ast::{AlterObject, FiringMode, ObjectAction, ObjectAddress, TriggerSelection};
 use alluvium_types::Datum;
@@ -108,6 +108,17 @@ fn duplicate(relation: &Relation, name: &str) -> SqlError {
 }
 
 impl DdlTransaction<'_> {
+    /// Fails with 42501 unless the role could create `trigger` on `partition` itself. No privilege is checked when a trigger fires, and
+    /// the copy also fires for statements that name the partition.
+    pub(super) fn require_may_copy_trigger(&self, trigger: &Trigger, partition: &Table) -> Result<()> {
+        let role = self.context.role;
+        self.catalog.require_privilege(role, partition.oid, Privilege::Trigger)?;
+        match self.catalog.function(trigger.function) {
+            Some(function) => self.catalog.require_execute(role, function),
+            None => self.catalog.require_built_in_function(role, trigger.function),
+        }
+    }
+
     /// Adds a trigger to a locked relation, or replaces the one with its OID.
     pub(super) fn put_trigger(&mut self, relation: &Relation, trigger: Trigger) -> Result<()> {
         let mut triggers = relation.triggers().to_vec();

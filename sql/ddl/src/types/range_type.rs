@@ -89,7 +89,7 @@ fn derived_name(range: &str) -> String {
 }
 
 fn checked_subtype(work: &mut DdlTransaction<'_>, name: &TypeName) -> Result<DataType> {
-    let subtype = work.named_type(name)?;
+    let subtype = work.data_type(name)?;
     if subtype.is_pseudo_record()
         || subtype.base.is_signature_only()
         || matches!(subtype.base, BaseType::Void | BaseType::Unknown)
@@ -126,9 +126,11 @@ fn difference_function(work: &DdlTransaction<'_>, name: &ast::QualifiedName, sub
     {
         Some(found) if found.result != DataType::FLOAT8 => invalid("return type double precision"),
         Some(found) if found.volatility != Volatility::Immutable => invalid("be immutable"),
-        Some(found) => Ok(found.oid),
-        None => system::function_by_signature(&name.name, &[subtype.oid(); 2])
-            .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {shown} does not exist"))),
+        Some(found) => work.catalog.require_execute(work.context.role, found).map(|()| found.oid),
+        None => match system::function_by_signature(&name.name, &[subtype.oid(); 2]) {
+            Some(oid) => work.catalog.require_built_in_function(work.context.role, oid).map(|()| oid),
+            None => Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {shown} does not exist"))),
+        },
     }
 }
 

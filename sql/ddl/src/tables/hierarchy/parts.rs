@@ -289,6 +289,9 @@ impl DdlTransaction<'_> {
                 format!("trigger \"{}\" for relation \"{}\" {problem}", whole.name, table.name),
             );
         }
+        if known.is_none() {
+            self.require_may_copy_trigger(whole, table)?;
+        }
         let mut part = Trigger { columns: translated(parent, &whole.columns, table)?, ..whole.clone() };
         if let Some(known) = known {
             part.oid = known.oid;
