@@ -56,16 +56,25 @@ fn the_cutover_refuses_owners_and_privileges_that_the_stream_has_not_carried() {
     run(
         moving.source,
         "CREATE ROLE ann; CREATE ROLE bob; CREATE ROLE heir; CREATE VIEW public.wages AS SELECT 1 AS n; GRANT SELECT ON public.wages TO ann;
-         CREATE FUNCTION public.pay() RETURNS int SECURITY DEFINER RETURN 1; ALTER FUNCTION public.pay OWNER TO bob",
+         CREATE FUNCTION public.pay() RETURNS int SECURITY DEFINER RETURN 1; ALTER FUNCTION public.pay OWNER TO bob;
+         CREATE COLLATION public.plain FROM \"C\"; ALTER COLLATION public.plain OWNER TO bob;
+         ALTER DEFAULT PRIVILEGES FOR ROLE heir GRANT SELECT ON TABLES TO ann",
     );
     moving.ctl(&["--follow-ddl", "--unkeyed", "full"]);
     run(moving.source, "REASSIGN OWNED BY bob TO heir; DROP ROLE bob; ALTER ROLE ann RENAME TO bob; CREATE ROLE ann");
     moving.fails(
         &["cutover"],
-        &["ROUTINE pay() belongs to bob only at the target", "VIEW wages grants SELECT to ann only at the target"],
+        &[
+            "ROUTINE pay() belongs to bob only at the target",
+            "VIEW wages grants SELECT to ann only at the target",
+            "COLLATION plain belongs to bob only at the target",
+            "each future TABLE of heir grants SELECT to ann only at the target",
+        ],
     );
     moving.at_target(&format!(
-        "{BYPASS} REASSIGN OWNED BY bob TO heir; REVOKE ALL ON public.wages FROM ann; GRANT SELECT ON public.wages TO bob"
+        "{BYPASS} REASSIGN OWNED BY bob TO heir; REVOKE ALL ON public.wages FROM ann; GRANT SELECT ON public.wages TO bob;
+         ALTER DEFAULT PRIVILEGES FOR ROLE heir REVOKE SELECT ON TABLES FROM ann;
+         ALTER DEFAULT PRIVILEGES FOR ROLE heir GRANT SELECT ON TABLES TO bob"
     ));
     moving.ctl(&["verify"]);
     moving.ctl(&["cutover"]);
