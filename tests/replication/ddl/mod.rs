@@ -187,6 +187,8 @@ fn statements_from_postgres_concern_the_same_roles_and_objects() {
     run(source, &format!("{SCHEMA}; CREATE ROLE heir;\n{CAPTURE} CREATE PUBLICATION p FOR ALL TABLES"));
     run(target, &format!("{SCHEMA}; CREATE ROLE heir"));
     subscribe(source, target, "WITH (ddl_role = postgres)");
+    // The scripts of this extension contain ALTER EXTENSION.
+    run(source, "CREATE EXTENSION cube");
     run(
         source,
         "SET SESSION AUTHORIZATION migrator; CREATE SCHEMA \"Audit\" AUTHORIZATION SESSION_USER;

@@ -274,14 +274,18 @@ SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET r
 DECLARE
     is_extension bool := tag IN ('CREATE EXTENSION', 'ALTER EXTENSION');
     is_start bool := event = 'ddl_command_start';
+    -- The number of running statements about extensions. The statements of their scripts are not recorded.
+    depth int := coalesce(nullif(current_setting('alluvium_ddl.extension', true), ''), '0');
     settings jsonb;
 BEGIN
     IF current_setting('alluvium.publish_ddl', true) = 'off' AND (SELECT rolsuper FROM pg_roles WHERE rolname = session_user) THEN
         RETURN;
     ELSIF is_extension AND event LIKE 'ddl%' THEN
-        PERFORM alluvium.swap('extension', CASE WHEN is_start THEN 'running' ELSE '' END);
+        -- The script of an extension may itself contain ALTER EXTENSION.
+        depth := greatest(depth + CASE WHEN is_start THEN 1 ELSE -1 END, 0);
+        PERFORM alluvium.swap('extension', depth::text);
     END IF;
-    IF current_setting('alluvium_ddl.extension', true) = 'running' OR tag = 'REINDEX' THEN
+    IF depth > 0 OR tag = 'REINDEX' THEN
         RETURN;
     ELSIF event = 'sql_drop' THEN
         PERFORM alluvium.swap('dropped', 'some') FROM pg_event_trigger_dropped_objects()
