@@ -168,7 +168,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
             _ => String::new(),
         });
         Ok(Datum::text(types.collect::<Vec<_>>().join(", ")))
-    }),
+    })
+    .stable(),
     scalar("pg_size_pretty", &[T::INT8], T::TEXT, |_, args| {
         Ok(Datum::text(size_pretty(crate::functions::framework::define::int8(&args[0])?.into())))
     }),
