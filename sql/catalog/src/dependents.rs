@@ -249,7 +249,7 @@ impl Catalog {
     }
 
     /// Returns the outgoing dependency edges of a table, view, routine or type.
-    pub(crate) fn edges_of(&self, row: Oid) -> Vec<Edge> {
+    pub fn edges_of(&self, row: Oid) -> Vec<Edge> {
         let edges = self.table(row).map(|table| table.edges()).or_else(|| self.view(row).map(|view| view.edges()));
         let edges = edges.or_else(|| self.edges_of_routine(row));
         edges.or_else(|| self.custom_type(row).map(|custom| custom.edges())).unwrap_or_default()

@@ -200,6 +200,7 @@ fn run(
         let step = work.step;
         let mut inner = DdlTransaction {
             context,
+            initial_catalog: catalog.clone(),
             catalog,
             step,
             variables,

@@ -1,17 +1,19 @@
 //! [`DdlTransaction`]: the state of one running DDL statement: locking, name resolution, and the catalog as changed so far.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{OpenStatement, RowLockMode, Statement, StatementMode, TableLockMode, WaitPolicy};
 use alluvium_catalog::persistence::object::{Object, ObjectKey, ObjectKind};
 use alluvium_catalog::security::acl::Securable;
+use alluvium_catalog::stored::Dependency;
 use alluvium_catalog::temporary::{AdmittedRow, is_temporary_oid};
 use alluvium_catalog::types::type_name::existing_built_in_type;
 use alluvium_catalog::{
-    Catalog, FIRST_USER_OID, INFORMATION_SCHEMA_OID, Oid, OidUse, PG_CATALOG_OID, PG_TOAST_OID, Privilege, Relation,
-    Role, TEMPORARY_SCHEMA_PREFIX, Table,
+    Catalog, Edge, FIRST_USER_OID, INFORMATION_SCHEMA_OID, Oid, OidUse, PG_CATALOG_OID, PG_TOAST_OID, Privilege,
+    Relation, Role, TEMPORARY_SCHEMA_PREFIX, Table,
 };
 use alluvium_syntax::ast::{self, RoleSpec, TypeName};
 use alluvium_types::DataType;
@@ -28,6 +30,8 @@ pub(super) struct DdlTransaction<'a> {
     pub context: &'a DdlContext<'a>,
     /// The newest catalog with this transaction's changes.
     pub catalog: Arc<Catalog>,
+    /// The catalog at the beginning of the statement.
+    pub initial_catalog: Arc<Catalog>,
     pub step: &'a Step,
     /// The variables that the query of CREATE TABLE AS can name.
     pub variables: Option<alluvium_planner::binder::VariableValues<'a>>,
@@ -91,11 +95,20 @@ pub(super) fn relation_of_column(
     qualified(&ast::QualifiedName::at(qualifiers.to_vec(), name.clone(), column.pos), work).map(Some)
 }
 
+/// Returns the names of the extensions that some edges lead to.
+fn extensions_in(edges: Vec<Edge>) -> BTreeSet<String> {
+    edges
+        .into_iter()
+        .filter_map(|(_, on)| if let Dependency::Extension(name) = on { Some(name) } else { None })
+        .collect()
+}
+
 impl<'a> DdlTransaction<'a> {
     pub fn new(context: &'a DdlContext<'a>, step: &'a Step) -> Result<Self> {
         let catalog = context.manager.catalog(context.database, &mut context.changes.lock())?;
         Ok(Self {
             context,
+            initial_catalog: Arc::clone(&catalog),
             catalog,
             step,
             variables: None,
@@ -159,6 +172,7 @@ impl<'a> DdlTransaction<'a> {
     pub fn put(&mut self, object: Object) -> Result<()> {
         let before = self.attributes_before(&object).map(|before| (before, Arc::clone(&self.catalog)));
         let database = self.context.database;
+        self.keep_extensions_of(&object)?;
         self.journaled(object.key(database), |work| work.put_with_membership(object))?;
         before.map_or(Ok(()), |(before, old)| self.follow_attributes(&before, &old))
     }
@@ -273,6 +287,32 @@ impl<'a> DdlTransaction<'a> {
         self.keep_object(oid, "type", |newest| {
             newest.custom_type(oid).is_some() || newest.relation_by_oid(oid).is_some()
         })
+    }
+
+    /// Locks the built-in extensions that an object newly uses against being dropped. Their types and functions have no locks.
+    fn keep_extensions_of(&self, object: &Object) -> Result<()> {
+        let (oid, edges) = match object {
+            Object::Table(table) => (table.oid, table.edges()),
+            Object::View(view) => (view.oid, view.edges()),
+            Object::Type(custom) => (custom.oid, custom.edges()),
+            Object::Function(function) => (function.oid, function.edges()),
+            Object::Operator(operator) => (operator.oid, operator.edges()),
+            Object::Cast(cast) => (cast.oid, cast.edges()),
+            _ => return Ok(()),
+        };
+        let used = extensions_in(edges);
+        if used.is_empty() {
+            return Ok(());
+        }
+        for name in used.difference(&extensions_in(self.catalog.edges_of(oid))) {
+            // The statement may have waited since it found the extension's object. Some objects exist without their extension.
+            if let Some(found) =
+                self.catalog.extension_named(name).or_else(|| self.initial_catalog.extension_named(name))
+            {
+                self.keep_object(found.oid, "extension", |newest| newest.extension(found.oid).is_some())?;
+            }
+        }
+        Ok(())
     }
 
     fn keep_object(&self, oid: Oid, kind: &str, exists_in: impl FnOnce(&Catalog) -> bool) -> Result<()> {

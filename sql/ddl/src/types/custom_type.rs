@@ -121,7 +121,7 @@ pub(crate) fn alter(
     let name = qualified(name, work)?;
     let old = match kind {
         ObjectKind::Domain => work.lock_own_domain(&name)?,
-        _ => work.lock_own_type(&name, "an enum", TableLockMode::AccessExclusive)?,
+        _ => work.lock_own_type(&name, "an enum", TableLockMode::Exclusive)?,
     };
     let mut new = CustomType::clone(&old);
     match action {
@@ -158,7 +158,7 @@ pub(crate) fn alter(
                 work.require_new_owner(new.owner, old.schema)?;
                 new.privileges = grants_of_new_owner(Securable::Type, &old.privileges, old.owner, new.owner);
                 if let CustomTypeKind::Range(range) = &old.kind {
-                    work.lock(range.multirange, TableLockMode::AccessExclusive)?;
+                    work.lock(range.multirange, TableLockMode::Exclusive)?;
                     work.refresh()?;
                     let multirange = work
                         .catalog

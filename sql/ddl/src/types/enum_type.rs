@@ -59,7 +59,8 @@ fn missing_label(label: &str) -> SqlError {
 /// ALTER TYPE.
 pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterType) -> Result<()> {
     let name = qualified(&statement.name, work)?;
-    let old = work.lock_own_type(&name, "an enum", TableLockMode::AccessExclusive)?;
+    // Definitions and rows refer to a label by its identity, so the transactions that use the type need not end first.
+    let old = work.lock_own_type(&name, "an enum", TableLockMode::Exclusive)?;
     let mut new = CustomType::clone(&old);
     let CustomTypeKind::Enum(labels) = &mut new.kind else {
         let message = format!("{} is not an enum", work.shown_type(old.oid));
