@@ -13,6 +13,7 @@ use alluvium_types::{BaseType, DataType, Datum, Parts, Row, RowType};
 use crate::convert::{NULL, convert, fields_of, fit_row};
 use crate::expression::in_query;
 use crate::interpreter::{Interpreter, Typed};
+use crate::row_types::rearranged;
 
 /// A field or a subscript whose expressions have been evaluated.
 enum Step<'a> {
@@ -52,8 +53,13 @@ impl Interpreter<'_> {
         let slot = &self.instance.slots[variable];
         let value = match (&slot.row_type, value) {
             (Some(row_type), Datum::Record(record)) if record.row_type != *row_type => {
-                self.check_field_count(record.values.len(), row_type.columns.len())?;
-                let row = fit_row(fields_of(&record), row_type, self.eval())?;
+                let row = match rearranged(&record, row_type, &self.host.first_catalog()?, &self.host.catalog()?)? {
+                    Some(fields) => fit_row(fields.into_iter(), row_type, self.eval())?,
+                    None => {
+                        self.check_field_count(record.values.len(), row_type.columns.len())?;
+                        fit_row(fields_of(&record), row_type, self.eval())?
+                    }
+                };
                 check_domain(&row, slot.data_type, self.eval()).map(|()| row)?
             }
             (_, value) => convert(value, from, slot.data_type, self.eval())?,

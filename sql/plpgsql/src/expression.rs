@@ -72,6 +72,9 @@ impl Interpreter<'_> {
             return Ok(());
         }
         let planned = self.validated(id, may_be_simple).map_err(|error| in_query(error, &self.tree.queries[id]))?;
+        if planned.simple.as_ref().is_some_and(|simple| !simple.is_variable) {
+            self.host.require_same_fields(&planned.statement)?;
+        }
         self.ready[id] = Some(planned);
         Ok(())
     }
@@ -99,6 +102,7 @@ impl Interpreter<'_> {
         if may_be_simple {
             let (statement, plan) = self.host.plan(&planned.statement)?;
             if let Some(mut expr) = only_expression(&statement).filter(|expr| !needs_snapshot(expr)).cloned() {
+                let is_variable = matches!(expr, Expr::Parameter { .. });
                 self.read_slots(&mut expr, &planned.sources);
                 let data_type = statement.plan.columns[0].data_type;
                 let compile = |expr: &Expr| SimpleExpr::new(expr, self.host.eval());
@@ -106,7 +110,7 @@ impl Interpreter<'_> {
                     Some((variable, element)) => compile(element)?.map(|element| (variable, element)),
                     None => None,
                 };
-                planned.simple = compile(&expr)?.map(|expr| Simple { expr, data_type, appended, plan });
+                planned.simple = compile(&expr)?.map(|expr| Simple { expr, data_type, is_variable, appended, plan });
             }
         }
         let planned = Arc::new(planned);

@@ -38,6 +38,8 @@ pub trait Host {
     fn call_stack(&self) -> &CallStack;
     /// The catalog as the transaction sees it.
     fn catalog(&self) -> Result<Arc<Catalog>>;
+    /// The catalog at the beginning of the call.
+    fn first_catalog(&self) -> Result<Arc<Catalog>>;
     /// The schemas in which unqualified names are looked up.
     fn search_path(&self) -> Vec<String>;
     /// The value of a setting that the server defines.
@@ -60,6 +62,9 @@ pub trait Host {
     fn check(&mut self, statement: &Handle) -> Result<Option<Arc<[OutputColumn]>>>;
     /// Whether a plan is still valid. An error if the current role may not run it.
     fn is_current(&mut self, plan: &Handle) -> Result<bool>;
+    /// Fails with 40001 if the row types of a statement's parameters have changed during the call, so that a plan would misread them.
+    /// The methods that start a statement check this themselves.
+    fn require_same_fields(&self, statement: &Handle) -> Result<()>;
     /// Starts a statement. A CALL or DO may end the transaction only if `may_commit`.
     fn run(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>>;
     /// Starts the query of a FOR loop. If `may_commit` is set, its rows remain available after the transaction ends.

@@ -145,6 +145,11 @@ impl Instance {
         for ((value, _), argument) in parameters.filter(|(_, parameter)| parameter.is_input).zip(call.arguments) {
             *value = argument.clone();
         }
+        for (value, slot) in values[..found].iter().zip(&self.slots) {
+            if let (Datum::Record(argument), Some(row_type)) = (value, &slot.row_type) {
+                crate::row_types::require_same_positions(&argument.row_type, row_type)?;
+            }
+        }
         values[found] = Datum::Bool(false);
         if let Some(trigger) = call.trigger {
             self.set_trigger_variables(trigger, &mut values[found + 1..], host)?;

@@ -33,6 +33,7 @@ mod message;
 mod planned;
 mod program;
 mod result;
+mod row_types;
 mod sql;
 mod trigger;
 
@@ -43,3 +44,4 @@ pub use host::{Handle, Host, Rows};
 pub use instance::{Instance, Types};
 pub use interpreter::{Call, Emit};
 pub use program::{Declaration, Parameter, Program, RoutineKind};
+pub use row_types::require_same_fields;

@@ -29,6 +29,8 @@ pub(crate) struct Planned {
 pub(crate) struct Simple {
     pub expr: SimpleExpr,
     pub data_type: DataType,
+    /// Whether the expression is only a variable or one of its fields.
+    pub is_variable: bool,
     /// The variable and the element, if the expression is `array_append(variable, element)`.
     pub appended: Option<(PlVariableId, SimpleExpr)>,
     /// The plan that the expression was extracted from.

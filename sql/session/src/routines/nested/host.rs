@@ -76,6 +76,10 @@ impl Host for Nested<'_> {
         self.seen.1.clone().map_or_else(|| self.runner.context.catalog(), Ok)
     }
 
+    fn first_catalog(&self) -> Result<Arc<Catalog>> {
+        self.first_catalog.clone().map_or_else(|| self.runner.context.catalog(), Ok)
+    }
+
     fn search_path(&self) -> Vec<String> {
         self.runner.context.search_path()
     }
@@ -124,6 +128,10 @@ impl Host for Nested<'_> {
         }
         self.runner.context.admit_plan(plan, &[])?;
         self.require_access(plan, &catalog).map(|()| true)
+    }
+
+    fn require_same_fields(&self, statement: &Handle) -> Result<()> {
+        self.require_readable_rows(statement_of(statement))
     }
 
     fn run(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>> {

@@ -24,9 +24,10 @@ use alluvium_monitoring::statement_statistics::Shaped;
 use alluvium_planner::StatementKind;
 use alluvium_planner::dependencies::PlanEnvironment;
 use alluvium_planner::plan::OutputColumn;
+use alluvium_plpgsql::{Host, require_same_fields};
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::{Datum, Row};
+use alluvium_types::{BaseType, Datum, Row};
 
 use self::client_session::ClientSession;
 use crate::context::lifecycle::Savepoint;
@@ -133,6 +134,8 @@ pub(crate) struct Nested<'s> {
     subtransactions: Vec<Savepoint>,
     /// The settings change counter and the catalog for which `eval` was created.
     seen: (u64, Option<Arc<Catalog>>),
+    /// The catalog at the beginning of the call, whose row types the arguments and variables have.
+    first_catalog: Option<Arc<Catalog>>,
     /// Counts the changes of `eval`.
     generation: u64,
     /// The plan environment, if it has been requested since `eval` last changed.
@@ -165,6 +168,7 @@ impl<'s> Nested<'s> {
             forbids_commit: false,
             environment: None,
             subtransactions: Vec::new(),
+            first_catalog: seen.1.clone(),
             seen,
             generation: 0,
         }
@@ -273,6 +277,7 @@ impl<'s> Nested<'s> {
     fn run_untimed(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<NestedRows> {
         alluvium_base::stack::check()?;
         if !is_plannable(&statement.parsed.ast) {
+            self.require_readable_rows(statement)?;
             let rows = self.run_utility(statement, &values);
             self.refresh();
             return rows;
@@ -288,7 +293,19 @@ impl<'s> Nested<'s> {
         };
         // The statement may have waited for the lock of a table that another transaction has changed.
         self.refresh();
+        self.require_readable_rows(statement)?;
         Ok(NestedRows::new(prepared.columns.clone(), self.start(&plan, values)?))
+    }
+
+    /// Fails with 40001 if a statement would misread a parameter, because its row type has changed since the call began. A wait
+    /// for a lock can bring such a change, so this follows the locks.
+    fn require_readable_rows(&self, statement: &NestedStatement) -> Result<()> {
+        if statement.types.iter().all(|data_type| data_type.base != BaseType::Record) {
+            return Ok(());
+        }
+        let then = Host::first_catalog(self)?;
+        let now = self.runner.context.catalog()?;
+        if Arc::ptr_eq(&then, &now) { Ok(()) } else { require_same_fields(&statement.types, &then, &now) }
     }
 
     /// Records the session's portals for `pg_cursors`, if the plan reads that view.

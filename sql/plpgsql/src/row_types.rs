@@ -1,0 +1,73 @@
+//! Row types that change while a call runs.
+//!
+//! A variable keeps the attributes that its type had when the call began, and no lock keeps another session from changing them.
+//! But SQL is planned with the newest attributes, and finds a field by its position. Where the two would be confused, the fields are
+//! matched or the statement fails with 40001. An attribute that is added or renamed moves no field, and is no obstacle.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Catalog, Oid};
+use alluvium_types::{DataType, Record, RowType};
+
+use crate::convert::{NULL, fields_of};
+use crate::interpreter::Typed;
+
+/// Fails with 40001 if values of these types, which have the attributes of `then`, would be misread by a plan of `now`.
+pub fn require_same_fields(types: &[DataType], then: &Catalog, now: &Catalog) -> Result<()> {
+    let is_kept =
+        |object: &Oid| attribute_pairs(*object, then, now).all(|(old, new)| old.0 == new.0 && old.2.same_type(new.2));
+    if then.objects_in(types.iter().copied()).iter().all(is_kept) { Ok(()) } else { Err(changed()) }
+}
+
+/// Fails with 40001 if an argument has the fields of another version of its parameter's type in other positions. The caller may have
+/// been planned long before this call.
+pub(crate) fn require_same_positions(argument: &RowType, parameter: &RowType) -> Result<()> {
+    if argument.relation != parameter.relation {
+        return Ok(());
+    }
+    let has_moved = |(given, wanted): (&str, &str)| given != wanted && names(argument).any(|name| name == wanted);
+    if names(argument).zip(names(parameter)).any(has_moved) { Err(changed()) } else { Ok(()) }
+}
+
+/// Arranges the fields of a row for a variable whose type has the attributes of `then`. Returns `None` if they are to be assigned by
+/// position. Fails with 40001 if attributes have moved, and the row has neither their old nor their new names.
+pub(crate) fn rearranged(
+    row: &Record,
+    variable: &RowType,
+    then: &Arc<Catalog>,
+    now: &Arc<Catalog>,
+) -> Result<Option<Vec<Typed>>> {
+    let Some(object) = variable.relation.filter(|_| !Arc::ptr_eq(then, now)) else { return Ok(None) };
+    if names(&row.row_type).eq(names(variable)) || attribute_pairs(object, then, now).all(|(old, new)| old.0 == new.0) {
+        return Ok(None);
+    }
+    let (old, new) = then.attributes(object).zip(now.attributes(object)).expect("both have an attribute that differs");
+    if !names(&row.row_type).eq(new.iter().map(|(_, name, _)| *name)) {
+        return Err(changed());
+    }
+    let fields: Vec<Typed> = fields_of(row).collect();
+    let field = |at: usize| new.iter().position(|(own, ..)| *own == at).map_or(NULL, |found| fields[found].clone());
+    Ok(Some(old.iter().map(|(at, ..)| field(*at)).collect()))
+}
+
+/// The number, the name and the type of an attribute. The number stays when other attributes are dropped.
+type Attribute<'a> = (usize, &'a str, DataType);
+
+/// Returns the old and the new attribute of each field that the rows of an object have in both catalogs.
+fn attribute_pairs<'a>(
+    object: Oid,
+    then: &'a Catalog,
+    now: &'a Catalog,
+) -> impl Iterator<Item = (Attribute<'a>, Attribute<'a>)> {
+    then.attributes(object).into_iter().flatten().zip(now.attributes(object).into_iter().flatten())
+}
+
+fn names(row_type: &RowType) -> impl Iterator<Item = &str> {
+    row_type.columns.iter().map(|(name, _)| name.as_str())
+}
+
+fn changed() -> SqlError {
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent schema change")
+        .with_detail("An attribute of a row type was dropped or changed while a value of that type was in use.")
+}
