@@ -58,7 +58,7 @@ pub struct PlannedStatement {
     pub plan: Arc<Plan>,
     /// Types of `$1`, `$2`, …
     pub parameters: Vec<DataType>,
-    /// Tables to be locked before execution (by OID), each with the strongest mode needed.
+    /// Tables and written views to be locked before execution (by OID), each with the strongest mode needed.
     pub tables: Vec<(Oid, TableLockMode)>,
     /// Partitions that are locked only if the values of the parameters choose them.
     pub partitions: Vec<(Arc<crate::plan::Pruning>, TableLockMode)>,

@@ -354,6 +354,26 @@ async fn a_drop_that_has_waited_spares_a_renamed_object() {
 }
 
 #[tokio::test]
+async fn lock_table_holds_what_its_names_mean_after_a_wait() {
+    run("waiting_lock_table").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_statement_locks_the_views_that_it_uses() {
+    run("used_views").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_new_definition_locks_its_extensions_but_lets_an_enum_grow() {
+    run("used_types").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_routine_does_not_confuse_the_fields_of_a_changed_row_type() {
+    run("changed_row_types").await.0.stop();
+}
+
+#[tokio::test]
 async fn a_changed_row_runs_through_its_plan_again() {
     run("rechecks").await.0.stop();
 }

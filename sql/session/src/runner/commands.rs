@@ -97,14 +97,28 @@ impl Runner {
 
     fn lock_tables(&self, lock: &LockTable) -> Result<()> {
         let transaction = &self.transaction;
-        let mode = lock.mode;
         // A replica cannot hold up the primary's DDL: the snapshot keeps the table readable instead. With current reads the snapshot
         // is left to the first query, which must see the commits that follow this statement.
         if self.context.current_read_limit().is_none() {
             self.context.pin_catalog(transaction)?;
         }
+        // After a wait, a name may mean another relation, and a relation may have other members, or other privileges.
+        let store = &self.context.server.store;
+        loop {
+            let version = store.catalog_version();
+            let catalog = self.context.catalog()?;
+            self.lock_tables_of(lock, &catalog)?;
+            if store.catalog_version() == version || Arc::ptr_eq(&self.context.catalog()?, &catalog) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Locks the relations that LOCK TABLE means in a catalog.
+    fn lock_tables_of(&self, lock: &LockTable, catalog: &Catalog) -> Result<()> {
+        let transaction = &self.transaction;
+        let mode = lock.mode;
         let wait = if lock.nowait { WaitPolicy::Error } else { WaitPolicy::Block };
-        let catalog = self.context.catalog()?;
         let search_path = self.context.search_path();
         for table in &lock.tables {
             if table.name.database().is_some() {

@@ -323,9 +323,14 @@ impl Runner {
         let transaction = &self.transaction;
         self.context.pin_catalog(transaction)?;
         let read_only = transaction.options().read_only;
+        let mut before_wait: Option<Arc<Catalog>> = None;
         loop {
             let version = self.context.server.store.catalog_version();
             let catalog = self.repaired_catalog()?;
+            // The values of the parameters have been made before the wait.
+            if let Some(then) = &before_wait {
+                alluvium_plpgsql::require_same_fields(&prepared.parameters, then, &catalog)?;
+            }
             let Some(plan) = choose(&catalog)? else { return Ok(None) };
             self.context.admit_plan(&plan, values)?;
             if self.context.statement.is_in_ddl.load(Ordering::Relaxed) {
@@ -338,7 +343,10 @@ impl Runner {
             if !prepared.unchecked {
                 catalog.require_access(self.context.role(), &plan.planned.access)?;
             }
-            for &(table, mode) in &plan.planned.tables {
+            // A view is locked before its tables. The statement could otherwise use a table that a new query of the view leaves behind.
+            let views = plan.planned.relations.iter().filter(|oid| catalog.view(**oid).is_some());
+            let views = views.map(|oid| (*oid, TableLockMode::AccessShare));
+            for (table, mode) in views.chain(plan.planned.tables.iter().copied()) {
                 transaction.lock_table(
                     self.context.lock_space | u64::from(table),
                     mode,
@@ -360,6 +368,7 @@ impl Runner {
             {
                 return Ok(Some((plan, catalog)));
             }
+            before_wait = Some(catalog);
         }
     }
 }

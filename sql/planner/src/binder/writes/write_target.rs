@@ -178,8 +178,9 @@ impl Binder<'_> {
             return Err(if matches!(found, Relation::Table(_)) { error } else { self.place(error, name.pos) });
         }
         let (table, layers) = descend(&self.context.catalog, self.context.search_path, found, write)?;
-        layers.iter().for_each(|layer| self.depends_on(layer.view.oid));
-        self.lock_table(table.oid, alluvium_base::store::TableLockMode::RowExclusive);
+        for oid in layers.iter().map(|layer| layer.view.oid).chain([table.oid]) {
+            self.lock_table(oid, alluvium_base::store::TableLockMode::RowExclusive);
+        }
         self.writes = true;
         let is_only = |from: &FromItem| matches!(from, FromItem::Relation { relation, .. } if relation.only);
         let only = layers.last().map_or(*only, |layer| layer.select.from.iter().any(is_only));
