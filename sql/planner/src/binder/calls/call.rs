@@ -271,7 +271,7 @@ impl Binder<'_> {
     }
 
     /// Returns the target type if a one-argument call of this name can be a function-style cast.
-    fn type_of_call(&self, name: &str) -> Option<DataType> {
+    pub(super) fn type_of_call(&self, name: &str) -> Option<DataType> {
         let exists = |found: &DataType| self.context.catalog.schema_of_builtin(found.extension()).is_some();
         DataType::from_name(name).ok().filter(|found| found.modifier < 0 && (self.in_stored() || exists(found)))
     }

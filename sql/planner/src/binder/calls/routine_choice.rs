@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::stored::Definition;
-use alluvium_catalog::{Catalog, Function, Parameter, ParameterMode, Privilege, RoutineKind, VisibleFunctions};
+use alluvium_catalog::{
+    Catalog, Function, PG_CATALOG_OID, Parameter, ParameterMode, Privilege, RoutineKind, VisibleFunctions, system,
+};
 use alluvium_syntax::ast;
-use alluvium_types::cast::CastContext as Context;
+use alluvium_types::cast::{CastContext as Context, can_cast};
 use alluvium_types::functions::{FunctionKind, Overloads, Polymorphic, Routine};
-use alluvium_types::{BaseType, DataType};
+use alluvium_types::{BaseType, Category, DataType};
 
 use crate::binder::Binder;
 use crate::binder::expressions::row::settled_row;
@@ -151,7 +153,11 @@ impl<'c> Binder<'c> {
         // Selection takes a domain for its base type, so an exact match must exclude its likes.
         let is_exact =
             |declared: &[DataType]| declared.iter().zip(types).all(|(a, b)| a.declared_oid() == b.declared_oid());
-        if fitting.iter().any(|(_, declared, _)| is_exact(declared)) {
+        let first_exact = fitting.iter().find(|(_, declared, _)| is_exact(declared)).map(|(at, ..)| *at);
+        if is_positional && !is_procedure && self.is_reserved_call(call, visible, types, first_exact) {
+            return Ok(None);
+        }
+        if first_exact.is_some() {
             fitting.retain(|(_, declared, _)| is_exact(declared));
         }
         let mut overloads = Overloads::new(name).naming(&self.context.eval).casting(self.implicit_casts());
@@ -196,6 +202,36 @@ impl<'c> Binder<'c> {
         };
         let hint = format!("{hint} You might need to add explicit type casts.");
         Err(SqlError::new(state, format!("{kind} {text} {problem}")).with_hint(hint))
+    }
+
+    /// Whether a call has a built-in meaning that the registry of functions does not offer with these argument types, and that precedes
+    /// the user's routines. Otherwise, any role that can create a routine in the search path could capture a call such as `date(now())`.
+    ///
+    /// `first_exact` is the position in `visible` of the first routine that has exactly the types of the arguments.
+    fn is_reserved_call(
+        &self,
+        call: &ast::Call,
+        visible: &VisibleFunctions<'c>,
+        types: &[DataType],
+        first_exact: Option<usize>,
+    ) -> bool {
+        let name = &call.name.0.name;
+        let Some(builtins_at) = visible.builtins_at.filter(|_| call.name.0.schema().is_none()) else { return false };
+        let target = self.type_of_call(name);
+        if first_exact.is_some_and(|at| at < builtins_at) || target.is_none() && !is_builtin_name(name) {
+            return false;
+        }
+        let declared = Vec::from_iter(types.iter().map(|given| given.declared_oid()));
+        let is_in_pg_catalog = |oid| self.context.catalog.built_in_functions_in(PG_CATALOG_OID).any(|own| own == oid);
+        if system::function_by_signature(name, &declared).is_some_and(is_in_pg_catalog) {
+            return true;
+        }
+        // A cast precedes all routines that do not match exactly.
+        let (None, Some(to), [from], [argument]) = (first_exact, target, types, &call.args[..]) else { return false };
+        if from.is_unknown() {
+            return matches!(argument.value.kind, ast::ExprKind::Literal(_)) || to.category() == Category::String;
+        }
+        !from.is_record() && can_cast(*from, to, Context::Explicit)
     }
 
     /// Requires the schema that qualifies a name, and the right to use it.
