@@ -148,7 +148,7 @@ impl fmt::Display for TreeId {
 pub struct LayerName {
     /// The generation of the shard owner that wrote the layer.
     pub generation: Generation,
-    /// The layer's sequence number within its generation, from zero.
+    /// The layer's sequence number within its generation. Each owner starts at a random number.
     pub sequence: u64,
 }
 

@@ -34,7 +34,7 @@ use uuid::Uuid;
 use self::error::OwnerError;
 use self::following::Following;
 use self::gauges::ShardGauges;
-use self::owner::{ManifestOwner, WriterIdentity};
+use self::owner::{ManifestOwner, WriterIdentity, first_sequence};
 use self::usage::size_for_split;
 use self::version::ShardVersion;
 use crate::admission::Admission;
@@ -740,13 +740,6 @@ impl Shard {
         let lost = || self.strays.lock().names.iter().any(|names| names.contains(&name.sequence));
         name.generation < self.generation || (name.generation == self.generation && lost())
     }
-}
-
-/// Returns the sequence number of an owner's first layer, which is below 2⁶¹. A store that was put back from a copy gives out
-/// generations again. Backups and caches know layers by name, so the names also depend on the random id of the `writer`.
-fn first_sequence(writer: Uuid) -> u64 {
-    let (random, ..) = writer.as_fields();
-    u64::from(random) << 29
 }
 
 /// An upload slower than this counts as failed once buffers are waiting: clients wait 30 s for a page.

@@ -21,7 +21,7 @@ use crate::shard::initial_manifest::{initial_manifest, origin};
 /// The number of generations that an owner skips when it starts from a retained version of the manifest. The unreadable
 /// manifest may come from a later attempt to attach.
 const SKIPPED_GENERATIONS: u64 = 16;
-/// The sequence number of an owner's first manifest part. The sequence numbers of layers never reach it.
+/// The lower bound of the sequence numbers of manifest parts. The sequence numbers of layers never reach it.
 pub const FIRST_PART: u64 = 1 << 63;
 /// The maximum number of repairs that wait to be reported. Further repairs are made but not reported.
 pub(crate) const MAX_UNREPORTED: usize = 16;
@@ -57,6 +57,13 @@ struct Current {
     next_part: u64,
     /// An update has begun and not succeeded, so the stored manifest may be newer than `manifest`.
     is_in_doubt: bool,
+}
+
+/// Returns the sequence number of an owner's first layer, which is below 2⁶¹. A store that was put back from a copy gives out
+/// generations again. Backups and caches know objects by name, so the names also depend on the random id of the `writer`.
+pub(super) fn first_sequence(writer: Uuid) -> u64 {
+    let (random, ..) = writer.as_fields();
+    u64::from(random) << 29
 }
 
 fn transient(error: SwapError) -> OwnerError {
@@ -138,12 +145,13 @@ impl ManifestOwner {
                 Err(error) => return Err(transient(error)),
             };
             let replaced = stored.keep_version(&manifest, &object.bytes).await.map_err(transient)?;
+            let next_part = FIRST_PART + first_sequence(writer);
             let owner = ManifestOwner {
                 store: store.clone(),
                 reader: StoredManifest::new(store, branch, shard),
                 generation: manifest.generation,
                 writer,
-                current: Mutex::new(Current { manifest, object, stored, next_part: FIRST_PART, is_in_doubt: false }),
+                current: Mutex::new(Current { manifest, object, stored, next_part, is_in_doubt: false }),
                 repaired: parking_lot::Mutex::default(),
             };
             owner.note_repaired(owner.rewritten(damage).into_iter().chain(replaced));

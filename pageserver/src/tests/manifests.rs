@@ -236,18 +236,32 @@ async fn the_scrubber_replaces_every_damaged_kept_version() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn either_object_of_a_part_is_enough_and_the_other_is_written_again() {
-    let mut fixture = Fixture::new(8, 30);
-    let config = super::repair::without_rewrites();
-    let server = fixture.start(config.clone()).await;
+/// Writes layers until the manifest has a part, and returns that manifest.
+async fn manifest_with_a_part(fixture: &mut Fixture) -> alluvium_layers::manifest::Manifest {
+    let server = fixture.start(super::repair::without_rewrites()).await;
     while server.manifest().await.layers.part_names().next().is_none() {
         fixture.workload.run(&fixture.log, 1);
         tokio::time::sleep(Duration::from_millis(100)).await;
         server.freeze();
     }
     server.shutdown().await;
-    let objects: Vec<_> = server.manifest().await.encode_parts(|_| true).collect();
+    server.manifest().await
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_owners_of_one_generation_give_their_parts_other_names() {
+    // A store that was put back from a copy gives out a generation again, as these two stores do.
+    let first = manifest_with_a_part(&mut Fixture::new(8, 30)).await;
+    let second = manifest_with_a_part(&mut Fixture::new(8, 30)).await;
+    assert_eq!(first.generation, second.generation);
+    assert_ne!(first.layers.part_names().next(), second.layers.part_names().next());
+}
+
+#[tokio::test(start_paused = true)]
+async fn either_object_of_a_part_is_enough_and_the_other_is_written_again() {
+    let mut fixture = Fixture::new(8, 30);
+    let config = super::repair::without_rewrites();
+    let objects: Vec<_> = manifest_with_a_part(&mut fixture).await.encode_parts(|_| true).collect();
     assert_eq!(objects.len(), 2);
     for (deletes, (number, (key, sound))) in
         [false, true].into_iter().flat_map(|deletes| objects.iter().enumerate().map(move |object| (deletes, object)))
