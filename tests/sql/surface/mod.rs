@@ -3,6 +3,7 @@
 //! Each name of PostgreSQL exists here, or is listed with the reason for its absence. A test also fails for an entry of a list that is no
 //! longer needed.
 
+mod captures;
 mod columns;
 #[path = "../../../sql/catalog/build/description.rs"]
 mod description;

@@ -9,6 +9,7 @@ use alluvium_catalog::{
 };
 use alluvium_syntax::ast;
 use alluvium_types::cast::{CastContext as Context, can_cast};
+use alluvium_types::functions::framework::oids::is_unlisted_signature;
 use alluvium_types::functions::{FunctionKind, Overloads, Polymorphic, Routine};
 use alluvium_types::{BaseType, Category, DataType};
 
@@ -223,7 +224,9 @@ impl<'c> Binder<'c> {
         }
         let declared = Vec::from_iter(types.iter().map(|given| given.declared_oid()));
         let is_in_pg_catalog = |oid| self.context.catalog.built_in_functions_in(PG_CATALOG_OID).any(|own| own == oid);
-        if system::function_by_signature(name, &declared).is_some_and(is_in_pg_catalog) {
+        if system::function_by_signature(name, &declared).is_some_and(is_in_pg_catalog)
+            || is_unlisted_signature(name, types)
+        {
             return true;
         }
         // A cast precedes all routines that do not match exactly.

@@ -100,6 +100,14 @@ pub fn function_oid(name: &str, args: &[DataType]) -> Option<u32> {
     FUNCTIONS.get(&(name, arguments(args).as_str())).copied().or_else(|| declared_oid(name, args))
 }
 
+/// Returns whether PostgreSQL or one of its extensions has a function of exactly these argument types, whose calls are answered here by a
+/// cast or by a function with other parameters. `unlisted.txt` has these signatures.
+pub fn is_unlisted_signature(name: &str, args: &[DataType]) -> bool {
+    let has_domain = args.iter().any(|arg| arg.is_domain());
+    let mut signatures = entries(include_str!("unlisted.txt")).filter(|(listed, _)| *listed == name);
+    !has_domain && signatures.any(|(_, entry)| signature(entry).1 == arguments(args))
+}
+
 /// Returns the OIDs of an operator. A prefix operator has one operand.
 pub fn operator_oids(symbol: &str, operands: &[DataType]) -> Option<OperatorOids> {
     OPERATORS.get(&(symbol, arguments(operands).as_str())).copied()
