@@ -20,6 +20,7 @@ CREATE SEQUENCE s.q;
 CREATE TABLE s.kept (a int); ALTER TABLE s.kept OWNER TO keeper;
 CREATE MATERIALIZED VIEW s.mv AS SELECT a, b FROM s.t;
 CREATE MATERIALIZED VIEW s.kept_mv AS SELECT 1 AS a; ALTER MATERIALIZED VIEW s.kept_mv OWNER TO keeper;
+CREATE OPERATOR s.=== (leftarg = int, rightarg = int, function = int4eq); ALTER OPERATOR s.=== (int, int) OWNER TO keeper;
 ";
 
 /// Statements, each with what its role must be granted.
@@ -122,6 +123,14 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("REFRESH MATERIALIZED VIEW s.kept_mv", &["keeper"]),
     ("DROP MATERIALIZED VIEW s.kept_mv", &["keeper"]),
     ("CREATE SEQUENCE m.x", &["CREATE ON SCHEMA m"]),
+    (
+        "CREATE OPERATOR m.!== (leftarg = int, rightarg = int, function = int4ne, negator = OPERATOR(s.===))",
+        &["CREATE ON SCHEMA m", "keeper"],
+    ),
+    (
+        "CREATE OPERATOR m.<<< (leftarg = int, rightarg = int, function = int4lt, commutator = OPERATOR(s.>>>))",
+        &["CREATE ON SCHEMA m", "CREATE ON SCHEMA s"],
+    ),
     ("CREATE SCHEMA x", &["CREATE ON DATABASE postgres"]),
     ("SET ROLE keeper", &["keeper"]),
     ("ALTER TABLE s.kept ADD b int", &["keeper"]),

@@ -6,11 +6,12 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::system::{JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS};
-use alluvium_catalog::{Oid, Operator, OperatorHints, PG_CATALOG_OID};
+use alluvium_catalog::{Oid, Operator, OperatorHints, PG_CATALOG_OID, Privilege};
 use alluvium_syntax::ast::{self, AlterOperator, CreateOperator, ObjectAction, ObjectAddress};
 use alluvium_types::DataType;
 use alluvium_types::functions::Overloads;
 use alluvium_types::functions::framework::oids::operator_oids;
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 
 use super::attributes::Attributes;
 use super::signature::invalid_definition;
@@ -74,7 +75,9 @@ fn hints_of(work: &DdlTransaction<'_>, operator: &Operator, attributes: &Attribu
         let known = work.catalog.operator_with_operands(None, &name.name, operands, work.context.search_path);
         let builtin = operator_oids(&name.name, operands).map(|_| PG_CATALOG_OID);
         let schema = name.schema().map(|schema| work.schema(schema)).transpose()?;
-        Ok(Some((schema.or(known.map(|known| known.schema)).or(builtin).unwrap_or(operator.schema), name.name)))
+        let schema = schema.or(known.map(|known| known.schema)).or(builtin).unwrap_or(operator.schema);
+        require_may_link(work, schema, &name.name, operands)?;
+        Ok(Some((schema, name.name)))
     };
     let estimator = |attribute: &str, known: &[(Oid, &str)]| {
         let Some(name) = attributes.name(attribute)? else { return Ok(0) };
@@ -94,6 +97,21 @@ fn hints_of(work: &DdlTransaction<'_>, operator: &Operator, attributes: &Attribu
         hashes: attributes.flag("hashes")?,
         merges: attributes.flag("merges")?,
     })
+}
+
+/// Fails with 42501 unless the role owns the operator that it names as a commutator or negator, or could create it. The link appears in
+/// the other operator's definition too. PostgreSQL would call the linked operator in its place, after restoring a dump.
+fn require_may_link(work: &DdlTransaction<'_>, schema: Oid, symbol: &str, operands: &[DataType]) -> Result<()> {
+    if let Some(other) = work.catalog.operators_in(schema, symbol).iter().find(|other| other.operands() == operands) {
+        return require_owner(work, other);
+    }
+    if schema == PG_CATALOG_OID && operator_oids(symbol, operands).is_some() {
+        return work.require_owner(BOOTSTRAP_ROLE_OID, "operator", symbol);
+    }
+    if work.is_temporary(schema) {
+        return Ok(());
+    }
+    work.catalog.require_schema_privilege(work.context.role, schema, Privilege::Create)
 }
 
 fn require_free_name(work: &mut DdlTransaction<'_>, operator: &Operator) -> Result<()> {
