@@ -305,7 +305,14 @@ impl<'s> Nested<'s> {
         }
         let then = Host::first_catalog(self)?;
         let now = self.runner.context.catalog()?;
-        if Arc::ptr_eq(&then, &now) { Ok(()) } else { require_same_fields(&statement.types, &then, &now) }
+        if Arc::ptr_eq(&then, &now) {
+            return Ok(());
+        }
+        // The type `record` does not name the rows that are nested in its value, so the variable's fields are checked too.
+        let rows = statement.variables.entries.iter().filter_map(|variable| variable.row_type.as_deref());
+        let fields = rows.flat_map(|row| &row.columns).map(|(_, data_type)| *data_type);
+        let types = Vec::from_iter(statement.types.iter().copied().chain(fields));
+        require_same_fields(&types, &then, &now)
     }
 
     /// Records the session's portals for `pg_cursors`, if the plan reads that view.
