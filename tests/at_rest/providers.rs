@@ -65,7 +65,9 @@ async fn drill(directory: &Path, bucket: &str, options: &str) {
     let regional = Tier::start(&words(&format!("standby {own} --from {bucket}/backups {options}")));
     query(address, "UPDATE t SET v = 'xy' WHERE n = 0");
     back_up();
-    wait_for("the regional standby", || query(regional.address("psql"), SUM) == "5001|8000002");
+    // A single backup leaves out the log that its layers cover. The standby then restarts, and refuses connections for a moment.
+    let regional_sum = || tools::psql(regional.address("psql"), &["-At", "-c", SUM], "").stdout;
+    wait_for("the regional standby", || regional_sum() == b"5001|8000002\n");
     run(&format!("ctl backup delete 1 --purge --yes {options} {backups}"));
     run(&format!("ctl backup verify {options} {backups}"));
     drop((regional, standby, second, cluster));
