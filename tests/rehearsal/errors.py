@@ -53,7 +53,9 @@ DOCUMENTED = [
         "deployment/gateway.md",
         "Sessions do not survive their gateway",
         r"(?i)the gateway is stopping|connection refused|ECONNREFUSED|ECONNRESET|connection reset|broken pipe|bad connection|\bEOF\b"
-        r"|connection terminated unexpectedly|closed unexpectedly|closed the connection unexpectedly",
+        r"|connection terminated unexpectedly|closed unexpectedly|closed the connection unexpectedly"
+        # Gitea's indexer logs this line when it puts back an item that has failed for the lost connection.
+        r'|Failed to requeue item for queue "issue_indexer"',
     ),
 ]
 
