@@ -81,7 +81,7 @@ pub struct LogStoreConfig {
     /// The random number that makes this node's Raft ID unique if it starts with an empty directory. The caller
     /// generates it. It is zero if the members are listed in `peers`.
     pub incarnation: u64,
-    /// The seed of election timeouts and of the ids of terms ([`crate::history`]): drawn at random for each start of each node.
+    /// The seed of election timeouts and of the ids of terms (see `history`): drawn at random for each start of each node.
     pub election_seed: u64,
     /// Size of a segment file. At least 16 KiB. The first segments of a log may be smaller.
     pub segment_bytes: u64,

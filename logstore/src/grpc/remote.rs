@@ -54,7 +54,7 @@ pub struct RemoteConfig {
     pub near: String,
     /// The cluster's secret.
     pub secret: Secret,
-    /// Whether the client rejects a log that lacks a position from an earlier response ([`crate::history`]). This is
+    /// Whether the client rejects a log that lacks a position from an earlier response (see `history`). This is
     /// for processes that keep state derived from the log. Other clients continue with a restored log.
     pub detects_rollback: bool,
     /// The metadata key in which another client accepts a new run of Raft terms ([`witness_value`]). It is used by a

@@ -92,7 +92,7 @@ impl Damage {
     }
 }
 
-/// Returns at most [`MAX_RANGES`] ranges that cover all of `ranges`.
+/// Returns at most `MAX_RANGES` ranges that cover all of `ranges`.
 pub fn joined(mut ranges: Vec<RangeInclusive<PageNo>>) -> Vec<RangeInclusive<PageNo>> {
     ranges.sort_by_key(|range| *range.start());
     let mut joined: Vec<RangeInclusive<PageNo>> = Vec::new();

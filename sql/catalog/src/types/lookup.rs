@@ -17,7 +17,7 @@ impl Catalog {
         (lookup as &dyn Any).downcast_ref()
     }
 
-    /// The catalog in which a statement looks up its types: see [`EvalContext::types`].
+    /// The catalog in which a statement looks up its types.
     pub fn of_types(eval: &EvalContext) -> Option<&Self> {
         Self::behind(eval.types()?)
     }
