@@ -8,7 +8,11 @@ use crate::unquote::{self, MAX_NAME_BYTES};
 
 /// Calls `found` for each identifier of a text that is truncated, with its whole name and the part that is kept.
 pub fn for_each_truncated_name(text: &str, mut found: impl FnMut(&str, &str)) {
-    if text.len() > crate::MAX_STATEMENT_BYTES || !(has_long_word(text.as_bytes()) || may_have_long_quoted_name(text)) {
+    // A short text has no room for a long name, and the parser refuses a text that is too long.
+    if text.len() <= MAX_NAME_BYTES || text.len() > crate::MAX_STATEMENT_BYTES {
+        return;
+    }
+    if !(has_long_word(text.as_bytes()) || may_have_long_quoted_name(text)) {
         return;
     }
     let mut lexer = Lexer::new(text, 0);
@@ -40,7 +44,8 @@ fn has_long_word(bytes: &[u8]) -> bool {
 
 /// Returns whether two consecutive double quotes are far apart, or adjacent as in a name that contains one.
 fn may_have_long_quoted_name(text: &str) -> bool {
-    let (Some(first), Some(last)) = (text.find('"'), text.rfind('"')) else { return false };
+    let Some(first) = text.find('"') else { return false };
+    let last = text.rfind('"').expect("the text has a double quote");
     last - first > MAX_NAME_BYTES
         && text[first + 1..last].split('"').any(|between| between.is_empty() || between.len() > MAX_NAME_BYTES)
 }
