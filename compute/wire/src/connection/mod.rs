@@ -429,11 +429,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     self.catch_up().await?;
                 }
                 let query = &*self.session.conforming(query);
+                let _timer = self.statement_timer();
                 let session = &mut self.session;
                 let look_up = || session.prepare_known(statement, query, &parameter_types);
                 if !self.hooks.run(SchedulingClass::Point, look_up).await? {
                     // The catalog may have to come from page servers, and a literal may run the checks of a domain.
-                    let _timer = self.statement_timer();
                     let prepare = || self.session.prepare(statement, query, &parameter_types);
                     self.hooks.run(SchedulingClass::Normal, prepare).await?;
                 }

@@ -26,6 +26,7 @@ impl Session {
             return self.runner()?.prepare(parsed, &hints);
         }
         let mut columns = self.utility_columns(&parsed)?;
+        let mut described_plan = None;
         let parameters = match inner_query(&parsed.ast)? {
             Some(inner) => {
                 let plan = self.runner()?.make_plan(&parsed.part(inner), &hints)?;
@@ -35,11 +36,12 @@ impl Session {
                 } else if matches!(parsed.ast, Statement::Call(_)) {
                     columns = procedure_columns(&*plan.procedure()?);
                 }
+                described_plan = Some(plan.planned.clone());
                 plan.planned.parameters.clone()
             }
             None => hints.iter().map(|hint| hint.unwrap_or(DataType::TEXT)).collect(),
         };
-        Ok(Prepared { parameters, columns, ..Prepared::new(Some(parsed)) })
+        Ok(Prepared { parameters, columns, described_plan, ..Prepared::new(Some(parsed)) })
     }
 
     /// Returns a statement from the plan cache, if preparing it again would give the same result.
@@ -61,12 +63,13 @@ impl Session {
         Ok(Some(prepared))
     }
 
-    /// Handles a Parse message from the plan cache, without parsing or planning. If this returns false, the caller must
-    /// use `Session::prepare`.
+    /// Handles a Parse message from the plan cache, without parsing or planning. It may wait for table locks. If this
+    /// returns false, the caller must use `Session::prepare`.
     pub fn prepare_known(&mut self, name: &str, text: &str, hints: &[u32]) -> Result<bool> {
         if self.is_taken(name) || !self.context.is_catalog_at_hand() {
             return Ok(false);
         }
+        let version = self.context.server.store.catalog_version();
         let named = if let Some(prepared) = self.known(text, hints, false)? {
             name_statement(&self.context, prepared, false)
         } else if may_use_template(name)
@@ -77,11 +80,15 @@ impl Session {
         } else {
             return Ok(false);
         };
+        if !self.lock_description(&named.prepared, version)? {
+            return Ok(false);
+        }
         self.keep_statement(name, named)?;
         Ok(true)
     }
 
     /// Handles a Parse message. It keeps a statement under a name; the unnamed one (empty) is replaced silently.
+    /// The tables that the statement names stay locked until the transaction ends.
     pub fn prepare(&mut self, name: &str, text: &str, hints: &[u32]) -> Result<()> {
         if self.is_taken(name) {
             return Err(duplicate_statement(name));
@@ -89,19 +96,19 @@ impl Session {
         if name.is_empty() {
             self.close_statement(name);
         }
-        if let Some(prepared) = self.known(text, hints, false)? {
-            return self.keep_statement(name, name_statement(&self.context, prepared, false));
-        }
-        let mut parsed = self.parse_script(text)?;
-        if parsed.len() > 1 {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "cannot insert multiple commands into a prepared statement",
-            ));
-        }
-        let parsed = parsed.pop();
-        self.check_acceptable(parsed.as_ref().map(|parsed| &parsed.ast))?;
-        let prepared = Arc::new(self.prepare_parsed(parsed, hints)?);
+        let prepared = loop {
+            let version = self.context.server.store.catalog_version();
+            if let Some(known) = self.known(text, hints, false)? {
+                if self.lock_description(&known, version)? {
+                    return self.keep_statement(name, name_statement(&self.context, known, false));
+                }
+            } else {
+                let fresh = self.prepare_text(text, hints)?;
+                if self.lock_description(&fresh, version)? {
+                    break Arc::new(fresh);
+                }
+            }
+        };
         let mut named = name_statement(&self.context, prepared.clone(), false);
         if !keep_known(&self.context, text, hints, false, &prepared) && may_use_template(name) && prepared.has_plan() {
             if prepared.parameters.is_empty() {
@@ -112,6 +119,29 @@ impl Session {
             }
         }
         self.keep_statement(name, named)
+    }
+
+    /// Parses and plans the text of a Parse message.
+    fn prepare_text(&mut self, text: &str, hints: &[u32]) -> Result<Prepared> {
+        let mut parsed = self.parse_script(text)?;
+        if parsed.len() > 1 {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "cannot insert multiple commands into a prepared statement",
+            ));
+        }
+        let parsed = parsed.pop();
+        self.check_acceptable(parsed.as_ref().map(|parsed| &parsed.ast))?;
+        self.prepare_parsed(parsed, hints)
+    }
+
+    /// Calls [`Runner::lock_description`](crate::runner::Runner::lock_description), unless the statement has no plan.
+    fn lock_description(&mut self, prepared: &Prepared, version: u64) -> Result<bool> {
+        // A statement such as BEGIN or ROLLBACK is prepared without a transaction.
+        if prepared.described_plan.is_none() {
+            return Ok(true);
+        }
+        self.runner()?.lock_description(prepared, version)
     }
 
     fn keep_statement(&mut self, name: &str, statement: NamedStatement) -> Result<()> {

@@ -45,6 +45,9 @@ pub struct Prepared {
     /// The dependencies of the statement's parameter types and columns, or `None` for a statement without a plan.
     /// It is also `None` for the statements that a resumed session has restored, which never enter the plan cache.
     pub(crate) dependencies: Option<Arc<PlanDependencies>>,
+    /// The plan from which the parameter types and columns were taken. For a utility statement, it is that of the query
+    /// inside. It names the tables that a Parse message locks, and is never run through this field.
+    pub(crate) described_plan: Option<Arc<PlannedStatement>>,
     /// The names of the parameters, in a nested statement.
     pub variables: Option<Arc<Variables>>,
     /// The executable form of a CALL statement.
@@ -247,6 +250,7 @@ impl Prepared {
             unchecked: false,
             wanted: WantedRows::All,
             dependencies: None,
+            described_plan: None,
             variables: None,
             call: OnceLock::new(),
             plans: Mutex::default(),

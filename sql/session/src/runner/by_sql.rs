@@ -1,5 +1,5 @@
 //! PREPARE, EXECUTE and DEALLOCATE. The statements that SQL prepares belong to the session's context, where routines find them.
-//! Those of the protocol stay in the session, so that Parse and Bind take no lock.
+//! Those of the protocol stay in the session, so that Parse and Bind take no mutex.
 
 use std::sync::Arc;
 
@@ -36,7 +36,14 @@ impl Runner {
         if context.connection.named_statements.lock().contains_key(name) {
             return Err(duplicate_statement(name));
         }
-        let statement = name_statement(context, Arc::new(self.prepare(body, &hints)?), true);
+        let prepared = loop {
+            let version = context.server.store.catalog_version();
+            let prepared = self.prepare(body.clone(), &hints)?;
+            if self.lock_description(&prepared, version)? {
+                break prepared;
+            }
+        };
+        let statement = name_statement(context, Arc::new(prepared), true);
         context.check_room_to_keep()?;
         context.connection.named_statements.lock().insert(name.clone(), statement);
         Ok(())

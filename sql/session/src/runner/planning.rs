@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::plan_options::{EngineUse, OperatorMethods, ScanMethods};
-use alluvium_base::store::TableLockMode;
+use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::snapshot::older_snapshot::Caller;
 use alluvium_catalog::{Access, Catalog, Oid};
 use alluvium_executor::engine::Engine;
@@ -59,11 +59,16 @@ impl Runner {
         wanted: WantedRows,
     ) -> Result<Prepared> {
         let plan = self.make_plan_as(&parsed, hints, variables.as_deref(), unchecked, wanted)?;
-        let parameters = plan.planned.parameters.clone();
-        let columns = plan.columns();
-        let dependencies = Some(plan.dependencies.clone());
-        let prepared =
-            Prepared { parameters, columns, dependencies, variables, unchecked, wanted, ..Prepared::new(Some(parsed)) };
+        let prepared = Prepared {
+            parameters: plan.planned.parameters.clone(),
+            columns: plan.columns(),
+            dependencies: Some(plan.dependencies.clone()),
+            described_plan: Some(plan.planned.clone()),
+            variables,
+            unchecked,
+            wanted,
+            ..Prepared::new(Some(parsed))
+        };
         prepared.keep_plan(Arc::new(plan));
         Ok(prepared)
     }
@@ -343,26 +348,12 @@ impl Runner {
             if !prepared.unchecked {
                 catalog.require_access(self.context.role(), &plan.planned.access)?;
             }
-            // A view is locked before its tables. The statement could otherwise use a table that a new query of the view leaves behind.
-            let views = plan.planned.relations.iter().filter(|oid| catalog.view(**oid).is_some());
-            let views = views.map(|oid| (*oid, TableLockMode::AccessShare));
-            for (table, mode) in views.chain(plan.planned.tables.iter().copied()) {
-                transaction.lock_table(
-                    self.context.lock_space | u64::from(table),
-                    mode,
-                    alluvium_base::store::WaitPolicy::Block,
-                )?;
+            for (table, mode) in table_locks(&plan.planned, &catalog) {
+                self.wait_for_table(table, mode)?;
             }
             for partitions in &plan.partitions {
-                partitions.for_each(values, &self.context.eval_context(), |table, mode| {
-                    transaction
-                        .lock_table(
-                            self.context.lock_space | u64::from(table),
-                            mode,
-                            alluvium_base::store::WaitPolicy::Block,
-                        )
-                        .map(drop)
-                })?;
+                partitions
+                    .for_each(values, &self.context.eval_context(), |table, mode| self.wait_for_table(table, mode))?;
             }
             if self.context.server.store.catalog_version() == version || Arc::ptr_eq(&self.context.catalog()?, &catalog)
             {
@@ -371,6 +362,49 @@ impl Runner {
             before_wait = Some(catalog);
         }
     }
+
+    /// Locks the tables and views that a statement names, when a client prepares it. As in PostgreSQL, its description
+    /// then holds until the transaction ends. Partitions and children are locked only when the statement runs.
+    ///
+    /// `version` is the catalog version from before the statement was planned or found in the plan cache. Returns false if
+    /// the description may have changed since then, so that the caller must prepare the statement again.
+    pub(crate) fn lock_description(&self, prepared: &Prepared, version: u64) -> Result<bool> {
+        let store = &self.context.server.store;
+        // A replica has no table locks. It would hold its catalog latch instead, which must not wait for a client.
+        let Some(planned) = prepared.described_plan.as_ref().filter(|_| !store.is_standby()) else { return Ok(true) };
+        let catalog = self.context.catalog()?;
+        // Missing privileges are reported when the statement runs. Until then, such a role must not hold up others.
+        if catalog.require_access(self.context.role(), &planned.access).is_ok() {
+            let is_named = |table: Oid| {
+                let mut accesses = planned.access.iter();
+                accesses.any(|access| matches!(access, Access::Relation { relation, .. } if *relation == table))
+            };
+            for (table, mode) in table_locks(planned, &catalog).filter(|(table, _)| is_named(*table)) {
+                self.wait_for_table(table, mode)?;
+            }
+        }
+        if store.catalog_version() == version {
+            return Ok(true);
+        }
+        self.context.interrupt.check()?;
+        let Some(dependencies) = &prepared.dependencies else { return Ok(false) };
+        Ok(dependencies.holds(&self.context.environment(), &self.context.catalog()?))
+    }
+
+    /// Locks a table or a view until the transaction ends.
+    #[inline]
+    fn wait_for_table(&self, table: Oid, mode: TableLockMode) -> Result<()> {
+        self.transaction.lock_table(self.context.lock_space | u64::from(table), mode, WaitPolicy::Block).map(drop)
+    }
+}
+
+/// Returns the locks that a plan needs whatever the values of its parameters are, in the order in which to take them.
+///
+/// A view is locked before its tables. The statement could otherwise use a table that a new query of the view leaves behind.
+#[inline]
+fn table_locks(planned: &PlannedStatement, catalog: &Catalog) -> impl Iterator<Item = (Oid, TableLockMode)> {
+    let views = planned.relations.iter().filter(|oid| catalog.view(**oid).is_some());
+    views.map(|oid| (*oid, TableLockMode::AccessShare)).chain(planned.tables.iter().copied())
 }
 
 fn parse_internal(text: &str) -> Result<ParsedStatement> {

@@ -211,6 +211,7 @@ impl Runner {
             parameters: written.prepared.parameters.clone(),
             columns: written.prepared.columns.clone(),
             dependencies: Some(generic.dependencies.clone()),
+            described_plan: Some(generic.planned.clone()),
             shaped: shaped.into(),
             is_template: true,
             ..Prepared::new(Some(parsed))

@@ -9,6 +9,7 @@ mod lookup_batches;
 mod mobility;
 mod notifications;
 mod oids;
+mod parse_locks;
 mod plan_history;
 mod plan_variants;
 mod planning_effort;
