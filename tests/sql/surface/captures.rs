@@ -53,3 +53,47 @@ async fn no_routine_captures_a_signature_of_postgres() {
     }
     assert!(captured.is_empty(), "unlisted.txt lacks the signatures of {captured:#?}");
 }
+
+/// Routines that a careless selection would prefer for one of the `INEXACT_CALLS`.
+const TRAPS: [&str; 6] = [
+    "lca(ltree, ltree)",
+    "lca(ltree, int)",
+    "aclexplode(aclitem[])",
+    "texticlike(citext, citext)",
+    "texticlike(citext, text)",
+    "texticlike(citext, int)",
+];
+
+/// Calls whose arguments are literals or domains, or need an implicit cast.
+const INEXACT_CALLS: [&str; 7] = [
+    "lca('a.b'::ltree, 'a.c')",
+    "lca('a.b', 'a.c')",
+    "lca('a.b'::label_path, 'a.c'::label_path)",
+    "aclexplode('{}'::acl)",
+    "texticlike('a'::citext, 'A')",
+    "texticlike('a'::citext, 'A'::varchar)",
+    "texticlike('a'::nickname, 'A'::nickname)",
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_routine_captures_a_call_whose_arguments_are_converted() {
+    let servers = Servers::start().await;
+    let mut setup = "CREATE EXTENSION IF NOT EXISTS ltree; CREATE EXTENSION IF NOT EXISTS citext;
+        CREATE DOMAIN label_path AS ltree; CREATE DOMAIN acl AS aclitem[]; CREATE DOMAIN nickname AS citext;
+        CREATE SCHEMA trap; CREATE TYPE trap.mark AS ENUM (); SET search_path = public, trap;"
+        .to_owned();
+    for signature in TRAPS {
+        setup += &format!("CREATE FUNCTION trap.{signature} RETURNS trap.mark RETURN NULL::trap.mark;");
+    }
+    servers.ours.batch_execute(&setup).await.expect("the routines are created");
+    servers.theirs.batch_execute(&setup).await.expect("the routines are created");
+    for call in INEXACT_CALLS {
+        let text = format!("SELECT {call}");
+        // PostgreSQL finds some of the calls ambiguous because of a trap. They must not be captured either.
+        let theirs = servers.theirs.prepare(&text).await;
+        match servers.ours.prepare(&text).await {
+            Ok(ours) => assert_ne!(ours.columns()[0].type_().schema(), "trap", "{call}"),
+            Err(error) => assert!(theirs.is_err(), "{call}: {error:?}"),
+        }
+    }
+}

@@ -40,7 +40,7 @@ pub(super) use relations::{PUBLIC_SCHEMA_COMMENT, is_shared};
 pub use relations::{SEQUENCE_COLUMNS, derived_oid, describe_index};
 pub use routines::{
     DirectCall, JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS, function_by_name, function_by_signature, function_name,
-    function_noun_and_name, function_signature,
+    function_noun_and_name, function_signature, signatures_of_function,
 };
 pub(super) use routines::{
     builtin_operator, extension_function, function_argument_types, functions_with_extensions, signatures_of,

@@ -489,6 +489,12 @@ pub fn function_by_name(name: &str, text: &str) -> Result<u32> {
     }
 }
 
+/// Returns the OID and the argument types of each built-in function with a name.
+pub fn signatures_of_function(name: &str) -> impl Iterator<Item = (u32, Vec<DataType>)> {
+    let named = ROUTINES.iter().filter(move |routine| routine.name == name);
+    named.filter_map(|routine| Some((routine.oid, function_argument_types(routine.oid)?)))
+}
+
 /// The function of a name with these arguments: OIDs of types. For `regprocedure`.
 pub fn function_by_signature(name: &str, args: &[u32]) -> Option<u32> {
     ROUTINES.iter().find(|routine| routine.name == name && routine.args == args).map(|routine| routine.oid)

@@ -9,7 +9,7 @@ use alluvium_catalog::{
 };
 use alluvium_syntax::ast;
 use alluvium_types::cast::{CastContext as Context, can_cast};
-use alluvium_types::functions::framework::oids::is_unlisted_signature;
+use alluvium_types::functions::framework::oids::unlisted_signatures;
 use alluvium_types::functions::{FunctionKind, Overloads, Polymorphic, Routine};
 use alluvium_types::{BaseType, Category, DataType};
 
@@ -62,6 +62,14 @@ impl<'a> Candidate<'a> {
         };
         self.slots.iter().map(|at| declared(&self.function.parameters[*at])).collect()
     }
+}
+
+/// A candidate, after its position among the visible routines and the types that it declares for the call's arguments.
+type Fitting<'a> = (usize, Vec<DataType>, Candidate<'a>);
+
+/// Whether the arguments of a call have exactly the declared types.
+fn is_exact(declared: &[DataType], given: &[DataType]) -> bool {
+    declared.iter().zip(given).all(|(declared, given)| declared.declared_oid() == given.declared_oid())
 }
 
 /// Whether the registry has a function of this name.
@@ -150,16 +158,14 @@ impl<'c> Binder<'c> {
             let candidate = Candidate::new(function, call, types.len(), is_procedure)?;
             Some((at, candidate.declared_types(), candidate))
         });
-        let mut fitting: Vec<_> = fitting.collect();
+        let mut fitting: Vec<Fitting<'c>> = fitting.collect();
         // Selection takes a domain for its base type, so an exact match must exclude its likes.
-        let is_exact =
-            |declared: &[DataType]| declared.iter().zip(types).all(|(a, b)| a.declared_oid() == b.declared_oid());
-        let first_exact = fitting.iter().find(|(_, declared, _)| is_exact(declared)).map(|(at, ..)| *at);
-        if is_positional && !is_procedure && self.is_reserved_call(call, visible, types, first_exact) {
+        let first_exact = fitting.iter().find(|(_, declared, _)| is_exact(declared, types)).map(|(at, ..)| *at);
+        if is_positional && !is_procedure && self.is_reserved_call(call, visible, types, &fitting, first_exact) {
             return Ok(None);
         }
         if first_exact.is_some() {
-            fitting.retain(|(_, declared, _)| is_exact(declared));
+            fitting.retain(|(_, declared, _)| is_exact(declared, types));
         }
         let mut overloads = Overloads::new(name).naming(&self.context.eval).casting(self.implicit_casts());
         let mut offered: Vec<(Vec<DataType>, Candidate<'c>)> = Vec::new();
@@ -214,6 +220,7 @@ impl<'c> Binder<'c> {
         call: &ast::Call,
         visible: &VisibleFunctions<'c>,
         types: &[DataType],
+        fitting: &[Fitting<'c>],
         first_exact: Option<usize>,
     ) -> bool {
         let name = &call.name.0.name;
@@ -222,10 +229,9 @@ impl<'c> Binder<'c> {
         if first_exact.is_some_and(|at| at < builtins_at) || target.is_none() && !is_builtin_name(name) {
             return false;
         }
-        let declared = Vec::from_iter(types.iter().map(|given| given.declared_oid()));
-        let is_in_pg_catalog = |oid| self.context.catalog.built_in_functions_in(PG_CATALOG_OID).any(|own| own == oid);
-        if system::function_by_signature(name, &declared).is_some_and(is_in_pg_catalog)
-            || is_unlisted_signature(name, types)
+        let reserved = self.signatures_of_postgres(name, types.len());
+        if reserved.iter().any(|declared| is_exact(declared, types))
+            || first_exact.is_none() && self.prefers_reserved(name, types, reserved, fitting, builtins_at)
         {
             return true;
         }
@@ -235,6 +241,41 @@ impl<'c> Binder<'c> {
             return matches!(argument.value.kind, ast::ExprKind::Literal(_)) || to.category() == Category::String;
         }
         !from.is_record() && can_cast(*from, to, Context::Explicit)
+    }
+
+    /// Returns the argument types of PostgreSQL's functions with a name and `count` arguments, whether or not the registry has them.
+    fn signatures_of_postgres(&self, name: &str, count: usize) -> Vec<Vec<DataType>> {
+        let catalog = &self.context.catalog;
+        let listed = Vec::from_iter(system::signatures_of_function(name));
+        let in_pg_catalog = catalog
+            .built_in_functions_in(PG_CATALOG_OID)
+            .filter_map(|oid| listed.iter().find(|(own, _)| *own == oid).map(|(_, declared)| declared.clone()));
+        let exists = |data_type: &DataType| catalog.schema_of_builtin(data_type.extension()).is_some();
+        let unlisted = unlisted_signatures(name).filter(|declared| declared.iter().all(exists));
+        in_pg_catalog.chain(unlisted).filter(|declared| declared.len() == count).collect()
+    }
+
+    /// Whether the selection among the user's routines and the `reserved` signatures takes one of the latter. They stand at the
+    /// position `builtins_at` of the search path. This decides the calls with literals, domains and implicit casts.
+    fn prefers_reserved(
+        &self,
+        name: &str,
+        types: &[DataType],
+        reserved: Vec<Vec<DataType>>,
+        fitting: &[Fitting<'c>],
+        builtins_at: usize,
+    ) -> bool {
+        let Some((.., example)) = fitting.first() else { return false };
+        // The selection reads only the argument types of a routine.
+        let with_types = |args| Arc::new(Routine { args, ..example.function.declared_call() });
+        let of_user = |(_, declared, _): &Fitting<'_>| with_types(declared.clone());
+        let reserved = Vec::from_iter(reserved.into_iter().map(with_types));
+        let (before, after) = fitting.split_at(fitting.partition_point(|(at, ..)| *at < builtins_at));
+        let mut overloads = Overloads::new(name).casting(self.implicit_casts());
+        for routine in before.iter().map(of_user).chain(reserved.iter().cloned()).chain(after.iter().map(of_user)) {
+            overloads.push(&routine);
+        }
+        matches!(overloads.choose(types), Ok(Some(chosen)) if reserved.iter().any(|own| Arc::ptr_eq(own, &chosen)))
     }
 
     /// Requires the schema that qualifies a name, and the right to use it.

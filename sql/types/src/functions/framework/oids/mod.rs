@@ -100,12 +100,12 @@ pub fn function_oid(name: &str, args: &[DataType]) -> Option<u32> {
     FUNCTIONS.get(&(name, arguments(args).as_str())).copied().or_else(|| declared_oid(name, args))
 }
 
-/// Returns whether PostgreSQL or one of its extensions has a function of exactly these argument types, whose calls are answered here by a
-/// cast or by a function with other parameters. `unlisted.txt` has these signatures.
-pub fn is_unlisted_signature(name: &str, args: &[DataType]) -> bool {
-    let has_domain = args.iter().any(|arg| arg.is_domain());
-    let mut signatures = entries(include_str!("unlisted.txt")).filter(|(listed, _)| *listed == name);
-    !has_domain && signatures.any(|(_, entry)| signature(entry).1 == arguments(args))
+/// Returns the argument types of the functions of a name that PostgreSQL or one of its extensions has, and whose calls are answered here by
+/// a cast or by a function with other parameters. `unlisted.txt` has these signatures.
+pub fn unlisted_signatures(name: &str) -> impl Iterator<Item = Vec<DataType>> {
+    let own = entries(include_str!("unlisted.txt")).filter(move |(listed, _)| *listed == name);
+    let data_type = |name: &str| DataType::from_name(name).expect("unlisted.txt names built-in types");
+    own.map(move |(_, entry)| signature(entry).1.split(',').map(data_type).collect())
 }
 
 /// Returns the OIDs of an operator. A prefix operator has one operand.
