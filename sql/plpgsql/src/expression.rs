@@ -73,7 +73,8 @@ impl Interpreter<'_> {
         }
         let planned = self.validated(id, may_be_simple).map_err(|error| in_query(error, &self.tree.queries[id]))?;
         if planned.simple.as_ref().is_some_and(|simple| !simple.is_variable) {
-            self.host.require_same_fields(&planned.statement)?;
+            let rows = Vec::from_iter(planned.shapes.iter().map(|(variable, _)| self.values[*variable].clone()));
+            self.host.require_same_fields(&planned.statement, &rows)?;
         }
         self.ready[id] = Some(planned);
         Ok(())

@@ -33,7 +33,7 @@ impl Nested<'_> {
                 None => again = true,
             }
         };
-        self.require_readable_rows(query)?;
+        self.require_readable_rows(query, &values)?;
         let call = plan.procedure()?;
         let mut row = Row::new();
         let context = Arc::clone(&self.runner.context);

@@ -104,8 +104,8 @@ impl Nested<'_> {
         let name = name.map_or_else(|| self.runner.context.connection.cursors.unused_name(), str::to_owned);
         let options =
             CursorOptions { name, scroll, statement: statement.parsed.text.clone(), ..CursorOptions::default() };
-        let cursor = self.runner.open_cursor(options, query, values, self.eval.clone())?;
-        self.require_readable_rows(statement).map(|()| cursor)
+        let cursor = self.runner.open_cursor(options, query, values.clone(), self.eval.clone())?;
+        self.require_readable_rows(statement, &values).map(|()| cursor)
     }
 
     /// The rows of a FOR loop. Where the transaction may end in the loop, they come from a cursor, which can keep them.

@@ -130,8 +130,8 @@ impl Host for Nested<'_> {
         self.require_access(plan, &catalog).map(|()| true)
     }
 
-    fn require_same_fields(&self, statement: &Handle) -> Result<()> {
-        self.require_readable_rows(statement_of(statement))
+    fn require_same_fields(&self, statement: &Handle, rows: &[Datum]) -> Result<()> {
+        self.require_readable_rows(statement_of(statement), rows)
     }
 
     fn run(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>> {

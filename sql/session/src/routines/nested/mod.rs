@@ -24,7 +24,7 @@ use alluvium_monitoring::statement_statistics::Shaped;
 use alluvium_planner::StatementKind;
 use alluvium_planner::dependencies::PlanEnvironment;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_plpgsql::{Host, require_same_fields};
+use alluvium_plpgsql::{Host, add_nested_types, require_same_fields};
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, Datum, Row};
@@ -277,7 +277,7 @@ impl<'s> Nested<'s> {
     fn run_untimed(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<NestedRows> {
         alluvium_base::stack::check()?;
         if !is_plannable(&statement.parsed.ast) {
-            self.require_readable_rows(statement)?;
+            self.require_readable_rows(statement, &values)?;
             let rows = self.run_utility(statement, &values);
             self.refresh();
             return rows;
@@ -293,13 +293,13 @@ impl<'s> Nested<'s> {
         };
         // The statement may have waited for the lock of a table that another transaction has changed.
         self.refresh();
-        self.require_readable_rows(statement)?;
+        self.require_readable_rows(statement, &values)?;
         Ok(NestedRows::new(prepared.columns.clone(), self.start(&plan, values)?))
     }
 
     /// Fails with 40001 if a statement would misread a parameter, because its row type has changed since the call began. A wait
     /// for a lock can bring such a change, so this follows the locks.
-    fn require_readable_rows(&self, statement: &NestedStatement) -> Result<()> {
+    fn require_readable_rows(&self, statement: &NestedStatement, values: &[Datum]) -> Result<()> {
         if statement.types.iter().all(|data_type| data_type.base != BaseType::Record) {
             return Ok(());
         }
@@ -308,10 +308,9 @@ impl<'s> Nested<'s> {
         if Arc::ptr_eq(&then, &now) {
             return Ok(());
         }
-        // The type `record` does not name the rows that are nested in its value, so the variable's fields are checked too.
-        let rows = statement.variables.entries.iter().filter_map(|variable| variable.row_type.as_deref());
-        let fields = rows.flat_map(|row| &row.columns).map(|(_, data_type)| *data_type);
-        let types = Vec::from_iter(statement.types.iter().copied().chain(fields));
+        // The type `record` does not name the rows that are nested in its value, so the values are searched for them.
+        let mut types = statement.types.clone();
+        values.iter().for_each(|value| add_nested_types(value, &mut types));
         require_same_fields(&types, &then, &now)
     }
 
