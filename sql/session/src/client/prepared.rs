@@ -14,6 +14,7 @@ use crate::plans::prepared::{
 };
 use crate::routines::nested::call::procedure_columns;
 use crate::runner::by_sql::name_statement;
+use crate::runner::description::DescriptionAttempt;
 use crate::runner::planning::keep_known;
 
 impl Session {
@@ -69,7 +70,7 @@ impl Session {
         if self.is_taken(name) || !self.context.is_catalog_at_hand() {
             return Ok(false);
         }
-        let version = self.context.server.store.catalog_version();
+        let mut attempt = DescriptionAttempt::begin(&self.context);
         let named = if let Some(prepared) = self.known(text, hints, false)? {
             name_statement(&self.context, prepared, false)
         } else if may_use_template(name)
@@ -80,7 +81,7 @@ impl Session {
         } else {
             return Ok(false);
         };
-        if !self.lock_description(&named.prepared, version)? {
+        if !self.lock_description(&named.prepared, &mut attempt)? {
             return Ok(false);
         }
         self.keep_statement(name, named)?;
@@ -96,15 +97,15 @@ impl Session {
         if name.is_empty() {
             self.close_statement(name);
         }
+        let mut attempt = DescriptionAttempt::begin(&self.context);
         let prepared = loop {
-            let version = self.context.server.store.catalog_version();
             if let Some(known) = self.known(text, hints, false)? {
-                if self.lock_description(&known, version)? {
+                if self.lock_description(&known, &mut attempt)? {
                     return self.keep_statement(name, name_statement(&self.context, known, false));
                 }
             } else {
                 let fresh = self.prepare_text(text, hints)?;
-                if self.lock_description(&fresh, version)? {
+                if self.lock_description(&fresh, &mut attempt)? {
                     break Arc::new(fresh);
                 }
             }
@@ -136,12 +137,12 @@ impl Session {
     }
 
     /// Calls [`Runner::lock_description`](crate::runner::Runner::lock_description), unless the statement has no plan.
-    fn lock_description(&mut self, prepared: &Prepared, version: u64) -> Result<bool> {
+    fn lock_description(&mut self, prepared: &Prepared, attempt: &mut DescriptionAttempt) -> Result<bool> {
         // A statement such as BEGIN or ROLLBACK is prepared without a transaction.
         if prepared.described_plan.is_none() {
             return Ok(true);
         }
-        self.runner()?.lock_description(prepared, version)
+        self.runner()?.lock_description(prepared, attempt)
     }
 
     fn keep_statement(&mut self, name: &str, statement: NamedStatement) -> Result<()> {

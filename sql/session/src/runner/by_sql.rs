@@ -13,6 +13,7 @@ use alluvium_types::cast::{CastContext, can_cast, cast};
 use alluvium_types::{DataType, Datum, Row};
 
 use super::Runner;
+use super::description::DescriptionAttempt;
 use crate::context::SessionContext;
 use crate::plans::kinds::{current_of, is_plannable};
 use crate::plans::prepared::{NamedStatement, Prepared, duplicate_statement, hinted_types};
@@ -36,10 +37,10 @@ impl Runner {
         if context.connection.named_statements.lock().contains_key(name) {
             return Err(duplicate_statement(name));
         }
+        let mut attempt = DescriptionAttempt::begin(context);
         let prepared = loop {
-            let version = context.server.store.catalog_version();
             let prepared = self.prepare(body.clone(), &hints)?;
-            if self.lock_description(&prepared, version)? {
+            if self.lock_description(&prepared, &mut attempt)? {
                 break prepared;
             }
         };

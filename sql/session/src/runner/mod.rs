@@ -13,6 +13,7 @@ mod commands;
 mod constraints;
 mod current_of;
 pub(crate) mod cursors;
+pub(crate) mod description;
 pub(crate) mod explain;
 mod explain_change;
 pub(crate) mod forwarding;

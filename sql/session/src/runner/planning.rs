@@ -363,37 +363,9 @@ impl Runner {
         }
     }
 
-    /// Locks the tables and views that a statement names, when a client prepares it. As in PostgreSQL, its description
-    /// then holds until the transaction ends. Partitions and children are locked only when the statement runs.
-    ///
-    /// `version` is the catalog version from before the statement was planned or found in the plan cache. Returns false if
-    /// the description may have changed since then, so that the caller must prepare the statement again.
-    pub(crate) fn lock_description(&self, prepared: &Prepared, version: u64) -> Result<bool> {
-        let store = &self.context.server.store;
-        // A replica has no table locks. It would hold its catalog latch instead, which must not wait for a client.
-        let Some(planned) = prepared.described_plan.as_ref().filter(|_| !store.is_standby()) else { return Ok(true) };
-        let catalog = self.context.catalog()?;
-        // Missing privileges are reported when the statement runs. Until then, such a role must not hold up others.
-        if catalog.require_access(self.context.role(), &planned.access).is_ok() {
-            let is_named = |table: Oid| {
-                let mut accesses = planned.access.iter();
-                accesses.any(|access| matches!(access, Access::Relation { relation, .. } if *relation == table))
-            };
-            for (table, mode) in table_locks(planned, &catalog).filter(|(table, _)| is_named(*table)) {
-                self.wait_for_table(table, mode)?;
-            }
-        }
-        if store.catalog_version() == version {
-            return Ok(true);
-        }
-        self.context.interrupt.check()?;
-        let Some(dependencies) = &prepared.dependencies else { return Ok(false) };
-        Ok(dependencies.holds(&self.context.environment(), &self.context.catalog()?))
-    }
-
     /// Locks a table or a view until the transaction ends.
     #[inline]
-    fn wait_for_table(&self, table: Oid, mode: TableLockMode) -> Result<()> {
+    pub(super) fn wait_for_table(&self, table: Oid, mode: TableLockMode) -> Result<()> {
         self.transaction.lock_table(self.context.lock_space | u64::from(table), mode, WaitPolicy::Block).map(drop)
     }
 }
@@ -402,7 +374,7 @@ impl Runner {
 ///
 /// A view is locked before its tables. The statement could otherwise use a table that a new query of the view leaves behind.
 #[inline]
-fn table_locks(planned: &PlannedStatement, catalog: &Catalog) -> impl Iterator<Item = (Oid, TableLockMode)> {
+pub(super) fn table_locks(planned: &PlannedStatement, catalog: &Catalog) -> impl Iterator<Item = (Oid, TableLockMode)> {
     let views = planned.relations.iter().filter(|oid| catalog.view(**oid).is_some());
     views.map(|oid| (*oid, TableLockMode::AccessShare)).chain(planned.tables.iter().copied())
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{connect, query, server};
+use crate::runner::description::DescriptionAttempt;
 use crate::testing::connect_as;
 use crate::{Server, Session};
 
@@ -99,5 +100,20 @@ fn parse_waits_for_a_schema_change_and_describes_its_result() {
         });
         let columns = session.describe_statement("").expect("it exists").columns.expect("it has columns");
         assert_eq!(columns.len(), 2);
+    }
+}
+
+#[test]
+fn ddl_on_other_tables_causes_one_further_attempt_at_most() {
+    let server = server_with_tables();
+    let mut session = connect(&server);
+    let mut other = connect(&server);
+    session.prepare("", "EXPLAIN SELECT * FROM t", &[]).expect("it is prepared");
+    let prepared = session.statement("").expect("it exists");
+    let mut attempt = DescriptionAttempt::begin(session.context());
+    for is_last in [false, true] {
+        assert_eq!(query(&mut other, &format!("COMMENT ON TABLE parent IS '{is_last}'")), "COMMENT");
+        let runner = session.runner().expect("a transaction is open");
+        assert_eq!(runner.lock_description(&prepared, &mut attempt).expect("it locks"), is_last);
     }
 }
