@@ -233,14 +233,17 @@ fn long_statements_share_a_plan_up_to_a_limit() {
 }
 
 #[test]
-fn a_portal_outlives_its_template() {
+fn the_unnamed_statement_outlives_its_template() {
     let mut session = session();
     let mut other = connect(&session.context().server);
     for id in 1..3 {
         query(&mut session, &format!("SELECT a FROM t WHERE id = '{id}'"));
     }
-    assert!(!start(&mut session, Protocol::Extended, "SELECT a FROM t WHERE id = '7'").unwrap());
+    assert!(!parse(&mut session, "SELECT a FROM t WHERE id = '7'", &[]).unwrap());
+    // The Sync releases the lock that the Parse message has taken.
+    session.end_statement_group().unwrap();
     assert_eq!(query(&mut other, "ALTER TABLE t ALTER id TYPE text USING id + 2"), "ALTER TABLE");
+    session.bind("", "", &[], &[], &[]).unwrap();
     assert_eq!(finish(&mut session).unwrap(), "5 SELECT 1");
 }
 
