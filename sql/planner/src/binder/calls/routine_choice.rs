@@ -72,6 +72,25 @@ fn is_exact(declared: &[DataType], given: &[DataType]) -> bool {
     declared.iter().zip(given).all(|(declared, given)| declared.declared_oid() == given.declared_oid())
 }
 
+/// The kind of function that PostgreSQL would choose for a call.
+#[derive(Clone, Copy)]
+enum Precedence {
+    /// A built-in function, or a cast.
+    Builtin,
+    /// One of the user's routines.
+    Routine,
+}
+
+fn has_polymorphic(declared: &[DataType]) -> bool {
+    declared.iter().any(|data_type| data_type.base.is_polymorphic())
+}
+
+/// Whether PostgreSQL has functions of this name that take arguments, and all of them are polymorphic.
+fn is_only_polymorphic(name: &str) -> bool {
+    let mut signatures = system::signatures_of_function(name).filter(|(_, declared)| !declared.is_empty()).peekable();
+    signatures.peek().is_some() && signatures.all(|(_, declared)| has_polymorphic(&declared))
+}
+
 /// Whether the registry has a function of this name.
 fn is_builtin_name(name: &str) -> bool {
     let builtin = Overloads::builtin(name);
@@ -161,9 +180,13 @@ impl<'c> Binder<'c> {
         let mut fitting: Vec<Fitting<'c>> = fitting.collect();
         // Selection takes a domain for its base type, so an exact match must exclude its likes.
         let first_exact = fitting.iter().find(|(_, declared, _)| is_exact(declared, types)).map(|(at, ..)| *at);
-        if is_positional && !is_procedure && self.is_reserved_call(call, visible, types, &fitting, first_exact) {
-            return Ok(None);
-        }
+        let may_call_builtin = is_positional && !is_procedure;
+        let precedence = may_call_builtin.then(|| self.precedence(call, visible, types, &fitting, first_exact));
+        let builtins_at = match precedence.flatten() {
+            Some(Precedence::Builtin) => return Ok(None),
+            Some(Precedence::Routine) => None,
+            None => visible.builtins_at.filter(|_| is_positional),
+        };
         if first_exact.is_some() {
             fitting.retain(|(_, declared, _)| is_exact(declared, types));
         }
@@ -174,13 +197,13 @@ impl<'c> Binder<'c> {
             if candidate.spreads && fitting.iter().any(|(_, same, other)| same == declared && rivals(other)) {
                 continue;
             }
-            if is_positional && visible.builtins_at.is_some_and(|builtins| builtins <= *at) {
+            if builtins_at.is_some_and(|builtins| builtins <= *at) {
                 overloads.push_builtins();
             }
             overloads.push(&Arc::new(Routine { args: declared.clone(), ..candidate.function.declared_call() }));
             offered.push((declared.clone(), candidate.clone()));
         }
-        if is_positional && visible.builtins_at.is_some() {
+        if builtins_at.is_some() {
             overloads.push_builtins();
         }
         let state = match overloads.choose(types) {
@@ -211,36 +234,50 @@ impl<'c> Binder<'c> {
         Err(SqlError::new(state, format!("{kind} {text} {problem}")).with_hint(hint))
     }
 
-    /// Whether a call has a built-in meaning that the registry of functions does not offer with these argument types, and that precedes
-    /// the user's routines. Otherwise, any role that can create a routine in the search path could capture a call such as `date(now())`.
+    /// Decides between the built-in meaning of a call and the user's routines, where the registry of functions has other signatures than
+    /// PostgreSQL. Otherwise, any role that can create a routine in the search path could capture a call such as `date(now())`.
     ///
     /// `first_exact` is the position in `visible` of the first routine that has exactly the types of the arguments.
-    fn is_reserved_call(
+    fn precedence(
         &self,
         call: &ast::Call,
         visible: &VisibleFunctions<'c>,
         types: &[DataType],
         fitting: &[Fitting<'c>],
         first_exact: Option<usize>,
-    ) -> bool {
+    ) -> Option<Precedence> {
         let name = &call.name.0.name;
-        let Some(builtins_at) = visible.builtins_at.filter(|_| call.name.0.schema().is_none()) else { return false };
+        let builtins_at = visible.builtins_at.filter(|_| call.name.0.schema().is_none())?;
         let target = self.type_of_call(name);
         if first_exact.is_some_and(|at| at < builtins_at) || target.is_none() && !is_builtin_name(name) {
-            return false;
+            return None;
         }
         let reserved = self.signatures_of_postgres(name, types.len());
-        if reserved.iter().any(|declared| is_exact(declared, types))
-            || first_exact.is_none() && self.prefers_reserved(name, types, reserved, fitting, builtins_at)
-        {
-            return true;
+        let selected = if reserved.iter().any(|declared| is_exact(declared, types)) {
+            Some(Precedence::Builtin)
+        } else if first_exact.is_none() {
+            self.select_as_postgres(name, types, reserved, fitting, builtins_at)
+        } else {
+            None
+        };
+        let is_decisive = match selected {
+            // The signatures show a VARIADIC parameter as an array, but the function takes no array without the keyword.
+            Some(Precedence::Builtin) => target.is_some() || Overloads::builtin(name).choose(types).is_ok(),
+            // The registry counts a polymorphic function as an exact match, which PostgreSQL does not.
+            Some(Precedence::Routine) => target.is_none() && is_only_polymorphic(name),
+            None => false,
+        };
+        if is_decisive {
+            return selected;
         }
         // A cast precedes all routines that do not match exactly.
-        let (None, Some(to), [from], [argument]) = (first_exact, target, types, &call.args[..]) else { return false };
-        if from.is_unknown() {
-            return matches!(argument.value.kind, ast::ExprKind::Literal(_)) || to.category() == Category::String;
-        }
-        !from.is_record() && can_cast(*from, to, Context::Explicit)
+        let (None, Some(to), [from], [argument]) = (first_exact, target, types, &call.args[..]) else { return None };
+        let is_cast = if from.is_unknown() {
+            matches!(argument.value.kind, ast::ExprKind::Literal(_)) || to.category() == Category::String
+        } else {
+            !from.is_record() && can_cast(*from, to, Context::Explicit)
+        };
+        is_cast.then_some(Precedence::Builtin)
     }
 
     /// Returns the argument types of PostgreSQL's functions with a name and `count` arguments, whether or not the registry has them.
@@ -255,17 +292,18 @@ impl<'c> Binder<'c> {
         in_pg_catalog.chain(unlisted).filter(|declared| declared.len() == count).collect()
     }
 
-    /// Whether the selection among the user's routines and the `reserved` signatures takes one of the latter. They stand at the
-    /// position `builtins_at` of the search path. This decides the calls with literals, domains and implicit casts.
-    fn prefers_reserved(
+    /// Selects among the user's routines and the `reserved` signatures, which stand at the position `builtins_at` of the search path.
+    /// This decides the calls with literals, domains and implicit casts. Returns `None` if there is no best candidate, or if it is a
+    /// user's polymorphic routine.
+    fn select_as_postgres(
         &self,
         name: &str,
         types: &[DataType],
         reserved: Vec<Vec<DataType>>,
         fitting: &[Fitting<'c>],
         builtins_at: usize,
-    ) -> bool {
-        let Some((.., example)) = fitting.first() else { return false };
+    ) -> Option<Precedence> {
+        let (.., example) = fitting.first()?;
         // The selection reads only the argument types of a routine.
         let with_types = |args| Arc::new(Routine { args, ..example.function.declared_call() });
         let of_user = |(_, declared, _): &Fitting<'_>| with_types(declared.clone());
@@ -275,7 +313,11 @@ impl<'c> Binder<'c> {
         for routine in before.iter().map(of_user).chain(reserved.iter().cloned()).chain(after.iter().map(of_user)) {
             overloads.push(&routine);
         }
-        matches!(overloads.choose(types), Ok(Some(chosen)) if reserved.iter().any(|own| Arc::ptr_eq(own, &chosen)))
+        let chosen = overloads.choose(types).ok()??;
+        if reserved.iter().any(|own| Arc::ptr_eq(own, &chosen)) {
+            return Some(Precedence::Builtin);
+        }
+        (!has_polymorphic(&chosen.args)).then_some(Precedence::Routine)
     }
 
     /// Requires the schema that qualifies a name, and the right to use it.

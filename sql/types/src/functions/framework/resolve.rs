@@ -186,7 +186,10 @@ fn of_domains<'f, F: Overload>(
 }
 
 fn exact<F: Overload>(functions: &[F], given: &[DataType], names: Option<&ValueContext>) -> Option<Resolved<F>> {
-    functions.iter().find_map(|function| {
+    // A polymorphic built-in function may stand for several of PostgreSQL's signatures. A user's is never an exact match.
+    let may_be_exact =
+        |function: &&F| function.is_builtin() || !function.signature().args.iter().any(|arg| arg.base.is_polymorphic());
+    functions.iter().filter(may_be_exact).find_map(|function| {
         let candidate = candidate(function, given, names, &[])?;
         let same = candidate.wants.iter().zip(given).all(|(want, given)| want.same_type(*given));
         same.then(|| candidate.resolved(given))
