@@ -73,7 +73,9 @@ impl Interpreter<'_> {
         }
         let planned = self.validated(id, may_be_simple).map_err(|error| in_query(error, &self.tree.queries[id]))?;
         if planned.simple.as_ref().is_some_and(|simple| !simple.is_variable) {
-            let rows = Vec::from_iter(planned.shapes.iter().map(|(variable, _)| self.values[*variable].clone()));
+            // The types of all other parameters are known without their values.
+            let has_records = planned.sources.iter().any(|source| source.data_type.is_pseudo_record());
+            let rows = if has_records { self.parameters(&planned) } else { Arc::default() };
             self.host.require_same_fields(&planned.statement, &rows)?;
         }
         self.ready[id] = Some(planned);
@@ -102,7 +104,10 @@ impl Interpreter<'_> {
         };
         if may_be_simple {
             let (statement, plan) = self.host.plan(&planned.statement)?;
-            if let Some(mut expr) = only_expression(&statement).filter(|expr| !needs_snapshot(expr)).cloned() {
+            // The row types of a simple expression are checked once for each shape, and a shape does not show what an anonymous row holds.
+            let is_checkable = |expr: &&Expr| matches!(expr, Expr::Parameter { .. }) || !planned.has_anonymous_fields();
+            let only = only_expression(&statement).filter(|expr| !needs_snapshot(expr)).filter(is_checkable);
+            if let Some(mut expr) = only.cloned() {
                 let is_variable = matches!(expr, Expr::Parameter { .. });
                 self.read_slots(&mut expr, &planned.sources);
                 let data_type = statement.plan.columns[0].data_type;

@@ -63,7 +63,7 @@ pub trait Host {
     /// Whether a plan is still valid. An error if the current role may not run it.
     fn is_current(&mut self, plan: &Handle) -> Result<bool>;
     /// Fails with 40001 if the row types of a statement's parameters have changed during the call, so that a plan would misread them.
-    /// `rows` are the values of the row variables that it uses. The methods that start a statement check this themselves.
+    /// `rows` are the values of the parameters, if one of them has the type `record`. The methods that start a statement check this themselves.
     fn require_same_fields(&self, statement: &Handle, rows: &[Datum]) -> Result<()>;
     /// Starts a statement. A CALL or DO may end the transaction only if `may_commit`.
     fn run(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>>;

@@ -25,6 +25,14 @@ pub(crate) struct Planned {
     pub simple: Option<Simple>,
 }
 
+impl Planned {
+    /// Whether a record variable that the SQL reads has a field that holds anonymous rows.
+    pub fn has_anonymous_fields(&self) -> bool {
+        let mut fields = self.shapes.iter().filter_map(|(_, shape)| shape.as_deref()).flat_map(|shape| &shape.columns);
+        fields.any(|(_, data_type)| data_type.is_pseudo_record())
+    }
+}
+
 /// An expression that reads no table, compiled to read the routine's variables directly.
 pub(crate) struct Simple {
     pub expr: SimpleExpr,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Catalog, Oid};
-use alluvium_types::{BaseType, DataType, Datum, Record, RowType};
+use alluvium_types::{DataType, Datum, Record, RowType};
 
 use crate::convert::{NULL, fields_of};
 use crate::interpreter::Typed;
@@ -22,18 +22,17 @@ pub fn require_same_fields(types: &[DataType], then: &Catalog, now: &Catalog) ->
 
 /// Adds to `types` the user-defined types of a row's fields, and of the fields of the anonymous rows inside it at any depth.
 pub fn add_nested_types(value: &Datum, types: &mut Vec<DataType>) {
-    let is_anonymous = |data_type: DataType| data_type.base == BaseType::Record && data_type.custom == 0;
     match value {
         Datum::Record(row) => {
             for ((_, data_type), field) in row.row_type.columns.iter().zip(&row.values) {
-                if is_anonymous(*data_type) {
+                if data_type.is_pseudo_record() {
                     add_nested_types(field, types);
                 } else if data_type.custom != 0 && !types.contains(data_type) {
                     types.push(*data_type);
                 }
             }
         }
-        Datum::Array(array) if is_anonymous(array.element) => {
+        Datum::Array(array) if array.element.is_pseudo_record() => {
             array.elements.iter().for_each(|element| add_nested_types(element, types));
         }
         _ => {}
