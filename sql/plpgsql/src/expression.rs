@@ -71,12 +71,15 @@ impl Interpreter<'_> {
         if self.ready[id].as_ref().is_some_and(|planned| self.has_shapes(planned)) {
             return Ok(());
         }
-        let planned = self.validated(id, may_be_simple).map_err(|error| in_query(error, &self.tree.queries[id]))?;
+        let mut planned = self.validated(id, may_be_simple).map_err(|error| in_query(error, &self.tree.queries[id]))?;
         if planned.simple.as_ref().is_some_and(|simple| !simple.is_variable) {
             // The types of all other parameters are known without their values.
             let has_records = planned.sources.iter().any(|source| source.data_type.is_pseudo_record());
             let rows = if has_records { self.parameters(&planned) } else { Arc::default() };
-            self.host.require_same_fields(&planned.statement, &rows)?;
+            if !self.host.has_same_fields(&planned.statement, &rows)? {
+                // A variable may now hold old and new rows in turn, and only a statement checks each value.
+                planned = Arc::new(planned.as_statement());
+            }
         }
         self.ready[id] = Some(planned);
         Ok(())
@@ -93,12 +96,7 @@ impl Interpreter<'_> {
         let mut planned = match kept.filter(|kept| self.has_shapes(kept)) {
             None => self.bind(&self.tree.queries[id]),
             Some(kept) => match &kept.simple {
-                Some(simple) if !self.host.is_current(&simple.plan)? => {
-                    let statement = kept.statement.clone();
-                    let sources = kept.sources.clone();
-                    let shapes = kept.shapes.clone();
-                    Planned { statement, sources, shapes, simple: None }
-                }
+                Some(simple) if !self.host.is_current(&simple.plan)? => kept.as_statement(),
                 _ => return Ok(kept),
             },
         };

@@ -62,9 +62,10 @@ pub trait Host {
     fn check(&mut self, statement: &Handle) -> Result<Option<Arc<[OutputColumn]>>>;
     /// Whether a plan is still valid. An error if the current role may not run it.
     fn is_current(&mut self, plan: &Handle) -> Result<bool>;
-    /// Fails with 40001 if the row types of a statement's parameters have changed during the call, so that a plan would misread them.
-    /// `rows` are the values of the parameters, if one of them has the type `record`. The methods that start a statement check this themselves.
-    fn require_same_fields(&self, statement: &Handle, rows: &[Datum]) -> Result<()>;
+    /// Returns false if the row types of a statement's parameters have changed during the call, so that a plan could misread them.
+    /// `rows` are the values of the parameters, if one of them has the type `record`. The methods that start a statement check each
+    /// value themselves, and fail with 40001.
+    fn has_same_fields(&self, statement: &Handle, rows: &[Datum]) -> Result<bool>;
     /// Starts a statement. A CALL or DO may end the transaction only if `may_commit`.
     fn run(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>>;
     /// Starts the query of a FOR loop. If `may_commit` is set, its rows remain available after the transaction ends.

@@ -26,6 +26,12 @@ pub(crate) struct Planned {
 }
 
 impl Planned {
+    /// Returns the same SQL without its simple expression.
+    pub fn as_statement(&self) -> Self {
+        let statement = self.statement.clone();
+        Self { statement, sources: self.sources.clone(), shapes: self.shapes.clone(), simple: None }
+    }
+
     /// Whether a record variable that the SQL reads has a field that holds anonymous rows.
     pub fn has_anonymous_fields(&self) -> bool {
         let mut fields = self.shapes.iter().filter_map(|(_, shape)| shape.as_deref()).flat_map(|shape| &shape.columns);

@@ -15,13 +15,67 @@ use crate::interpreter::Typed;
 
 /// Fails with 40001 if values of these types, which have the attributes of `then`, would be misread by a plan of `now`.
 pub fn require_same_fields(types: &[DataType], then: &Catalog, now: &Catalog) -> Result<()> {
-    let is_kept =
-        |object: &Oid| attribute_pairs(*object, then, now).all(|(old, new)| old.0 == new.0 && old.2.same_type(new.2));
-    if then.objects_in(types.iter().copied()).iter().all(is_kept) { Ok(()) } else { Err(changed()) }
+    if are_kept(types, then, now) { Ok(()) } else { Err(changed()) }
+}
+
+/// Returns whether a plan of `now` finds the fields of all values that have these `types`, and the same nested types as `values`.
+pub fn has_same_fields(types: &[DataType], values: &[Datum], then: &Catalog, now: &Catalog) -> bool {
+    // The type `record` does not name the rows that are nested in its value, so the values are searched for them.
+    let mut types = types.to_vec();
+    values.iter().for_each(|value| add_nested_types(value, &mut types));
+    are_kept(&types, then, now)
+}
+
+/// Fails with 40001 if a plan of `now` would misread one of `values`, which have the `types` in the same order. A row of a changed type
+/// is accepted if it has been made after the change.
+pub fn require_readable(types: &[DataType], values: &[Datum], then: &Catalog, now: &Catalog) -> Result<()> {
+    if has_same_fields(types, values, then, now) {
+        return Ok(());
+    }
+    let mut typed = values.iter().zip(types);
+    let are_readable = typed.all(|(value, data_type)| is_readable(value, *data_type, then, now));
+    if are_readable && types.len() == values.len() { Ok(()) } else { Err(changed()) }
+}
+
+/// Returns whether the fields of all rows in these types, at any depth, have kept their positions and types.
+fn are_kept(types: &[DataType], then: &Catalog, now: &Catalog) -> bool {
+    then.objects_in(types.iter().copied()).iter().all(|object| is_kept(*object, then, now))
+}
+
+fn is_kept(object: Oid, then: &Catalog, now: &Catalog) -> bool {
+    attribute_pairs(object, then, now).all(|(old, new)| old.0 == new.0 && old.2.same_type(new.2))
+}
+
+/// Returns whether a plan of `now` is certain to find the fields of every row in a value.
+fn is_readable(value: &Datum, data_type: DataType, then: &Catalog, now: &Catalog) -> bool {
+    if !data_type.is_pseudo_record() && (data_type.custom == 0 || are_kept(&[data_type], then, now)) {
+        return true;
+    }
+    match value {
+        Datum::Null => true,
+        Datum::Array(array) => array.elements.iter().all(|element| is_readable(element, array.element, then, now)),
+        Datum::Record(row) => {
+            let mut fields = row.values.iter().zip(&row.row_type.columns);
+            (data_type.is_pseudo_record() || has_newest_attributes(&row.row_type, data_type, then, now))
+                && fields.all(|(field, (_, field_type))| is_readable(field, *field_type, then, now))
+        }
+        // A range of rows is not searched.
+        _ => false,
+    }
+}
+
+/// Returns whether a row of a named type is certain to have the attributes of `now`.
+fn has_newest_attributes(row_type: &RowType, data_type: DataType, then: &Catalog, now: &Catalog) -> bool {
+    let Some(object) = row_type.relation else { return false };
+    let fits = |catalog: &Catalog| {
+        catalog.row_type(data_type).is_some_and(|own| own.relation == Some(object) && own.columns == row_type.columns)
+    };
+    // After an attribute has been dropped and added again, an old row looks like a new one.
+    is_kept(object, then, now) || fits(now) && !fits(then)
 }
 
 /// Adds to `types` the user-defined types of a row's fields, and of the fields of the anonymous rows inside it at any depth.
-pub fn add_nested_types(value: &Datum, types: &mut Vec<DataType>) {
+fn add_nested_types(value: &Datum, types: &mut Vec<DataType>) {
     match value {
         Datum::Record(row) => {
             for ((_, data_type), field) in row.row_type.columns.iter().zip(&row.values) {

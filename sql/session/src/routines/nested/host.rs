@@ -130,8 +130,10 @@ impl Host for Nested<'_> {
         self.require_access(plan, &catalog).map(|()| true)
     }
 
-    fn require_same_fields(&self, statement: &Handle, rows: &[Datum]) -> Result<()> {
-        self.require_readable_rows(statement_of(statement), rows)
+    fn has_same_fields(&self, statement: &Handle, rows: &[Datum]) -> Result<bool> {
+        let statement = statement_of(statement);
+        let Some((then, now)) = self.catalogs_of_rows(statement)? else { return Ok(true) };
+        Ok(alluvium_plpgsql::has_same_fields(&statement.types, rows, &then, &now))
     }
 
     fn run(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>> {

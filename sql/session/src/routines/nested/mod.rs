@@ -24,7 +24,7 @@ use alluvium_monitoring::statement_statistics::Shaped;
 use alluvium_planner::StatementKind;
 use alluvium_planner::dependencies::PlanEnvironment;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_plpgsql::{Host, add_nested_types, require_same_fields};
+use alluvium_plpgsql::{Host, require_readable};
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, Datum, Row};
@@ -300,18 +300,18 @@ impl<'s> Nested<'s> {
     /// Fails with 40001 if a statement would misread a parameter, because its row type has changed since the call began. A wait
     /// for a lock can bring such a change, so this follows the locks.
     fn require_readable_rows(&self, statement: &NestedStatement, values: &[Datum]) -> Result<()> {
+        let Some((then, now)) = self.catalogs_of_rows(statement)? else { return Ok(()) };
+        require_readable(&statement.types, values, &then, &now)
+    }
+
+    /// Returns the catalog of the call's beginning and the present one, if they differ and the statement takes rows as parameters.
+    fn catalogs_of_rows(&self, statement: &NestedStatement) -> Result<Option<(Arc<Catalog>, Arc<Catalog>)>> {
         if statement.types.iter().all(|data_type| data_type.base != BaseType::Record) {
-            return Ok(());
+            return Ok(None);
         }
         let then = Host::first_catalog(self)?;
         let now = self.runner.context.catalog()?;
-        if Arc::ptr_eq(&then, &now) {
-            return Ok(());
-        }
-        // The type `record` does not name the rows that are nested in its value, so the values are searched for them.
-        let mut types = statement.types.clone();
-        values.iter().for_each(|value| add_nested_types(value, &mut types));
-        require_same_fields(&types, &then, &now)
+        Ok((!Arc::ptr_eq(&then, &now)).then_some((then, now)))
     }
 
     /// Records the session's portals for `pg_cursors`, if the plan reads that view.
