@@ -97,6 +97,11 @@ fn is_builtin_name(name: &str) -> bool {
     [FunctionKind::Scalar, FunctionKind::Aggregate, FunctionKind::Table].into_iter().any(|kind| builtin.has(kind))
 }
 
+/// Whether the registry has a function that takes these arguments. If it has several, the call must fail rather than reach a user's routine.
+fn is_taken_by_builtin(name: &str, types: &[DataType]) -> bool {
+    !Overloads::builtin(name).choose(types).is_err_and(|error| error.state() == SqlState::UNDEFINED_FUNCTION)
+}
+
 /// Fails with 42601 if an argument name is used twice, or if a positional argument follows a named one.
 fn check_names(call: &ast::Call) -> Result<()> {
     let mut seen: Vec<&str> = Vec::new();
@@ -262,7 +267,7 @@ impl<'c> Binder<'c> {
         };
         let is_decisive = match selected {
             // The signatures show a VARIADIC parameter as an array, but the function takes no array without the keyword.
-            Some(Precedence::Builtin) => target.is_some() || Overloads::builtin(name).choose(types).is_ok(),
+            Some(Precedence::Builtin) => target.is_some() || is_taken_by_builtin(name, types),
             // The registry counts a polymorphic function as an exact match, which PostgreSQL does not.
             Some(Precedence::Routine) => target.is_none() && is_only_polymorphic(name),
             None => false,
