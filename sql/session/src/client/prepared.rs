@@ -10,7 +10,7 @@ use super::Session;
 use crate::plans::cache::{KeyRef, MAX_TEXT_BYTES};
 use crate::plans::kinds::{current_of, is_plannable, plannable, with_filter};
 use crate::plans::prepared::{
-    Described, NamedStatement, Prepared, duplicate_statement, hinted_types, missing_statement,
+    Described, DescribedPlan, NamedStatement, Prepared, duplicate_statement, hinted_types, missing_statement,
 };
 use crate::routines::nested::call::procedure_columns;
 use crate::runner::by_sql::name_statement;
@@ -37,7 +37,7 @@ impl Session {
                 } else if matches!(parsed.ast, Statement::Call(_)) {
                     columns = procedure_columns(&*plan.procedure()?);
                 }
-                described_plan = Some(plan.planned.clone());
+                described_plan = Some(DescribedPlan::from(&plan));
                 plan.planned.parameters.clone()
             }
             None => hints.iter().map(|hint| hint.unwrap_or(DataType::TEXT)).collect(),

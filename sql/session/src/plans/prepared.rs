@@ -47,7 +47,7 @@ pub struct Prepared {
     pub(crate) dependencies: Option<Arc<PlanDependencies>>,
     /// The plan from which the parameter types and columns were taken. For a utility statement, it is that of the query
     /// inside. It names the tables that a Parse message locks, and is never run through this field.
-    pub(crate) described_plan: Option<Arc<PlannedStatement>>,
+    pub(crate) described_plan: Option<DescribedPlan>,
     /// The names of the parameters, in a nested statement.
     pub variables: Option<Arc<Variables>>,
     /// The executable form of a CALL statement.
@@ -62,6 +62,19 @@ pub struct Prepared {
     /// Whether the statement stands for all statements of a template, and so cannot be planned.
     pub(crate) is_template: bool,
     pub(crate) shaped: OnceLock<Shaped>,
+}
+
+/// The plan from which a statement's description was taken. It outlives the compiled plan when the statement is planned again.
+pub(crate) struct DescribedPlan {
+    pub planned: Arc<PlannedStatement>,
+    /// The memory of the compiled plan, which is an upper bound for that of `planned`.
+    bytes: usize,
+}
+
+impl From<&CachedPlan> for DescribedPlan {
+    fn from(plan: &CachedPlan) -> Self {
+        Self { planned: plan.planned.clone(), bytes: plan.bytes }
+    }
 }
 
 /// A compiled plan and its dependencies.
@@ -295,7 +308,11 @@ impl Prepared {
 
     /// Returns the estimated memory of the statement's plans.
     pub(crate) fn plan_bytes(&self) -> usize {
-        self.plans.lock().iter().map(|plan| plan.bytes + plan.variants.as_ref().map_or(0, Variants::bytes)).sum()
+        let plans = self.plans.lock();
+        let is_extra = |own: &&DescribedPlan| plans.iter().all(|plan| !Arc::ptr_eq(&plan.planned, &own.planned));
+        let described_bytes = self.described_plan.as_ref().filter(is_extra).map_or(0, |own| own.bytes);
+        let generic_bytes = plans.iter().map(|plan| plan.bytes + plan.variants.as_ref().map_or(0, Variants::bytes));
+        generic_bytes.sum::<usize>() + described_bytes
     }
 
     /// Returns the estimated memory of the statement: its texts, its syntax tree and its plans. The estimate is too high if

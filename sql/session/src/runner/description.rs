@@ -35,7 +35,8 @@ impl Runner {
     pub(crate) fn lock_description(&self, prepared: &Prepared, attempt: &mut DescriptionAttempt) -> Result<bool> {
         let store = &self.context.server.store;
         // A replica has no table locks. It would hold its catalog latch instead, which must not wait for a client.
-        let Some(planned) = prepared.described_plan.as_ref().filter(|_| !store.is_standby()) else { return Ok(true) };
+        let Some(described) = prepared.described_plan.as_ref().filter(|_| !store.is_standby()) else { return Ok(true) };
+        let planned = &described.planned;
         // The same tables were locked before this plan was made. Without this test, DDL on other tables could cause endless attempts.
         if let Some(locked) = &attempt.locked
             && locked.tables == planned.tables

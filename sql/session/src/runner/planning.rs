@@ -24,7 +24,7 @@ use crate::context::SessionContext;
 use crate::plans::cache::KeyRef;
 use crate::plans::kinds::dml_of;
 use crate::plans::nested_statement::Parameters;
-use crate::plans::prepared::{CachedPlan, Prepared, hinted_types, oids};
+use crate::plans::prepared::{CachedPlan, DescribedPlan, Prepared, hinted_types, oids};
 use crate::plans::variants::Variants;
 
 impl Runner {
@@ -63,7 +63,7 @@ impl Runner {
             parameters: plan.planned.parameters.clone(),
             columns: plan.columns(),
             dependencies: Some(plan.dependencies.clone()),
-            described_plan: Some(plan.planned.clone()),
+            described_plan: Some(DescribedPlan::from(&plan)),
             variables,
             unchecked,
             wanted,

@@ -23,7 +23,7 @@ use super::Runner;
 use super::variants::highest_sufficient_cost;
 use crate::plans::cache::KeyRef;
 use crate::plans::kinds::dml_of;
-use crate::plans::prepared::{CachedPlan, Prepared, hinted_types};
+use crate::plans::prepared::{CachedPlan, DescribedPlan, Prepared, hinted_types};
 use crate::plans::templates::{Attempt, Instance, MAX_PADDED_BYTES, PlanForValues, Template, Templates, has_room};
 use crate::plans::variants::Choice;
 
@@ -211,7 +211,7 @@ impl Runner {
             parameters: written.prepared.parameters.clone(),
             columns: written.prepared.columns.clone(),
             dependencies: Some(generic.dependencies.clone()),
-            described_plan: Some(generic.planned.clone()),
+            described_plan: Some(DescribedPlan::from(&*generic)),
             shaped: shaped.into(),
             is_template: true,
             ..Prepared::new(Some(parsed))
