@@ -5,6 +5,7 @@ pub(crate) mod call;
 pub(crate) mod hypothetical;
 pub(crate) mod named_args;
 pub(crate) mod overloads;
+mod precedence;
 pub(crate) mod resolve;
 pub(crate) mod routine_call;
 pub(crate) mod routine_choice;

@@ -74,8 +74,7 @@ impl<'c> Binder<'c> {
         let args = self.args(&call.args.iter().map(|arg| &arg.value).collect::<Vec<_>>(), scope)?;
         let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
         let Some(chosen) = self.choose_routine(call, visible, &types, false)? else {
-            let is_positional = !call.variadic && call.args.iter().all(|arg| arg.name.is_none());
-            return Ok(Meaning::Builtin(is_positional.then_some(args)));
+            return Ok(Meaning::Builtin(super::precedence::is_positional(call).then_some(args)));
         };
         self.require_routine_kind(call, &types, chosen.function.kind, false)?;
         if chosen.function.kind == RoutineKind::Aggregate {

@@ -4,15 +4,13 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::stored::Definition;
-use alluvium_catalog::{
-    Catalog, Function, PG_CATALOG_OID, Parameter, ParameterMode, Privilege, RoutineKind, VisibleFunctions, system,
-};
+use alluvium_catalog::{Catalog, Function, Parameter, ParameterMode, Privilege, RoutineKind, VisibleFunctions};
 use alluvium_syntax::ast;
-use alluvium_types::cast::{CastContext as Context, can_cast};
-use alluvium_types::functions::framework::oids::unlisted_signatures;
-use alluvium_types::functions::{FunctionKind, Overloads, Polymorphic, Routine};
-use alluvium_types::{BaseType, Category, DataType};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::{Overloads, Polymorphic, Routine};
+use alluvium_types::{BaseType, DataType};
 
+use super::precedence::{Precedence, is_builtin_name, is_positional};
 use crate::binder::Binder;
 use crate::binder::expressions::row::settled_row;
 use crate::binder::names::{Clause, Level, Namespace, Scope};
@@ -65,41 +63,11 @@ impl<'a> Candidate<'a> {
 }
 
 /// A candidate, after its position among the visible routines and the types that it declares for the call's arguments.
-type Fitting<'a> = (usize, Vec<DataType>, Candidate<'a>);
+pub(super) type Fitting<'a> = (usize, Vec<DataType>, Candidate<'a>);
 
 /// Whether the arguments of a call have exactly the declared types.
-fn is_exact(declared: &[DataType], given: &[DataType]) -> bool {
+pub(super) fn is_exact(declared: &[DataType], given: &[DataType]) -> bool {
     declared.iter().zip(given).all(|(declared, given)| declared.declared_oid() == given.declared_oid())
-}
-
-/// The kind of function that PostgreSQL would choose for a call.
-#[derive(Clone, Copy)]
-enum Precedence {
-    /// A built-in function, or a cast.
-    Builtin,
-    /// One of the user's routines.
-    Routine,
-}
-
-fn has_polymorphic(declared: &[DataType]) -> bool {
-    declared.iter().any(|data_type| data_type.base.is_polymorphic())
-}
-
-/// Whether PostgreSQL has functions of this name that take arguments, and all of them are polymorphic.
-fn is_only_polymorphic(name: &str) -> bool {
-    let mut signatures = system::signatures_of_function(name).filter(|(_, declared)| !declared.is_empty()).peekable();
-    signatures.peek().is_some() && signatures.all(|(_, declared)| has_polymorphic(&declared))
-}
-
-/// Whether the registry has a function of this name.
-fn is_builtin_name(name: &str) -> bool {
-    let builtin = Overloads::builtin(name);
-    [FunctionKind::Scalar, FunctionKind::Aggregate, FunctionKind::Table].into_iter().any(|kind| builtin.has(kind))
-}
-
-/// Whether the registry has a function that takes these arguments. If it has several, the call must fail rather than reach a user's routine.
-fn is_taken_by_builtin(name: &str, types: &[DataType]) -> bool {
-    !Overloads::builtin(name).choose(types).is_err_and(|error| error.state() == SqlState::UNDEFINED_FUNCTION)
 }
 
 /// Fails with 42601 if an argument name is used twice, or if a positional argument follows a named one.
@@ -177,7 +145,7 @@ impl<'c> Binder<'c> {
         check_names(call)?;
         self.look_into_schema_of(&call.name.0)?;
         let name = call.name.0.name.as_str();
-        let is_positional = !call.variadic && call.args.iter().all(|arg| arg.name.is_none());
+        let is_positional = is_positional(call);
         let fitting = visible.functions.iter().enumerate().filter_map(|(at, function)| {
             let candidate = Candidate::new(function, call, types.len(), is_procedure)?;
             Some((at, candidate.declared_types(), candidate))
@@ -185,8 +153,7 @@ impl<'c> Binder<'c> {
         let mut fitting: Vec<Fitting<'c>> = fitting.collect();
         // Selection takes a domain for its base type, so an exact match must exclude its likes.
         let first_exact = fitting.iter().find(|(_, declared, _)| is_exact(declared, types)).map(|(at, ..)| *at);
-        let may_call_builtin = is_positional && !is_procedure;
-        let precedence = may_call_builtin.then(|| self.precedence(call, visible, types, &fitting, first_exact));
+        let precedence = (!is_procedure).then(|| self.precedence(call, visible, types, &fitting, first_exact));
         let builtins_at = match precedence.flatten() {
             Some(Precedence::Builtin) => return Ok(None),
             Some(Precedence::Routine) => None,
@@ -237,92 +204,6 @@ impl<'c> Binder<'c> {
         };
         let hint = format!("{hint} You might need to add explicit type casts.");
         Err(SqlError::new(state, format!("{kind} {text} {problem}")).with_hint(hint))
-    }
-
-    /// Decides between the built-in meaning of a call and the user's routines, where the registry of functions has other signatures than
-    /// PostgreSQL. Otherwise, any role that can create a routine in the search path could capture a call such as `date(now())`.
-    ///
-    /// `first_exact` is the position in `visible` of the first routine that has exactly the types of the arguments.
-    fn precedence(
-        &self,
-        call: &ast::Call,
-        visible: &VisibleFunctions<'c>,
-        types: &[DataType],
-        fitting: &[Fitting<'c>],
-        first_exact: Option<usize>,
-    ) -> Option<Precedence> {
-        let name = &call.name.0.name;
-        let builtins_at = visible.builtins_at.filter(|_| call.name.0.schema().is_none())?;
-        let target = self.type_of_call(name);
-        if first_exact.is_some_and(|at| at < builtins_at) || target.is_none() && !is_builtin_name(name) {
-            return None;
-        }
-        let reserved = self.signatures_of_postgres(name, types.len());
-        let selected = if reserved.iter().any(|declared| is_exact(declared, types)) {
-            Some(Precedence::Builtin)
-        } else if first_exact.is_none() {
-            self.select_as_postgres(name, types, reserved, fitting, builtins_at)
-        } else {
-            None
-        };
-        let is_decisive = match selected {
-            // The signatures show a VARIADIC parameter as an array, but the function takes no array without the keyword.
-            Some(Precedence::Builtin) => target.is_some() || is_taken_by_builtin(name, types),
-            // The registry counts a polymorphic function as an exact match, which PostgreSQL does not.
-            Some(Precedence::Routine) => target.is_none() && is_only_polymorphic(name),
-            None => false,
-        };
-        if is_decisive {
-            return selected;
-        }
-        // A cast precedes all routines that do not match exactly.
-        let (None, Some(to), [from], [argument]) = (first_exact, target, types, &call.args[..]) else { return None };
-        let is_cast = if from.is_unknown() {
-            matches!(argument.value.kind, ast::ExprKind::Literal(_)) || to.category() == Category::String
-        } else {
-            !from.is_record() && can_cast(*from, to, Context::Explicit)
-        };
-        is_cast.then_some(Precedence::Builtin)
-    }
-
-    /// Returns the argument types of PostgreSQL's functions with a name and `count` arguments, whether or not the registry has them.
-    fn signatures_of_postgres(&self, name: &str, count: usize) -> Vec<Vec<DataType>> {
-        let catalog = &self.context.catalog;
-        let listed = Vec::from_iter(system::signatures_of_function(name));
-        let in_pg_catalog = catalog
-            .built_in_functions_in(PG_CATALOG_OID)
-            .filter_map(|oid| listed.iter().find(|(own, _)| *own == oid).map(|(_, declared)| declared.clone()));
-        let exists = |data_type: &DataType| catalog.schema_of_builtin(data_type.extension()).is_some();
-        let unlisted = unlisted_signatures(name).filter(|declared| declared.iter().all(exists));
-        in_pg_catalog.chain(unlisted).filter(|declared| declared.len() == count).collect()
-    }
-
-    /// Selects among the user's routines and the `reserved` signatures, which stand at the position `builtins_at` of the search path.
-    /// This decides the calls with literals, domains and implicit casts. Returns `None` if there is no best candidate, or if it is a
-    /// user's polymorphic routine.
-    fn select_as_postgres(
-        &self,
-        name: &str,
-        types: &[DataType],
-        reserved: Vec<Vec<DataType>>,
-        fitting: &[Fitting<'c>],
-        builtins_at: usize,
-    ) -> Option<Precedence> {
-        let (.., example) = fitting.first()?;
-        // The selection reads only the argument types of a routine.
-        let with_types = |args| Arc::new(Routine { args, ..example.function.declared_call() });
-        let of_user = |(_, declared, _): &Fitting<'_>| with_types(declared.clone());
-        let reserved = Vec::from_iter(reserved.into_iter().map(with_types));
-        let (before, after) = fitting.split_at(fitting.partition_point(|(at, ..)| *at < builtins_at));
-        let mut overloads = Overloads::new(name).casting(self.implicit_casts());
-        for routine in before.iter().map(of_user).chain(reserved.iter().cloned()).chain(after.iter().map(of_user)) {
-            overloads.push(&routine);
-        }
-        let chosen = overloads.choose(types).ok()??;
-        if reserved.iter().any(|own| Arc::ptr_eq(own, &chosen)) {
-            return Some(Precedence::Builtin);
-        }
-        (!has_polymorphic(&chosen.args)).then_some(Precedence::Routine)
     }
 
     /// Requires the schema that qualifies a name, and the right to use it.
