@@ -44,4 +44,4 @@ pub use host::{Handle, Host, Rows};
 pub use instance::{Instance, Types};
 pub use interpreter::{Call, Emit};
 pub use program::{Declaration, Parameter, Program, RoutineKind};
-pub use row_types::{has_same_fields, require_readable, require_same_fields};
+pub use row_types::{RowVersions, require_same_fields};

@@ -18,78 +18,95 @@ pub fn require_same_fields(types: &[DataType], then: &Catalog, now: &Catalog) ->
     if are_kept(types, then, now) { Ok(()) } else { Err(changed()) }
 }
 
-/// Returns whether a plan of `now` finds the fields of all values that have these `types`, and the same nested types as `values`.
-pub fn has_same_fields(types: &[DataType], values: &[Datum], then: &Catalog, now: &Catalog) -> bool {
-    // The type `record` does not name the rows that are nested in its value, so the values are searched for them.
-    let mut types = types.to_vec();
-    values.iter().for_each(|value| add_nested_types(value, &mut types));
-    are_kept(&types, then, now)
-}
-
-/// Fails with 40001 if a plan of `now` would misread one of `values`, which have the `types` in the same order. A row of a changed type
-/// is accepted if it has been made after the change.
-pub fn require_readable(types: &[DataType], values: &[Datum], then: &Catalog, now: &Catalog) -> Result<()> {
-    if has_same_fields(types, values, then, now) {
-        return Ok(());
-    }
-    let mut typed = values.iter().zip(types);
-    let are_readable = typed.all(|(value, data_type)| is_readable(value, *data_type, then, now));
-    if are_readable && types.len() == values.len() { Ok(()) } else { Err(changed()) }
-}
-
 /// Returns whether the fields of all rows in these types, at any depth, have kept their positions and types.
 fn are_kept(types: &[DataType], then: &Catalog, now: &Catalog) -> bool {
-    then.objects_in(types.iter().copied()).iter().all(|object| is_kept(*object, then, now))
+    let is_kept =
+        |object: &Oid| attribute_pairs(*object, then, now).all(|(old, new)| old.0 == new.0 && old.2.same_type(new.2));
+    then.objects_in(types.iter().copied()).iter().all(is_kept)
 }
 
-fn is_kept(object: Oid, then: &Catalog, now: &Catalog) -> bool {
-    attribute_pairs(object, then, now).all(|(old, new)| old.0 == new.0 && old.2.same_type(new.2))
+/// What a call knows about the versions of the row types that its values can have.
+pub struct RowVersions {
+    /// The catalog at the beginning of the call.
+    pub then: Arc<Catalog>,
+    /// The catalog with which SQL is planned.
+    pub now: Arc<Catalog>,
+    /// Whether the call has rolled back a change of the catalog. A row can then have attributes that neither catalog shows.
+    pub has_undone_ddl: bool,
 }
 
-/// Returns whether a plan of `now` is certain to find the fields of every row in a value.
-fn is_readable(value: &Datum, data_type: DataType, then: &Catalog, now: &Catalog) -> bool {
-    if !data_type.is_pseudo_record() && (data_type.custom == 0 || are_kept(&[data_type], then, now)) {
-        return true;
+impl RowVersions {
+    /// Returns whether no row type has changed that these `types` name, or that a value with the shape of one of `values` can hold.
+    pub fn are_unchanged(&self, types: &[DataType], values: &[Datum]) -> bool {
+        types.iter().all(|data_type| self.is_type_unchanged(*data_type))
+            && values.iter().all(|value| self.is_shape_unchanged(value))
     }
-    match value {
-        Datum::Null => true,
-        Datum::Array(array) => array.elements.iter().all(|element| is_readable(element, array.element, then, now)),
-        Datum::Record(row) => {
-            let mut fields = row.values.iter().zip(&row.row_type.columns);
-            (data_type.is_pseudo_record() || has_newest_attributes(&row.row_type, data_type, then, now))
-                && fields.all(|(field, (_, field_type))| is_readable(field, *field_type, then, now))
-        }
-        // A range of rows is not searched.
-        _ => false,
+
+    /// Fails with 40001 if a plan would misread one of `values`, which have the `types` in the same order.
+    pub fn require_readable(&self, types: &[DataType], values: &[Datum]) -> Result<()> {
+        let mut typed = values.iter().zip(types);
+        if typed.all(|(value, data_type)| self.is_readable(value, *data_type)) { Ok(()) } else { Err(changed()) }
     }
-}
 
-/// Returns whether a row of a named type is certain to have the attributes of `now`.
-fn has_newest_attributes(row_type: &RowType, data_type: DataType, then: &Catalog, now: &Catalog) -> bool {
-    let Some(object) = row_type.relation else { return false };
-    let fits = |catalog: &Catalog| {
-        catalog.row_type(data_type).is_some_and(|own| own.relation == Some(object) && own.columns == row_type.columns)
-    };
-    // After an attribute has been dropped and added again, an old row looks like a new one.
-    is_kept(object, then, now) || fits(now) && !fits(then)
-}
+    fn is_object_unchanged(&self, object: Oid) -> bool {
+        !self.has_undone_ddl && self.then.attributes(object) == self.now.attributes(object)
+    }
 
-/// Adds to `types` the user-defined types of a row's fields, and of the fields of the anonymous rows inside it at any depth.
-fn add_nested_types(value: &Datum, types: &mut Vec<DataType>) {
-    match value {
-        Datum::Record(row) => {
-            for ((_, data_type), field) in row.row_type.columns.iter().zip(&row.values) {
-                if data_type.is_pseudo_record() {
-                    add_nested_types(field, types);
-                } else if data_type.custom != 0 && !types.contains(data_type) {
-                    types.push(*data_type);
-                }
+    fn is_type_unchanged(&self, data_type: DataType) -> bool {
+        data_type.custom == 0 || self.now.objects_in([data_type]).iter().all(|object| self.is_object_unchanged(*object))
+    }
+
+    /// The type `record` does not name the type of its value, so the value itself is asked. Its shape does not show what the anonymous
+    /// rows inside it hold, so these count as changed.
+    fn is_shape_unchanged(&self, value: &Datum) -> bool {
+        let is_unchanged = |data_type: DataType| !data_type.is_pseudo_record() && self.is_type_unchanged(data_type);
+        match value {
+            Datum::Array(array) => is_unchanged(array.element),
+            Datum::Record(row) => {
+                row.row_type.relation.is_none_or(|object| self.is_object_unchanged(object))
+                    && row.row_type.columns.iter().all(|(_, data_type)| is_unchanged(*data_type))
             }
+            _ => true,
         }
-        Datum::Array(array) if array.element.is_pseudo_record() => {
-            array.elements.iter().for_each(|element| add_nested_types(element, types));
+    }
+
+    /// Returns whether a plan is certain to find the fields of every row in a value.
+    fn is_readable(&self, value: &Datum, data_type: DataType) -> bool {
+        if !data_type.is_pseudo_record() && self.is_type_unchanged(data_type) {
+            return true;
         }
-        _ => {}
+        match value {
+            Datum::Null => true,
+            Datum::Array(array) => array.elements.iter().all(|element| self.is_readable(element, array.element)),
+            Datum::Record(row) => {
+                let named = || self.now.row_type(data_type)?.relation;
+                let mut fields = row.values.iter().zip(&row.row_type.columns);
+                row.row_type.relation.or_else(named).is_none_or(|object| self.has_positions_of(&row.row_type, object))
+                    && fields.all(|(field, (_, field_type))| self.is_readable(field, *field_type))
+            }
+            // A range of rows is not searched.
+            _ => are_kept(&[data_type], &self.then, &self.now),
+        }
+    }
+
+    /// Returns whether each field of a row is certain to be the attribute that an object now has in that position.
+    fn has_positions_of(&self, row_type: &RowType, object: Oid) -> bool {
+        if self.is_object_unchanged(object) {
+            return true;
+        }
+        let old = self.then.attributes(object).unwrap_or_default();
+        let new = self.now.attributes(object).unwrap_or_default();
+        let is_dropped = |number: usize| new.iter().all(|(own, ..)| *own != number);
+        let mut fields = row_type.columns.iter().zip(&new).enumerate();
+        fields.all(|(at, ((name, data_type), (number, new_name, new_type)))| {
+            let had_name = old.get(at).is_some_and(|(own, old_name, _)| own == number && old_name == name);
+            // After an attribute has been dropped and added again, an old field can look like a new one.
+            let is_dropped_namesake = |(own, old_name, old_type): &Attribute<'_>| {
+                old_name == name && old_type.same_type(*data_type) && is_dropped(*own)
+            };
+            let has_name = name == new_name && !old.iter().skip(at).any(is_dropped_namesake);
+            data_type.same_type(*new_type) && (had_name || has_name)
+        })
     }
 }
 

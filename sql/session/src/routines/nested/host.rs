@@ -132,8 +132,7 @@ impl Host for Nested<'_> {
 
     fn has_same_fields(&self, statement: &Handle, rows: &[Datum]) -> Result<bool> {
         let statement = statement_of(statement);
-        let Some((then, now)) = self.catalogs_of_rows(statement)? else { return Ok(true) };
-        Ok(alluvium_plpgsql::has_same_fields(&statement.types, rows, &then, &now))
+        Ok(self.row_versions(statement)?.is_none_or(|versions| versions.are_unchanged(&statement.types, rows)))
     }
 
     fn run(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>> {

@@ -24,7 +24,7 @@ use alluvium_monitoring::statement_statistics::Shaped;
 use alluvium_planner::StatementKind;
 use alluvium_planner::dependencies::PlanEnvironment;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_plpgsql::{Host, require_readable};
+use alluvium_plpgsql::{Host, RowVersions};
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, Datum, Row};
@@ -136,6 +136,8 @@ pub(crate) struct Nested<'s> {
     seen: (u64, Option<Arc<Catalog>>),
     /// The catalog at the beginning of the call, whose row types the arguments and variables have.
     first_catalog: Option<Arc<Catalog>>,
+    /// Whether the catalog has changed during a rollback in this call. The variables keep the rows that were made before it.
+    has_undone_ddl: bool,
     /// Counts the changes of `eval`.
     generation: u64,
     /// The plan environment, if it has been requested since `eval` last changed.
@@ -169,6 +171,7 @@ impl<'s> Nested<'s> {
             environment: None,
             subtransactions: Vec::new(),
             first_catalog: seen.1.clone(),
+            has_undone_ddl: false,
             seen,
             generation: 0,
         }
@@ -300,18 +303,18 @@ impl<'s> Nested<'s> {
     /// Fails with 40001 if a statement would misread a parameter, because its row type has changed since the call began. A wait
     /// for a lock can bring such a change, so this follows the locks.
     fn require_readable_rows(&self, statement: &NestedStatement, values: &[Datum]) -> Result<()> {
-        let Some((then, now)) = self.catalogs_of_rows(statement)? else { return Ok(()) };
-        require_readable(&statement.types, values, &then, &now)
+        self.row_versions(statement)?.map_or(Ok(()), |versions| versions.require_readable(&statement.types, values))
     }
 
-    /// Returns the catalog of the call's beginning and the present one, if they differ and the statement takes rows as parameters.
-    fn catalogs_of_rows(&self, statement: &NestedStatement) -> Result<Option<(Arc<Catalog>, Arc<Catalog>)>> {
+    /// Returns the versions of the row types, if the statement takes rows as parameters and the catalog has changed during the call.
+    fn row_versions(&self, statement: &NestedStatement) -> Result<Option<RowVersions>> {
         if statement.types.iter().all(|data_type| data_type.base != BaseType::Record) {
             return Ok(None);
         }
         let then = Host::first_catalog(self)?;
         let now = self.runner.context.catalog()?;
-        Ok((!Arc::ptr_eq(&then, &now)).then_some((then, now)))
+        let has_undone_ddl = self.has_undone_ddl;
+        Ok((has_undone_ddl || !Arc::ptr_eq(&then, &now)).then_some(RowVersions { then, now, has_undone_ddl }))
     }
 
     /// Records the session's portals for `pg_cursors`, if the plan reads that view.
@@ -360,9 +363,16 @@ impl<'s> Nested<'s> {
         }
         if !keep {
             self.runner.context.rollback_to(&savepoint);
-            self.refresh();
+            self.refresh_after_rollback();
         }
         self.runner.context.release(&savepoint);
+    }
+
+    /// Calls [`Nested::refresh`], and notes whether the rollback has changed the catalog.
+    fn refresh_after_rollback(&mut self) {
+        let before = self.seen.1.clone();
+        self.refresh();
+        self.has_undone_ddl |= before.as_ref().map(Arc::as_ptr) != self.seen.1.as_ref().map(Arc::as_ptr);
     }
 }
 

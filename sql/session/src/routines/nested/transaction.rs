@@ -23,7 +23,11 @@ impl Nested<'_> {
             }));
         }
         let restarted = session.restart_transaction(commit, chain);
-        self.refresh();
+        if commit && restarted.is_ok() {
+            self.refresh();
+        } else {
+            self.refresh_after_rollback();
+        }
         restarted
     }
 }
