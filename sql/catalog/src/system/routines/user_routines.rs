@@ -112,7 +112,7 @@ fn counterpart(
         Some((PG_CATALOG_OID, symbol)) => operator_oids(symbol, operands).map(|found| found.oid),
         Some(named) => fitting.find(|other| is(other, named)).map(|other| other.oid),
         None => {
-            // The other operator may have named this one before it existed, when nobody's ownership could be checked.
+            // A link may name an operator that does not exist yet, so CREATE OPERATOR cannot check who owns that operator.
             let mut trusted =
                 fitting.filter(|other| other.owner == operator.owner || catalog.is_superuser(other.owner));
             trusted.find(|other| link(&other.hints).is_some_and(|named| is(operator, named))).map(|other| other.oid)
