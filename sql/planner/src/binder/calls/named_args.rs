@@ -1,8 +1,9 @@
-//! Named arguments, as in `make_interval(days => 10)`: reordered to match the signature. They are supported for the
-//! functions that PostgreSQL's documentation calls this way.
+//! Named arguments, as in `make_interval(days => 10)`: reordered to match the signature. Every built-in function whose
+//! parameters have names in PostgreSQL must be listed here. Otherwise, a user's routine can capture a call with these names.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{Argument, Expr, ExprKind, Literal, Pos};
+use alluvium_types::DataType;
 use alluvium_types::functions::extensions::amcheck;
 
 /// Names of a function's arguments in order, and whether a missing one is zero.
@@ -43,6 +44,69 @@ const SIGNATURES: &[(&str, &[&str], bool)] = &[
     ("jsonb_object_agg", &["key", "value"], false),
     ("array_sort", &["array", "descending", "nulls_first"], false),
     ("uuidv7", &["shift"], false),
+    ("aclexplode", &["acl"], false),
+    ("cursor_to_xml", &["cursor", "count", "nulls", "tableforest", "targetns"], false),
+    ("cursor_to_xmlschema", &["cursor", "nulls", "tableforest", "targetns"], false),
+    ("database_to_xml", &["nulls", "tableforest", "targetns"], false),
+    ("database_to_xml_and_xmlschema", &["nulls", "tableforest", "targetns"], false),
+    ("database_to_xmlschema", &["nulls", "tableforest", "targetns"], false),
+    ("json_array_elements", &["from_json"], false),
+    ("json_array_elements_text", &["from_json"], false),
+    ("json_each", &["from_json"], false),
+    ("json_each_text", &["from_json"], false),
+    ("json_extract_path", &["from_json", "path_elems"], false),
+    ("json_extract_path_text", &["from_json", "path_elems"], false),
+    ("json_object_agg_strict", &["key", "value"], false),
+    ("json_object_agg_unique", &["key", "value"], false),
+    ("json_object_agg_unique_strict", &["key", "value"], false),
+    ("json_populate_record", &["base", "from_json", "use_json_as_text"], false),
+    ("json_populate_recordset", &["base", "from_json", "use_json_as_text"], false),
+    ("jsonb_array_elements", &["from_json"], false),
+    ("jsonb_array_elements_text", &["from_json"], false),
+    ("jsonb_each", &["from_json"], false),
+    ("jsonb_each_text", &["from_json"], false),
+    ("jsonb_extract_path", &["from_json", "path_elems"], false),
+    ("jsonb_extract_path_text", &["from_json", "path_elems"], false),
+    ("jsonb_object_agg_strict", &["key", "value"], false),
+    ("jsonb_object_agg_unique", &["key", "value"], false),
+    ("jsonb_object_agg_unique_strict", &["key", "value"], false),
+    ("pg_create_physical_replication_slot", &["slot_name", "immediately_reserve", "temporary"], false),
+    ("pg_extension_update_paths", &["name"], false),
+    ("pg_get_acl", &["classid", "objid", "objsubid"], false),
+    ("pg_get_object_address", &["type", "object_names", "object_args"], false),
+    ("pg_get_publication_tables", &["pubname"], false),
+    ("pg_get_sequence_data", &["sequence_oid"], false),
+    ("pg_identify_object", &["classid", "objid", "objsubid"], false),
+    ("pg_identify_object_as_address", &["classid", "objid", "objsubid"], false),
+    ("pg_input_error_info", &["value", "type_name"], false),
+    ("pg_options_to_table", &["options_array"], false),
+    ("pg_partition_ancestors", &["partitionid"], false),
+    ("pg_partition_tree", &["rootrelid"], false),
+    ("pg_restore_attribute_stats", &["kwargs"], false),
+    ("pg_restore_relation_stats", &["kwargs"], false),
+    ("pg_sequence_parameters", &["sequence_oid"], false),
+    ("pg_stat_file", &["filename", "missing_ok"], false),
+    ("pg_stat_get_activity", &["pid"], false),
+    ("pg_stat_reset_shared", &["target"], false),
+    ("pg_terminate_backend", &["pid", "timeout"], false),
+    ("pg_xact_commit_timestamp_origin", &["xid"], false),
+    ("query_to_xml", &["query", "nulls", "tableforest", "targetns"], false),
+    ("query_to_xml_and_xmlschema", &["query", "nulls", "tableforest", "targetns"], false),
+    ("query_to_xmlschema", &["query", "nulls", "tableforest", "targetns"], false),
+    ("schema_to_xml", &["schema", "nulls", "tableforest", "targetns"], false),
+    ("schema_to_xml_and_xmlschema", &["schema", "nulls", "tableforest", "targetns"], false),
+    ("schema_to_xmlschema", &["schema", "nulls", "tableforest", "targetns"], false),
+    ("table_to_xml", &["tbl", "nulls", "tableforest", "targetns"], false),
+    ("table_to_xml_and_xmlschema", &["tbl", "nulls", "tableforest", "targetns"], false),
+    ("table_to_xmlschema", &["tbl", "nulls", "tableforest", "targetns"], false),
+    ("ts_debug", &["config", "document"], false),
+    ("ts_debug", &["document"], false),
+    ("ts_parse", &["parser_name", "txt"], false),
+    ("ts_parse", &["parser_oid", "txt"], false),
+    ("ts_stat", &["query", "weights"], false),
+    ("ts_token_type", &["parser_name"], false),
+    ("ts_token_type", &["parser_oid"], false),
+    ("unnest", &["tsvector"], false),
     ("bt_index_check", &["index", "heapallindexed", "checkunique"], false),
     ("bt_index_parent_check", &["index", "heapallindexed", "rootdescend", "checkunique"], false),
     ("gin_index_check", &["index"], false),
@@ -84,6 +148,16 @@ fn default_of(name: &str) -> Option<&'static Expr> {
         "on_error_stop" | "check_toast" | "temporary" | "twophase" | "pretty_bool" => Some(&FALSE),
         "skip" => Some(&SKIP_NONE),
         "startblock" => Some(&NULL),
+        _ => None,
+    }
+}
+
+/// Returns the type of a parameter whose position belongs to another parameter in another overload of the function.
+pub(crate) fn type_of_parameter(function: &str, parameter: &str) -> Option<DataType> {
+    match (function, parameter) {
+        ("regexp_replace", "start") => Some(DataType::INT4),
+        ("regexp_replace", "flags") | ("ts_parse" | "ts_token_type", "parser_name") => Some(DataType::TEXT),
+        ("ts_parse" | "ts_token_type", "parser_oid") => Some(DataType::OID),
         _ => None,
     }
 }

@@ -68,11 +68,13 @@ pub(super) fn is_positional(call: &ast::Call) -> bool {
 
 /// Returns the types that a signature of PostgreSQL declares for `count` positional arguments, or `None` if it takes another number.
 fn spread(name: &str, mut declared: Vec<DataType>, count: usize) -> Option<Vec<DataType>> {
-    let is_variadic = takes_variadic_array(name, declared.len())
-        || variadic_function(name).is_some_and(|function| function.args().len() == declared.len());
+    // The options of the functions that read a slot may be omitted.
+    let may_be_empty = takes_variadic_array(name, declared.len());
+    let is_variadic =
+        may_be_empty || variadic_function(name).is_some_and(|function| function.args().len() == declared.len());
     // A signature shows a VARIADIC parameter as an array, but a call without the keyword passes its elements.
     if is_variadic
-        && declared.len() <= count
+        && declared.len() <= count + usize::from(may_be_empty)
         && let Some(element) = declared.last().and_then(|array| array.element())
     {
         declared.pop();
@@ -163,8 +165,12 @@ impl<'c> Binder<'c> {
         } else {
             builtin.aggregate(&given)?.function.args().to_vec()
         };
-        // The last parameter of a variadic function stands for all further arguments.
-        Ok(positions.iter().map(|at| declared.get(*at).or(declared.last()).copied()).collect())
+        let declared_type = |(arg, at): (&ast::Argument, &usize)| {
+            let by_name = arg.name.as_ref().and_then(|parameter| named_args::type_of_parameter(name, &parameter.name));
+            // The last parameter of a variadic function stands for all further arguments.
+            by_name.or(declared.get(*at).or(declared.last()).copied())
+        };
+        Ok(call.args.iter().zip(&positions).map(declared_type).collect())
     }
 
     /// Returns the argument types of PostgreSQL's functions with a name, whether or not the registry has them.
