@@ -20,8 +20,11 @@ pub fn require_same_fields(types: &[DataType], then: &Catalog, now: &Catalog) ->
 
 /// Returns whether the fields of all rows in these types, at any depth, have kept their positions and types.
 fn are_kept(types: &[DataType], then: &Catalog, now: &Catalog) -> bool {
-    let is_kept =
-        |object: &Oid| attribute_pairs(*object, then, now).all(|(old, new)| old.0 == new.0 && old.2.same_type(new.2));
+    let is_kept = |object: &Oid| {
+        then.attributes(*object).zip(now.attributes(*object)).is_none_or(|(old, new)| {
+            old.len() <= new.len() && old.iter().zip(&new).all(|(old, new)| old.0 == new.0 && old.2.same_type(new.2))
+        })
+    };
     then.objects_in(types.iter().copied()).iter().all(is_kept)
 }
 
@@ -95,19 +98,29 @@ impl RowVersions {
             return true;
         }
         let old = self.then.attributes(object).unwrap_or_default();
-        let new = self.now.attributes(object).unwrap_or_default();
-        let is_dropped = |number: usize| new.iter().all(|(own, ..)| *own != number);
-        let mut fields = row_type.columns.iter().zip(&new).enumerate();
-        fields.all(|(at, ((name, data_type), (number, new_name, new_type)))| {
-            let had_name = old.get(at).is_some_and(|(own, old_name, _)| own == number && old_name == name);
-            // After an attribute has been dropped and added again, an old field can look like a new one.
-            let is_dropped_namesake = |(own, old_name, old_type): &Attribute<'_>| {
-                old_name == name && old_type.same_type(*data_type) && is_dropped(*own)
-            };
-            let has_name = name == new_name && !old.iter().skip(at).any(is_dropped_namesake);
-            data_type.same_type(*new_type) && (had_name || has_name)
-        })
+        // No plan reads the rows of a dropped object by position.
+        let Some(new) = self.now.attributes(object) else { return true };
+        let fields = || row_type.columns.iter().map(|(name, data_type)| (name.as_str(), *data_type));
+        let has_types_of =
+            |attributes: &[Attribute<'_>]| fields().zip(attributes).all(|(field, own)| field.1.same_type(own.2));
+        let is_version = |attributes: &[Attribute<'_>]| {
+            names(row_type).eq(attributes.iter().map(|(_, name, _)| *name)) && has_types_of(attributes)
+        };
+        let is_in_place = row_type.columns.len() <= unmoved_attributes(&old, &new) && has_types_of(&new);
+        if is_version(&old) {
+            // After an attribute has been dropped and added again, an old row also looks like a new one.
+            return is_in_place;
+        }
+        is_version(&new) || is_in_place && !self.has_undone_ddl
     }
+}
+
+/// Returns the number of leading attributes whose positions have been the same in every version between `old` and `new`.
+fn unmoved_attributes(old: &[Attribute<'_>], new: &[Attribute<'_>]) -> usize {
+    // A gap in the numbers of the added attributes shows that another one has been added and dropped.
+    let first_added = old.last().map_or(0, |(number, ..)| number + 1);
+    let expected = old.iter().map(|(number, ..)| *number).chain(first_added..);
+    expected.zip(new).take_while(|(number, (own, ..))| number == own).count()
 }
 
 /// Fails with 40001 if an argument has the fields of another version of its parameter's type in other positions. The caller may have
