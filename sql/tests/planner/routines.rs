@@ -50,3 +50,25 @@ fn routines_are_quick_only_if_inlined_and_leakproof_only_if_declared_so() {
         assert_eq!(stays_above(condition), leaks, "{condition}");
     }
 }
+
+#[test]
+fn no_routine_captures_a_named_call_that_postgres_gives_to_a_builtin_function() {
+    let engine = Engine::new();
+    for line in include_str!("../../planner/src/binder/calls/reserved_names.txt").lines() {
+        let (name, signature) = line.split_once(' ').unwrap();
+        let mut parameters = Vec::new();
+        let mut arguments = Vec::new();
+        for text in signature.split(' ') {
+            let (parameter, data_type) = text.trim_end_matches(['?', '.']).split_once(':').unwrap();
+            let keyword = if text.ends_with("...") { "variadic" } else { "" };
+            parameters.push(format!("{keyword} \"{parameter}\" {data_type}"));
+            arguments.push(format!("{keyword} \"{parameter}\" => null::{}", data_type.replace("anyelement", "int")));
+        }
+        let parameters = parameters.join(", ");
+        let created =
+            engine.show(&format!("create function {name}({parameters}) returns int language sql as 'select 1'"));
+        assert!(!created.starts_with("ERROR"), "{line}: {created}");
+        let answer = engine.show(&format!("select {name}({})", arguments.join(", ")));
+        assert!(answer.contains("with named arguments is not supported"), "{line}: {answer}");
+    }
+}

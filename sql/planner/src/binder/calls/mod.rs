@@ -6,6 +6,7 @@ pub(crate) mod hypothetical;
 pub(crate) mod named_args;
 pub(crate) mod overloads;
 mod precedence;
+mod reserved_names;
 pub(crate) mod resolve;
 pub(crate) mod routine_call;
 pub(crate) mod routine_choice;

@@ -15,8 +15,8 @@ use alluvium_types::functions::system::replication::takes_variadic_array;
 use alluvium_types::functions::{FunctionKind, Overloads, Routine};
 use alluvium_types::{BaseType, Category, DataType};
 
-use super::named_args;
 use super::routine_choice::{Fitting, is_exact};
+use super::{named_args, reserved_names};
 use crate::binder::Binder;
 
 /// The kind of function that PostgreSQL would choose for a call.
@@ -98,7 +98,9 @@ impl<'c> Binder<'c> {
         let name = &call.name.0.name;
         let builtins_at = visible.builtins_at.filter(|_| call.name.0.schema().is_none())?;
         let target = self.type_of_call(name);
-        if first_exact.is_some_and(|at| at < builtins_at) || target.is_none() && !is_builtin_name(name) {
+        let by_names = if is_positional(call) { Vec::new() } else { reserved_names::declared_types(call) };
+        let is_builtin = target.is_some() || is_builtin_name(name) || !by_names.is_empty();
+        if first_exact.is_some_and(|at| at < builtins_at) || !is_builtin {
             return None;
         }
         let select = |reserved: Vec<Vec<DataType>>| match first_exact {
@@ -108,11 +110,13 @@ impl<'c> Binder<'c> {
         };
         if !is_positional(call) {
             // The ordinary selection offers no built-in function to such a call, so a user's routine must be the best to be chosen.
-            return match self.declared_as_written(call, types) {
-                Ok(declared) => matches!(select(vec![declared?]), Selected::Builtin | Selected::Neither),
-                Err(error) => error.state() == SqlState::AMBIGUOUS_FUNCTION,
-            }
-            .then_some(Precedence::Builtin);
+            let reserved = match self.declared_as_written(call, types) {
+                Ok(Some(declared)) => vec![declared],
+                Err(error) if error.state() == SqlState::AMBIGUOUS_FUNCTION => return Some(Precedence::Builtin),
+                _ if by_names.is_empty() => return None,
+                _ => by_names,
+            };
+            return matches!(select(reserved), Selected::Builtin | Selected::Neither).then_some(Precedence::Builtin);
         }
         let reserved = self.signatures_of_postgres(name).filter_map(|declared| spread(name, declared, types.len()));
         match select(reserved.collect()) {

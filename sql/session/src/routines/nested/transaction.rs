@@ -23,11 +23,7 @@ impl Nested<'_> {
             }));
         }
         let restarted = session.restart_transaction(commit, chain);
-        if commit && restarted.is_ok() {
-            self.refresh();
-        } else {
-            self.refresh_after_rollback();
-        }
+        self.refresh();
         restarted
     }
 }
