@@ -20,25 +20,25 @@ pub fn require_same_fields(types: &[DataType], then: &Catalog, now: &Catalog) ->
 
 /// Returns whether the fields of all rows in these types, at any depth, have kept their positions and types.
 fn are_kept(types: &[DataType], then: &Catalog, now: &Catalog) -> bool {
-    let is_kept = |object: &Oid| {
-        then.attributes(*object).zip(now.attributes(*object)).is_none_or(|(old, new)| {
-            old.len() <= new.len() && old.iter().zip(&new).all(|(old, new)| old.0 == new.0 && old.2.same_type(new.2))
-        })
-    };
-    then.objects_in(types.iter().copied()).iter().all(is_kept)
+    let objects = then.objects_in(types.iter().copied());
+    let mut versions = objects.iter().filter_map(|object| then.attributes(*object).zip(now.attributes(*object)));
+    versions.all(|(old, new)| is_kept(&old, &new))
 }
 
-/// What a call knows about the versions of the row types that its values can have.
-pub struct RowVersions {
-    /// The catalog at the beginning of the call.
-    pub then: Arc<Catalog>,
+/// Returns whether each `old` attribute still has its position and its type.
+fn is_kept(old: &[Attribute<'_>], new: &[Attribute<'_>]) -> bool {
+    old.len() <= new.len() && old.iter().zip(new).all(|(old, new)| old.0 == new.0 && old.2.same_type(new.2))
+}
+
+/// The versions of the row types that the values of a call can have.
+pub struct RowVersions<'a> {
+    /// The catalogs that the call has seen before the present one. They include those whose changes were rolled back.
+    pub earlier: Vec<&'a Catalog>,
     /// The catalog with which SQL is planned.
     pub now: Arc<Catalog>,
-    /// Whether the call has rolled back a change of the catalog. A row can then have attributes that neither catalog shows.
-    pub has_undone_ddl: bool,
 }
 
-impl RowVersions {
+impl RowVersions<'_> {
     /// Returns whether no row type has changed that these `types` name, or that a value with the shape of one of `values` can hold.
     pub fn are_unchanged(&self, types: &[DataType], values: &[Datum]) -> bool {
         types.iter().all(|data_type| self.is_type_unchanged(*data_type))
@@ -52,7 +52,12 @@ impl RowVersions {
     }
 
     fn is_object_unchanged(&self, object: Oid) -> bool {
-        !self.has_undone_ddl && self.then.attributes(object) == self.now.attributes(object)
+        // No plan reads the rows of a dropped object by position.
+        self.now.attributes(object).is_none_or(|new| self.earlier_versions(object).all(|old| old == new))
+    }
+
+    fn earlier_versions(&self, object: Oid) -> impl Iterator<Item = Vec<Attribute<'_>>> {
+        self.earlier.iter().filter_map(move |catalog| catalog.attributes(object))
     }
 
     fn is_type_unchanged(&self, data_type: DataType) -> bool {
@@ -88,39 +93,26 @@ impl RowVersions {
                     && fields.all(|(field, (_, field_type))| self.is_readable(field, *field_type))
             }
             // A range of rows is not searched.
-            _ => are_kept(&[data_type], &self.then, &self.now),
+            _ => self.earlier.iter().all(|then| are_kept(&[data_type], then, &self.now)),
         }
     }
 
     /// Returns whether each field of a row is certain to be the attribute that an object now has in that position.
     fn has_positions_of(&self, row_type: &RowType, object: Oid) -> bool {
-        if self.is_object_unchanged(object) {
-            return true;
-        }
-        let old = self.then.attributes(object).unwrap_or_default();
-        // No plan reads the rows of a dropped object by position.
         let Some(new) = self.now.attributes(object) else { return true };
-        let fields = || row_type.columns.iter().map(|(name, data_type)| (name.as_str(), *data_type));
-        let has_types_of =
-            |attributes: &[Attribute<'_>]| fields().zip(attributes).all(|(field, own)| field.1.same_type(own.2));
-        let is_version = |attributes: &[Attribute<'_>]| {
-            names(row_type).eq(attributes.iter().map(|(_, name, _)| *name)) && has_types_of(attributes)
+        let is_like_row = |version: &[Attribute<'_>]| {
+            let mut pairs = version.iter().zip(&row_type.columns);
+            version.len() == row_type.columns.len()
+                && pairs.all(|((_, name, data_type), field)| *name == field.0 && data_type.same_type(field.1))
         };
-        let is_in_place = row_type.columns.len() <= unmoved_attributes(&old, &new) && has_types_of(&new);
-        if is_version(&old) {
-            // After an attribute has been dropped and added again, an old row also looks like a new one.
-            return is_in_place;
-        }
-        is_version(&new) || is_in_place && !self.has_undone_ddl
+        // A row shows only the names and types of its fields, so it may belong to every version that has them.
+        let is_known = is_like_row(&new) || self.earlier_versions(object).any(|old| is_like_row(&old));
+        let mut possible = self.earlier_versions(object).filter(|old| !is_known || is_like_row(old));
+        // A row of an unknown version must at least have the right types.
+        let may_fit = row_type.columns.len() <= new.len()
+            && row_type.columns.iter().zip(&new).all(|(field, own)| field.1.same_type(own.2));
+        possible.all(|old| is_kept(&old, &new)) && (is_known || may_fit || self.is_object_unchanged(object))
     }
-}
-
-/// Returns the number of leading attributes whose positions have been the same in every version between `old` and `new`.
-fn unmoved_attributes(old: &[Attribute<'_>], new: &[Attribute<'_>]) -> usize {
-    // A gap in the numbers of the added attributes shows that another one has been added and dropped.
-    let first_added = old.last().map_or(0, |(number, ..)| number + 1);
-    let expected = old.iter().map(|(number, ..)| *number).chain(first_added..);
-    expected.zip(new).take_while(|(number, (own, ..))| number == own).count()
 }
 
 /// Fails with 40001 if an argument has the fields of another version of its parameter's type in other positions. The caller may have

@@ -24,7 +24,7 @@ use alluvium_monitoring::statement_statistics::Shaped;
 use alluvium_planner::StatementKind;
 use alluvium_planner::dependencies::PlanEnvironment;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_plpgsql::{Host, RowVersions};
+use alluvium_plpgsql::RowVersions;
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, Datum, Row};
@@ -117,6 +117,9 @@ impl NestedRows {
     }
 }
 
+/// The maximum number of catalogs that a call keeps, to recognize the rows that it has made before a change of their types.
+const MAX_EARLIER_CATALOGS: usize = 32;
+
 /// The environment in which the statements of one routine call or DO block run.
 pub(crate) struct Nested<'s> {
     pub runner: Runner,
@@ -136,8 +139,8 @@ pub(crate) struct Nested<'s> {
     seen: (u64, Option<Arc<Catalog>>),
     /// The catalog at the beginning of the call, whose row types the arguments and variables have.
     first_catalog: Option<Arc<Catalog>>,
-    /// Whether the catalog has changed during a rollback in this call. The variables keep the rows that were made before it.
-    has_undone_ddl: bool,
+    /// The catalogs that this call has seen before that of `seen`, oldest first. The variables can hold rows of each of them.
+    earlier_catalogs: Vec<Arc<Catalog>>,
     /// Counts the changes of `eval`.
     generation: u64,
     /// The plan environment, if it has been requested since `eval` last changed.
@@ -171,7 +174,7 @@ impl<'s> Nested<'s> {
             environment: None,
             subtransactions: Vec::new(),
             first_catalog: seen.1.clone(),
-            has_undone_ddl: false,
+            earlier_catalogs: Vec::new(),
             seen,
             generation: 0,
         }
@@ -208,7 +211,15 @@ impl<'s> Nested<'s> {
         }
         let context = &self.runner.context;
         let now = (context.settings().changes(), context.catalog().ok());
-        if changed || now.0 != self.seen.0 || now.1.as_ref().map(Arc::as_ptr) != self.seen.1.as_ref().map(Arc::as_ptr) {
+        let is_new_catalog = now.1.as_ref().map(Arc::as_ptr) != self.seen.1.as_ref().map(Arc::as_ptr);
+        if is_new_catalog {
+            // The first catalog is never forgotten, because the arguments and the declared variables have its row types.
+            if self.earlier_catalogs.len() == MAX_EARLIER_CATALOGS {
+                self.earlier_catalogs.remove(1);
+            }
+            self.earlier_catalogs.extend(self.seen.1.take());
+        }
+        if changed || now.0 != self.seen.0 || is_new_catalog {
             self.eval = eval_context(&self.runner, self.eval.statement_timestamp_us, &self.snapshot);
             (self.seen, self.generation, self.environment) = (now, self.generation + 1, None);
         }
@@ -307,14 +318,15 @@ impl<'s> Nested<'s> {
     }
 
     /// Returns the versions of the row types, if the statement takes rows as parameters and the catalog has changed during the call.
-    fn row_versions(&self, statement: &NestedStatement) -> Result<Option<RowVersions>> {
+    fn row_versions(&self, statement: &NestedStatement) -> Result<Option<RowVersions<'_>>> {
         if statement.types.iter().all(|data_type| data_type.base != BaseType::Record) {
             return Ok(None);
         }
-        let then = Host::first_catalog(self)?;
         let now = self.runner.context.catalog()?;
-        let has_undone_ddl = self.has_undone_ddl;
-        Ok((has_undone_ddl || !Arc::ptr_eq(&then, &now)).then_some(RowVersions { then, now, has_undone_ddl }))
+        // The catalog may have changed since the last refresh.
+        let seen = self.earlier_catalogs.iter().chain(&self.seen.1);
+        let earlier = Vec::from_iter(seen.filter(|catalog| !Arc::ptr_eq(catalog, &now)).map(Arc::as_ref));
+        Ok((!earlier.is_empty()).then_some(RowVersions { earlier, now }))
     }
 
     /// Records the session's portals for `pg_cursors`, if the plan reads that view.
@@ -363,16 +375,9 @@ impl<'s> Nested<'s> {
         }
         if !keep {
             self.runner.context.rollback_to(&savepoint);
-            self.refresh_after_rollback();
+            self.refresh();
         }
         self.runner.context.release(&savepoint);
-    }
-
-    /// Calls [`Nested::refresh`], and notes whether the rollback has changed the catalog.
-    fn refresh_after_rollback(&mut self) {
-        let before = self.seen.1.clone();
-        self.refresh();
-        self.has_undone_ddl |= before.as_ref().map(Arc::as_ptr) != self.seen.1.as_ref().map(Arc::as_ptr);
     }
 }
 
