@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Catalog, Oid};
-use alluvium_types::{DataType, Datum, Record, RowType};
+use alluvium_types::{BaseType, DataType, Datum, Record, RowType};
 
 use crate::convert::{NULL, fields_of};
 use crate::interpreter::Typed;
@@ -34,6 +34,8 @@ fn is_kept(old: &[Attribute<'_>], new: &[Attribute<'_>]) -> bool {
 pub struct RowVersions<'a> {
     /// The catalogs that the call has seen before the present one. They include those whose changes were rolled back.
     pub earlier: Vec<&'a Catalog>,
+    /// Whether `earlier` lacks no catalog. It lacks those that the call has forgotten, and those that only a routine below it has seen.
+    pub is_complete: bool,
     /// The catalog with which SQL is planned.
     pub now: Arc<Catalog>,
 }
@@ -47,13 +49,19 @@ impl RowVersions<'_> {
 
     /// Fails with 40001 if a plan would misread one of `values`, which have the `types` in the same order.
     pub fn require_readable(&self, types: &[DataType], values: &[Datum]) -> Result<()> {
+        let mut accepted = Vec::new();
         let mut typed = values.iter().zip(types);
-        if typed.all(|(value, data_type)| self.is_readable(value, *data_type)) { Ok(()) } else { Err(changed()) }
+        if typed.all(|(value, data_type)| self.is_readable(value, *data_type, &mut accepted)) {
+            Ok(())
+        } else {
+            Err(changed())
+        }
     }
 
     fn is_object_unchanged(&self, object: Oid) -> bool {
         // No plan reads the rows of a dropped object by position.
-        self.now.attributes(object).is_none_or(|new| self.earlier_versions(object).all(|old| old == new))
+        let is_same = |new: Vec<Attribute<'_>>| self.earlier_versions(object).all(|old| old == new);
+        self.is_complete && self.now.attributes(object).is_none_or(is_same)
     }
 
     fn earlier_versions(&self, object: Oid) -> impl Iterator<Item = Vec<Attribute<'_>>> {
@@ -61,7 +69,10 @@ impl RowVersions<'_> {
     }
 
     fn is_type_unchanged(&self, data_type: DataType) -> bool {
-        data_type.custom == 0 || self.now.objects_in([data_type]).iter().all(|object| self.is_object_unchanged(*object))
+        let may_hold_rows =
+            data_type.custom != 0 && (data_type.base == BaseType::Record || data_type.base.is_custom_range());
+        !may_hold_rows
+            || self.is_complete && self.now.objects_in([data_type]).iter().all(|own| self.is_object_unchanged(*own))
     }
 
     /// The type `record` does not name the type of its value, so the value itself is asked. Its shape does not show what the anonymous
@@ -78,19 +89,29 @@ impl RowVersions<'_> {
         }
     }
 
-    /// Returns whether a plan is certain to find the fields of every row in a value.
-    fn is_readable(&self, value: &Datum, data_type: DataType) -> bool {
+    /// Returns whether a plan is certain to find the fields of every row in a value. `accepted` collects the row types that have passed,
+    /// so that the elements of a large array are not compared one by one.
+    fn is_readable(&self, value: &Datum, data_type: DataType, accepted: &mut Vec<Arc<RowType>>) -> bool {
         if !data_type.is_pseudo_record() && self.is_type_unchanged(data_type) {
             return true;
         }
         match value {
             Datum::Null => true,
-            Datum::Array(array) => array.elements.iter().all(|element| self.is_readable(element, array.element)),
+            Datum::Array(array) => {
+                array.elements.iter().all(|element| self.is_readable(element, array.element, accepted))
+            }
             Datum::Record(row) => {
+                let row_type = &row.row_type;
                 let named = || self.now.row_type(data_type)?.relation;
-                let mut fields = row.values.iter().zip(&row.row_type.columns);
-                row.row_type.relation.or_else(named).is_none_or(|object| self.has_positions_of(&row.row_type, object))
-                    && fields.all(|(field, (_, field_type))| self.is_readable(field, *field_type))
+                if !accepted.contains(row_type) {
+                    if row_type.relation.or_else(named).is_some_and(|object| !self.has_positions_of(row_type, object)) {
+                        return false;
+                    }
+                    // A row without a relation has been judged only for this declared type.
+                    accepted.extend(row_type.relation.map(|_| row_type.clone()));
+                }
+                let mut fields = row.values.iter().zip(&row_type.columns);
+                fields.all(|(field, (_, field_type))| self.is_readable(field, *field_type, accepted))
             }
             // A range of rows is not searched.
             _ => self.earlier.iter().all(|then| are_kept(&[data_type], then, &self.now)),
@@ -106,12 +127,14 @@ impl RowVersions<'_> {
                 && pairs.all(|((_, name, data_type), field)| *name == field.0 && data_type.same_type(field.1))
         };
         // A row shows only the names and types of its fields, so it may belong to every version that has them.
-        let is_known = is_like_row(&new) || self.earlier_versions(object).any(|old| is_like_row(&old));
-        let mut possible = self.earlier_versions(object).filter(|old| !is_known || is_like_row(old));
-        // A row of an unknown version must at least have the right types.
-        let may_fit = row_type.columns.len() <= new.len()
-            && row_type.columns.iter().zip(&new).all(|(field, own)| field.1.same_type(own.2));
-        possible.all(|old| is_kept(&old, &new)) && (is_known || may_fit || self.is_object_unchanged(object))
+        let mut possible = self.earlier_versions(object).filter(|old| is_like_row(old)).peekable();
+        if possible.peek().is_some() {
+            return possible.all(|old| is_kept(&old, &new));
+        }
+        // The row has the present attributes, or an unknown version. No column of a view ever moves, but an alias may rename it.
+        new.get(..row_type.columns.len()).is_some_and(is_like_row)
+            || self.now.view(object).is_some()
+            || self.is_object_unchanged(object)
     }
 }
 

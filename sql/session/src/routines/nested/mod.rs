@@ -13,7 +13,9 @@ mod transaction;
 pub(crate) mod utility;
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Statement;
@@ -141,6 +143,8 @@ pub(crate) struct Nested<'s> {
     first_catalog: Option<Arc<Catalog>>,
     /// The catalogs that this call has seen before that of `seen`, oldest first. The variables can hold rows of each of them.
     earlier_catalogs: Vec<Arc<Catalog>>,
+    /// The session's count of catalog changes at the beginning of the call, and at the last refresh.
+    catalog_changes: Range<u64>,
     /// Counts the changes of `eval`.
     generation: u64,
     /// The plan environment, if it has been requested since `eval` last changed.
@@ -163,6 +167,7 @@ impl<'s> Nested<'s> {
     ) -> Self {
         let seen = (runner.context.settings().changes(), runner.context.catalog().ok());
         let eval = eval_context(&runner, started_us, &snapshot);
+        let catalog_changes = runner.context.statement.catalog_changes.load(Ordering::Relaxed);
         Self {
             runner,
             eval,
@@ -175,6 +180,7 @@ impl<'s> Nested<'s> {
             subtransactions: Vec::new(),
             first_catalog: seen.1.clone(),
             earlier_catalogs: Vec::new(),
+            catalog_changes: catalog_changes..catalog_changes,
             seen,
             generation: 0,
         }
@@ -218,8 +224,12 @@ impl<'s> Nested<'s> {
                 self.earlier_catalogs.remove(1);
             }
             self.earlier_catalogs.extend(self.seen.1.take());
+            context.statement.catalog_changes.fetch_add(1, Ordering::Relaxed);
         }
-        if changed || now.0 != self.seen.0 || is_new_catalog {
+        // The count also shows the changes that a routine below this call has made and rolled back.
+        let catalog_changes = context.statement.catalog_changes.load(Ordering::Relaxed);
+        if changed || now.0 != self.seen.0 || catalog_changes != self.catalog_changes.end {
+            self.catalog_changes.end = catalog_changes;
             self.eval = eval_context(&self.runner, self.eval.statement_timestamp_us, &self.snapshot);
             (self.seen, self.generation, self.environment) = (now, self.generation + 1, None);
         }
@@ -326,7 +336,10 @@ impl<'s> Nested<'s> {
         // The catalog may have changed since the last refresh.
         let seen = self.earlier_catalogs.iter().chain(&self.seen.1);
         let earlier = Vec::from_iter(seen.filter(|catalog| !Arc::ptr_eq(catalog, &now)).map(Arc::as_ref));
-        Ok((!earlier.is_empty()).then_some(RowVersions { earlier, now }))
+        let changes =
+            self.runner.context.statement.catalog_changes.load(Ordering::Relaxed) - self.catalog_changes.start;
+        let is_complete = changes == self.earlier_catalogs.len() as u64;
+        Ok((!earlier.is_empty() || !is_complete).then_some(RowVersions { earlier, is_complete, now }))
     }
 
     /// Records the session's portals for `pg_cursors`, if the plan reads that view.
