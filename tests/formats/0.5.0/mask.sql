@@ -1,0 +1,2 @@
+-- The script of the branch that is handed out.
+UPDATE note SET body = 'masked';
