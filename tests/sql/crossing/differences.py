@@ -142,6 +142,13 @@ def refused_under_query_of_parent(seen):
     return is_affected and case.entry("event").sql.startswith("ALTER TABLE") and seen.has_only_failed("55006")
 
 
+def refused_drop_of_unread_index(seen):
+    """A transaction's own open query on a table refuses DROP INDEX for every index of that table. PostgreSQL refuses it only for the
+    indexes that the query has opened."""
+    is_affected = seen.case.timing == "own-in-caller" and seen.case.entry("event").sql.startswith("DROP INDEX")
+    return is_affected and seen.has_only_failed("55006")
+
+
 def deadlock_in_postgres(seen):
     """PostgreSQL has a deadlock, whose victim depends on timers. Alluvium may choose either victim, or may avoid the deadlock."""
     if "40P01" not in (seen.theirs.error, seen.theirs.event_error):
@@ -164,5 +171,6 @@ ACCEPTED = [
     ddl_beside_pending_checks,
     refused_for_checks_of_partition,
     refused_under_query_of_parent,
+    refused_drop_of_unread_index,
     deadlock_in_postgres,
 ]
