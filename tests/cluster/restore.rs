@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use alluvium_logstore::archive::{BeginError, starting_state};
+use alluvium_objects::{ObjectStore, RetryPolicy};
 use parking_lot::Mutex;
 
 use crate::harness::api::Api;
@@ -211,13 +213,16 @@ async fn a_damaged_piece_of_the_archive_is_repaired_from_the_log_or_a_backup() {
 
     cluster.log.kill(1);
     std::fs::remove_dir_all(cluster.log.data_dir(1)).expect("it is ours");
-    cluster.log.start_node(1);
     damage();
     let recovery = ["disaster-recovery", "--store", &store, "--force", "--yes"];
     let point = objects.join("log/recovery");
     let aside = directory.path().join("recovery");
     std::fs::rename(&point, &aside).expect("it is ours");
+    // The node must not take a store without a recovery point for an empty one, or it would miss the recovery below.
+    cluster.log.start_node(1);
     assert_refused(&recovery, "Nothing was changed. Recover from a log node's disk");
+    let archive = ObjectStore::open(&store, RetryPolicy::none()).expect("a directory");
+    assert!(matches!(starting_state(&archive, 1).await, Err(BeginError::LacksPoint)));
     std::fs::rename(&aside, &point).expect("it is ours");
     assert_refused(&recovery, "--repair-from");
     assert!(ctl(&[&recovery[..], &["--repair-from", &backups]].concat()).contains("is repaired from the backup"));

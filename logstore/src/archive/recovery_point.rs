@@ -26,6 +26,7 @@ use alluvium_storage::{BranchId, Lsn};
 use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
+use super::parse_piece_key;
 use crate::cluster::members::Members;
 use crate::history::History;
 use crate::state_machine::{BranchState, StateMachine};
@@ -263,7 +264,12 @@ impl RecoveryObject {
 /// yet.
 pub async fn starting_state(store: &ObjectStore, claimant: u64) -> Result<Option<LogState>, BeginError> {
     let found = RecoveryObject::read(store).await.map_err(BeginError::Unreadable)?;
-    let Some((found, version)) = found else { return Ok(None) };
+    let Some((found, version)) = found else {
+        // A new log would not notice a later recovery, because only a blank log takes a restored state.
+        let keys = store.list("log").await.map_err(|error| BeginError::Unreadable(error.into()))?;
+        let has_pieces = keys.iter().any(|key| parse_piece_key(key).is_some());
+        return if has_pieces { Err(BeginError::LacksPoint) } else { Ok(None) };
+    };
     let reason = match found.stage {
         Stage::Claimed(by) if by == claimant => return Ok(Some(found.point.state)),
         Stage::Prepared => {
@@ -295,6 +301,12 @@ pub enum BeginError {
         "the object store holds a database, and this log is empty: put the log's disks back, or run `alluvium ctl disaster-recovery`"
     )]
     HoldsDatabase,
+    /// Tell the operator: the store belongs to another log, and cannot be recovered from itself.
+    #[error(
+        "the object store holds a database, and this log is empty: put the log's disks back, or recover from a surviving disk or a \
+         backup, because object {RECOVERY_OBJECT:?} is missing"
+    )]
+    LacksPoint,
     /// Wait for the end of the restore.
     #[error(
         "a restore of the object store has not finished: wait for `alluvium ctl disaster-recovery`, or repeat it if it was killed"
