@@ -134,7 +134,7 @@ impl DdlTransaction<'_> {
         let for_each_row = trigger.for_each_row;
         self.put_trigger(relation, trigger)?;
         match relation {
-            Relation::Table(table) if for_each_row => self.pass_down(table.oid, oid, replaces),
+            Relation::Table(table) if for_each_row => self.pass_trigger_to_partitions(table.oid, oid, replaces),
             _ => self.drop_trigger_parts(relation.oid(), oid),
         }
     }

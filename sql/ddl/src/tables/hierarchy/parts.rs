@@ -12,6 +12,17 @@ use crate::constraints::constraint::{ConstraintKind, NewConstraint, NewKey, find
 use crate::indexes::order::oldest_first;
 use crate::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
 
+/// The reason why a partition gets its part of an object of its parent.
+#[derive(Clone, Copy, PartialEq)]
+enum Cause {
+    /// The partition has been created or attached.
+    NewPartition,
+    /// The parent has got the object.
+    NewObject,
+    /// The parent has got the trigger from CREATE OR REPLACE TRIGGER.
+    ReplacedTrigger,
+}
+
 /// Returns the objects of a table that can have a counterpart in its parent or in its partitions.
 pub(super) fn objects(table: &Table) -> impl Iterator<Item = Oid> + '_ {
     let triggers = table.triggers.iter().filter(|trigger| trigger.for_each_row).map(|trigger| trigger.oid);
@@ -141,37 +152,41 @@ impl DdlTransaction<'_> {
     pub(super) fn adopt_partition(&mut self, parent: Oid, partition: Oid) -> Result<()> {
         self.validate_partition(parent, partition)?;
         let parent = self.table(parent)?;
-        objects(&parent).try_for_each(|object| self.add_part(&parent, object, partition, false))
+        objects(&parent).try_for_each(|object| self.add_part(&parent, object, partition, Cause::NewPartition))
     }
 
     /// Propagates an index, foreign key or row trigger of a locked table to its partitions at all levels.
     pub fn pass_to_partitions(&mut self, table: Oid, object: Oid) -> Result<()> {
-        self.pass_down(table, object, false)
+        self.pass_down(table, object, Cause::NewObject)
     }
 
-    /// Propagates an object to the partitions like [`Self::pass_to_partitions`]. With `replaces`, a partition's own
-    /// trigger of the same name becomes the inherited trigger.
-    pub fn pass_down(&mut self, table: Oid, object: Oid, replaces: bool) -> Result<()> {
+    /// Propagates a row trigger like [`Self::pass_to_partitions`]. With `replaces`, a partition's own trigger of the same name
+    /// becomes the inherited trigger.
+    pub fn pass_trigger_to_partitions(&mut self, table: Oid, trigger: Oid, replaces: bool) -> Result<()> {
+        self.pass_down(table, trigger, if replaces { Cause::ReplacedTrigger } else { Cause::NewObject })
+    }
+
+    fn pass_down(&mut self, table: Oid, object: Oid, cause: Cause) -> Result<()> {
         let parent = self.table(table)?;
         for partition in self.children_of(table).into_iter().filter(|_| parent.is_partitioned()) {
             self.lock(partition, TableLockMode::ShareRowExclusive)?;
             self.refresh()?;
-            self.add_part(&parent, object, partition, replaces)?;
+            self.add_part(&parent, object, partition, cause)?;
         }
         Ok(())
     }
 
-    fn add_part(&mut self, parent: &Arc<Table>, object: Oid, partition: Oid, replaces: bool) -> Result<()> {
+    fn add_part(&mut self, parent: &Arc<Table>, object: Oid, partition: Oid, cause: Cause) -> Result<()> {
         let table = self.table(partition)?;
         let part = if let Some(trigger) = parent.triggers.iter().find(|trigger| trigger.oid == object) {
-            self.trigger_part(parent, trigger, &table, replaces)?
+            self.trigger_part(parent, trigger, &table, cause == Cause::ReplacedTrigger)?
         } else if let Some(key) = parent.foreign_keys.iter().find(|key| key.oid == object) {
             self.foreign_key_part(parent, key, &table)?
         } else {
-            self.index_part(&TableIndex { table: parent.clone(), index: parent.index(object).cloned() }, &table)?
+            self.index_part(&TableIndex { table: parent.clone(), index: parent.index(object).cloned() }, &table, cause)?
         };
         self.attach_part(partition, part, object)?;
-        self.pass_down(partition, part, replaces)
+        self.pass_down(partition, part, cause)
     }
 
     fn attach_part(&mut self, table: Oid, part: Oid, whole: Oid) -> Result<()> {
@@ -183,7 +198,7 @@ impl DdlTransaction<'_> {
 
     /// Returns a partition's index for the parent's index `whole`. This is the index that is already attached, an
     /// equivalent index of the partition, or a new index.
-    fn index_part(&mut self, whole: &TableIndex, table: &Arc<Table>) -> Result<Oid> {
+    fn index_part(&mut self, whole: &TableIndex, table: &Arc<Table>, cause: Cause) -> Result<Oid> {
         if let Some(part) = table.part_of(whole.oid()) {
             return Ok(part);
         }
@@ -194,6 +209,14 @@ impl DdlTransaction<'_> {
             }
         }
         self.require_unused(table, "CREATE INDEX")?;
+        // PostgreSQL does not ask for this privilege when a partition is attached.
+        if cause != Cause::NewPartition {
+            self.catalog.require_schema_privilege(
+                self.context.role,
+                table.schema,
+                alluvium_catalog::Privilege::Create,
+            )?;
+        }
         let parent = &*whole.table;
         match &whole.index {
             Some(index) => {
