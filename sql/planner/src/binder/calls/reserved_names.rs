@@ -1,4 +1,4 @@
-//! The built-in functions that take named arguments in PostgreSQL, but not here. Such a call fails with 0A000, and a user's routine must
+//! Built-in functions that take named arguments in PostgreSQL, but not here. Such a call fails with 0A000, and a user's routine must
 //! not capture it.
 //!
 //! Each line of `reserved_names.txt` has a function's name and its parameters as `name:type`. The suffix `?` marks a parameter with a
