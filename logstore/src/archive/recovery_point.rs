@@ -303,8 +303,8 @@ pub enum BeginError {
     HoldsDatabase,
     /// Tell the operator: the store belongs to another log, and cannot be recovered from itself.
     #[error(
-        "the object store holds a database, and this log is empty: put the log's disks back, or recover from a surviving disk or a \
-         backup, because object {RECOVERY_OBJECT:?} is missing"
+        "the object store holds a database, and this log is empty: put the log's disks back, recover from a surviving disk or a \
+         backup, or use an empty store for a new database; object {RECOVERY_OBJECT:?} is missing"
     )]
     LacksPoint,
     /// Wait for the end of the restore.

@@ -13,7 +13,7 @@ use alluvium_types::{BaseType, DataType, Datum, Parts, Row, RowType};
 use crate::convert::{NULL, convert, fields_of, fit_row};
 use crate::expression::in_query;
 use crate::interpreter::{Interpreter, Typed};
-use crate::row_types::rearranged;
+use crate::row_types::{changed, rearranged};
 
 /// A field or a subscript whose expressions have been evaluated.
 enum Step<'a> {
@@ -31,6 +31,7 @@ impl Interpreter<'_> {
             [] if self.instance.slots[variable].data_type.array && self.append_in_place(variable, value)? => Ok(()),
             [] => self.evaluate(value).and_then(|value| self.assign(variable, value)),
             [PlStep::Field(field)] => {
+                self.follow_row_types()?;
                 let found = self.field(variable, field).map_err(|error| in_query(error, &self.tree.queries[value]))?;
                 self.evaluate(value).and_then(|value| self.assign_field(variable, found, value))
             }
@@ -50,7 +51,11 @@ impl Interpreter<'_> {
     }
 
     fn assign_converted(&mut self, variable: PlVariableId, value: Datum, from: DataType) -> Result<()> {
-        let slot = &self.instance.slots[variable];
+        self.follow_row_types()?;
+        // The row may come from a query or a function that was planned before the variable's type has changed.
+        let (value, from) =
+            if self.changed.slot(variable).is_some() { self.upgraded((value, from))? } else { (value, from) };
+        let slot = self.slot(variable);
         let value = match (&slot.row_type, value) {
             (Some(row_type), Datum::Record(record)) if record.row_type != *row_type => {
                 let row = match rearranged(&record, row_type, &self.host.first_catalog()?, &self.host.catalog()?)? {
@@ -60,6 +65,10 @@ impl Interpreter<'_> {
                         fit_row(fields_of(&record), row_type, self.eval())?
                     }
                 };
+                check_domain(&row, slot.data_type, self.eval()).map(|()| row)?
+            }
+            // A conversion would arrange the fields for the newest attributes of the type.
+            (Some(_), row @ Datum::Record(_)) if from != slot.data_type => {
                 check_domain(&row, slot.data_type, self.eval()).map(|()| row)?
             }
             (_, value) => convert(value, from, slot.data_type, self.eval())?,
@@ -76,7 +85,10 @@ impl Interpreter<'_> {
     pub(crate) fn assign_target(&mut self, target: &PlTarget, value: Typed) -> Result<()> {
         match &target.field {
             None => self.assign(target.variable, value),
-            Some(field) => self.assign_field(target.variable, self.field(target.variable, field)?, value),
+            Some(field) => {
+                self.follow_row_types()?;
+                self.assign_field(target.variable, self.field(target.variable, field)?, value)
+            }
         }
     }
 
@@ -92,7 +104,9 @@ impl Interpreter<'_> {
         {
             return Arc::make_mut(record).set(at, value);
         }
-        let shape = self.shape(variable).expect("it has the field");
+        // The type of a NULL variable may have changed while the value was computed.
+        let has_field = |shape: &&Arc<RowType>| shape.columns.get(at).is_some_and(|column| column.1 == to);
+        let shape = self.shape(variable).filter(has_field).ok_or_else(changed)?;
         let row = with_field(&self.values[variable], shape, at, value)?;
         check_domain(&row, slot.data_type, self.eval())?;
         self.values[variable] = row;
@@ -125,11 +139,13 @@ impl Interpreter<'_> {
                 PlStep::Index(index) => Step::Index(self.evaluate(*index)?),
             });
         }
+        self.follow_row_types()?;
         if let Some(Step::Field(field)) = steps.first() {
             self.field(variable, field).map_err(|error| in_query(error, &self.tree.queries[value]))?;
         }
         let value = self.evaluate(value)?;
-        self.values[variable] = with_part(&self.values[variable], data_type, &steps, value, self.eval())?;
+        let (whole, _) = self.upgraded((self.values[variable].clone(), data_type))?;
+        self.values[variable] = with_part(&whole, data_type, &steps, value, self.eval())?;
         Ok(())
     }
 
@@ -151,7 +167,13 @@ impl Interpreter<'_> {
         let Some(variable) = self.row_target(targets) else {
             return self.assign_list(targets, row.drain(..).zip(columns.iter().map(|column| column.data_type)));
         };
-        let shape = shape.get_or_insert_with(|| self.instance.shape_of(columns));
+        self.follow_row_types()?;
+        let shape = shape.get_or_insert_with(|| {
+            // Rows with exactly the variable's fields are rows of its type. They are then upgraded if a column is added during a loop.
+            let shape = self.instance.shape_of(columns);
+            let own = self.slot(variable).row_type.as_ref().filter(|own| own.columns == shape.columns);
+            own.cloned().unwrap_or(shape)
+        });
         self.assign(variable, (Parts::of(std::mem::take(row))?.into_record(shape)?, DataType::RECORD))
     }
 

@@ -18,6 +18,7 @@ use crate::convert::convert;
 use crate::frame::describe_query;
 use crate::interpreter::{Interpreter, Typed};
 use crate::planned::{Planned, Simple, Source};
+use crate::row_types::may_hold_rows;
 
 /// The OID of `array_append`, which is also the function of an operator `||`.
 const ARRAY_APPEND: u32 = 378;
@@ -25,7 +26,8 @@ const ARRAY_APPEND: u32 = 378;
 impl Interpreter<'_> {
     /// The fields of a row variable; `None` for a record without a value, and for any other variable.
     pub(crate) fn shape(&self, variable: PlVariableId) -> Option<&Arc<RowType>> {
-        match (&self.instance.slots[variable].row_type, &self.values[variable]) {
+        match (&self.slot(variable).row_type, &self.values[variable]) {
+            (Some(_), Datum::Record(record)) if self.changed.slot(variable).is_some() => Some(&record.row_type),
             (Some(row_type), _) => Some(row_type),
             (None, Datum::Record(record)) => Some(&record.row_type),
             (None, _) => None,
@@ -71,15 +73,15 @@ impl Interpreter<'_> {
         if self.ready[id].as_ref().is_some_and(|planned| self.has_shapes(planned)) {
             return Ok(());
         }
+        self.follow_row_types()?;
         let mut planned = self.validated(id, may_be_simple).map_err(|error| in_query(error, &self.tree.queries[id]))?;
-        if planned.simple.as_ref().is_some_and(|simple| !simple.is_variable) {
-            // The types of all other parameters are known without their values.
-            let has_records = planned.sources.iter().any(|source| source.data_type.is_pseudo_record());
-            let rows = if has_records { self.parameters(&planned) } else { Arc::default() };
-            if !self.host.has_same_fields(&planned.statement, &rows)? {
-                // A variable may now hold old and new rows in turn, and only a statement checks each value.
-                planned = Arc::new(planned.as_statement());
-            }
+        if let Some(simple) = &planned.simple
+            && planned.sources.iter().any(|source| may_hold_rows(source.data_type))
+            && let Some(versions) = self.host.row_versions()?
+            && !planned.sources.iter().all(|source| versions.is_unchanged(&self.value_of(source), source.data_type))
+        {
+            // A variable may now hold old and new rows in turn, and a simple expression does not check each value.
+            planned = Arc::new(Planned { changed_variable: simple.variable, ..planned.as_statement() });
         }
         self.ready[id] = Some(planned);
         Ok(())
@@ -92,7 +94,8 @@ impl Interpreter<'_> {
     }
 
     fn validated(&mut self, id: PlQueryId, may_be_simple: bool) -> Result<Arc<Planned>> {
-        let kept = self.instance.plans[id].lock().clone();
+        let is_shared = !self.reads_changed_variable(id);
+        let kept = if is_shared { self.instance.plans[id].lock().clone() } else { None };
         let mut planned = match kept.filter(|kept| self.has_shapes(kept)) {
             None => self.bind(&self.tree.queries[id]),
             Some(kept) => match &kept.simple {
@@ -106,7 +109,8 @@ impl Interpreter<'_> {
             let is_checkable = |expr: &&Expr| matches!(expr, Expr::Parameter { .. }) || !planned.has_anonymous_fields();
             let only = only_expression(&statement).filter(|expr| !needs_snapshot(expr)).filter(is_checkable);
             if let Some(mut expr) = only.cloned() {
-                let is_variable = matches!(expr, Expr::Parameter { .. });
+                let variable =
+                    if let Expr::Parameter { index, .. } = expr { Some(planned.sources[index]) } else { None };
                 self.read_slots(&mut expr, &planned.sources);
                 let data_type = statement.plan.columns[0].data_type;
                 let compile = |expr: &Expr| SimpleExpr::new(expr, self.host.eval());
@@ -114,11 +118,13 @@ impl Interpreter<'_> {
                     Some((variable, element)) => compile(element)?.map(|element| (variable, element)),
                     None => None,
                 };
-                planned.simple = compile(&expr)?.map(|expr| Simple { expr, data_type, is_variable, appended, plan });
+                planned.simple = compile(&expr)?.map(|expr| Simple { expr, data_type, variable, appended, plan });
             }
         }
         let planned = Arc::new(planned);
-        *self.instance.plans[id].lock() = Some(planned.clone());
+        if is_shared {
+            *self.instance.plans[id].lock() = Some(planned.clone());
+        }
         Ok(planned)
     }
 
@@ -141,10 +147,11 @@ impl Interpreter<'_> {
                 },
             };
             let shape = self.shape(variable).cloned();
-            if data_type.is_pseudo_record() && shapes.iter().all(|(known, _)| *known != variable) {
+            let takes_shape_of_value = data_type.is_pseudo_record() || self.changed.slot(variable).is_some();
+            if takes_shape_of_value && shapes.iter().all(|(known, _)| *known != variable) {
                 shapes.push((variable, shape.clone()));
             }
-            let slot = &self.instance.slots[variable];
+            let slot = self.slot(variable);
             let collation = match source.as_ref().ok().and_then(|source| source.field) {
                 Some(at) if slot.row_type.is_some() => slot.field_collations.get(at).copied().flatten(),
                 Some(at) => shape.as_ref().and_then(|shape| *shape.collations.get(at)?),
@@ -170,6 +177,7 @@ impl Interpreter<'_> {
             sources,
             shapes,
             simple: None,
+            changed_variable: None,
         }
     }
 
@@ -191,12 +199,15 @@ impl Interpreter<'_> {
 
     /// The values of a statement's parameters.
     pub(crate) fn parameters(&self, planned: &Planned) -> Arc<[Datum]> {
-        let value = |source: &Source| match (source.field, &self.values[source.variable]) {
+        planned.sources.iter().map(|source| self.value_of(source)).collect()
+    }
+
+    fn value_of(&self, source: &Source) -> Datum {
+        match (source.field, &self.values[source.variable]) {
             (None, value) => value.clone(),
             (Some(at), Datum::Record(record)) => record.values.get(at).cloned().unwrap_or_default(),
             (Some(_), _) => Datum::Null,
-        };
-        planned.sources.iter().map(value).collect()
+        }
     }
 
     /// Evaluates the SQL `id` if it is a simple expression that reads no table. Returns `None` otherwise.
@@ -271,6 +282,16 @@ impl Interpreter<'_> {
         }
     }
 
+    /// The value of RETURN or RETURN NEXT. A variable that is returned as a row is not upgraded, because its present fields may be
+    /// those that the caller expects.
+    pub(crate) fn evaluate_result(&mut self, id: PlQueryId) -> Result<Typed> {
+        self.make_ready(id, true)?;
+        match self.ready[id].as_ref().and_then(|planned| planned.changed_variable) {
+            Some(source) if may_hold_rows(self.instance.types.result) => Ok((self.value_of(&source), source.data_type)),
+            _ => self.evaluate(id),
+        }
+    }
+
     /// Adds the expression to an error's context only if the expression is constant. PostgreSQL evaluates a constant
     /// expression during planning, and names the expression only then.
     #[cold]
@@ -283,6 +304,10 @@ impl Interpreter<'_> {
     }
 
     fn evaluate_query(&mut self, id: PlQueryId) -> Result<Typed> {
+        // No plan reads the fields of a lone variable, so a row is returned even if its fields have moved.
+        if let Some(source) = self.ready[id].as_ref().and_then(|planned| planned.changed_variable) {
+            return self.upgraded((self.value_of(&source), source.data_type));
+        }
         let (mut rows, origin) = self.start(id)?;
         let query = &self.tree.queries[id];
         let columns = rows.columns().cloned().unwrap_or_default();

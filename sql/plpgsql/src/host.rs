@@ -13,7 +13,7 @@ use alluvium_syntax::ast::{FetchDirection, ParsedStatement, RaiseLevel};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum, Row};
 
-use crate::CallStack;
+use crate::{CallStack, RowVersions};
 
 /// An opaque statement or plan of the host, which the interpreter stores and passes back.
 pub type Handle = Arc<dyn Any + Send + Sync>;
@@ -62,10 +62,11 @@ pub trait Host {
     fn check(&mut self, statement: &Handle) -> Result<Option<Arc<[OutputColumn]>>>;
     /// Whether a plan is still valid. An error if the current role may not run it.
     fn is_current(&mut self, plan: &Handle) -> Result<bool>;
-    /// Returns false if the row types of a statement's parameters have changed during the call, so that a plan could misread them.
-    /// `rows` are the values of the parameters, if one of them has the type `record`. The methods that start a statement check each
-    /// value themselves, and fail with 40001.
-    fn has_same_fields(&self, statement: &Handle, rows: &[Datum]) -> Result<bool>;
+    /// Returns a number that is zero until a row type changes during the call, and grows with each change.
+    fn row_type_changes(&self) -> u64;
+    /// Returns the versions that the call's rows can have, or `None` if no row type has changed during the call. The methods that start a
+    /// statement upgrade its parameters themselves, or fail with 40001.
+    fn row_versions(&self) -> Result<Option<RowVersions<'_>>>;
     /// Starts a statement. A CALL or DO may end the transaction only if `may_commit`.
     fn run(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>>;
     /// Starts the query of a FOR loop. If `may_commit` is set, its rows remain available after the transaction ends.

@@ -11,6 +11,7 @@ use alluvium_types::{DataType, Datum, RowType};
 
 use crate::frame::Frame;
 use crate::planned::Planned;
+use crate::row_variables::ChangedVariables;
 use crate::{Host, Instance};
 
 /// A callback that receives each value of a set-returning routine.
@@ -82,6 +83,7 @@ pub(crate) struct Interpreter<'a> {
     /// The plans that have been validated since the host's generation counter last changed.
     pub ready: Vec<Option<Arc<Planned>>>,
     generation: u64,
+    pub changed: ChangedVariables,
     pub evaluator: Evaluator,
     /// ROW_COUNT.
     pub row_count: u64,
@@ -126,6 +128,7 @@ impl Instance {
             values,
             ready: vec![None; tree.queries.len()],
             generation: 0,
+            changed: ChangedVariables::default(),
             evaluator: Evaluator::new(host.eval()),
             row_count: 0,
             caught: Vec::new(),

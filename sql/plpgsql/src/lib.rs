@@ -19,6 +19,7 @@
 //! - A block with handlers is a savepoint. Every loop polls the interrupt, and every list of statements checks the
 //!   stack.
 
+mod added_fields;
 mod assign;
 mod check;
 mod control;
@@ -33,10 +34,13 @@ mod message;
 mod planned;
 mod program;
 mod result;
+mod row_type_history;
 mod row_types;
+mod row_variables;
 mod sql;
 mod trigger;
 
+pub use added_fields::AddedFields;
 pub use check::{Problem, undecided};
 pub use convert::convert;
 pub use frame::{CallSite, CallSiteGuard, CallStack};
@@ -44,4 +48,5 @@ pub use host::{Handle, Host, Rows};
 pub use instance::{Instance, Types};
 pub use interpreter::{Call, Emit};
 pub use program::{Declaration, Parameter, Program, RoutineKind};
-pub use row_types::{RowVersions, require_same_fields};
+pub use row_type_history::{CallHistory, RowTypeHistory};
+pub use row_types::{RowVersions, may_hold_rows, require_same_fields};

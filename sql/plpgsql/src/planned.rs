@@ -20,16 +20,19 @@ pub(crate) struct Source {
 pub(crate) struct Planned {
     pub statement: Handle,
     pub sources: Vec<Source>,
-    /// The record variables that the SQL reads, with their row types.
+    /// The variables that the SQL reads and that take their fields from their values, with their row types.
     pub shapes: Vec<(PlVariableId, Option<Arc<RowType>>)>,
     pub simple: Option<Simple>,
+    /// The variable or field that is the whole SQL, if it is not evaluated as a simple expression because its rows may need an upgrade.
+    pub changed_variable: Option<Source>,
 }
 
 impl Planned {
     /// Returns the same SQL without its simple expression.
     pub fn as_statement(&self) -> Self {
         let statement = self.statement.clone();
-        Self { statement, sources: self.sources.clone(), shapes: self.shapes.clone(), simple: None }
+        let sources = self.sources.clone();
+        Self { statement, sources, shapes: self.shapes.clone(), simple: None, changed_variable: None }
     }
 
     /// Whether a record variable that the SQL reads has a field that holds anonymous rows.
@@ -43,8 +46,8 @@ impl Planned {
 pub(crate) struct Simple {
     pub expr: SimpleExpr,
     pub data_type: DataType,
-    /// Whether the expression is only a variable or one of its fields.
-    pub is_variable: bool,
+    /// The variable or field, if the expression is nothing else.
+    pub variable: Option<Source>,
     /// The variable and the element, if the expression is `array_append(variable, element)`.
     pub appended: Option<(PlVariableId, SimpleExpr)>,
     /// The plan that the expression was extracted from.

@@ -21,7 +21,7 @@ fn types_of(row_type: &RowType) -> impl ExactSizeIterator<Item = DataType> {
 impl Interpreter<'_> {
     pub(crate) fn return_value(&mut self, value: Option<PlQueryId>) -> Result<Flow> {
         if let Some(value) = value {
-            let value = self.evaluate(value)?;
+            let value = self.evaluate_result(value)?;
             self.check_composite(&value.0)?;
             self.returned = Some(value);
         }
@@ -88,6 +88,12 @@ impl Interpreter<'_> {
         let to = self.instance.types.result;
         match (&value, self.row_type) {
             (Datum::Record(record), Some(row_type)) if record.row_type != *row_type => {
+                // The host adapts a function's result to its caller, with `AddedFields`.
+                if self.instance.program.declaration.kind != RoutineKind::Trigger
+                    && self.host.row_versions()?.is_some_and(|known| known.is_extension(&record.row_type, row_type))
+                {
+                    return check_domain(&value, to, self.eval()).map(|()| value);
+                }
                 check_structure(types_of(&record.row_type), &row_type.columns, message, self.eval())?;
                 let row = fit_row(fields_of(record), row_type, self.eval())?;
                 check_domain(&row, to, self.eval()).map(|()| row)
@@ -101,7 +107,7 @@ impl Interpreter<'_> {
         let value = match value {
             None => self.outputs()?,
             Some(id) => {
-                let value = self.evaluate(id)?;
+                let value = self.evaluate_result(id)?;
                 let query = &self.tree.queries[id];
                 self.check_composite(&value.0)?;
                 let is_variable = matches!(&query.references[..], [only] if only.names == [query.parsed.text.as_str()]);

@@ -1,17 +1,18 @@
 //! Row types that change while a call runs.
 //!
-//! A variable keeps the attributes that its type had when the call began, and no lock keeps another session from changing them.
-//! But SQL is planned with the newest attributes, and finds a field by its position. Where the two would be confused, the fields are
-//! matched or the statement fails with 40001. An attribute that is added or renamed moves no field, and is no obstacle.
+//! A row keeps the attributes that its type had when the row was made, and no lock keeps another session from changing them. But SQL is
+//! planned with the newest attributes, and finds a field by its position. If attributes have only been added or renamed, the row is
+//! upgraded before SQL reads it. After any other change, the fields are matched or the statement fails with 40001.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Catalog, Oid};
-use alluvium_types::{BaseType, DataType, Datum, Record, RowType};
+use alluvium_types::{BaseType, DataType, Datum, Parts, Record, RowType};
 
 use crate::convert::{NULL, fields_of};
 use crate::interpreter::Typed;
+use crate::row_type_history::{Attribute, CallHistory, Version};
 
 /// Fails with 40001 if values of these types, which have the attributes of `then`, would be misread by a plan of `now`.
 pub fn require_same_fields(types: &[DataType], then: &Catalog, now: &Catalog) -> Result<()> {
@@ -26,60 +27,40 @@ fn are_kept(types: &[DataType], then: &Catalog, now: &Catalog) -> bool {
 }
 
 /// Returns whether each `old` attribute still has its position and its type.
-fn is_kept(old: &[Attribute<'_>], new: &[Attribute<'_>]) -> bool {
+pub(crate) fn is_kept(old: &[Attribute<'_>], new: &[Attribute<'_>]) -> bool {
     old.len() <= new.len() && old.iter().zip(new).all(|(old, new)| old.0 == new.0 && old.2.same_type(new.2))
 }
 
 /// The versions of the row types that the values of a call can have.
 pub struct RowVersions<'a> {
-    /// The catalogs that the call has seen before the present one. They include those whose changes were rolled back.
-    pub earlier: Vec<&'a Catalog>,
-    /// Whether `earlier` lacks no catalog. It lacks those that the call has forgotten, and those that only a routine below it has seen.
-    pub is_complete: bool,
+    /// The earlier versions. They include those whose changes were rolled back.
+    pub history: &'a CallHistory,
     /// The catalog with which SQL is planned.
     pub now: Arc<Catalog>,
 }
 
+/// The way in which a plan can read the rows of one version of a type.
+#[derive(Clone)]
+enum Reading {
+    /// The rows need no change.
+    AsIs,
+    /// The rows take this row type, and these values for the attributes that they lack.
+    Upgraded(Arc<RowType>, Arc<[Datum]>),
+    /// A plan might take one field for another.
+    Refused,
+}
+
+/// The readings that have been found for pairs of a row type and an object, so that the elements of an array are not judged one by one.
+type Readings = Vec<(Arc<RowType>, Oid, Reading)>;
+
 impl RowVersions<'_> {
-    /// Returns whether no row type has changed that these `types` name, or that a value with the shape of one of `values` can hold.
-    pub fn are_unchanged(&self, types: &[DataType], values: &[Datum]) -> bool {
-        types.iter().all(|data_type| self.is_type_unchanged(*data_type))
-            && values.iter().all(|value| self.is_shape_unchanged(value))
-    }
-
-    /// Fails with 40001 if a plan would misread one of `values`, which have the `types` in the same order.
-    pub fn require_readable(&self, types: &[DataType], values: &[Datum]) -> Result<()> {
-        let mut accepted = Vec::new();
-        let mut typed = values.iter().zip(types);
-        if typed.all(|(value, data_type)| self.is_readable(value, *data_type, &mut accepted)) {
-            Ok(())
-        } else {
-            Err(changed())
-        }
-    }
-
-    fn is_object_unchanged(&self, object: Oid) -> bool {
-        // No plan reads the rows of a dropped object by position.
-        let is_same = |new: Vec<Attribute<'_>>| self.earlier_versions(object).all(|old| old == new);
-        self.is_complete && self.now.attributes(object).is_none_or(is_same)
-    }
-
-    fn earlier_versions(&self, object: Oid) -> impl Iterator<Item = Vec<Attribute<'_>>> {
-        self.earlier.iter().filter_map(move |catalog| catalog.attributes(object))
-    }
-
-    fn is_type_unchanged(&self, data_type: DataType) -> bool {
-        let may_hold_rows =
-            data_type.custom != 0 && (data_type.base == BaseType::Record || data_type.base.is_custom_range());
-        !may_hold_rows
-            || self.is_complete && self.now.objects_in([data_type]).iter().all(|own| self.is_object_unchanged(*own))
-    }
-
-    /// The type `record` does not name the type of its value, so the value itself is asked. Its shape does not show what the anonymous
-    /// rows inside it hold, so these count as changed.
-    fn is_shape_unchanged(&self, value: &Datum) -> bool {
+    /// Returns whether all row types that can occur in a value are unchanged. The answer holds for every value with the same fields.
+    pub(crate) fn is_unchanged(&self, value: &Datum, data_type: DataType) -> bool {
+        // The type `record` does not name the type of its value, so the value itself is asked. Its shape does not show what the anonymous
+        // rows inside it hold, so these count as changed.
         let is_unchanged = |data_type: DataType| !data_type.is_pseudo_record() && self.is_type_unchanged(data_type);
         match value {
+            _ if !data_type.is_pseudo_record() => self.is_type_unchanged(data_type),
             Datum::Array(array) => is_unchanged(array.element),
             Datum::Record(row) => {
                 row.row_type.relation.is_none_or(|object| self.is_object_unchanged(object))
@@ -89,53 +70,146 @@ impl RowVersions<'_> {
         }
     }
 
-    /// Returns whether a plan is certain to find the fields of every row in a value. `accepted` collects the row types that have passed,
-    /// so that the elements of a large array are not compared one by one.
-    fn is_readable(&self, value: &Datum, data_type: DataType, accepted: &mut Vec<Arc<RowType>>) -> bool {
-        if !data_type.is_pseudo_record() && self.is_type_unchanged(data_type) {
-            return true;
-        }
-        match value {
-            Datum::Null => true,
-            Datum::Array(array) => {
-                array.elements.iter().all(|element| self.is_readable(element, array.element, accepted))
-            }
-            Datum::Record(row) => {
-                let row_type = &row.row_type;
-                let named = || self.now.row_type(data_type)?.relation;
-                if !accepted.contains(row_type) {
-                    if row_type.relation.or_else(named).is_some_and(|object| !self.has_positions_of(row_type, object)) {
-                        return false;
-                    }
-                    // A row without a relation has been judged only for this declared type.
-                    accepted.extend(row_type.relation.map(|_| row_type.clone()));
-                }
-                let mut fields = row.values.iter().zip(&row_type.columns);
-                fields.all(|(field, (_, field_type))| self.is_readable(field, *field_type, accepted))
-            }
-            // A range of rows is not searched.
-            _ => self.earlier.iter().all(|then| are_kept(&[data_type], then, &self.now)),
+    /// Gives every row in a value the present attributes of its type. Returns `None` if the value needs no change. Fails with 40001 if a
+    /// plan could misread the value.
+    pub fn upgraded(&self, value: &Datum, data_type: DataType) -> Result<Option<Datum>> {
+        self.upgraded_with(value, data_type, &mut Vec::new())
+    }
+
+    /// Like [`Self::upgraded`], for a reader that uses the row's own attributes, and therefore can take any row.
+    pub(crate) fn upgraded_if_possible(&self, value: Datum, data_type: DataType) -> Result<Datum> {
+        match self.upgraded(&value, data_type) {
+            Ok(upgraded) => Ok(upgraded.unwrap_or(value)),
+            Err(error) if error.state() == SqlState::SERIALIZATION_FAILURE => Ok(value),
+            Err(error) => Err(error),
         }
     }
 
-    /// Returns whether each field of a row is certain to be the attribute that an object now has in that position.
-    fn has_positions_of(&self, row_type: &RowType, object: Oid) -> bool {
-        let Some(new) = self.now.attributes(object) else { return true };
+    /// Returns whether `longer` is the named row type `shorter` with added attributes.
+    pub(crate) fn is_extension(&self, longer: &RowType, shorter: &RowType) -> bool {
+        let is_longer = longer.relation == shorter.relation && longer.columns.len() > shorter.columns.len();
+        shorter.relation.filter(|_| is_longer).is_some_and(|object| {
+            [longer, shorter].iter().all(|row_type| !matches!(self.reading(row_type, object), Reading::Refused))
+        })
+    }
+
+    fn is_object_unchanged(&self, object: Oid) -> bool {
+        // No plan reads the rows of a dropped object by position.
+        self.now.attributes(object).is_none_or(|new| {
+            self.history.versions(object).is_some_and(|versions| versions.iter().all(|old| old.attributes() == new))
+        })
+    }
+
+    fn is_type_unchanged(&self, data_type: DataType) -> bool {
+        data_type.custom == 0
+            || !may_hold_rows(data_type)
+            || self.now.objects_in([data_type]).iter().all(|own| self.is_object_unchanged(*own))
+    }
+
+    fn upgraded_with(&self, value: &Datum, data_type: DataType, readings: &mut Readings) -> Result<Option<Datum>> {
+        if value.is_null() || !data_type.is_pseudo_record() && self.is_type_unchanged(data_type) {
+            return Ok(None);
+        }
+        match value {
+            Datum::Array(array) => {
+                let elements = self.upgraded_parts(&array.elements, std::iter::repeat(array.element), readings)?;
+                let rebuilt = |elements| Parts::of(elements)?.into_array(array.element, array.dimensions.clone());
+                elements.map(rebuilt).transpose()
+            }
+            Datum::Record(row) => self.upgraded_row(row, data_type, readings),
+            // The rows in a range are not upgraded, because a new attribute can change their order.
+            _ => Err(changed()),
+        }
+    }
+
+    /// Upgrades the elements of an array or the fields of a row. Returns `None` if none of them needs it.
+    fn upgraded_parts(
+        &self,
+        parts: &[Datum],
+        types: impl Iterator<Item = DataType>,
+        readings: &mut Readings,
+    ) -> Result<Option<Vec<Datum>>> {
+        let mut copy: Option<Vec<Datum>> = None;
+        for (at, (part, data_type)) in parts.iter().zip(types).enumerate() {
+            let upgraded = match part {
+                // For each element of an array, this is cheaper than a search for changes of its type.
+                Datum::Record(row) => self.upgraded_row(row, data_type, readings)?,
+                _ => self.upgraded_with(part, data_type, readings)?,
+            };
+            if let Some(upgraded) = upgraded {
+                copy.get_or_insert_with(|| parts.to_vec())[at] = upgraded;
+            }
+        }
+        Ok(copy)
+    }
+
+    fn upgraded_row(&self, row: &Record, data_type: DataType, readings: &mut Readings) -> Result<Option<Datum>> {
+        let row_type = &row.row_type;
+        let reading = match row_type.relation.or_else(|| self.now.row_type(data_type)?.relation) {
+            None => Reading::AsIs,
+            Some(object) => match readings.iter().find(|known| known.1 == object && known.0 == *row_type) {
+                Some((.., reading)) => reading.clone(),
+                None => {
+                    let reading = self.reading(row_type, object);
+                    readings.push((row_type.clone(), object, reading.clone()));
+                    reading
+                }
+            },
+        };
+        let types = row_type.columns.iter().map(|(_, data_type)| *data_type);
+        let fields = self.upgraded_parts(&row.values, types, readings)?;
+        match reading {
+            Reading::AsIs => fields.map(|fields| Parts::of(fields)?.into_record(row_type)).transpose(),
+            Reading::Upgraded(row_type, missing) => {
+                let fields = fields.as_deref().unwrap_or(&row.values);
+                Parts::concat([fields, &missing[..]])?.into_record(&row_type).map(Some)
+            }
+            Reading::Refused => Err(changed()),
+        }
+    }
+
+    /// Decides how a plan can read rows that have these fields and belong to an object.
+    fn reading(&self, row_type: &RowType, object: Oid) -> Reading {
+        let Some(new) = self.now.attributes(object) else { return Reading::AsIs };
+        let Some(versions) = self.history.versions(object) else { return Reading::Refused };
         let is_like_row = |version: &[Attribute<'_>]| {
             let mut pairs = version.iter().zip(&row_type.columns);
             version.len() == row_type.columns.len()
                 && pairs.all(|((_, name, data_type), field)| *name == field.0 && data_type.same_type(field.1))
         };
         // A row shows only the names and types of its fields, so it may belong to every version that has them.
-        let mut possible = self.earlier_versions(object).filter(|old| is_like_row(old)).peekable();
-        if possible.peek().is_some() {
-            return possible.all(|old| is_kept(&old, &new));
+        let possible = Vec::from_iter(versions.iter().map(Version::attributes).filter(|old| is_like_row(old)));
+        if !possible.iter().all(|old| is_kept(old, &new)) {
+            return Reading::Refused;
         }
-        // The row has the present attributes, or an unknown version. No column of a view ever moves, but an alias may rename it.
-        new.get(..row_type.columns.len()).is_some_and(is_like_row)
-            || self.now.view(object).is_some()
-            || self.is_object_unchanged(object)
+        if is_like_row(&new) || self.is_object_unchanged(object) {
+            return Reading::AsIs;
+        }
+        let length = row_type.columns.len();
+        if possible.is_empty() && !new.get(..length).is_some_and(is_like_row) {
+            // The row is of an unknown version. No column of a view ever moves, but an alias may rename it.
+            return if self.now.view(object).is_some() { Reading::AsIs } else { Reading::Refused };
+        }
+        Reading::Upgraded(row_type_of(object, &new), missing_values(&self.now, object, &new[length..]))
     }
+}
+
+/// Returns the values that an older row gets for `added` attributes. As in PostgreSQL, these are the values that the older rows of a table
+/// show in its added columns.
+pub(crate) fn missing_values(catalog: &Catalog, object: Oid, added: &[Attribute<'_>]) -> Arc<[Datum]> {
+    let table = catalog.table(object);
+    let missing = |number: usize| table.as_ref().map_or(Datum::Null, |table| table.columns[number].missing.clone());
+    added.iter().map(|(number, ..)| missing(*number)).collect()
+}
+
+pub(crate) fn row_type_of(object: Oid, attributes: &[Attribute<'_>]) -> Arc<RowType> {
+    let columns = attributes.iter().map(|(_, name, data_type)| ((*name).to_owned(), *data_type));
+    Arc::new(RowType::new(Some(object), columns.collect()))
+}
+
+/// Returns whether a value of this type can be a row or contain one.
+pub fn may_hold_rows(data_type: DataType) -> bool {
+    data_type.base == BaseType::Record || data_type.base.is_custom_range()
 }
 
 /// Fails with 40001 if an argument has the fields of another version of its parameter's type in other positions. The caller may have
@@ -169,9 +243,6 @@ pub(crate) fn rearranged(
     Ok(Some(old.iter().map(|(at, ..)| field(*at)).collect()))
 }
 
-/// The number, the name and the type of an attribute. The number stays when other attributes are dropped.
-type Attribute<'a> = (usize, &'a str, DataType);
-
 /// Returns the old and the new attribute of each field that the rows of an object have in both catalogs.
 fn attribute_pairs<'a>(
     object: Oid,
@@ -185,7 +256,7 @@ fn names(row_type: &RowType) -> impl Iterator<Item = &str> {
     row_type.columns.iter().map(|(name, _)| name.as_str())
 }
 
-fn changed() -> SqlError {
+pub(crate) fn changed() -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent schema change")
         .with_detail("An attribute of a row type was dropped or changed while a value of that type was in use.")
 }

@@ -4,6 +4,7 @@
 //! rows of the catalog tree one by one, so that a transaction's private catalog is simply the newest
 //! committed one with the transaction's own rows applied on top. Copies share what has not changed.
 
+mod changed_row_types;
 pub(crate) mod footprint;
 pub(crate) mod namesakes;
 pub mod older_snapshot;

@@ -82,6 +82,17 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.find(|other| other.cmp(key))
     }
 
+    /// Returns the entries that `other` may lack or hold with another value. The chunks that the two maps share are skipped, so the
+    /// cost is small if one map is a changed copy of the other.
+    pub fn unshared_with<'m>(&'m self, other: &'m Self) -> impl Iterator<Item = &'m (K, V)> {
+        let is_shared = |chunk: &Chunk<K, V>| {
+            let found = other.chunks.binary_search_by(|theirs| theirs[0].0.cmp(&chunk[0].0));
+            found.is_ok_and(|at| Arc::ptr_eq(&other.chunks[at], chunk))
+        };
+        let chunks = if Arc::ptr_eq(&self.chunks, &other.chunks) { &[] } else { &self.chunks[..] };
+        chunks.iter().filter(move |chunk| !is_shared(chunk)).flat_map(|chunk| chunk.iter())
+    }
+
     /// The value of a key, to be changed.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let (chunk, position) = self.position(|other| other.cmp(key)).ok()?;
@@ -167,7 +178,7 @@ impl<'m, K, V> Iterator for Entries<'m, K, V> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::SharedMap;
+    use super::{CHUNK, SharedMap};
 
     /// Compares the map with a `BTreeMap` while it grows and shrinks. Copies taken along the way must keep their
     /// contents.
@@ -201,5 +212,20 @@ mod tests {
         for (map, model) in &copies {
             assert!(map.iter().eq(model), "{} entries", model.len());
         }
+    }
+
+    #[test]
+    fn a_copy_shares_all_but_the_chunks_that_have_changed() {
+        let mut before = SharedMap::default();
+        for key in 0..100 * CHUNK {
+            before.insert(key, 0);
+        }
+        let mut after = before.clone();
+        assert_eq!(before.unshared_with(&after).count(), 0);
+        after.insert(700, 1);
+        after.remove(&(20 * CHUNK));
+        let unshared = Vec::from_iter(before.unshared_with(&after).map(|(key, _)| *key));
+        assert!(unshared.contains(&700) && unshared.contains(&(20 * CHUNK)));
+        assert_eq!(unshared.len(), 2 * CHUNK);
     }
 }

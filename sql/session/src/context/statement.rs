@@ -26,8 +26,8 @@ pub(crate) struct StatementState {
     pub portals: Mutex<Vec<CursorEntry>>,
     /// The number of constants such as `'now'` that have been read. Only the difference across a piece of work has a meaning.
     pub clock_reads: AtomicU64,
-    /// The number of changes of the catalog that routines have met. Only the difference across a call has a meaning.
-    pub catalog_changes: AtomicU64,
+    /// The attributes that row types have had while the running routines were called.
+    pub row_type_history: Arc<alluvium_plpgsql::RowTypeHistory>,
     /// Whether DDL is running, so that definitions may be half changed.
     pub is_in_ddl: AtomicBool,
     /// The tables that the running DDL is rebuilding, and that its routines therefore cannot use.

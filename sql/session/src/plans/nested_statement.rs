@@ -29,6 +29,11 @@ pub(crate) struct NestedStatement {
 }
 
 impl NestedStatement {
+    /// Returns whether a parameter can be a row or contain one.
+    pub(crate) fn takes_rows(&self) -> bool {
+        self.types.iter().copied().any(alluvium_plpgsql::may_hold_rows)
+    }
+
     /// Creates a statement that is planned when it is first used. `types` holds the types of the parameters that
     /// `variables` names.
     pub fn new(parsed: ParsedStatement, types: Vec<DataType>, variables: Arc<Variables>) -> Self {

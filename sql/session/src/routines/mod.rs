@@ -13,6 +13,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Catalog, Function, Language, Oid};
 use alluvium_executor::Spool;
+use alluvium_plpgsql::{AddedFields, may_hold_rows};
 use alluvium_types::functions::{EvalContext, FunctionRows, Routine, RoutineBody, Volatility};
 use alluvium_types::{Datum, Row, RowType};
 
@@ -52,7 +53,17 @@ impl Runner {
     /// of a set go to `emit` instead.
     pub(crate) fn invoke(&self, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
         in_routine(&self.context, invocation.function, || {
-            Nested::new(self.clone(), invocation.eval, invocation.snapshot()).run_routine(invocation, emit)
+            let mut nested = Nested::new(self.clone(), invocation.eval, invocation.snapshot());
+            // The caller's context keeps the catalog that it reads first, so that catalog is read before the routine runs.
+            let caller = may_hold_rows(invocation.call.result).then(|| Catalog::of_types(invocation.eval));
+            let Some(caller) = caller.flatten() else { return nested.run_routine(invocation, emit) };
+            let is_called_by_routine = !nested.is_outermost();
+            let for_caller = |result: Datum| {
+                let now = self.context.catalog()?;
+                let added = AddedFields { caller, now: &now, is_called_by_routine };
+                added.remove_from(result, invocation.call.row_type.as_ref())
+            };
+            nested.run_routine(invocation, &mut |result| emit(for_caller(result)?)).and_then(for_caller)
         })
     }
 }

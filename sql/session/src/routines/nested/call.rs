@@ -22,18 +22,14 @@ impl Nested<'_> {
     /// Runs a CALL. Returns the call, whose
     /// [`RoutineBody::Procedure`](alluvium_types::functions::RoutineBody::Procedure) identifies the arguments for the
     /// output parameters, and the row of those parameters if there are any.
-    pub fn call(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<(Arc<Routine>, NestedRows)> {
+    pub fn call(
+        &mut self,
+        statement: &NestedStatement,
+        mut values: Arc<[Datum]>,
+    ) -> Result<(Arc<Routine>, NestedRows)> {
         let query = statement.arguments.as_deref().ok_or_else(|| SqlError::internal("the statement is not a CALL"))?;
         self.note_started()?;
-        let mut again = false;
-        let plan = loop {
-            let prepared = self.prepare(query, again)?;
-            match self.runner.locked_plan_if_same(&prepared, &values, self.caller())? {
-                Some(plan) => break plan,
-                None => again = true,
-            }
-        };
-        self.require_readable_rows(query, &values)?;
+        let (_, plan) = self.locked_plan(query, &mut values)?;
         let call = plan.procedure()?;
         let mut row = Row::new();
         let context = Arc::clone(&self.runner.context);

@@ -85,7 +85,7 @@ impl Nested<'_> {
         scroll: Option<bool>,
         statement: &NestedStatement,
         query: &CursorQuery,
-        values: Arc<[Datum]>,
+        mut values: Arc<[Datum]>,
     ) -> Result<Option<Arc<Cursor>>> {
         if query.prepared.columns.is_none() {
             return Err(returns_no_rows(statement));
@@ -97,6 +97,10 @@ impl Nested<'_> {
             return Err(not_volatile(if query.locks_rows { "SELECT FOR UPDATE" } else { plan.tag() }));
         }
         self.note_started()?;
+        if statement.takes_rows() {
+            // The wait for the locks can bring a change of a row type, and the cursor starts as soon as it has them.
+            self.locked_plan(statement, &mut values)?;
+        }
         let context = &self.runner.context;
         if let Some(plan) = context.generic_plan(&query.prepared, &context.catalog()?) {
             self.list_portals(&plan);
@@ -105,7 +109,8 @@ impl Nested<'_> {
         let options =
             CursorOptions { name, scroll, statement: statement.parsed.text.clone(), ..CursorOptions::default() };
         let cursor = self.runner.open_cursor(options, query, values.clone(), self.eval.clone())?;
-        self.require_readable_rows(statement, &values).map(|()| cursor)
+        // A type that the query does not lock can still have changed. This refuses the cursor if it would misread a row.
+        self.upgrade_rows(statement, &mut values).map(|_| cursor)
     }
 
     /// The rows of a FOR loop. Where the transaction may end in the loop, they come from a cursor, which can keep them.

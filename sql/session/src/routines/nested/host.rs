@@ -8,7 +8,7 @@ use alluvium_catalog::Catalog;
 use alluvium_planner::binder::Variables;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_planner::{PlannedStatement, WantedRows};
-use alluvium_plpgsql::{CallStack, Handle, Host, Rows};
+use alluvium_plpgsql::{CallStack, Handle, Host, RowVersions, Rows};
 use alluvium_syntax::ast::{FetchDirection, ParsedStatement, RaiseLevel};
 use alluvium_types::functions::{EvalContext, RoutineBody};
 use alluvium_types::{DataType, Datum, Row};
@@ -130,9 +130,12 @@ impl Host for Nested<'_> {
         self.require_access(plan, &catalog).map(|()| true)
     }
 
-    fn has_same_fields(&self, statement: &Handle, rows: &[Datum]) -> Result<bool> {
-        let statement = statement_of(statement);
-        Ok(self.row_versions(statement)?.is_none_or(|versions| versions.are_unchanged(&statement.types, rows)))
+    fn row_type_changes(&self) -> u64 {
+        self.row_type_history.changes()
+    }
+
+    fn row_versions(&self) -> Result<Option<RowVersions<'_>>> {
+        Nested::row_versions(self)
     }
 
     fn run(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>> {

@@ -13,9 +13,7 @@ mod transaction;
 pub(crate) mod utility;
 
 use std::collections::VecDeque;
-use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Statement;
@@ -26,10 +24,10 @@ use alluvium_monitoring::statement_statistics::Shaped;
 use alluvium_planner::StatementKind;
 use alluvium_planner::dependencies::PlanEnvironment;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_plpgsql::RowVersions;
+use alluvium_plpgsql::{CallHistory, RowVersions};
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::{BaseType, Datum, Row};
+use alluvium_types::{Datum, Row};
 
 use self::client_session::ClientSession;
 use crate::context::lifecycle::Savepoint;
@@ -119,9 +117,6 @@ impl NestedRows {
     }
 }
 
-/// The maximum number of catalogs that a call keeps, to recognize the rows that it has made before a change of their types.
-const MAX_EARLIER_CATALOGS: usize = 32;
-
 /// The environment in which the statements of one routine call or DO block run.
 pub(crate) struct Nested<'s> {
     pub runner: Runner,
@@ -141,10 +136,10 @@ pub(crate) struct Nested<'s> {
     seen: (u64, Option<Arc<Catalog>>),
     /// The catalog at the beginning of the call, whose row types the arguments and variables have.
     first_catalog: Option<Arc<Catalog>>,
-    /// The catalogs that this call has seen before that of `seen`, oldest first. The variables can hold rows of each of them.
-    earlier_catalogs: Vec<Arc<Catalog>>,
-    /// The session's count of catalog changes at the beginning of the call, and at the last refresh.
-    catalog_changes: Range<u64>,
+    /// The attributes that row types have had during the call. The variables can hold rows of each version.
+    row_type_history: CallHistory,
+    /// The value of [`CallHistory::changes`] at the last refresh.
+    seen_row_type_changes: u64,
     /// Counts the changes of `eval`.
     generation: u64,
     /// The plan environment, if it has been requested since `eval` last changed.
@@ -167,7 +162,7 @@ impl<'s> Nested<'s> {
     ) -> Self {
         let seen = (runner.context.settings().changes(), runner.context.catalog().ok());
         let eval = eval_context(&runner, started_us, &snapshot);
-        let catalog_changes = runner.context.statement.catalog_changes.load(Ordering::Relaxed);
+        let row_type_history = CallHistory::begin(&runner.context.statement.row_type_history);
         Self {
             runner,
             eval,
@@ -179,8 +174,8 @@ impl<'s> Nested<'s> {
             environment: None,
             subtransactions: Vec::new(),
             first_catalog: seen.1.clone(),
-            earlier_catalogs: Vec::new(),
-            catalog_changes: catalog_changes..catalog_changes,
+            row_type_history,
+            seen_row_type_changes: 0,
             seen,
             generation: 0,
         }
@@ -218,21 +213,21 @@ impl<'s> Nested<'s> {
         let context = &self.runner.context;
         let now = (context.settings().changes(), context.catalog().ok());
         let is_new_catalog = now.1.as_ref().map(Arc::as_ptr) != self.seen.1.as_ref().map(Arc::as_ptr);
-        if is_new_catalog {
-            // The first catalog is never forgotten, because the arguments and the declared variables have its row types.
-            if self.earlier_catalogs.len() == MAX_EARLIER_CATALOGS {
-                self.earlier_catalogs.remove(1);
-            }
-            self.earlier_catalogs.extend(self.seen.1.take());
-            context.statement.catalog_changes.fetch_add(1, Ordering::Relaxed);
+        if is_new_catalog && let (Some(before), Some(after)) = (&self.seen.1, &now.1) {
+            self.row_type_history.record(before, after);
         }
         // The count also shows the changes that a routine below this call has made and rolled back.
-        let catalog_changes = context.statement.catalog_changes.load(Ordering::Relaxed);
-        if changed || now.0 != self.seen.0 || catalog_changes != self.catalog_changes.end {
-            self.catalog_changes.end = catalog_changes;
+        let row_type_changes = self.row_type_history.changes();
+        if changed || is_new_catalog || now.0 != self.seen.0 || row_type_changes != self.seen_row_type_changes {
+            self.seen_row_type_changes = row_type_changes;
             self.eval = eval_context(&self.runner, self.eval.statement_timestamp_us, &self.snapshot);
             (self.seen, self.generation, self.environment) = (now, self.generation + 1, None);
         }
+    }
+
+    /// Returns whether this is the only routine of the session that is running.
+    pub fn is_outermost(&self) -> bool {
+        self.row_type_history.is_outermost()
     }
 
     /// The statement through which the routine reads, unless its statements begin their own.
@@ -298,48 +293,67 @@ impl<'s> Nested<'s> {
         Ok(rows)
     }
 
-    fn run_untimed(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<NestedRows> {
+    fn run_untimed(&mut self, statement: &NestedStatement, mut values: Arc<[Datum]>) -> Result<NestedRows> {
         alluvium_base::stack::check()?;
         if !is_plannable(&statement.parsed.ast) {
-            self.require_readable_rows(statement, &values)?;
+            self.upgrade_rows(statement, &mut values)?;
             let rows = self.run_utility(statement, &values);
             self.refresh();
             return rows;
         }
         self.note_started()?;
-        let mut again = false;
-        let (prepared, plan) = loop {
-            let prepared = self.prepare(statement, again)?;
-            match self.runner.locked_plan_if_same(&prepared, &values, self.caller())? {
-                Some(plan) => break (prepared, plan),
-                None => again = true,
-            }
-        };
-        // The statement may have waited for the lock of a table that another transaction has changed.
-        self.refresh();
-        self.require_readable_rows(statement, &values)?;
+        let (prepared, plan) = self.locked_plan(statement, &mut values)?;
         Ok(NestedRows::new(prepared.columns.clone(), self.start(&plan, values)?))
     }
 
-    /// Fails with 40001 if a statement would misread a parameter, because its row type has changed since the call began. A wait
-    /// for a lock can bring such a change, so this follows the locks.
-    fn require_readable_rows(&self, statement: &NestedStatement, values: &[Datum]) -> Result<()> {
-        self.row_versions(statement)?.map_or(Ok(()), |versions| versions.require_readable(&statement.types, values))
+    /// Plans a statement and locks its tables. The rows in `values` get the attributes that the plan expects.
+    fn locked_plan(
+        &mut self,
+        statement: &NestedStatement,
+        values: &mut Arc<[Datum]>,
+    ) -> Result<(Arc<Prepared>, Arc<CachedPlan>)> {
+        self.upgrade_rows(statement, values)?;
+        let mut again = false;
+        loop {
+            let prepared = self.prepare(statement, again)?;
+            let plan = self.runner.locked_plan_if_same(&prepared, values, self.caller())?;
+            // The statement may have waited for the lock of a table that another transaction has changed.
+            self.refresh();
+            // A plan can contain the values of its parameters, so it is made again if they change.
+            let is_upgraded = self.upgrade_rows(statement, values)?;
+            again = plan.is_none();
+            if let Some(plan) = plan.filter(|_| !is_upgraded) {
+                return Ok((prepared, plan));
+            }
+        }
     }
 
-    /// Returns the versions of the row types, if the statement takes rows as parameters and the catalog has changed during the call.
-    fn row_versions(&self, statement: &NestedStatement) -> Result<Option<RowVersions<'_>>> {
-        if statement.types.iter().all(|data_type| data_type.base != BaseType::Record) {
-            return Ok(None);
+    /// Gives the rows among a statement's parameters the present attributes of their types, and returns whether one has changed. Fails
+    /// with 40001 if the statement would misread a row.
+    fn upgrade_rows(&self, statement: &NestedStatement, values: &mut Arc<[Datum]>) -> Result<bool> {
+        if !statement.takes_rows() {
+            return Ok(false);
         }
+        let Some(versions) = self.row_versions()? else { return Ok(false) };
+        let mut is_upgraded = false;
+        for (at, data_type) in statement.types.iter().enumerate().take(values.len()) {
+            if let Some(upgraded) = versions.upgraded(&values[at], *data_type)? {
+                Arc::make_mut(values)[at] = upgraded;
+                is_upgraded = true;
+            }
+        }
+        Ok(is_upgraded)
+    }
+
+    /// Returns the versions of the row types, if one has changed during the call.
+    fn row_versions(&self) -> Result<Option<RowVersions<'_>>> {
         let now = self.runner.context.catalog()?;
+        let history = &self.row_type_history;
         // The catalog may have changed since the last refresh.
-        let seen = self.earlier_catalogs.iter().chain(&self.seen.1);
-        let earlier = Vec::from_iter(seen.filter(|catalog| !Arc::ptr_eq(catalog, &now)).map(Arc::as_ref));
-        let changes =
-            self.runner.context.statement.catalog_changes.load(Ordering::Relaxed) - self.catalog_changes.start;
-        let is_complete = changes == self.earlier_catalogs.len() as u64;
-        Ok((!earlier.is_empty() || !is_complete).then_some(RowVersions { earlier, is_complete, now }))
+        if let Some(seen) = self.seen.1.as_ref().filter(|seen| !Arc::ptr_eq(seen, &now)) {
+            history.record(seen, &now);
+        }
+        Ok((history.changes() > 0).then_some(RowVersions { history, now }))
     }
 
     /// Records the session's portals for `pg_cursors`, if the plan reads that view.
