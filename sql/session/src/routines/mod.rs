@@ -54,12 +54,15 @@ impl Runner {
     pub(crate) fn invoke(&self, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
         in_routine(&self.context, invocation.function, || {
             let mut nested = Nested::new(self.clone(), invocation.eval, invocation.snapshot());
-            // The caller's context keeps the catalog that it reads first, so that catalog is read before the routine runs.
-            let caller = may_hold_rows(invocation.call.result).then(|| Catalog::of_types(invocation.eval));
-            let Some(caller) = caller.flatten() else { return nested.run_routine(invocation, emit) };
+            let caller = may_hold_rows(invocation.call.result).then(|| invocation.eval.types_before_calls());
+            let Some(caller) = caller.flatten().and_then(Catalog::behind) else {
+                return nested.run_routine(invocation, emit);
+            };
             let is_called_by_routine = !nested.is_outermost();
             let for_caller = |result: Datum| {
                 let now = self.context.catalog()?;
+                // A function that adds a column itself means to return it, wherever the caller's plan has room for it.
+                let caller = if self.context.has_changed_catalog() { &now } else { caller };
                 let added = AddedFields { caller, now: &now, is_called_by_routine };
                 added.remove_from(result, invocation.call.row_type.as_ref())
             };

@@ -100,7 +100,9 @@ impl EvalContext {
     /// Returns a copy with the settings of `later`. This is for a query that continues in a later statement, as a cursor does.
     pub fn with_settings_of(&self, later: &Self) -> Self {
         let known_catalog = self.0.known_catalog.clone();
-        Self(ValueContext { known_catalog, statement: self.0.statement.clone(), ..later.0.clone() })
+        let catalog_before_calls = self.0.catalog_before_calls.clone();
+        let statement = self.0.statement.clone();
+        Self(ValueContext { known_catalog, catalog_before_calls, statement, ..later.0.clone() })
     }
 
     /// Returns a copy with other formats.
@@ -127,6 +129,7 @@ impl EvalContext {
     #[inline]
     pub fn forget_types(&mut self) {
         self.0.known_catalog.take();
+        self.0.catalog_before_calls.take();
     }
 
     /// Sets `transaction_timestamp()` and `statement_timestamp()`.

@@ -37,6 +37,8 @@ pub struct ValueContext {
     pub scratch: crate::text::Scratch,
     /// The catalog, once it has been asked for: see [`ValueContext::types`].
     pub(super) known_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
+    /// The result of [`ValueContext::types_before_calls`], once it has been asked for.
+    pub(super) catalog_before_calls: OnceLock<Option<Arc<dyn TypeLookup>>>,
     pub(super) source: Source,
     pub(super) purpose: Purpose,
     /// Whether the primary has forwarded the query to this compute.
@@ -84,6 +86,7 @@ impl ValueContext {
             encoding,
             scratch: Default::default(),
             known_catalog: OnceLock::new(),
+            catalog_before_calls: OnceLock::new(),
             source,
             purpose: Purpose::Execution,
             is_forwarded: false,
@@ -116,6 +119,13 @@ impl ValueContext {
     /// concurrent commits.
     pub fn types(&self) -> Option<&dyn TypeLookup> {
         self.known_catalog.get_or_init(|| self.newest_types()).as_deref()
+    }
+
+    /// Returns the catalog that the statement had when it first asked, which it does before it calls a routine that returns rows. This
+    /// does not fix the result of [`Self::types`], which should still find the objects that the routine creates.
+    pub fn types_before_calls(&self) -> Option<&dyn TypeLookup> {
+        let present = || self.known_catalog.get().cloned().unwrap_or_else(|| self.newest_types());
+        self.catalog_before_calls.get_or_init(present).as_deref()
     }
 
     /// Returns the catalog as the session has it now, which may be newer than [`Self::types`].
