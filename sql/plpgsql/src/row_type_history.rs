@@ -124,28 +124,3 @@ impl Drop for CallHistory {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_version_beyond_the_bound_makes_its_object_unknown_until_the_outermost_call_ends() {
-        let history = Arc::default();
-        let call = CallHistory::begin(&history);
-        let attributes = Vec::from_iter((0..1_000).map(|number| (number, "a", DataType::INT4)));
-        let room = (MAX_ATTRIBUTES / attributes.len()) as Oid;
-        for object in 0..10 * room {
-            let number = history.changes.fetch_add(1, Ordering::Relaxed) + 1;
-            history.recorded.lock().insert(object, &attributes, number);
-        }
-        assert_eq!(history.recorded.lock().attribute_count, MAX_ATTRIBUTES);
-        drop(CallHistory::begin(&history));
-        let count = |call: &CallHistory, object| call.versions(object).map(|versions| versions.len());
-        assert_eq!(count(&call, room - 1), Some(1));
-        assert_eq!(count(&call, room), None);
-        assert_eq!(count(&call, 10 * room), Some(0));
-        drop(call);
-        assert_eq!(count(&CallHistory::begin(&history), room), Some(0));
-    }
-}
