@@ -11,12 +11,14 @@ use alluvium_types::{Datum, Parts, Record, RowType};
 
 use crate::row_types::{is_kept, missing_values, row_type_of};
 
-/// The two catalogs between which attributes may have been added.
+/// The catalogs between which attributes may have been added.
 pub struct AddedFields<'a> {
     /// The catalog of the calling statement.
     pub caller: &'a Catalog,
     /// The catalog of the function's statements.
     pub now: &'a Catalog,
+    /// The newest catalog without the changes of the session itself.
+    pub committed: &'a Catalog,
     /// Whether the calling statement belongs to a routine.
     pub is_called_by_routine: bool,
 }
@@ -24,7 +26,9 @@ pub struct AddedFields<'a> {
 impl AddedFields<'_> {
     /// Removes the added attributes from all rows in a result. `expected` is the row type with which the call was planned, if it has one.
     pub fn remove_from(&self, result: Datum, expected: Option<&Arc<RowType>>) -> Result<Datum> {
-        let changed = self.caller.changed_row_types(self.now);
+        let mut changed = self.caller.changed_row_types(self.now);
+        // A function that adds a column itself means to return it, wherever the caller's plan has room for it.
+        changed.retain(|object| self.committed.attributes(*object) == self.now.attributes(*object));
         let result = if changed.is_empty() { result } else { self.narrowed(&result, &changed)?.unwrap_or(result) };
         // The plan can be older than the catalog that the calling statement has read.
         match (&result, expected) {

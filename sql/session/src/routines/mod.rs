@@ -61,9 +61,8 @@ impl Runner {
             let is_called_by_routine = !nested.is_outermost();
             let for_caller = |result: Datum| {
                 let now = self.context.catalog()?;
-                // A function that adds a column itself means to return it, wherever the caller's plan has room for it.
-                let caller = if self.context.has_changed_catalog() { &now } else { caller };
-                let added = AddedFields { caller, now: &now, is_called_by_routine };
+                let committed = self.context.server.catalogs.committed(self.context.database)?;
+                let added = AddedFields { caller, now: &now, committed: &committed, is_called_by_routine };
                 added.remove_from(result, invocation.call.row_type.as_ref())
             };
             nested.run_routine(invocation, &mut |result| emit(for_caller(result)?)).and_then(for_caller)
