@@ -112,8 +112,8 @@ fn counterpart(
         Some((PG_CATALOG_OID, symbol)) => operator_oids(symbol, operands).map(|found| found.oid),
         Some(named) => fitting.find(|other| is(other, named)).map(|other| other.oid),
         None => {
-            // COMMUTATOR or NEGATOR can name an operator that is created later. CREATE OPERATOR therefore cannot check who owns the
-            // named operator, and the owner is checked here.
+            // The link counts only if both operators have the same owner, or a superuser owns the linking one. CREATE OPERATOR cannot
+            // check this, because the named operator may not exist yet.
             let mut trusted =
                 fitting.filter(|other| other.owner == operator.owner || catalog.is_superuser(other.owner));
             trusted.find(|other| link(&other.hints).is_some_and(|named| is(operator, named))).map(|other| other.oid)

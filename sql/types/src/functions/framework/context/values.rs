@@ -121,8 +121,8 @@ impl ValueContext {
         self.known_catalog.get_or_init(|| self.newest_types()).as_deref()
     }
 
-    /// Returns the catalog that the statement had when it first asked, which it does before it calls a routine that returns rows. This
-    /// does not fix the result of [`Self::types`], which should still find the objects that the routine creates.
+    /// Returns the catalog as it was before the statement's first call of a routine that returns rows. The session calls this method before
+    /// each such call, and the first answer is kept. [`Self::types`] is not affected, so it still finds the objects that the routine creates.
     pub fn types_before_calls(&self) -> Option<&dyn TypeLookup> {
         let present = || self.known_catalog.get().cloned().unwrap_or_else(|| self.newest_types());
         self.catalog_before_calls.get_or_init(present).as_deref()
