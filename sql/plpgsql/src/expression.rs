@@ -76,15 +76,22 @@ impl Interpreter<'_> {
         self.follow_row_types()?;
         let mut planned = self.validated(id, may_be_simple).map_err(|error| in_query(error, &self.tree.queries[id]))?;
         if let Some(simple) = &planned.simple
-            && planned.sources.iter().any(|source| may_hold_rows(source.data_type))
-            && let Some(versions) = self.host.row_versions()?
-            && !planned.sources.iter().all(|source| versions.is_unchanged(&self.value_of(source), source.data_type))
+            && self.reads_changed_rows(&planned)?
         {
             // A variable may now hold old and new rows in turn, and a simple expression does not check each value.
             planned = Arc::new(Planned { changed_variable: simple.variable, ..planned.as_statement() });
         }
         self.ready[id] = Some(planned);
         Ok(())
+    }
+
+    /// Returns whether a value that a piece of SQL reads can hold rows whose types have changed during the call.
+    fn reads_changed_rows(&self, planned: &Planned) -> Result<bool> {
+        if !planned.sources.iter().any(|source| may_hold_rows(source.data_type)) {
+            return Ok(false);
+        }
+        let Some(versions) = self.host.row_versions()? else { return Ok(false) };
+        Ok(!planned.sources.iter().all(|source| versions.is_unchanged(&self.value_of(source), source.data_type)))
     }
 
     /// Returns the SQL statement `id`, bound to the variables in their current state.
@@ -104,7 +111,13 @@ impl Interpreter<'_> {
             },
         };
         if may_be_simple {
-            let (statement, plan) = self.host.plan(&planned.statement)?;
+            let (statement, plan) = match self.host.plan(&planned.statement) {
+                // This plan is for the old fields of a record. The host plans with the upgraded ones when it runs the SQL as a statement.
+                Err(error) if depends_on_fields(&error) && self.reads_changed_rows(&planned)? => {
+                    return Ok(Arc::new(planned));
+                }
+                outcome => outcome?,
+            };
             // The row types of a simple expression are checked once for each shape, and a shape does not show what an anonymous row holds.
             let is_checkable = |expr: &&Expr| matches!(expr, Expr::Parameter { .. }) || !planned.has_anonymous_fields();
             let only = only_expression(&statement).filter(|expr| !needs_snapshot(expr)).filter(is_checkable);
@@ -356,6 +369,11 @@ impl Interpreter<'_> {
         let (value, data_type) = self.evaluate(id)?;
         (!value.is_null()).then(|| alluvium_types::text::to_string(&value, data_type, self.eval())).transpose()
     }
+}
+
+/// Returns whether an error of planning is one that a missing field of a row can cause.
+fn depends_on_fields(error: &SqlError) -> bool {
+    [SqlState::UNDEFINED_COLUMN, SqlState::DATATYPE_MISMATCH, SqlState::CANNOT_COERCE].contains(&error.state())
 }
 
 /// The variable and the element of `array_append(variable, element)` or `variable || element`.

@@ -8,11 +8,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use alluvium_base::error::{SqlError, SqlState};
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_types::DataType;
 use parking_lot::Mutex;
 
-/// The maximum number of attributes in all recorded versions together. They then take about 8 MB.
+/// The maximum number of attributes in all recorded versions together.
 const MAX_ATTRIBUTES: usize = 100_000;
 
 /// The number, the name and the type of an attribute. The number stays when other attributes are dropped.
@@ -36,7 +37,8 @@ impl Version {
 struct Recorded {
     versions: BTreeMap<Oid, Vec<Version>>,
     attribute_count: usize,
-    /// A range that includes every object of which a version was left out for lack of room.
+    /// A range that includes every object of which a version was left out for lack of room. A set would grow without a bound. The
+    /// price is that the unchanged objects within the range count as incomplete too.
     incomplete: Option<RangeInclusive<Oid>>,
 }
 
@@ -123,4 +125,11 @@ impl Drop for CallHistory {
             self.history.changes.store(0, Ordering::Relaxed);
         }
     }
+}
+
+/// Returns the error for a row whose type has versions that may not have been recorded.
+pub(crate) fn history_overflow() -> SqlError {
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many changes of row types in one call")
+        .with_detail(format!("A call remembers at most {MAX_ATTRIBUTES} attributes of replaced row types."))
+        .with_hint("Divide the schema changes among several calls.")
 }

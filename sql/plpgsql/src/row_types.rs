@@ -12,7 +12,7 @@ use alluvium_types::{BaseType, DataType, Datum, Parts, Record, RowType};
 
 use crate::convert::{NULL, fields_of};
 use crate::interpreter::Typed;
-use crate::row_type_history::{Attribute, CallHistory, Version};
+use crate::row_type_history::{Attribute, CallHistory, Version, history_overflow};
 
 /// Fails with 40001 if values of these types, which have the attributes of `then`, would be misread by a plan of `now`.
 pub fn require_same_fields(types: &[DataType], then: &Catalog, now: &Catalog) -> Result<()> {
@@ -48,6 +48,8 @@ enum Reading {
     Upgraded(Arc<RowType>, Arc<[Datum]>),
     /// A plan might take one field for another.
     Refused,
+    /// The history had no room for the versions of the type.
+    Unknown,
 }
 
 /// The readings that have been found for pairs of a row type and an object, so that the elements of an array are not judged one by one.
@@ -71,16 +73,17 @@ impl RowVersions<'_> {
     }
 
     /// Gives every row in a value the present attributes of its type. Returns `None` if the value needs no change. Fails with 40001 if a
-    /// plan could misread the value.
+    /// plan could misread the value, and with 54000 if the history is too incomplete to tell.
     pub fn upgraded(&self, value: &Datum, data_type: DataType) -> Result<Option<Datum>> {
         self.upgraded_with(value, data_type, &mut Vec::new())
     }
 
     /// Like [`Self::upgraded`], for a reader that uses the row's own attributes, and therefore can take any row.
-    pub(crate) fn upgraded_if_possible(&self, value: Datum, data_type: DataType) -> Result<Datum> {
+    pub fn upgraded_if_possible(&self, value: Datum, data_type: DataType) -> Result<Datum> {
+        let refusals = [SqlState::SERIALIZATION_FAILURE, SqlState::PROGRAM_LIMIT_EXCEEDED];
         match self.upgraded(&value, data_type) {
             Ok(upgraded) => Ok(upgraded.unwrap_or(value)),
-            Err(error) if error.state() == SqlState::SERIALIZATION_FAILURE => Ok(value),
+            Err(error) if refusals.contains(&error.state()) => Ok(value),
             Err(error) => Err(error),
         }
     }
@@ -89,7 +92,9 @@ impl RowVersions<'_> {
     pub(crate) fn is_extension(&self, longer: &RowType, shorter: &RowType) -> bool {
         let is_longer = longer.relation == shorter.relation && longer.columns.len() > shorter.columns.len();
         shorter.relation.filter(|_| is_longer).is_some_and(|object| {
-            [longer, shorter].iter().all(|row_type| !matches!(self.reading(row_type, object), Reading::Refused))
+            [longer, shorter]
+                .iter()
+                .all(|row_type| matches!(self.reading(row_type, object), Reading::AsIs | Reading::Upgraded(..)))
         })
     }
 
@@ -112,7 +117,8 @@ impl RowVersions<'_> {
         }
         match value {
             Datum::Array(array) => {
-                let elements = self.upgraded_parts(&array.elements, std::iter::repeat(array.element), readings)?;
+                let elements =
+                    replaced_parts(&array.elements, |_, element| self.upgraded_part(element, array.element, readings))?;
                 let rebuilt = |elements| Parts::of(elements)?.into_array(array.element, array.dimensions.clone());
                 elements.map(rebuilt).transpose()
             }
@@ -122,25 +128,13 @@ impl RowVersions<'_> {
         }
     }
 
-    /// Upgrades the elements of an array or the fields of a row. Returns `None` if none of them needs it.
-    fn upgraded_parts(
-        &self,
-        parts: &[Datum],
-        types: impl Iterator<Item = DataType>,
-        readings: &mut Readings,
-    ) -> Result<Option<Vec<Datum>>> {
-        let mut copy: Option<Vec<Datum>> = None;
-        for (at, (part, data_type)) in parts.iter().zip(types).enumerate() {
-            let upgraded = match part {
-                // For each element of an array, this is cheaper than a search for changes of its type.
-                Datum::Record(row) => self.upgraded_row(row, data_type, readings)?,
-                _ => self.upgraded_with(part, data_type, readings)?,
-            };
-            if let Some(upgraded) = upgraded {
-                copy.get_or_insert_with(|| parts.to_vec())[at] = upgraded;
-            }
+    /// Upgrades an element of an array or a field of a row.
+    fn upgraded_part(&self, part: &Datum, data_type: DataType, readings: &mut Readings) -> Result<Option<Datum>> {
+        match part {
+            // For each element of an array, this is cheaper than a search for changes of its type.
+            Datum::Record(row) => self.upgraded_row(row, data_type, readings),
+            _ => self.upgraded_with(part, data_type, readings),
         }
-        Ok(copy)
     }
 
     fn upgraded_row(&self, row: &Record, data_type: DataType, readings: &mut Readings) -> Result<Option<Datum>> {
@@ -156,8 +150,8 @@ impl RowVersions<'_> {
                 }
             },
         };
-        let types = row_type.columns.iter().map(|(_, data_type)| *data_type);
-        let fields = self.upgraded_parts(&row.values, types, readings)?;
+        let fields =
+            replaced_parts(&row.values, |at, field| self.upgraded_part(field, row_type.columns[at].1, readings))?;
         match reading {
             Reading::AsIs => fields.map(|fields| Parts::of(fields)?.into_record(row_type)).transpose(),
             Reading::Upgraded(row_type, missing) => {
@@ -165,13 +159,14 @@ impl RowVersions<'_> {
                 Parts::concat([fields, &missing[..]])?.into_record(&row_type).map(Some)
             }
             Reading::Refused => Err(changed()),
+            Reading::Unknown => Err(history_overflow()),
         }
     }
 
     /// Decides how a plan can read rows that have these fields and belong to an object.
     fn reading(&self, row_type: &RowType, object: Oid) -> Reading {
         let Some(new) = self.now.attributes(object) else { return Reading::AsIs };
-        let Some(versions) = self.history.versions(object) else { return Reading::Refused };
+        let Some(versions) = self.history.versions(object) else { return Reading::Unknown };
         let is_like_row = |version: &[Attribute<'_>]| {
             let mut pairs = version.iter().zip(&row_type.columns);
             version.len() == row_type.columns.len()
@@ -192,6 +187,21 @@ impl RowVersions<'_> {
         }
         Reading::Upgraded(row_type_of(object, &new), missing_values(&self.now, object, &new[length..]))
     }
+}
+
+/// Returns a copy of the elements of an array or the fields of a row, with the replacements that `replace` gives for their positions and
+/// values. Returns `None` if it gives none.
+pub(crate) fn replaced_parts(
+    parts: &[Datum],
+    mut replace: impl FnMut(usize, &Datum) -> Result<Option<Datum>>,
+) -> Result<Option<Vec<Datum>>> {
+    let mut copy: Option<Vec<Datum>> = None;
+    for (at, part) in parts.iter().enumerate() {
+        if let Some(replacement) = replace(at, part)? {
+            copy.get_or_insert_with(|| parts.to_vec())[at] = replacement;
+        }
+    }
+    Ok(copy)
 }
 
 /// Returns the values that an older row gets for `added` attributes. As in PostgreSQL, these are the values that the older rows of a table

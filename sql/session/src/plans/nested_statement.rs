@@ -55,6 +55,27 @@ impl NestedStatement {
         }
     }
 
+    /// Returns a copy of the statement, without its plans, if a parameter of the type `record` has other fields than the planner has
+    /// been told. That happens when the row has been upgraded after a change of its type.
+    pub fn rebound(&self, values: &[Datum]) -> Option<Self> {
+        if !self.types.contains(&DataType::RECORD) {
+            return None;
+        }
+        let mut variables: Option<Variables> = None;
+        for (position, variable) in self.variables.entries.iter().enumerate() {
+            if let (Ok(parameter), Some(described)) = (&variable.parameter, &variable.row_type)
+                && self.types[*parameter] == DataType::RECORD
+                && let Some(Datum::Record(row)) = values.get(*parameter)
+                && row.row_type != *described
+            {
+                let copy = variables.get_or_insert_with(|| Variables::clone(&self.variables));
+                copy.entries[position].row_type = Some(Arc::clone(&row.row_type));
+            }
+        }
+        let variables = Arc::new(variables?);
+        Some(Self { wanted: self.wanted.clone(), ..Self::new(self.parsed.clone(), self.types.clone(), variables) })
+    }
+
     /// Returns the statement's parameters with these values.
     pub fn parameters<'a>(&'a self, values: &'a Arc<[Datum]>) -> Parameters<'a> {
         Parameters { values, types: &self.types, variables: Some(&self.variables) }

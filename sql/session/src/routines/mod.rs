@@ -61,11 +61,16 @@ impl Runner {
             let is_called_by_routine = !nested.is_outermost();
             let for_caller = |result: Datum| {
                 let now = self.context.catalog()?;
-                let committed = self.context.server.catalogs.committed(self.context.database)?;
+                let committed = || self.context.server.catalogs.committed(self.context.database);
                 let added = AddedFields { caller, now: &now, committed: &committed, is_called_by_routine };
                 added.remove_from(result, invocation.call.row_type.as_ref())
             };
-            nested.run_routine(invocation, &mut |result| emit(for_caller(result)?)).and_then(for_caller)
+            let result = nested.run_routine(invocation, &mut |result| emit(for_caller(result)?))?;
+            // The routine may have made its result before it added a column.
+            match nested.row_versions()? {
+                Some(versions) => for_caller(versions.upgraded_if_possible(result, invocation.call.result)?),
+                None => for_caller(result),
+            }
         })
     }
 }
@@ -206,17 +211,19 @@ pub(crate) fn check_function(context: Arc<SessionContext>, oid: Oid) -> Result<(
 
 /// Converts a function's result value to the row that a function scan returns.
 fn row_of(value: Datum, call: &Routine) -> Result<Row> {
-    let (RoutineBody::Table { expands: true, .. }, Some(row_type)) = (&call.body, &call.row_type) else {
+    let (RoutineBody::Table { expands, in_select_list: false }, Some(row_type)) = (&call.body, &call.row_type) else {
         return Ok(vec![value]);
     };
+    let column_count = row_type.columns.len();
+    let mismatch = || {
+        SqlError::new(SqlState::DATATYPE_MISMATCH, "function return row and query-specified return row do not match")
+    };
     match value {
-        Datum::Null => Ok(vec![Datum::Null; row_type.columns.len()]),
-        Datum::Record(record) if record.values.len() == row_type.columns.len() => {
-            Ok(Arc::unwrap_or_clone(record).values)
-        }
-        _ => Err(SqlError::new(
-            SqlState::DATATYPE_MISMATCH,
-            "function return row and query-specified return row do not match",
-        )),
+        // The plan takes the columns of a named row type from the value, and would silently omit those that were added later.
+        Datum::Record(record) if record.values.len() > column_count => Err(mismatch()),
+        value if !expands => Ok(vec![value]),
+        Datum::Null => Ok(vec![Datum::Null; column_count]),
+        Datum::Record(record) if record.values.len() == column_count => Ok(Arc::unwrap_or_clone(record).values),
+        _ => Err(mismatch()),
     }
 }

@@ -39,7 +39,7 @@ impl Nested<'_> {
         name: Option<&str>,
         scroll: Option<bool>,
         statement: &NestedStatement,
-        values: Arc<[Datum]>,
+        mut values: Arc<[Datum]>,
     ) -> Result<Arc<Cursor>> {
         match &statement.parsed.ast {
             Statement::Execute(execute) => {
@@ -60,6 +60,9 @@ impl Nested<'_> {
             ast if !is_plannable(ast) => return Err(returns_no_rows(statement)),
             _ => {}
         }
+        self.upgrade_rows(statement, &mut values)?;
+        let rebound = statement.rebound(&values);
+        let statement = rebound.as_ref().unwrap_or(statement);
         let context = &self.runner.context;
         let environment = context.environment();
         let catalog = context.catalog()?;
@@ -72,13 +75,14 @@ impl Nested<'_> {
         if let Some(cursor) = self.open_query(name, scroll, statement, &query, values.clone())? {
             return Ok(cursor);
         }
-        // The query has waited for DDL that has changed its columns.
+        // The query has waited for DDL that has changed its columns or the fields of a parameter.
         alluvium_base::stack::check()?;
         *statement.cursor.lock() = None;
         self.refresh();
         self.open_named(name, scroll, statement, values)
     }
 
+    /// Opens a cursor for a prepared query. Returns `None` if the query must be prepared again.
     fn open_query(
         &mut self,
         name: Option<&str>,
@@ -100,6 +104,9 @@ impl Nested<'_> {
         if statement.takes_rows() {
             // The wait for the locks can bring a change of a row type, and the cursor starts as soon as it has them.
             self.locked_plan(statement, &mut values)?;
+            if statement.rebound(&values).is_some() {
+                return Ok(None);
+            }
         }
         let context = &self.runner.context;
         if let Some(plan) = context.generic_plan(&query.prepared, &context.catalog()?) {
@@ -117,12 +124,15 @@ impl Nested<'_> {
     pub(super) fn loop_rows(
         &mut self,
         statement: &NestedStatement,
-        values: Arc<[Datum]>,
+        mut values: Arc<[Datum]>,
         may_commit: bool,
     ) -> Result<NestedRows> {
         if may_commit && self.may_commit && is_plannable(&statement.parsed.ast) {
             return self.timed(statement, |nested| {
                 loop {
+                    nested.upgrade_rows(statement, &mut values)?;
+                    let rebound = statement.rebound(&values);
+                    let statement = rebound.as_ref().unwrap_or(statement);
                     // This also prepares the statement again if its plan is out of date.
                     nested.generic_plan(statement)?;
                     let query =

@@ -297,7 +297,8 @@ impl<'s> Nested<'s> {
         alluvium_base::stack::check()?;
         if !is_plannable(&statement.parsed.ast) {
             self.upgrade_rows(statement, &mut values)?;
-            let rows = self.run_utility(statement, &values);
+            let rebound = statement.rebound(&values);
+            let rows = self.run_utility(rebound.as_ref().unwrap_or(statement), &values);
             self.refresh();
             return rows;
         }
@@ -315,7 +316,8 @@ impl<'s> Nested<'s> {
         self.upgrade_rows(statement, values)?;
         let mut again = false;
         loop {
-            let prepared = self.prepare(statement, again)?;
+            let rebound = statement.rebound(values);
+            let prepared = self.prepare(rebound.as_ref().unwrap_or(statement), again)?;
             let plan = self.runner.locked_plan_if_same(&prepared, values, self.caller())?;
             // The statement may have waited for the lock of a table that another transaction has changed.
             self.refresh();
@@ -346,7 +348,7 @@ impl<'s> Nested<'s> {
     }
 
     /// Returns the versions of the row types, if one has changed during the call.
-    fn row_versions(&self) -> Result<Option<RowVersions<'_>>> {
+    pub(super) fn row_versions(&self) -> Result<Option<RowVersions<'_>>> {
         let now = self.runner.context.catalog()?;
         let history = &self.row_type_history;
         // The catalog may have changed since the last refresh.
