@@ -17,7 +17,7 @@ use alluvium_types::functions::{
     VectorSettings,
 };
 use alluvium_types::text::encoding::Encoding;
-use alluvium_types::{BaseType, Datum, RowType, TidAliases, TypeLookup};
+use alluvium_types::{BaseType, Datum, Record, RowType, TidAliases, TypeLookup};
 
 use crate::Catalog;
 use crate::reach::{CatalogAccess, SessionAccess, SnapshotAccess, SystemInformation, dispatcher_for};
@@ -67,6 +67,14 @@ impl Lookups for Superuser {
         value_setting(&Self, ValueSetting) -> Result<String> = missing("reading a setting");
         vector_settings(&Self) -> VectorSettings = VectorSettings::default();
         warn_once(&Self, SqlError) -> () = ();
+    }
+
+    fn may_have_changed_catalog(&self) -> bool {
+        false
+    }
+
+    fn restored_row(&self, _first: &dyn TypeLookup, _row: &Record) -> Result<Option<Arc<Record>>> {
+        Ok(None)
     }
 
     fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {

@@ -6,11 +6,12 @@ use std::sync::{Arc, Weak};
 
 use alluvium_base::error::Result;
 use alluvium_catalog::{Catalog, Oid, RelationVersion, Table};
-use alluvium_types::BaseType;
 use alluvium_types::text::{NameKind, ObjectName};
+use alluvium_types::{BaseType, DataType};
 use parking_lot::Mutex;
 
 use crate::PlannedStatement;
+use crate::plan::{Expr, Plan};
 
 /// The session state that planning reads, besides the catalog. Sessions with equal environments share plans.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -53,6 +54,8 @@ pub struct PlanDependencies {
     /// A digest of the functions, casts, operators and extensions that can affect the statement, from
     /// `Catalog::routines_version`.
     routines: u64,
+    /// The catalog in which the plan was made, if the plan has values of named row types. Other plans do not keep it alive.
+    row_types: Option<Arc<Catalog>>,
     /// The last catalog in which the dependencies were found to be unchanged.
     equal_catalog: Mutex<Weak<Catalog>>,
     /// The address of `equal_catalog`, which is read without the mutex. The weak reference prevents another catalog
@@ -104,7 +107,21 @@ impl PlanDependencies {
         let routines = catalog.routines_version(&reads.functions);
         let equal_catalog = Mutex::new(Arc::downgrade(catalog));
         let equal_address = AtomicUsize::new(Arc::as_ptr(catalog).addr());
-        Self { environment, relations, reads, types, routines, equal_catalog, equal_address }
+        let row_types = has_named_rows(&planned.plan).then(|| Arc::clone(catalog));
+        Self { environment, relations, reads, types, routines, row_types, equal_catalog, equal_address }
+    }
+
+    /// Returns the catalog that has the row types of the plan. This is `present`, unless that has changed since the plan was last
+    /// checked. No lock prevents the change of a row type whose table the plan does not read.
+    #[inline]
+    pub fn catalog_of_row_types<'a>(&'a self, present: &'a Arc<Catalog>) -> &'a Arc<Catalog> {
+        self.row_types.as_ref().filter(|_| !self.holds(&self.environment, present)).unwrap_or(present)
+    }
+
+    /// Returns whether the plan has values of named row types.
+    #[inline]
+    pub fn has_named_rows(&self) -> bool {
+        self.row_types.is_some()
     }
 
     /// Returns whether everything that planning read is unchanged in this catalog and environment.
@@ -142,6 +159,24 @@ impl PlanDependencies {
     pub fn may_be_shared(&self) -> bool {
         !self.reads.clock
     }
+}
+
+/// Returns whether a column or an expression of a plan has a named row type, or an array of one.
+fn has_named_rows(plan: &Plan) -> bool {
+    fn is_named(data_type: DataType) -> bool {
+        data_type.base == BaseType::Record && !data_type.is_pseudo_record()
+    }
+    fn is_in(expr: &Expr) -> bool {
+        let mut found = is_named(expr.data_type());
+        expr.for_each_child(&mut |child| found = found || is_in(child));
+        found
+    }
+    let mut found = false;
+    plan.for_each_node(&mut |node| {
+        found = found || node.columns.iter().any(|column| is_named(column.data_type));
+        node.for_each_expr(&mut |expr| found = found || is_in(expr));
+    });
+    found
 }
 
 /// The relation that the text of a regclass literal means.

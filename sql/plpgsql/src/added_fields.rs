@@ -1,8 +1,9 @@
-//! [`AddedFields`]: the attributes of a function's result that were added after its caller was planned.
+//! [`AddedFields`]: the attributes of row types that were added after a statement had begun.
 //!
-//! The caller's own rows lack these attributes, and rows with different numbers of fields are never equal. The result therefore loses
-//! the attributes that another session has added. A calling routine restores them by an upgrade, so for such a caller they are removed
-//! only if the upgrade gives the same values. The attributes that the session itself has added are never removed.
+//! The statement's own rows lack these attributes, and rows with different numbers of fields are never equal. A function's result
+//! therefore gets the shortest form that loses nothing: the added attributes at its end are omitted as long as they have the values
+//! that older rows show in them. Equal rows then have equal forms, whenever they were made. The omitted fields are restored when a row
+//! is printed or assigned to a variable.
 
 use std::sync::Arc;
 
@@ -10,40 +11,42 @@ use alluvium_base::error::Result;
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_types::{Datum, Parts, Record, RowType};
 
+use crate::row_type_history::Attribute;
 use crate::row_types::{is_kept, missing_values, replaced_parts, row_type_of};
 
 /// The catalogs between which attributes may have been added.
 pub struct AddedFields<'a> {
-    /// The catalog of the calling statement.
+    /// The catalog with which the statement has begun.
     pub caller: &'a Catalog,
-    /// The catalog of the function's statements.
+    /// The session's present catalog.
     pub now: &'a Catalog,
-    /// Returns the newest catalog without the changes of the session itself. It is called only if a row type has changed.
-    pub committed: &'a dyn Fn() -> Result<Arc<Catalog>>,
-    /// Whether the calling statement belongs to a routine.
-    pub is_called_by_routine: bool,
 }
 
 impl AddedFields<'_> {
-    /// Removes the added attributes from all rows in a result. `expected` is the row type with which the call was planned, if it has one.
-    pub fn remove_from(&self, result: Datum, expected: Option<&Arc<RowType>>) -> Result<Datum> {
-        let mut changed = Vec::new();
-        for object in self.caller.changed_row_types(self.now) {
-            if !self.is_changed_by_session(object)? {
-                changed.push(object);
-            }
-        }
-        let result = if changed.is_empty() { result } else { self.narrowed(&result, &changed)?.unwrap_or(result) };
-        // The plan can be older than the catalog that the calling statement has read.
-        match (&result, expected) {
-            (Datum::Record(row), Some(expected)) => Ok(self.shortened(row, expected)?.unwrap_or(result)),
-            _ => Ok(result),
-        }
+    /// Gives all rows in a function's result their shortest forms.
+    pub fn omit_from(&self, result: Datum) -> Result<Datum> {
+        let changed = self.caller.changed_row_types(self.now);
+        if changed.is_empty() { Ok(result) } else { Ok(self.narrowed(&result, &changed)?.unwrap_or(result)) }
     }
 
-    /// Returns whether the attributes of an object have an uncommitted change, which can only be the session's own.
-    fn is_changed_by_session(&self, object: Oid) -> Result<bool> {
-        Ok((self.committed)()?.attributes(object) != self.now.attributes(object))
+    /// Gives a row the present attributes of its type. The rows inside it stay as they are. Returns `None` if the type has not changed,
+    /// or has changed in another way than by added or renamed attributes.
+    pub fn restored(&self, row: &Record) -> Result<Option<Datum>> {
+        let Some(object) = row.row_type.relation else { return Ok(None) };
+        let Some((old, new)) = self.caller.attributes(object).zip(self.kept_attributes(object)) else {
+            return Ok(None);
+        };
+        if old == new || !is_between(&row.row_type, old.len(), &new) {
+            return Ok(None);
+        }
+        let missing = missing_values(self.now, object, &new[row.values.len()..]);
+        Parts::concat([&row.values[..], &missing[..]])?.into_record(&Arc::new(row_type_of(object, &new))).map(Some)
+    }
+
+    /// Returns the present attributes of an object, unless one of those that the caller knows has been dropped or has another type.
+    fn kept_attributes(&self, object: Oid) -> Option<Vec<Attribute<'_>>> {
+        let old = self.caller.attributes(object)?;
+        self.now.attributes(object).filter(|new| is_kept(&old, new))
     }
 
     /// Shortens the rows of the `changed` objects in a value. Returns `None` if the value stays as it is.
@@ -55,42 +58,47 @@ impl AddedFields<'_> {
             }
             Datum::Record(row) => {
                 let rebuilt = |fields| Parts::of(fields)?.into_record(&row.row_type);
-                let copy =
-                    replaced_parts(&row.values, |_, field| self.narrowed(field, changed))?.map(rebuilt).transpose()?;
+                let fields = replaced_parts(&row.values, |_, field| self.narrowed(field, changed))?;
+                let copy = fields.map(rebuilt).transpose()?;
                 let row = if let Some(Datum::Record(copy)) = &copy { copy } else { row };
                 let Some(object) = row.row_type.relation.filter(|object| changed.contains(object)) else {
                     return Ok(copy);
                 };
-                match self.caller.attributes(object).zip(self.now.attributes(object)) {
-                    Some((old, new)) if is_kept(&old, &new) => {
-                        Ok(self.shortened(row, &row_type_of(object, &old))?.or(copy))
-                    }
-                    _ => Ok(copy),
+                match self.caller.attributes(object).zip(self.kept_attributes(object)) {
+                    Some((old, new)) => Ok(self.shortened(row, &row_type_of(object, &old), &new)?.or(copy)),
+                    None => Ok(copy),
                 }
             }
             _ => Ok(None),
         }
     }
 
-    /// Gives a row the type `old`, if that is a shorter version of its type. Returns `None` if the row stays as it is.
-    fn shortened(&self, row: &Record, old: &Arc<RowType>) -> Result<Option<Datum>> {
-        let length = old.columns.len();
-        let is_longer = row.values.len() > length && row.row_type.relation == old.relation;
-        let Some(object) = old.relation.filter(|_| is_longer) else { return Ok(None) };
-        if self.is_changed_by_session(object)? {
+    /// Returns the shortest form of a row that has at least the `known` fields. Returns `None` if the row does not belong to a version
+    /// of its type between `known` and the attributes `new`.
+    fn shortened(&self, row: &Record, known: &RowType, new: &[Attribute<'_>]) -> Result<Option<Datum>> {
+        let known_count = known.columns.len();
+        let Some(object) = known.relation.filter(|_| is_between(&row.row_type, known_count, new)) else {
             return Ok(None);
-        }
-        let new = self.now.attributes(object).unwrap_or_default();
-        let mut fields = row.row_type.columns.iter();
-        let mut known_types =
-            old.columns.iter().map(|(_, data_type)| *data_type).chain(new.iter().skip(length).map(|added| added.2));
-        if !fields.all(|(_, data_type)| known_types.next().is_some_and(|known| known.same_type(*data_type))) {
-            return Ok(None);
-        }
-        let (kept, added) = row.values.split_at(length);
-        if self.is_called_by_routine && !missing_values(self.now, object, &new[length..]).starts_with(added) {
-            return Ok(None);
-        }
-        Parts::of(kept.to_vec())?.into_record(old).map(Some)
+        };
+        let missing = missing_values(self.now, object, new);
+        let is_needed = |at: &usize| !row.values[*at].is_identical(&missing[*at]);
+        let length = (known_count..row.values.len()).rfind(is_needed).map_or(known_count, |last| last + 1);
+        let columns = [&known.columns[..], &row.row_type.columns[known_count..length]].concat();
+        Parts::of(row.values[..length].to_vec())?.into_record(&Arc::new(RowType::new(Some(object), columns))).map(Some)
     }
+}
+
+/// Returns whether a row type consists of the first `known_count` of the attributes `new`, and possibly of some that follow them.
+fn is_between(row_type: &RowType, known_count: usize, new: &[Attribute<'_>]) -> bool {
+    // An added field with another name may belong to a column that has since been dropped or rolled back.
+    let mut added = row_type.columns.iter().zip(new).skip(known_count);
+    row_type.columns.len() >= known_count
+        && has_first_types(row_type, new)
+        && added.all(|((name, _), (_, present_name, _))| name == present_name)
+}
+
+/// Returns whether the fields of a row type have the types of the first `attributes`.
+fn has_first_types(row_type: &RowType, attributes: &[Attribute<'_>]) -> bool {
+    let mut pairs = row_type.columns.iter().zip(attributes);
+    row_type.columns.len() <= attributes.len() && pairs.all(|((_, given), (.., present))| given.same_type(*present))
 }

@@ -53,8 +53,11 @@ impl Interpreter<'_> {
     fn assign_converted(&mut self, variable: PlVariableId, value: Datum, from: DataType) -> Result<()> {
         self.follow_row_types()?;
         // The row may come from a query or a function that was planned before the variable's type has changed.
-        let (value, from) =
-            if self.changed.slot(variable).is_some() { self.upgraded((value, from))? } else { (value, from) };
+        let is_named_row = matches!(&value, Datum::Record(row) if row.row_type.relation.is_some());
+        let takes_any_fields = self.instance.slots[variable].data_type == DataType::RECORD;
+        let may_be_older = self.changed.slot(variable).is_some()
+            || is_named_row && takes_any_fields && self.host.row_type_changes() > 0;
+        let (value, from) = if may_be_older { self.upgraded((value, from))? } else { (value, from) };
         let slot = self.slot(variable);
         let value = match (&slot.row_type, value) {
             (Some(row_type), Datum::Record(record)) if record.row_type != *row_type => {

@@ -90,7 +90,7 @@ impl CallHistory {
     }
 
     /// Returns whether no other call of the session is running.
-    pub fn is_outermost(&self) -> bool {
+    fn is_outermost(&self) -> bool {
         Arc::strong_count(&self.history) == 2
     }
 

@@ -185,7 +185,7 @@ impl RowVersions<'_> {
             // The row is of an unknown version. No column of a view ever moves, but an alias may rename it.
             return if self.now.view(object).is_some() { Reading::AsIs } else { Reading::Refused };
         }
-        Reading::Upgraded(row_type_of(object, &new), missing_values(&self.now, object, &new[length..]))
+        Reading::Upgraded(Arc::new(row_type_of(object, &new)), missing_values(&self.now, object, &new[length..]))
     }
 }
 
@@ -212,9 +212,9 @@ pub(crate) fn missing_values(catalog: &Catalog, object: Oid, added: &[Attribute<
     added.iter().map(|(number, ..)| missing(*number)).collect()
 }
 
-pub(crate) fn row_type_of(object: Oid, attributes: &[Attribute<'_>]) -> Arc<RowType> {
+pub(crate) fn row_type_of(object: Oid, attributes: &[Attribute<'_>]) -> RowType {
     let columns = attributes.iter().map(|(_, name, data_type)| ((*name).to_owned(), *data_type));
-    Arc::new(RowType::new(Some(object), columns.collect()))
+    RowType::new(Some(object), columns.collect())
 }
 
 /// Returns whether a value of this type can be a row or contain one.

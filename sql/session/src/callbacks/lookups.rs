@@ -4,15 +4,35 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::Catalog;
 use alluvium_planner::dependencies::find_relation;
+use alluvium_plpgsql::AddedFields;
 use alluvium_types::functions::{Lookups, ValueSetting, VectorSettings};
-use alluvium_types::{BaseType, TypeLookup};
+use alluvium_types::{BaseType, Datum, Record, TypeLookup};
 
 use crate::context::SessionContext;
 use crate::format::Severity;
 use crate::plans::forwarding::READS_CLOCK;
 
 impl Lookups for SessionContext {
+    fn may_have_changed_catalog(&self) -> bool {
+        // The changes are locked while they are being read or made.
+        self.connection.changes.try_lock().is_none_or(|changes| !changes.is_empty())
+    }
+
+    fn restored_row(&self, first: &dyn TypeLookup, row: &Record) -> Result<Option<Arc<Record>>> {
+        let Some(mut changes) = self.connection.changes.try_lock().filter(|changes| !changes.is_empty()) else {
+            return Ok(None);
+        };
+        let now = self.server.catalogs.catalog(self.database, &mut changes)?;
+        drop(changes);
+        let Some(caller) = Catalog::behind(first).filter(|first| !std::ptr::eq(*first, &*now)) else { return Ok(None) };
+        match (AddedFields { caller, now: &now }).restored(row)? {
+            Some(Datum::Record(restored)) => Ok(Some(restored)),
+            _ => Ok(None),
+        }
+    }
+
     fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
         self.statement.note_read(|reads| reads.types = true);
         // A type may be named while the changes are being read.

@@ -56,7 +56,8 @@ impl NestedStatement {
     }
 
     /// Returns a copy of the statement, without its plans, if a parameter of the type `record` has other fields than the planner has
-    /// been told. That happens when the row has been upgraded after a change of its type.
+    /// been told. That happens when the row has been upgraded after a change of its type. The copy serves one execution,
+    /// because other calls share the statement and may see other attributes.
     pub fn rebound(&self, values: &[Datum]) -> Option<Self> {
         if !self.types.contains(&DataType::RECORD) {
             return None;

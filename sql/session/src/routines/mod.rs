@@ -54,23 +54,21 @@ impl Runner {
     pub(crate) fn invoke(&self, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
         in_routine(&self.context, invocation.function, || {
             let mut nested = Nested::new(self.clone(), invocation.eval, invocation.snapshot());
-            let caller = may_hold_rows(invocation.call.result).then(|| invocation.eval.types_before_calls());
+            let call = invocation.call;
+            let passes_rows = may_hold_rows(call.result) || call.args.iter().copied().any(may_hold_rows);
+            let caller = passes_rows.then(|| invocation.eval.first_types());
             let Some(caller) = caller.flatten().and_then(Catalog::behind) else {
                 return nested.run_routine(invocation, emit);
             };
-            let is_called_by_routine = !nested.is_outermost();
-            let for_caller = |result: Datum| {
-                let now = self.context.catalog()?;
-                let committed = || self.context.server.catalogs.committed(self.context.database);
-                let added = AddedFields { caller, now: &now, committed: &committed, is_called_by_routine };
-                added.remove_from(result, invocation.call.row_type.as_ref())
+            // A function in SQL must return exactly the fields that its caller expects, so its arguments keep theirs.
+            let is_procedural = invocation.function.language == Language::Plpgsql;
+            let upgraded = if is_procedural { nested.catch_up(caller, invocation)? } else { None };
+            let invocation = &Invocation { args: upgraded.as_deref().unwrap_or(invocation.args), ..*invocation };
+            let for_caller = |result: Datum| match may_hold_rows(call.result) {
+                true => AddedFields { caller, now: &*self.context.catalog()? }.omit_from(result),
+                false => Ok(result),
             };
-            let result = nested.run_routine(invocation, &mut |result| emit(for_caller(result)?))?;
-            // The routine may have made its result before it added a column.
-            match nested.row_versions()? {
-                Some(versions) => for_caller(versions.upgraded_if_possible(result, invocation.call.result)?),
-                None => for_caller(result),
-            }
+            nested.run_routine(invocation, &mut |result| emit(for_caller(result)?)).and_then(for_caller)
         })
     }
 }
@@ -219,7 +217,7 @@ fn row_of(value: Datum, call: &Routine) -> Result<Row> {
         SqlError::new(SqlState::DATATYPE_MISMATCH, "function return row and query-specified return row do not match")
     };
     match value {
-        // The plan takes the columns of a named row type from the value, and would silently omit those that were added later.
+        // The plan takes the columns of a named row type from the value, and would silently lose the values of those added later.
         Datum::Record(record) if record.values.len() > column_count => Err(mismatch()),
         value if !expands => Ok(vec![value]),
         Datum::Null => Ok(vec![Datum::Null; column_count]),

@@ -80,6 +80,9 @@ impl Runner {
     ) -> Result<Execution> {
         let mode = if plan.compiled.writes_rows() { StatementMode::Write } else { StatementMode::Query };
         let statement = self.transaction.begin(mode)?;
+        if plan.dependencies.has_named_rows() {
+            eval.begin_with(plan.dependencies.catalog_of_row_types(&self.context.catalog()?));
+        }
         let context = self.exec_context(statement.handle(), parameters, eval)?;
         Ok(Execution::open(plan.compiled.clone(), context)?.owning(statement))
     }
@@ -123,11 +126,13 @@ impl Runner {
     ) -> Result<ExecContext> {
         let server = &self.context.server;
         let (work_mem_bytes, spill_space) = self.context.work_space();
+        let catalog = self.context.catalog()?;
+        eval.begin_with(&catalog);
         Ok(ExecContext {
             statement,
             runner: Some(self.context.clone()),
             store: server.store.clone(),
-            catalog: self.context.catalog()?,
+            catalog,
             params,
             eval,
             row_ids: server.row_ids.clone(),

@@ -85,6 +85,8 @@ fn encode_item(item: &Datum, data_type: DataType, context: &ValueContext, out: &
 }
 
 pub(super) fn encode_record(record: &Record, context: &ValueContext, out: &mut Vec<u8>) -> Result<()> {
+    let shown = context.shown_row(record)?;
+    let record = shown.as_deref().unwrap_or(record);
     out.extend_from_slice(&(record.values.len() as i32).to_be_bytes());
     for (item, data_type) in record.fields() {
         out.extend_from_slice(&data_type.declared_oid().to_be_bytes());

@@ -34,7 +34,7 @@ impl ValueContext {
 
     /// Returns the fields of a named row type. Fails with 42704 if it has been dropped.
     pub fn row_type(&self, data_type: DataType) -> Result<Arc<RowType>> {
-        self.types().and_then(|catalog| catalog.row_type(data_type)).ok_or_else(|| dropped(data_type))
+        self.statement_row_type(data_type).ok_or_else(|| dropped(data_type))
     }
 
     /// Whether `from` is the row type of a table that inherits from the table of `to`. Such rows are converted implicitly.

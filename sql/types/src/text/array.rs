@@ -304,6 +304,8 @@ pub(super) fn check_nested(text: &str) -> Result<()> {
 
 /// Appends a record as text, such as `(1,,"a b")`. Fails with 54000 for text longer than `MAX_NESTED_BYTES`.
 pub fn format_record(record: &Record, context: &ValueContext, out: &mut String) -> Result<()> {
+    let shown = context.shown_row(record)?;
+    let record = shown.as_deref().unwrap_or(record);
     out.push('(');
     for (index, (item, data_type)) in record.fields().enumerate() {
         if index > 0 {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_types::functions::Routine;
-use alluvium_types::{Datum, Row};
+use alluvium_types::{DataType, Datum, Row};
 
 use super::{Nested, NestedRows};
 use crate::plans::nested_statement::NestedStatement;
@@ -43,7 +43,12 @@ impl Nested<'_> {
         let result =
             in_routine(&context, &function, || self.inner(may_commit).run_routine(&invocation, &mut |_| Ok(())));
         self.refresh();
-        let rows = match (procedure_columns(&call), result?) {
+        // The procedure may have added a column after it had assigned a row to an output parameter.
+        let result = match (result?, self.row_versions()?) {
+            (outputs, Some(versions)) => versions.upgraded_if_possible(outputs, DataType::RECORD)?,
+            (outputs, None) => outputs,
+        };
+        let rows = match (procedure_columns(&call), result) {
             (None, _) => NestedRows::done(None),
             (columns, Datum::Record(record)) => NestedRows::listed(columns, vec![record.values.clone()]),
             _ => return Err(SqlError::new(SqlState::INTERNAL_ERROR, "procedure returned null record")),

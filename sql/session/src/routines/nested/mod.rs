@@ -34,6 +34,7 @@ use crate::context::lifecycle::Savepoint;
 use crate::plans::kinds::is_plannable;
 use crate::plans::nested_statement::NestedStatement;
 use crate::plans::prepared::{CachedPlan, Prepared};
+use crate::routines::Invocation;
 use crate::runner::Runner;
 use crate::runner::cursors::Fetching;
 use crate::runner::timing::NestedTiming;
@@ -161,7 +162,7 @@ impl<'s> Nested<'s> {
         session: Option<&'s mut (dyn ClientSession + 'static)>,
     ) -> Self {
         let seen = (runner.context.settings().changes(), runner.context.catalog().ok());
-        let eval = eval_context(&runner, started_us, &snapshot);
+        let eval = eval_context(&runner, started_us, &snapshot, seen.1.as_ref());
         let row_type_history = CallHistory::begin(&runner.context.statement.row_type_history);
         Self {
             runner,
@@ -220,14 +221,24 @@ impl<'s> Nested<'s> {
         let row_type_changes = self.row_type_history.changes();
         if changed || is_new_catalog || now.0 != self.seen.0 || row_type_changes != self.seen_row_type_changes {
             self.seen_row_type_changes = row_type_changes;
-            self.eval = eval_context(&self.runner, self.eval.statement_timestamp_us, &self.snapshot);
+            self.eval = eval_context(&self.runner, self.eval.statement_timestamp_us, &self.snapshot, now.1.as_ref());
             (self.seen, self.generation, self.environment) = (now, self.generation + 1, None);
         }
     }
 
-    /// Returns whether this is the only routine of the session that is running.
-    pub fn is_outermost(&self) -> bool {
-        self.row_type_history.is_outermost()
+    /// Counts the changes of row types since the catalog of the calling statement as changes during this call, because the arguments and
+    /// the expected result still have the attributes of that catalog. Returns the upgraded arguments, or `None` if no type has changed.
+    pub(super) fn catch_up(&mut self, caller: &Catalog, invocation: &Invocation<'_>) -> Result<Option<Vec<Datum>>> {
+        let Some(first) = self.first_catalog.as_deref().filter(|first| !std::ptr::eq(*first, caller)) else {
+            return Ok(None);
+        };
+        self.row_type_history.record(caller, first);
+        let Some(versions) = self.row_versions()? else { return Ok(None) };
+        let typed = invocation.args.iter().zip(&invocation.call.args);
+        typed
+            .map(|(value, data_type)| versions.upgraded_if_possible(value.clone(), *data_type))
+            .collect::<Result<_>>()
+            .map(Some)
     }
 
     /// The statement through which the routine reads, unless its statements begin their own.
@@ -316,6 +327,7 @@ impl<'s> Nested<'s> {
         self.upgrade_rows(statement, values)?;
         let mut again = false;
         loop {
+            let row_type_changes = self.seen_row_type_changes;
             let rebound = statement.rebound(values);
             let prepared = self.prepare(rebound.as_ref().unwrap_or(statement), again)?;
             let plan = self.runner.locked_plan_if_same(&prepared, values, self.caller())?;
@@ -324,7 +336,10 @@ impl<'s> Nested<'s> {
             // A plan can contain the values of its parameters, so it is made again if they change.
             let is_upgraded = self.upgrade_rows(statement, values)?;
             again = plan.is_none();
-            if let Some(plan) = plan.filter(|_| !is_upgraded) {
+            // The statement will run with the catalog of the refresh, so the plan must not have older row types.
+            let has_newer_types = self.seen_row_type_changes != row_type_changes;
+            let is_outdated = |plan: &CachedPlan| is_upgraded || has_newer_types && plan.dependencies.has_named_rows();
+            if let Some(plan) = plan.filter(|plan| !is_outdated(plan)) {
                 return Ok((prepared, plan));
             }
         }
@@ -348,7 +363,7 @@ impl<'s> Nested<'s> {
     }
 
     /// Returns the versions of the row types, if one has changed during the call.
-    pub(super) fn row_versions(&self) -> Result<Option<RowVersions<'_>>> {
+    fn row_versions(&self) -> Result<Option<RowVersions<'_>>> {
         let now = self.runner.context.catalog()?;
         let history = &self.row_type_history;
         // The catalog may have changed since the last refresh.
@@ -411,8 +426,16 @@ impl<'s> Nested<'s> {
 }
 
 /// Returns a current evaluation context, within a client's statement that began at `started_us`.
-fn eval_context(runner: &Runner, started_us: i64, snapshot: &Snapshot) -> Arc<EvalContext> {
+fn eval_context(
+    runner: &Runner,
+    started_us: i64,
+    snapshot: &Snapshot,
+    catalog: Option<&Arc<Catalog>>,
+) -> Arc<EvalContext> {
     let mut eval = runner.context.eval_context();
+    if let Some(catalog) = catalog {
+        eval.begin_with(catalog);
+    }
     let context = Arc::make_mut(&mut eval);
     context.set_timestamps(context.transaction_timestamp_us, started_us);
     if let Snapshot::Caller(statement) = snapshot {

@@ -187,6 +187,8 @@ fn on_lines(context: &ValueContext, value: &Datum, data_type: T) -> Result<Strin
 }
 
 fn write_object(context: &ValueContext, record: &Record, separator: &str, out: &mut String) -> Result<()> {
+    let shown = context.shown_row(record)?;
+    let record = shown.as_deref().unwrap_or(record);
     out.push('{');
     let names = record.row_type.columns.iter().map(|column| &column.0);
     for (index, ((item, data_type), name)) in record.fields().zip(names).enumerate() {
@@ -275,6 +277,15 @@ pub fn to_jsonb(context: &ValueContext, value: &Datum, data_type: T) -> Result<J
     }
 }
 
+/// Converts a row to an object with a member for each field.
+fn draft_object<'a>(context: &ValueContext, record: &'a Record) -> Result<Draft<'a>> {
+    let mut members = Vec::with_capacity(record.values.len());
+    for ((field, data_type), column) in record.fields().zip(&record.row_type.columns) {
+        members.push((Cow::Borrowed(column.0.as_str()), draft(context, field, data_type)?));
+    }
+    Ok(Draft::Object(members))
+}
+
 /// Converts a value to a part of a jsonb, by the rules of [`write_json`].
 fn draft<'a>(context: &ValueContext, value: &'a Datum, data_type: T) -> Result<Draft<'a>> {
     alluvium_base::supervision::poll()?;
@@ -294,13 +305,15 @@ fn draft<'a>(context: &ValueContext, value: &'a Datum, data_type: T) -> Result<D
             if number.is_finite() { Draft::number(&number) } else { Draft::String(shown.into()) }
         }
         Datum::Array(array) => draft_array(context, &array.elements, &array.dimensions, array.element)?,
-        Datum::Record(record) => {
-            let mut members = Vec::with_capacity(record.values.len());
-            for ((field, data_type), column) in record.fields().zip(&record.row_type.columns) {
-                members.push((Cow::Borrowed(column.0.as_str()), draft(context, field, data_type)?));
+        Datum::Record(record) => match context.shown_row(record)? {
+            // The draft cannot borrow from the temporary row, so it is copied through its text.
+            Some(shown) => {
+                let mut text = String::new();
+                json::format(draft_object(context, &shown)?.build()?.root(), &mut text)?;
+                owned(json::parse_draft(&text)?)?
             }
-            Draft::Object(members)
-        }
+            None => draft_object(context, record)?,
+        },
         Datum::Extension(shape) if shape.of.info.base == BaseType::Geometry => {
             owned(json::parse_draft(&postgis::json_of(&shape.bytes)?)?)?
         }

@@ -100,9 +100,9 @@ impl EvalContext {
     /// Returns a copy with the settings of `later`. This is for a query that continues in a later statement, as a cursor does.
     pub fn with_settings_of(&self, later: &Self) -> Self {
         let known_catalog = self.0.known_catalog.clone();
-        let catalog_before_calls = self.0.catalog_before_calls.clone();
+        let first_catalog = self.0.first_catalog.clone();
         let statement = self.0.statement.clone();
-        Self(ValueContext { known_catalog, catalog_before_calls, statement, ..later.0.clone() })
+        Self(ValueContext { known_catalog, first_catalog, statement, ..later.0.clone() })
     }
 
     /// Returns a copy with other formats.
@@ -117,19 +117,23 @@ impl EvalContext {
 
     /// Returns a copy that looks up user-defined types in `types`.
     pub fn with_types(&self, types: Arc<dyn TypeLookup>) -> Self {
-        Self(ValueContext { known_catalog: OnceLock::from(Some(types)), ..self.0.clone() })
+        Self(ValueContext {
+            known_catalog: OnceLock::from(Some(types)),
+            first_catalog: OnceLock::new(),
+            ..self.0.clone()
+        })
     }
 
     /// Returns a copy that asks the session for its catalog again, and so sees the changes of the running statement.
     pub fn with_newest_types(&self) -> Self {
-        Self(ValueContext { known_catalog: OnceLock::new(), ..self.0.clone() })
+        Self(ValueContext { known_catalog: OnceLock::new(), first_catalog: OnceLock::new(), ..self.0.clone() })
     }
 
     /// Makes this context ask the session for its catalog again.
     #[inline]
     pub fn forget_types(&mut self) {
         self.0.known_catalog.take();
-        self.0.catalog_before_calls.take();
+        self.0.first_catalog.take();
     }
 
     /// Sets `transaction_timestamp()` and `statement_timestamp()`.

@@ -7,7 +7,7 @@ use alluvium_base::interrupt::Interrupt;
 
 use crate::functions::Generator;
 use crate::functions::extensions::trigram::Measure;
-use crate::{BaseType, TidAliases, TypeLookup};
+use crate::{BaseType, Record, TidAliases, TypeLookup};
 
 /// The part of a session that is behind a [`ValueContext`](super::ValueContext). No method runs SQL.
 ///
@@ -15,6 +15,11 @@ use crate::{BaseType, TidAliases, TypeLookup};
 pub trait Lookups: Send + Sync {
     /// Returns the catalog, for looking up user-defined types. During planning, the access is recorded.
     fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>>;
+    /// Returns false if the running transaction is known to have made no change of the catalog.
+    fn may_have_changed_catalog(&self) -> bool;
+    /// Gives a row the attributes that its type has gained since the catalog `first`. Returns `None` if there are none, or if the running
+    /// transaction has made no change of the catalog.
+    fn restored_row(&self, first: &dyn TypeLookup, row: &Record) -> Result<Option<Arc<Record>>>;
     /// Returns the schemas in which unqualified names are looked up.
     fn search_path(&self) -> Vec<String>;
     /// Returns the OID of a relation for `regclass` input, or `None` if there is no such relation.

@@ -13,7 +13,7 @@ use crate::datetime::DateStyle;
 use crate::functions::{FormatSettings, Formats, Reach};
 use crate::text::encoding::Encoding;
 use crate::text::split_qualified_name;
-use crate::{BaseType, DataType, Datum, TidAliases, TypeLookup};
+use crate::{BaseType, DataType, Datum, Record, RowType, TidAliases, TypeLookup};
 
 /// The reason for declining a forwarded query that has used state of the session.
 const READS_STATE: &str = "the query uses state that only the primary has";
@@ -37,8 +37,8 @@ pub struct ValueContext {
     pub scratch: crate::text::Scratch,
     /// The catalog, once it has been asked for: see [`ValueContext::types`].
     pub(super) known_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
-    /// The result of [`ValueContext::types_before_calls`], once it has been asked for.
-    pub(super) catalog_before_calls: OnceLock<Option<Arc<dyn TypeLookup>>>,
+    /// The catalog with which the statement has begun: see [`ValueContext::first_types`].
+    pub(super) first_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
     pub(super) source: Source,
     pub(super) purpose: Purpose,
     /// Whether the primary has forwarded the query to this compute.
@@ -86,7 +86,7 @@ impl ValueContext {
             encoding,
             scratch: Default::default(),
             known_catalog: OnceLock::new(),
-            catalog_before_calls: OnceLock::new(),
+            first_catalog: OnceLock::new(),
             source,
             purpose: Purpose::Execution,
             is_forwarded: false,
@@ -121,11 +121,38 @@ impl ValueContext {
         self.known_catalog.get_or_init(|| self.newest_types()).as_deref()
     }
 
-    /// Returns the catalog as it was before the statement's first call of a routine that returns rows. The session calls this method before
-    /// each such call, and the first answer is kept. [`Self::types`] is not affected, so it still finds the objects that the routine creates.
-    pub fn types_before_calls(&self) -> Option<&dyn TypeLookup> {
+    /// Records the catalog with which the statement begins. A statement that runs within another one, and shares its context, keeps the
+    /// catalog of that one.
+    #[inline]
+    pub fn begin_with<T: TypeLookup>(&self, catalog: &Arc<T>) {
+        self.first_catalog.get_or_init(|| Some(catalog.clone()));
+    }
+
+    /// Returns the catalog with which the statement has begun, or the present one if none has been recorded. Unlike [`Self::types`],
+    /// it never has the objects that the statement's routines create.
+    pub fn first_types(&self) -> Option<&dyn TypeLookup> {
         let present = || self.known_catalog.get().cloned().unwrap_or_else(|| self.newest_types());
-        self.catalog_before_calls.get_or_init(present).as_deref()
+        self.first_catalog.get_or_init(present).as_deref()
+    }
+
+    /// Returns the fields of a named row type, or `None` if it has been dropped. The columns that another session has added since the
+    /// statement began are left out, because the rows in the statement's plan lack them too.
+    pub(crate) fn statement_row_type(&self, data_type: DataType) -> Option<Arc<RowType>> {
+        let types = self.types()?;
+        let first =
+            self.first_catalog.get().and_then(Option::as_deref).filter(|first| !std::ptr::addr_eq(*first, types));
+        let first = first.filter(|_| self.lookups().is_some_and(|session| !session.may_have_changed_catalog()));
+        first.and_then(|first| first.row_type(data_type)).or_else(|| types.row_type(data_type))
+    }
+
+    /// Returns a row as its output shows it, if the session has added or renamed attributes of its type since the statement began.
+    /// Fails with 54000 if that row is too large.
+    #[inline]
+    pub(crate) fn shown_row(&self, row: &Record) -> Result<Option<Arc<Record>>> {
+        match (row.row_type.relation, self.first_catalog.get(), self.lookups()) {
+            (Some(_), Some(Some(first)), Some(session)) => session.restored_row(&**first, row),
+            _ => Ok(None),
+        }
     }
 
     /// Returns the catalog as the session has it now, which may be newer than [`Self::types`].
