@@ -73,8 +73,12 @@ impl Lookups for Superuser {
         false
     }
 
-    fn restored_row(&self, _first: &dyn TypeLookup, _row: &Record) -> Result<Option<Arc<Record>>> {
+    fn restored_row(&self, _first: Option<&dyn TypeLookup>, _row: &Record) -> Result<Option<Arc<Record>>> {
         Ok(None)
+    }
+
+    fn shortened_row(&self, _first: &dyn TypeLookup, row: Datum) -> Result<Datum> {
+        Ok(row)
     }
 
     fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {

@@ -3,7 +3,7 @@
 //! The statement's own rows lack these attributes, and rows with different numbers of fields are never equal. A function's result
 //! therefore gets the shortest form that loses nothing: the added attributes at its end are omitted as long as they have the values
 //! that older rows show in them. Equal rows then have equal forms, whenever they were made. The omitted fields are restored when a row
-//! is printed or assigned to a variable.
+//! is assigned to a variable, and when it is printed by a transaction that has changed the catalog.
 
 use std::sync::Arc;
 
@@ -33,10 +33,14 @@ impl AddedFields<'_> {
     /// or has changed in another way than by added or renamed attributes.
     pub fn restored(&self, row: &Record) -> Result<Option<Datum>> {
         let Some(object) = row.row_type.relation else { return Ok(None) };
-        let Some((old, new)) = self.caller.attributes(object).zip(self.kept_attributes(object)) else {
-            return Ok(None);
+        let Some(new) = self.now.attributes(object) else { return Ok(None) };
+        let old = self.caller.attributes(object).filter(|old| *old != new && is_kept(old, &new));
+        // A row can be older than the statement that prints it, as those of a cursor are. Only its names then show its version.
+        let is_older = match old {
+            Some(old) => is_between(&row.row_type, old.len(), &new),
+            None => row.values.len() < new.len() && is_between(&row.row_type, 0, &new),
         };
-        if old == new || !is_between(&row.row_type, old.len(), &new) {
+        if !is_older {
             return Ok(None);
         }
         let missing = missing_values(self.now, object, &new[row.values.len()..]);

@@ -14,22 +14,34 @@ use crate::context::SessionContext;
 use crate::format::Severity;
 use crate::plans::forwarding::READS_CLOCK;
 
+impl SessionContext {
+    /// Returns the catalog if the running transaction has changed it. Returns `None` while the changes are locked, because a value can be
+    /// printed by the code that holds that lock.
+    fn changed_catalog(&self) -> Result<Option<Arc<Catalog>>> {
+        let changes = self.connection.changes.try_lock().filter(|changes| !changes.is_empty());
+        changes.map(|mut changes| self.server.catalogs.catalog(self.database, &mut changes)).transpose()
+    }
+}
+
 impl Lookups for SessionContext {
     fn may_have_changed_catalog(&self) -> bool {
         // The changes are locked while they are being read or made.
         self.connection.changes.try_lock().is_none_or(|changes| !changes.is_empty())
     }
 
-    fn restored_row(&self, first: &dyn TypeLookup, row: &Record) -> Result<Option<Arc<Record>>> {
-        let Some(mut changes) = self.connection.changes.try_lock().filter(|changes| !changes.is_empty()) else {
-            return Ok(None);
-        };
-        let now = self.server.catalogs.catalog(self.database, &mut changes)?;
-        drop(changes);
-        let Some(caller) = Catalog::behind(first).filter(|first| !std::ptr::eq(*first, &*now)) else { return Ok(None) };
+    fn restored_row(&self, first: Option<&dyn TypeLookup>, row: &Record) -> Result<Option<Arc<Record>>> {
+        let Some(now) = self.changed_catalog()? else { return Ok(None) };
+        let caller = first.and_then(Catalog::behind).unwrap_or(&now);
         match (AddedFields { caller, now: &now }).restored(row)? {
             Some(Datum::Record(restored)) => Ok(Some(restored)),
             _ => Ok(None),
+        }
+    }
+
+    fn shortened_row(&self, first: &dyn TypeLookup, row: Datum) -> Result<Datum> {
+        match Catalog::behind(first).zip(self.changed_catalog()?) {
+            Some((caller, now)) => AddedFields { caller, now: &now }.omit_from(row),
+            None => Ok(row),
         }
     }
 

@@ -48,7 +48,7 @@ pub(super) fn convert(record: &Record, to: DataType, explicit: bool, context: &V
         context.check_domain(&value, *field_type)?;
         values.push(value)?;
     }
-    values.into_record(&row_type)
+    context.statement_row(values.into_record(&row_type)?)
 }
 
 /// Converts a row of a table to the row type of an ancestor table, matching columns by name.

@@ -39,7 +39,7 @@ pub(super) fn parse_record(text: &str, data_type: DataType, context: &ValueConte
     if !rest.all(is_blank) {
         return Err(malformed("Junk after right parenthesis."));
     }
-    values.into_record(&row_type)
+    context.statement_row(values.into_record(&row_type)?)
 }
 
 /// The text of a field, up to the comma or parenthesis behind it; `None` if there is neither.

@@ -168,7 +168,7 @@ impl TableFunctionRef {
 /// The row that a function fills in: its first argument, or a row of NULLs of that argument's type.
 pub(crate) fn model_row(function: &str, base: &Datum, data_type: T, context: &ValueContext) -> Result<Record> {
     match base {
-        Datum::Record(record) => Ok(Record::clone(record)),
+        Datum::Record(record) => Ok(Record::clone(context.shown_row(record)?.as_ref().unwrap_or(record))),
         _ if data_type.is_composite() => Ok(Record::of_nulls(context.row_type(data_type)?)),
         _ if data_type.is_record() => {
             let message = format!("could not determine row type for result of {function}");
@@ -217,7 +217,7 @@ fn populate(row: Record, object: &Object<'_>, context: &ValueContext) -> Result<
         };
         context.check_domain(&value, *data_type).map(|()| value)
     });
-    Parts::collect(fields)?.into_record(&row.row_type)
+    context.statement_row(Parts::collect(fields)?.into_record(&row.row_type)?)
 }
 
 /// Converts a JSON item to an SQL array or row.

@@ -7,7 +7,7 @@ use alluvium_base::interrupt::Interrupt;
 
 use crate::functions::Generator;
 use crate::functions::extensions::trigram::Measure;
-use crate::{BaseType, Record, TidAliases, TypeLookup};
+use crate::{BaseType, Datum, Record, TidAliases, TypeLookup};
 
 /// The part of a session that is behind a [`ValueContext`](super::ValueContext). No method runs SQL.
 ///
@@ -17,9 +17,11 @@ pub trait Lookups: Send + Sync {
     fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>>;
     /// Returns false if the running transaction is known to have made no change of the catalog.
     fn may_have_changed_catalog(&self) -> bool;
-    /// Gives a row the attributes that its type has gained since the catalog `first`. Returns `None` if there are none, or if the running
-    /// transaction has made no change of the catalog.
-    fn restored_row(&self, first: &dyn TypeLookup, row: &Record) -> Result<Option<Arc<Record>>>;
+    /// Gives a row the attributes that its type has gained. `first` is the catalog with which the statement has begun. Returns `None` if
+    /// the row needs no change, if the running transaction has made no change of the catalog, or while it is making one.
+    fn restored_row(&self, first: Option<&dyn TypeLookup>, row: &Record) -> Result<Option<Arc<Record>>>;
+    /// Omits the last fields of a row if they were added after the catalog `first`, and have the values that older rows show in them.
+    fn shortened_row(&self, first: &dyn TypeLookup, row: Datum) -> Result<Datum>;
     /// Returns the schemas in which unqualified names are looked up.
     fn search_path(&self) -> Vec<String>;
     /// Returns the OID of a relation for `regclass` input, or `None` if there is no such relation.

@@ -128,15 +128,15 @@ impl ValueContext {
         self.first_catalog.get_or_init(|| Some(catalog.clone()));
     }
 
-    /// Returns the catalog with which the statement has begun, or the present one if none has been recorded. Unlike [`Self::types`],
-    /// it never has the objects that the statement's routines create.
+    /// Returns the catalog with which the statement has begun. If none has been recorded, the present one is recorded and returned.
     pub fn first_types(&self) -> Option<&dyn TypeLookup> {
         let present = || self.known_catalog.get().cloned().unwrap_or_else(|| self.newest_types());
         self.first_catalog.get_or_init(present).as_deref()
     }
 
     /// Returns the fields of a named row type, or `None` if it has been dropped. The columns that another session has added since the
-    /// statement began are left out, because the rows in the statement's plan lack them too.
+    /// statement began are left out, because the rows in the statement's plan lack them too. A transaction that has changed the catalog
+    /// may have added the columns itself, and gets them. Its new rows must therefore pass [`Self::statement_row`].
     pub(crate) fn statement_row_type(&self, data_type: DataType) -> Option<Arc<RowType>> {
         let types = self.types()?;
         let first =
@@ -145,12 +145,23 @@ impl ValueContext {
         first.and_then(|first| first.row_type(data_type)).or_else(|| types.row_type(data_type))
     }
 
-    /// Returns a row as its output shows it, if the session has added or renamed attributes of its type since the statement began.
+    /// Gives a new row the form in which it can be compared with the other rows of the statement. That form omits the attributes that
+    /// have been added since the statement began, unless a value would be lost.
+    pub(crate) fn statement_row(&self, row: Datum) -> Result<Datum> {
+        let first = self.first_catalog.get().and_then(Option::as_deref);
+        let older = first.filter(|first| self.types().is_some_and(|types| !std::ptr::addr_eq(*first, types)));
+        match older.zip(self.lookups()) {
+            Some((first, session)) => session.shortened_row(first, row),
+            None => Ok(row),
+        }
+    }
+
+    /// Returns a row as its output shows it, if the running transaction may have added or renamed attributes since the row was made.
     /// Fails with 54000 if that row is too large.
     #[inline]
     pub(crate) fn shown_row(&self, row: &Record) -> Result<Option<Arc<Record>>> {
-        match (row.row_type.relation, self.first_catalog.get(), self.lookups()) {
-            (Some(_), Some(Some(first)), Some(session)) => session.restored_row(&**first, row),
+        match (row.row_type.relation, self.lookups()) {
+            (Some(_), Some(session)) => session.restored_row(self.first_catalog.get().and_then(Option::as_deref), row),
             _ => Ok(None),
         }
     }
