@@ -154,7 +154,7 @@ fn evaluate(
     sample: &Sample,
 ) -> Result<Sample> {
     let eval = work.context.eval;
-    let (_, expr) = alluvium_planner::stored::bind(definition, table, Some(data_type), eval)?;
+    let (_, expr) = alluvium_planner::stored::bind(definition, table, Some(data_type.beneath()), eval)?;
     let expr = SimpleExpr::new(&expr, eval)?
         .ok_or_else(|| SqlError::internal("an index expression requires a statement context"))?;
     let read: Vec<usize> = (0..table.columns.len()).filter(|at| definition.reads(*at)).collect();

@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{StatementMode, TableLockMode};
 use alluvium_base::usage::{AccessPath, Counter, Counters};
 use alluvium_catalog::snapshot::older_snapshot::Reader;
-use alluvium_catalog::{Catalog, Column, Oid, Table};
+use alluvium_catalog::{Column, Oid, Table};
 use alluvium_planner::plan::Plan;
 use alluvium_planner::{PlanContext, PlannedStatement};
 use alluvium_syntax::ast::{CreateTableAs, Dml, Persistence, Query, RowSource};
@@ -60,30 +60,9 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     work.prepare_storage(&mut table)?;
     let table = Arc::new(table);
     work.capture_definition(&table, statement)?;
-    let before = Arc::clone(&work.catalog);
     let rows = statement.with_data.then(|| work.fill(&table, plan)).transpose()?;
-    work.refresh()?;
-    refuse_outdated_rows(work, &table, &before)?;
     work.put_table(Table::clone(&table))?;
     Ok(rows)
-}
-
-/// Fails with 0A000 if a function in the query has changed a row type so that the stored rows would have to be converted. ALTER makes the
-/// same check, but could not see the new table. `before` is the catalog in which the table was defined.
-fn refuse_outdated_rows(work: &DdlTransaction<'_>, table: &Table, before: &Catalog) -> Result<()> {
-    let now = &work.catalog;
-    for object in before.changed_row_types(now) {
-        let Some((old, new)) = before.attributes(object).zip(now.attributes(object)) else { continue };
-        let needs_conversion =
-            new.iter().any(|(number, _, data_type)| match old.iter().find(|known| known.0 == *number) {
-                Some((.., old_type)) => old_type != data_type,
-                None => now.table(object).is_some_and(|owner| !owner.columns[*number].missing.is_null()),
-            });
-        if needs_conversion {
-            work.refuse_stored_values(object, table, |_| true)?;
-        }
-    }
-    Ok(())
 }
 
 impl DdlTransaction<'_> {

@@ -151,5 +151,7 @@ pub(crate) fn case(branches: Vec<(Scalar, Scalar)>, otherwise: Option<Box<Scalar
     if kept.is_empty() {
         return otherwise.map_or_else(|| Scalar::null(data_type), |otherwise| with_subplans(*otherwise));
     }
+    // A stored definition spells out ELSE NULL. Both spellings need one form, so that a query matches the expression of an index.
+    let otherwise = otherwise.filter(|otherwise| !matches!(**otherwise, Scalar::Literal { value: Datum::Null, .. }));
     Scalar::Case { branches: kept, otherwise, data_type }
 }

@@ -562,6 +562,8 @@ impl Binder<'_> {
         let has_else = !ordered.is_empty();
         ordered.extend(results);
         let (mut unified, data_type) = self.unify(ordered, "CASE")?;
+        // A missing ELSE gives NULL, which a domain may refuse. The result then has the base type, so that an assignment checks it.
+        let data_type = if !has_else && data_type.is_domain() { data_type.beneath() } else { data_type };
         let otherwise = has_else.then(|| Box::new(unified.remove(0)));
         let branches: Vec<_> = tests.into_iter().zip(unified).collect();
         Ok(shared.before(constant::case(branches, otherwise, data_type)))
