@@ -246,6 +246,7 @@ impl<'a> DdlTransaction<'a> {
     /// Writes a table.
     pub fn put_table(&mut self, mut table: Table) -> Result<()> {
         assert_ne!(table.key_secret, alluvium_types::KeySecret::NONE, "a stored table has a secret");
+        self.refuse_lost_names(&table)?;
         self.keep_column_types(&table)?;
         self.announce_table(&table)?;
         self.prepare_inheritance(&mut table)?;

@@ -4,9 +4,8 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{Direction, KeyRange, TableLockMode};
-use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::relations::progress::Registration;
 use alluvium_catalog::stored::{Definition, Dependency};
 use alluvium_catalog::{Catalog, ForeignKey, Index, Oid, Table};
@@ -51,6 +50,8 @@ pub(crate) struct Requests {
     pub(super) obstacle: RefCell<Option<String>>,
     /// Whether the client has been told that the statement blocks.
     pub(super) has_told: Cell<bool>,
+    /// Whether a user's code has changed the catalog while the statement ran.
+    pub(super) has_nested_changes: Cell<bool>,
     /// Whether the statement starts again, rather than wait for a table while it stops the users of another.
     pub(super) locks_together: bool,
     pub(super) is_abandoned: Cell<bool>,
@@ -229,32 +230,6 @@ impl DdlTransaction<'_> {
         if self.requests.stage == Stage::Blocking { self.run_submitted() } else { Ok(()) }
     }
 
-    /// Calls `run`, which may run a user's code. Fails with 55006 if that code has changed the definition of a table that this
-    /// statement has locked, because the statement would overwrite the new descriptor with its own.
-    pub fn refusing_nested_changes<T>(&self, run: impl FnOnce() -> Result<T>) -> Result<T> {
-        let context = self.context;
-        let mark = context.changes.lock().mark();
-        let result = run()?;
-        // The code has run no DDL, which is the usual case.
-        if context.changes.lock().mark() == mark {
-            return Ok(result);
-        }
-        let newest = context.manager.catalog(context.database, &mut context.changes.lock())?;
-        let stored = |table: &Arc<Table>| Object::Table(Table::clone(table)).encode();
-        for (oid, mode) in self.requests.locks.borrow().iter() {
-            let Some(table) = self.catalog.table(*oid).filter(|_| *mode >= TableLockMode::ShareUpdateExclusive) else {
-                continue;
-            };
-            if newest.table(*oid).map(stored).transpose()? != Some(stored(table)?) {
-                let name = &table.name;
-                let message =
-                    format!("cannot change \"{name}\" because it is being used by active queries in this session");
-                return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
-            }
-        }
-        Ok(result)
-    }
-
     /// Returns whether a table has no row at the current step.
     pub fn is_empty(&self, table: &Table) -> Result<bool> {
         let tree = self.requests.plan.borrow().find(table.oid).map_or(table.tree, |pass| pass.source.tree);
@@ -290,7 +265,9 @@ impl DdlTransaction<'_> {
         let _progress = self.report_plan(&plan)?;
         let committed = self.committed_catalog()?;
         let before = self.requests.first_catalog.get_or_init(|| committed);
-        let outcome = self.refusing_nested_changes(|| self.load_passes(&plan, &mut Counters::default())).map(drop);
+        let written = Vec::from_iter(plan.passes.iter().map(|pass| &*pass.target));
+        let outcome =
+            self.refusing_nested_changes(&written, || self.load_passes(&plan, &mut Counters::default())).map(drop);
         // The table locks do not keep a function or a type from changing during the scan.
         if premises::may_decide(&outcome) {
             Premises::require_kept(&plan, before, self)?;

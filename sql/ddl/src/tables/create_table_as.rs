@@ -117,6 +117,10 @@ impl DdlTransaction<'_> {
 
     /// Writes a plan's rows into a table whose trees this transaction created. Returns the number of rows.
     pub fn fill(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {
+        self.refusing_nested_changes(&[table], || self.write_rows(table, plan))
+    }
+
+    fn write_rows(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {
         let capture = self.capture_of_new(table)?;
         let mut rows = 0u64;
         self.rewrite(table, RowOrder::Unknown, |visit| {
