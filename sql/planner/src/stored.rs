@@ -61,10 +61,9 @@ impl BoundIndex {
     /// Binds an index once; the descriptor keeps the result.
     pub fn of(index: &Index, table: &Table, eval: &EvalContext) -> Result<Arc<Self>> {
         index.program.get_or_compute(|| {
-            // An index checks no domain. Version 0.4.0 recorded a domain type also for a CASE without ELSE, which now has the base type.
-            let target = |data_type: DataType| Some(data_type).filter(|data_type| !data_type.is_domain());
+            // An index checks no domain and no modifier. Version 0.4.0 recorded them also for a CASE without ELSE, which now has neither.
             let texts =
-                index.expressions.iter().map(|expression| (&expression.definition, target(expression.data_type)));
+                index.expressions.iter().map(|expression| (&expression.definition, Some(expression.data_type.bare())));
             let texts = texts.chain(index.predicate.iter().map(|predicate| (predicate, Some(DataType::BOOL))));
             let bound: Result<Vec<_>> = texts.map(|(text, target)| bind(text, table, target, eval)).collect();
             let (mut expressions, lowered): (Vec<Scalar>, Vec<Expr>) = bound?.into_iter().unzip();

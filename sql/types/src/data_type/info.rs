@@ -371,6 +371,19 @@ impl DataType {
         if self.scope == DomainScope::NestedArrays { self } else { Self { modifier: -1, ..self.beneath() } }
     }
 
+    /// Returns the type of an expression that uses a value of this type as one of its base type. The modifier of a domain's base type
+    /// belongs to the domain, and is removed with it.
+    #[must_use]
+    pub fn outside_domain(self) -> Self {
+        if self.has_domain() { self.bare() } else { self }
+    }
+
+    /// Returns whether a value of this type must be converted or checked to become one of `common`, the common type of a construct.
+    /// An array of a domain over an array has no base type, so the common type of two such arrays is one of them.
+    pub fn needs_conversion_to(self, common: Self) -> bool {
+        !self.same_type(common) || common.scope == DomainScope::NestedArrays && self.custom != common.custom
+    }
+
     /// `pg_type.typname`: `int4`, `_int4`.
     pub fn internal_name(self, context: &ValueContext) -> String {
         if self.custom == 0 {

@@ -375,7 +375,7 @@ impl VisitorMut for Rewrite<'_> {
                 expr.kind = stored.ok_or_else(|| unstorable("a column reference that is never evaluated"))?.kind;
             }
             ExprKind::Case { otherwise: otherwise @ None, .. } => {
-                let data_type = self.recorder.types.get(&own).filter(|of| !of.is_record() && !of.is_domain());
+                let data_type = self.recorder.types.get(&own).filter(|of| !of.is_record() && !of.has_domain());
                 *otherwise = data_type.map(|of| Box::new(annotations::implicit_cast(Literal::Null.into(), of.bare())));
             }
             ExprKind::Row { fields, explicit } => {

@@ -293,17 +293,12 @@ impl Binder<'_> {
         for scalar in scalars {
             unified.push(self.coerce_common(scalar, common, clause)?);
         }
-        // A length that all agree on survives.
-        let modifier = unified.first().map_or(-1, |scalar| scalar.data_type().modifier);
-        let agreed = unified.iter().all(|scalar| {
-            scalar.data_type().modifier == modifier || matches!(scalar, Scalar::Literal { value: Datum::Null, .. })
-        });
-        Ok((unified, common.with_modifier(if agreed { modifier } else { -1 })))
+        Ok((unified, common))
     }
 
     pub(crate) fn coerce_common(&mut self, scalar: Scalar, common: DataType, clause: &str) -> Result<Scalar> {
         let from = scalar.data_type();
-        if from.same_type(common) {
+        if !from.needs_conversion_to(common) {
             return Ok(scalar);
         }
         let relabelled = resolve::is_relabelling(from, common);
@@ -357,6 +352,13 @@ fn retype(mut scalar: Scalar, to: DataType) -> Scalar {
         }
         _ => relabel(scalar, to),
     }
+}
+
+/// Gives the operand that is left of a construct the type of that construct. Otherwise the result could claim a domain or a modifier
+/// that the construct does not have, and an assignment would not check it.
+pub(crate) fn as_result(operand: Scalar, result: DataType) -> Scalar {
+    let own = operand.data_type();
+    if own != result && own.same_type(result) { relabel(operand, result) } else { operand }
 }
 
 /// Relabels an expression with another type. The value does not change.

@@ -7,6 +7,7 @@ use alluvium_types::cast::CastContext as Context;
 use alluvium_types::functions::Intrinsic;
 use alluvium_types::{BaseType, DataType, Datum, DomainScope};
 
+use super::coerce::as_result;
 use super::comparison::list_agrees_with_operators;
 use super::constant;
 use super::operand::SharedOperands;
@@ -214,7 +215,7 @@ impl Binder<'_> {
                 (scalar, _) => bound.push(scalar),
             }
         }
-        Ok(if and { constant::and(bound) } else { constant::or(bound) })
+        Ok(as_result(if and { constant::and(bound) } else { constant::or(bound) }, DataType::BOOL))
     }
 
     /// An infix operator. A chain `a + b + c + …` is as deep as it is long, so its left spine is walked in a loop.
@@ -302,7 +303,7 @@ impl Binder<'_> {
     fn negation(&mut self, operand: &Expr, scope: &Scope<'_>) -> Result<Scalar> {
         match &operand.kind {
             ExprKind::Exists(query) => self.exists(query, true, scope),
-            _ => self.condition(operand, scope, "NOT").map(constant::not),
+            _ => Ok(as_result(constant::not(self.condition(operand, scope, "NOT")?), DataType::BOOL)),
         }
     }
 
@@ -562,11 +563,11 @@ impl Binder<'_> {
         let has_else = !ordered.is_empty();
         ordered.extend(results);
         let (mut unified, data_type) = self.unify(ordered, "CASE")?;
-        // A missing ELSE gives NULL, which a domain may refuse. The result then has the base type, so that an assignment checks it.
-        let data_type = if !has_else && data_type.is_domain() { data_type.beneath() } else { data_type };
+        // A missing ELSE gives an untyped NULL, which has no modifier and which a domain may refuse. It has no elements to be refused.
+        let data_type = if !has_else && data_type.scope == DomainScope::Value { data_type.bare() } else { data_type };
         let otherwise = has_else.then(|| Box::new(unified.remove(0)));
         let branches: Vec<_> = tests.into_iter().zip(unified).collect();
-        Ok(shared.before(constant::case(branches, otherwise, data_type)))
+        Ok(shared.before(as_result(constant::case(branches, otherwise, data_type), data_type)))
     }
 
     fn array(&mut self, elements: &[Expr], scope: &Scope<'_>) -> Result<Scalar> {

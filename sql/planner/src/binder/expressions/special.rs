@@ -64,7 +64,7 @@ impl Binder<'_> {
         let mut shared = SharedOperands::default();
         let left = self.share(left, &mut shared);
         let test = self.operator("=", left.clone(), right)?;
-        let data_type = left.data_type().beneath();
+        let data_type = left.data_type().outside_domain();
         Ok(shared.before(Scalar::Case {
             branches: vec![(test, Scalar::null(data_type))],
             otherwise: Some(Box::new(left)),

@@ -16,6 +16,7 @@ use crate::binder::Binder;
 use crate::binder::calls::builtin_form::BuiltinForm;
 use crate::binder::calls::resolve;
 use crate::binder::calls::routine_call::Meaning;
+use crate::binder::expressions::coerce::as_result;
 use crate::binder::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Precheck, Rel, Scan, SetCall, WindowCall};
@@ -155,16 +156,14 @@ impl Binder<'_> {
             let (mut pair, data_type) = self.unify(vec![from_left, from_right], "JOIN/USING")?;
             let from_right = pair.pop().expect("two columns");
             let from_left = pair.pop().expect("two columns");
-            merged.push((
-                name.clone(),
-                match kind {
-                    JoinKind::Right => from_right,
-                    // The side that needs no conversion may have more digits, as 1.00 beside the integer 1.
-                    JoinKind::Inner if !left_type.same_type(data_type) && right_type.same_type(data_type) => from_right,
-                    JoinKind::Full => Scalar::Coalesce { args: vec![from_left, from_right], data_type },
-                    _ => from_left,
-                },
-            ));
+            let column = match kind {
+                JoinKind::Right => from_right,
+                // The side that needs no conversion may have more digits, as 1.00 beside the integer 1.
+                JoinKind::Inner if left_type != data_type && right_type == data_type => from_right,
+                JoinKind::Full => Scalar::Coalesce { args: vec![from_left, from_right], data_type },
+                _ => from_left,
+            };
+            merged.push((name.clone(), as_result(column, data_type)));
         }
         let alias = match constraint {
             JoinCondition::Using { alias: Some(alias), .. } => {

@@ -107,7 +107,7 @@ impl Binder<'_> {
         let mut converted: Vec<(ColumnId, Scalar)> = Vec::new();
         for (column, to) in output.iter().zip(types) {
             let from = self.columns.infos[column.id].data_type;
-            if from.same_type(*to) || to.is_unknown() {
+            if !from.needs_conversion_to(*to) || to.is_unknown() {
                 columns.push(column.id);
                 continue;
             }

@@ -92,8 +92,11 @@ impl Polymorphic {
                 }
                 _ => given.bare(),
             };
+            let written = if matches!(want.base, AnyArray | AnyCompatibleArray) { given.element()? } else { *given };
             family.element = Some(match family.element {
                 None => offered,
+                // The arrays of this argument have not been checked against the domain of the earlier ones.
+                Some(known) if known.same_type(offered) && known.custom != written.custom => known.bare(),
                 Some(known) if known.same_type(offered) => known,
                 Some(known) if is_compatible => unify(&[known, offered]).ok()?,
                 Some(_) => return None,

@@ -386,7 +386,9 @@ pub(crate) fn unify(types: &[DataType]) -> Result<DataType, (DataType, DataType)
         return Ok(*first);
     }
     let mut chosen: Option<DataType> = None;
-    for data_type in types.iter().filter(|data_type| !data_type.is_unknown()).map(|data_type| data_type.beneath()) {
+    for data_type in
+        types.iter().filter(|data_type| !data_type.is_unknown()).map(|data_type| data_type.outside_domain())
+    {
         let data_type = &data_type;
         chosen = Some(match chosen {
             None => *data_type,
