@@ -41,6 +41,7 @@ mod views;
 
 mod expression;
 mod maintenance;
+mod nesting;
 mod own_options;
 mod sequence;
 mod standalone;
@@ -78,6 +79,7 @@ pub use self::maintenance::automatic::{Gathered, gather_statistics, lacks_statis
 pub use self::maintenance::fingerprint::{estimate_changed_share, estimate_rows};
 pub use self::maintenance::forbidden_in_block;
 pub use self::maintenance::restore::change_statistics;
+pub use self::nesting::Nesting;
 pub use self::online::describe::{PassSummary, SchemaChange, describe_change};
 pub use self::replication::statements::is_replicable;
 pub use self::replication::subscription::{SubscriptionSteps, update_subscription};
@@ -102,8 +104,8 @@ pub struct DdlContext<'a> {
     pub transaction: &'a Arc<dyn Transaction>,
     /// Tables that open statements of the session read.
     pub tables_in_use: &'a [Oid],
-    /// The tables whose new trees are in the catalog and are being filled, with their ancestors. The session refuses statements on them.
-    pub unfilled_tables: &'a Mutex<Vec<Oid>>,
+    /// The limits for the statements that the functions of this DDL run.
+    pub nesting: &'a Nesting,
     /// Runs nested statements; `None` without a session.
     pub runner: Option<&'a Arc<dyn StatementRunner>>,
     /// The store's catalog.

@@ -183,6 +183,7 @@ impl<'a> DdlTransaction<'a> {
             self.add_initial_privileges(&mut object)?;
         }
         let key = object.key(database);
+        self.context.nesting.admit_change(key, false)?;
         let value = object.encode()?;
         let charge = self.catalog.admit(self.context.role, key, &object, &value)?;
         self.outcome.note_write(key);
@@ -246,7 +247,6 @@ impl<'a> DdlTransaction<'a> {
     /// Writes a table.
     pub fn put_table(&mut self, mut table: Table) -> Result<()> {
         assert_ne!(table.key_secret, alluvium_types::KeySecret::NONE, "a stored table has a secret");
-        self.refuse_lost_names(&table)?;
         self.keep_column_types(&table)?;
         self.announce_table(&table)?;
         self.prepare_inheritance(&mut table)?;
@@ -345,6 +345,7 @@ impl<'a> DdlTransaction<'a> {
     }
 
     fn delete_catalog_row(&mut self, key: ObjectKey) -> Result<()> {
+        self.context.nesting.admit_change(key, true)?;
         self.outcome.note_write(key);
         if key.is_temporary() {
             self.context.changes.lock().delete_temporary(key);

@@ -102,7 +102,7 @@ impl Client {
         if let Statement::Ddl(definition) = &statement.ast {
             let context = DdlContext {
                 tables_in_use: &[],
-                unfilled_tables: &Default::default(),
+                nesting: &Default::default(),
                 runner: None,
                 transaction: &open.transaction,
                 manager: &self.manager,

@@ -78,7 +78,7 @@ impl Engine {
         if let Statement::Ddl(definition) = &statement.ast {
             let context = DdlContext {
                 tables_in_use: &[],
-                unfilled_tables: &Default::default(),
+                nesting: &Default::default(),
                 runner: None,
                 transaction: &transaction,
                 manager: &self.manager,

@@ -31,7 +31,7 @@ impl Database {
             let transaction = store.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).unwrap();
             let context = DdlContext {
                 tables_in_use: &[],
-                unfilled_tables: &Default::default(),
+                nesting: &Default::default(),
                 runner: None,
                 transaction: &transaction,
                 manager: &manager,

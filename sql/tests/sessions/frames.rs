@@ -149,6 +149,11 @@ fn a_fault_below_two_frames_leaves_the_session_as_it_was() {
     for inner in FRAMES {
         bed.set_chain(&[inner]);
         for outer in FRAMES.into_iter().filter(|outer| *outer != inner) {
+            // The function of an index cannot run DDL.
+            if outer.starts_with("reindex") && inner.starts_with("refresh") {
+                assert!(bed.run(outer, Injection::Never).0.starts_with("ERROR:  0A000"));
+                continue;
+            }
             assert_eq!(bed.run(outer, Injection::Never).0, "ERROR:  22012: division by zero", "{outer}; {inner}");
             assert_eq!(bed.run(outer, Injection::PanicInFault).0, "injected", "{outer}; {inner}");
         }

@@ -170,7 +170,7 @@ impl DdlTransaction<'_> {
         let mut execution =
             self.execute(node_plan(Node::Values { rows: vec![vec![expr]] }, [data_type].into_iter()))?;
         let mut row = Row::new();
-        self.refusing_nested_changes(&[], || execution.next(&mut row))?;
+        execution.next(&mut row)?;
         Ok(row.into_iter().next().unwrap_or(Datum::Null))
     }
 

@@ -21,7 +21,6 @@ mod follower;
 mod index_changes;
 mod key_follower;
 pub(crate) mod locking;
-mod nested_changes;
 mod obstacles;
 pub(crate) mod plan;
 mod policy;

@@ -50,8 +50,8 @@ pub(crate) struct Requests {
     pub(super) obstacle: RefCell<Option<String>>,
     /// Whether the client has been told that the statement blocks.
     pub(super) has_told: Cell<bool>,
-    /// Whether a user's code has changed the catalog while the statement ran.
-    pub(super) has_nested_changes: Cell<bool>,
+    /// The tables that the statement's query uses.
+    pub(crate) query_tables: Vec<Oid>,
     /// Whether the statement starts again, rather than wait for a table while it stops the users of another.
     pub(super) locks_together: bool,
     pub(super) is_abandoned: Cell<bool>,
@@ -246,15 +246,9 @@ impl DdlTransaction<'_> {
             return self.run_blocking(plan);
         }
         // The catalog already names the new trees, which a routine would find empty.
-        let unfilled = self.context.unfilled_tables;
-        let outer = unfilled.lock().len();
-        for pass in plan.passes.iter().filter(|pass| pass.is_rewrite() || !pass.indexes.is_empty()) {
-            let ancestors = self.catalog.ancestors(pass.target.oid);
-            unfilled.lock().extend(ancestors.iter().map(|ancestor| ancestor.oid).chain([pass.target.oid]));
-        }
-        let outcome = self.run_blocking(plan);
-        unfilled.lock().truncate(outer);
-        outcome
+        let rebuilt = plan.passes.iter().filter(|pass| pass.is_rewrite() || !pass.indexes.is_empty());
+        let unfilled = Vec::from_iter(rebuilt.map(|pass| pass.target.oid));
+        self.hiding_unfilled(&unfilled, || self.run_blocking(plan))
     }
 
     fn run_blocking(&self, plan: Plan) -> Result<()> {
@@ -265,9 +259,7 @@ impl DdlTransaction<'_> {
         let _progress = self.report_plan(&plan)?;
         let committed = self.committed_catalog()?;
         let before = self.requests.first_catalog.get_or_init(|| committed);
-        let written = Vec::from_iter(plan.passes.iter().map(|pass| &*pass.target));
-        let outcome =
-            self.refusing_nested_changes(&written, || self.load_passes(&plan, &mut Counters::default())).map(drop);
+        let outcome = self.load_passes(&plan, &mut Counters::default()).map(drop);
         // The table locks do not keep a function or a type from changing during the scan.
         if premises::may_decide(&outcome) {
             Premises::require_kept(&plan, before, self)?;
@@ -278,6 +270,7 @@ impl DdlTransaction<'_> {
 
     /// Runs all passes on the rows that are stored now, and returns their followers.
     pub(super) fn load_passes(&self, plan: &Plan, counters: &mut Counters) -> Result<Vec<Follower>> {
+        plan.scanned_tables().iter().for_each(|table| self.note_scanned(table.oid));
         let mut followers = Vec::new();
         for pass in &plan.passes {
             // Other sessions may have passed a statement on large tables, whether it works online or has announced that it blocks.

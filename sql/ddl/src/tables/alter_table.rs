@@ -283,6 +283,7 @@ impl DdlTransaction<'_> {
             (None, None) => None,
         };
         self.next_step_at_newest()?;
+        self.note_scanned(old.oid);
         let empty = self.is_empty(old)?;
         let default = match default {
             None if column.data_type.is_domain() => Some(self.default_of_domain(column.data_type, &name)?),

@@ -74,6 +74,7 @@ impl DdlTransaction<'_> {
         self.catalog.require_access(role, &planned.access)?;
         for (oid, mode) in &planned.tables {
             self.lock(*oid, *mode)?;
+            self.requests.query_tables.push(*oid);
             if self.is_on_replica() {
                 // This keeps the catalog in force until the next step has its snapshot.
                 let key = self.catalog.lock_key(*oid);
@@ -116,8 +117,8 @@ impl DdlTransaction<'_> {
     }
 
     /// Writes a plan's rows into a table whose trees this transaction created. Returns the number of rows.
-    pub fn fill(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {
-        self.refusing_nested_changes(&[table], || self.write_rows(table, plan))
+    pub fn fill(&mut self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {
+        self.filling(table, |work| work.write_rows(table, plan))
     }
 
     fn write_rows(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {

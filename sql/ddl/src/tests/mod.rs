@@ -104,7 +104,7 @@ impl Session {
         let (transaction, changes, _) = self.transaction.as_ref().unwrap();
         let context = DdlContext {
             tables_in_use: &[],
-            unfilled_tables: &Default::default(),
+            nesting: &Default::default(),
             runner: None,
             transaction,
             manager: &self.manager,

@@ -216,7 +216,7 @@ impl DdlTransaction<'_> {
                     self.context.runner.cloned().ok_or_else(|| SqlError::internal("triggers need a session"))?;
                 let row_type = &table.row_type();
                 let eval = self.context.eval;
-                runner.call_trigger(&TriggerCall {
+                let call = TriggerCall {
                     table: &table,
                     row_type,
                     trigger,
@@ -227,7 +227,8 @@ impl DdlTransaction<'_> {
                     transition: None,
                     eval,
                     statement: None,
-                })?;
+                };
+                self.context.nesting.admitting_ddl(|| runner.call_trigger(&call))?;
                 self.refresh()?;
             }
         }

@@ -266,6 +266,7 @@ impl DdlTransaction<'_> {
         // A table may have got new trees while its lock was waited for.
         self.refresh()?;
         let tables: Vec<Arc<Table>> = self.tables_containing(domain.oid).cloned().collect();
+        tables.iter().for_each(|table| self.note_scanned(table.oid));
         self.next_step_at_newest()?;
         let catalog = Arc::clone(&self.catalog);
         let is_of_domain = |column: &Column| {

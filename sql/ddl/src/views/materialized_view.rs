@@ -134,7 +134,7 @@ fn replace_rows(
         }
     };
     match plan {
-        Some(plan) if concurrently => work.change_rows(table, plan)?,
+        Some(plan) if concurrently => work.filling(table, |work| work.change_rows(table, plan))?,
         plan => {
             let mut emptied = work.with_new_trees(table)?;
             emptied.rewrites += 1;

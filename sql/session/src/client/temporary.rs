@@ -24,7 +24,6 @@ impl Session {
             runner.with_ddl(|context| {
                 alluvium_ddl::run_on_commit(&DdlContext {
                     tables_in_use: &[],
-                    unfilled_tables: &Default::default(),
                     spill_space: context.spill_space.clone(),
                     ..*context
                 })

@@ -28,10 +28,8 @@ pub(crate) struct StatementState {
     pub clock_reads: AtomicU64,
     /// The attributes that row types have had while the running routines were called.
     pub row_type_history: Arc<alluvium_plpgsql::RowTypeHistory>,
-    /// Whether DDL is running, so that definitions may be half changed.
-    pub is_in_ddl: AtomicBool,
-    /// The tables that the running DDL is rebuilding, and that its routines therefore cannot use.
-    pub unfilled_tables: Mutex<Vec<Oid>>,
+    /// The limits that the running DDL sets for the statements of the routines that it calls.
+    pub nesting: alluvium_ddl::Nesting,
     /// Whether the replica has caught up with the log for the client's statement.
     pub(super) has_caught_up: AtomicBool,
     /// Whether work is running to which `statement_timeout` does not apply.
@@ -81,6 +79,7 @@ impl StatementState {
             .filter_map(|tables| tables.upgrade())
             .flat_map(|tables| tables.to_vec())
             .chain(self.frames.triggering_tables())
+            .chain(self.nesting.tables_in_use())
             .collect()
     }
 }

@@ -70,7 +70,12 @@ impl LargeObjectSession for Caller {
     }
 
     fn create_tree(&self) -> Result<()> {
-        self.0.with_unrepaired_ddl(alluvium_ddl::provide_large_objects)
+        // No definition depends on this tree, so a rewrite of a table may create the first large object.
+        self.0
+            .context
+            .statement
+            .nesting
+            .admitting_ddl(|| self.0.with_unrepaired_ddl(alluvium_ddl::provide_large_objects))
     }
 
     fn allocate_oid(&self, catalog: &Catalog) -> Result<Oid> {

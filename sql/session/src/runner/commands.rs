@@ -1,7 +1,6 @@
 //! Utility statements that need neither portals nor prepared statements: DDL, LOCK, SET CONSTRAINTS, LISTEN and NOTIFY.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{TableLockMode, WaitPolicy};
@@ -68,7 +67,7 @@ impl Runner {
             transaction: &self.transaction,
             runner: Some(&runner),
             tables_in_use: &self.context.statement.tables_in_use(),
-            unfilled_tables: &self.context.statement.unfilled_tables,
+            nesting: &self.context.statement.nesting,
             manager: &self.context.server.catalogs,
             changes: &self.context.connection.changes,
             database: self.context.database,
@@ -86,9 +85,7 @@ impl Runner {
             notices: &notices,
             random: &|bytes| rand::rng().fill_bytes(bytes),
         };
-        let is_nested = self.context.statement.is_in_ddl.swap(true, Ordering::Relaxed);
-        let result = run(&context);
-        self.context.statement.is_in_ddl.store(is_nested, Ordering::Relaxed);
+        let result = context.nesting.run_ddl(|| run(&context));
         for notice in notices.into_inner() {
             self.context.notify(if notice.warning { Severity::Warning } else { Severity::Notice }, notice.error);
         }
@@ -203,11 +200,7 @@ impl Runner {
         // A routine may have turned current reads on since its caller got the runner.
         self.context.catch_up()?;
         let catalog = self.context.catalog()?;
-        if catalog.needs_repair && !self.context.statement.is_in_ddl.load(Ordering::Relaxed) {
-            self.repair()
-        } else {
-            Ok(catalog)
-        }
+        if catalog.needs_repair && !self.context.statement.nesting.is_in_ddl() { self.repair() } else { Ok(catalog) }
     }
 
     #[cold]

@@ -28,7 +28,6 @@ impl Runner {
             let hint = "To measure the statement, run it on a branch.";
             return Err(SqlError::unsupported(format!("EXPLAIN ANALYZE of {command}")).with_hint(hint));
         }
-        self.refuse_ddl_during_rewrite()?;
         let change = self.as_ddl_owner(|caller| {
             self.with_ddl_of(caller, |context| alluvium_ddl::describe_change(statement, source, context))
         })?;

@@ -3,7 +3,6 @@
 //! Every statement has a generic plan, which knows no values of parameters. `variants` decides whether an execution runs another.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::plan_options::{EngineUse, OperatorMethods, ScanMethods};
@@ -307,16 +306,6 @@ impl Runner {
         locked.map(|(plan, catalog)| self.plan_for_snapshot(prepared, plan, &catalog, caller)).transpose()
     }
 
-    /// Fails with 55006 if a plan uses a table whose trees the surrounding DDL is still filling.
-    #[cold]
-    fn require_filled(&self, plan: &CachedPlan, catalog: &Catalog) -> Result<()> {
-        let unfilled = self.context.statement.unfilled_tables.lock();
-        let mut used = plan.planned.tables.iter().filter(|(oid, _)| unfilled.contains(oid));
-        let Some(table) = used.find_map(|(oid, _)| catalog.table(*oid)) else { return Ok(()) };
-        let message = format!("cannot use table \"{}\" while it is being rebuilt", table.name);
-        Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail("A function of an index uses the table."))
-    }
-
     /// Checks the privileges of the plan that `choose` returns, and locks its tables. Returns the plan with the catalog
     /// that was still current after the locking.
     pub(super) fn lock_chosen_plan(
@@ -338,8 +327,8 @@ impl Runner {
             }
             let Some(plan) = choose(&catalog)? else { return Ok(None) };
             self.context.admit_plan(&plan, values)?;
-            if self.context.statement.is_in_ddl.load(Ordering::Relaxed) {
-                self.require_filled(&plan, &catalog)?;
+            if self.context.statement.nesting.is_in_ddl() {
+                self.context.statement.nesting.admit_statement(&plan.planned.tables, &catalog)?;
             }
             if read_only && plan.planned.writes && !writes_only_temporary(&plan.planned, &catalog) {
                 let message = format!("cannot execute {} in a read-only transaction", plan.tag());

@@ -64,7 +64,8 @@ pub(super) fn run(
     let runner = work.context.runner.ok_or_else(|| SqlError::internal("the script of an extension needs a session"))?;
     let script =
         ExtensionScript { extension: extension.oid, file, text: &text, search_path: &search_path, role, is_elevated };
-    work.between_steps(|| runner.clone().run_extension_script(&script))
+    let nesting = work.context.nesting;
+    work.between_steps(|| nesting.admitting_ddl(|| runner.clone().run_extension_script(&script)))
 }
 
 /// Locks a schema and returns its name. The script refers to the schema by name, so no other schema must take that name.

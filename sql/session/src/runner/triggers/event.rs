@@ -32,14 +32,6 @@ impl Runner {
         self.context.restricted(owner, || run(caller))
     }
 
-    /// Fails inside a `table_rewrite` trigger, because the interrupted statement holds descriptors that it has yet to write.
-    pub(crate) fn refuse_ddl_during_rewrite(&self) -> Result<()> {
-        if self.context.statement.frames.event().is_some_and(|running| running.event == DdlEvent::Rewrite) {
-            return Err(SqlError::unsupported("DDL in a table_rewrite event trigger"));
-        }
-        Ok(())
-    }
-
     /// Runs DDL with the privileges of `caller`. Statements that its functions run have only those of the current role.
     pub(crate) fn with_ddl_of<T>(&self, caller: Oid, run: impl FnOnce(&DdlContext<'_>) -> Result<T>) -> Result<T> {
         self.with_ddl(|context| run(&DdlContext { role: caller, spill_space: context.spill_space.clone(), ..*context }))
@@ -52,7 +44,6 @@ impl Runner {
         source: &str,
         variables: Option<VariableValues<'_>>,
     ) -> Result<String> {
-        self.refuse_ddl_during_rewrite()?;
         // The ID shows the statement as a writer while it waits and works. The others do their work in further transactions.
         if !self.transaction.options().read_only && alluvium_ddl::forbidden_in_block(statement).is_none() {
             self.context.assign_transaction_number()?;
