@@ -30,6 +30,7 @@ fn an_odd_value_widens_only_its_segment() {
         "SELECT m, sum(n), avg(n), min(n) = 0, max(at), min(u::text), length(max(note)), min(c), max(b) FROM e GROUP BY 1",
         "SELECT min(id), count(*) FROM e WHERE n > 20 AND b <> '3' GROUP BY n, u",
         "SELECT extract(year FROM at), count(*) FROM e GROUP BY 1",
+        "SELECT CASE WHEN id > 5 THEN c END, max(CASE WHEN id > 9 THEN c ELSE NULL END) FROM e GROUP BY 1",
     ] {
         check_read(session, query);
     }

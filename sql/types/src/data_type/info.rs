@@ -375,7 +375,14 @@ impl DataType {
     /// belongs to the domain, and is removed with it.
     #[must_use]
     pub fn outside_domain(self) -> Self {
-        if self.has_domain() { self.bare() } else { self }
+        if self.has_domain() { self.unconstrained() } else { self }
+    }
+
+    /// Returns the type without its domain and its modifier, like [`Self::bare`]. But `character` keeps its length, which rounds no
+    /// value, and which the columnar engine needs to restore trailing blanks.
+    #[must_use]
+    pub fn unconstrained(self) -> Self {
+        if self.base == BaseType::Bpchar { self.beneath() } else { self.bare() }
     }
 
     /// Returns whether a value of this type must be converted or checked to become one of `common`, the common type of a construct.

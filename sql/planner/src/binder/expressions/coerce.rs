@@ -293,6 +293,15 @@ impl Binder<'_> {
         for scalar in scalars {
             unified.push(self.coerce_common(scalar, common, clause)?);
         }
+        // A NULL does not take the length from `character`. See `DataType::unconstrained`.
+        let values = unified.iter().filter(|scalar| !matches!(scalar, Scalar::Literal { value: Datum::Null, .. }));
+        let mut lengths = values.map(|scalar| scalar.data_type().modifier);
+        if common.base == BaseType::Bpchar
+            && let Some(length) = lengths.next()
+            && lengths.all(|other| other == length)
+        {
+            return Ok((unified, common.with_modifier(length)));
+        }
         Ok((unified, common))
     }
 

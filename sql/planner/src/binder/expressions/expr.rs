@@ -564,7 +564,8 @@ impl Binder<'_> {
         ordered.extend(results);
         let (mut unified, data_type) = self.unify(ordered, "CASE")?;
         // A missing ELSE gives an untyped NULL, which has no modifier and which a domain may refuse. It has no elements to be refused.
-        let data_type = if !has_else && data_type.scope == DomainScope::Value { data_type.bare() } else { data_type };
+        let data_type =
+            if !has_else && data_type.scope == DomainScope::Value { data_type.unconstrained() } else { data_type };
         let otherwise = has_else.then(|| Box::new(unified.remove(0)));
         let branches: Vec<_> = tests.into_iter().zip(unified).collect();
         Ok(shared.before(as_result(constant::case(branches, otherwise, data_type), data_type)))

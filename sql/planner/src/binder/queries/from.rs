@@ -9,7 +9,7 @@ use alluvium_catalog::{Privilege, Relation, View};
 use alluvium_syntax::ast::{self, Alias, FromItem, JoinCondition, QualifiedName};
 use alluvium_types::functions::Overloads;
 use alluvium_types::functions::extensions::extension_of_function;
-use alluvium_types::{DataType, Datum};
+use alluvium_types::{BaseType, DataType, Datum};
 
 use super::derived_locks::{derived, tables_below};
 use crate::binder::Binder;
@@ -163,7 +163,10 @@ impl Binder<'_> {
                 JoinKind::Full => Scalar::Coalesce { args: vec![from_left, from_right], data_type },
                 _ => from_left,
             };
-            merged.push((name.clone(), as_result(column, data_type)));
+            // A string keeps its length, which rounds no value. A relabelled column would not match the expressions of its indexes.
+            let own = column.data_type();
+            let is_string = !own.has_domain() && matches!(own.base, BaseType::Varchar | BaseType::Bpchar);
+            merged.push((name.clone(), if is_string { column } else { as_result(column, data_type) }));
         }
         let alias = match constraint {
             JoinCondition::Using { alias: Some(alias), .. } => {
