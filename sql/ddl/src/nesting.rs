@@ -42,8 +42,8 @@ impl Drop for Scope<'_> {
 #[derive(Clone, Default)]
 struct Limits {
     refuses_ddl: bool,
-    /// The tables whose new trees are in the catalog and are being filled, with their ancestors.
-    unfilled: Vec<Oid>,
+    /// The tables whose descriptors do not fit their rows, or the rows of their descendants.
+    hidden: Vec<Oid>,
     /// The tables whose rows have been indexed, checked or copied, with their ancestors.
     scanned: Vec<Oid>,
     /// The tables that are being filled by queries.
@@ -92,17 +92,17 @@ impl Nesting {
         self.limits.lock().fillings.iter().flat_map(|filling| filling.tables.iter().copied()).collect()
     }
 
-    /// Fails with 55006 if a statement that takes these locks would read a table that is not filled yet, or write to a table that has
+    /// Fails with 55006 if a statement that takes these locks would use a table that is half rebuilt, or write to a table that has
     /// been scanned.
     pub fn admit_statement(&self, locks: &[(Oid, TableLockMode)], catalog: &Catalog) -> Result<()> {
         let limits = self.limits.lock();
         for (oid, mode) in locks {
             // The list also has the views of the statement.
             let Some(table) = catalog.table(*oid) else { continue };
-            if limits.unfilled.contains(oid) {
+            if limits.hidden.contains(oid) {
                 let message = format!("cannot use table \"{}\" while it is being rebuilt", table.name);
                 let error = SqlError::new(SqlState::OBJECT_IN_USE, message);
-                return Err(error.with_detail("A function of an index uses the table."));
+                return Err(error.with_detail("A function that the DDL statement calls uses the table."));
             }
             if *mode >= TableLockMode::RowExclusive && limits.scanned.contains(oid) {
                 let message = format!("cannot write to table \"{}\" from a function that its DDL calls", table.name);
@@ -110,6 +110,16 @@ impl Nesting {
             }
         }
         Ok(())
+    }
+
+    /// Calls `run`, whose functions cannot use these tables.
+    pub(crate) fn hiding<T>(&self, tables: Vec<Oid>, run: impl FnOnce() -> T) -> T {
+        // A scope would also forget the tables that `run` scans. After a panic, the scope of the whole statement restores the list.
+        let outer = self.limits.lock().hidden.len();
+        self.limits.lock().hidden.extend(tables);
+        let result = run();
+        self.limits.lock().hidden.truncate(outer);
+        result
     }
 
     /// Fails with 55006 if a table that is being filled needs a catalog row as it is.
@@ -136,16 +146,6 @@ impl DdlTransaction<'_> {
     pub(crate) fn note_scanned(&self, table: Oid) {
         let tables = self.with_ancestors(table);
         self.context.nesting.limits.lock().scanned.extend(tables);
-    }
-
-    /// Calls `run`, whose functions cannot use these tables.
-    pub(crate) fn hiding_unfilled<T>(&self, tables: &[Oid], run: impl FnOnce() -> T) -> T {
-        let limits = &self.context.nesting.limits;
-        let outer = limits.lock().unfilled.len();
-        limits.lock().unfilled.extend(tables.iter().flat_map(|table| self.with_ancestors(*table)));
-        let result = run();
-        limits.lock().unfilled.truncate(outer);
-        result
     }
 
     /// Calls `run`, which writes the rows of the statement's query into `table`. The query's functions may run DDL on the objects that
@@ -177,10 +177,15 @@ impl DdlTransaction<'_> {
         Ok(result)
     }
 
-    /// A statement may name only an ancestor of the table whose rows it uses.
-    fn with_ancestors(&self, table: Oid) -> Vec<Oid> {
+    /// Returns a table and its ancestors, because a statement may name only an ancestor of the table whose rows it uses.
+    pub(crate) fn with_ancestors(&self, table: Oid) -> Vec<Oid> {
         self.catalog.ancestors(table).iter().map(|ancestor| ancestor.oid).chain([table]).collect()
     }
+}
+
+/// Returns whether an error may be a refusal by [`Nesting`]. It must reach the client, because a function has not done its work.
+pub(crate) fn is_refusal(error: &SqlError) -> bool {
+    [SqlState::FEATURE_NOT_SUPPORTED, SqlState::OBJECT_IN_USE].contains(&error.state())
 }
 
 /// Returns a table, the objects that its definitions name, and all parts of the types that it stores or names. Other indirect

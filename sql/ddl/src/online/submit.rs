@@ -247,8 +247,8 @@ impl DdlTransaction<'_> {
         }
         // The catalog already names the new trees, which a routine would find empty.
         let rebuilt = plan.passes.iter().filter(|pass| pass.is_rewrite() || !pass.indexes.is_empty());
-        let unfilled = Vec::from_iter(rebuilt.map(|pass| pass.target.oid));
-        self.hiding_unfilled(&unfilled, || self.run_blocking(plan))
+        let unfilled = rebuilt.flat_map(|pass| self.with_ancestors(pass.target.oid)).collect();
+        self.context.nesting.hiding(unfilled, || self.run_blocking(plan))
     }
 
     fn run_blocking(&self, plan: Plan) -> Result<()> {

@@ -22,6 +22,7 @@ use crate::constraints::constraint::{ConstraintKind, FoundConstraint, NewConstra
 use crate::constraints::not_null::{NewNotNull, contains_nulls, taken_names};
 use crate::drop::{Target, missing, missing_schema};
 use crate::expression::evaluate::is_volatile;
+use crate::nesting::is_refusal;
 use crate::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified};
 
 /// Executes ALTER TABLE and the ALTER commands for other relation kinds. ALTER TABLE accepts any relation, while the
@@ -307,8 +308,10 @@ impl DdlTransaction<'_> {
             default => {
                 if let Some(expr) = default {
                     // An older snapshot may show rows of an empty table, but they do not make the statement fail.
-                    column.missing =
-                        self.evaluate(expr.clone()).or_else(|error| empty.then_some(Datum::Null).ok_or(error))?;
+                    column.missing = match self.evaluate(expr.clone()) {
+                        Err(error) if empty && !is_refusal(&error) => Datum::Null,
+                        outcome => outcome?,
+                    };
                     if !empty {
                         self.outcome.note_default(old, &column, &expr);
                     }

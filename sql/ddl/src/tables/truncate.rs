@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::reach::ReachesCatalog;
-use alluvium_catalog::{Column, Index, Oid, Privilege, Relation, Sequence, Table, TriggerTiming};
+use alluvium_catalog::{Catalog, Column, Index, Oid, Privilege, Relation, Sequence, Table, TriggerTiming};
 use alluvium_syntax::ast::Truncate;
 use alluvium_types::functions::system::information::SequencePosition;
 
@@ -49,7 +49,9 @@ pub(crate) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> R
     if !work.context.eval.caller()?.is_applying_change() {
         add_referencing(work, &mut tables, statement.cascade)?;
     }
+    let before_triggers = Arc::clone(&work.catalog);
     work.fire_truncate_triggers(&tables, TriggerTiming::Before)?;
+    require_same_tables(&tables, &before_triggers, &work.catalog)?;
     work.capture_truncate(&tables, statement)?;
     for &oid in &tables {
         let table =
@@ -72,6 +74,19 @@ pub(crate) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> R
         }
     }
     work.fire_truncate_triggers(&tables, TriggerTiming::After)
+}
+
+/// Fails with 55006 if a trigger has dropped one of the tables, or has changed its descendants. The statement would empty the wrong tables.
+fn require_same_tables(tables: &[Oid], before: &Catalog, after: &Catalog) -> Result<()> {
+    for table in tables.iter().filter_map(|oid| before.table(*oid)) {
+        let descendants =
+            |catalog: &Catalog| Vec::from_iter(catalog.descendants(table.oid).into_iter().map(|below| below.oid));
+        if after.table(table.oid).is_none() || descendants(before) != descendants(after) {
+            let message = format!("cannot change \"{}\" because it is being truncated", table.name);
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
+        }
+    }
+    Ok(())
 }
 
 /// Gives new trees to an empty table, so that it can be loaded in bulk. The caller has locked out its writers, and must lock out its

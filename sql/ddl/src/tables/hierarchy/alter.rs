@@ -242,9 +242,15 @@ impl Recursion<'_, '_> {
                         "type of inherited column \"{name}\" must be changed in child tables too"
                     )));
                 }
-                // The foreign keys to the table are validated last, when all partitions have the new type.
-                self.on_descendants(self.action)?;
-                return self.on_table();
+                // Until all tables have the new type, a function that read a parent would get values of both types.
+                let tables = std::iter::once(&self.table).chain(catalog.descendants(self.table.oid));
+                let parents = tables.filter(|table| catalog.is_parent(table)).map(|table| table.oid).collect();
+                let nesting = self.work.context.nesting;
+                return nesting.hiding(parents, || {
+                    // The foreign keys to the table are validated last, when all partitions have the new type.
+                    self.on_descendants(self.action)?;
+                    self.on_table()
+                });
             }
             ColumnAction::DropExpression { .. } if self.skips_children() => {
                 return error(
