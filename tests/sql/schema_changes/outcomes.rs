@@ -128,7 +128,7 @@ fn the_function_of_a_default_runs_once_and_cannot_replace_the_table() {
     assert_eq!(session.text(&format!("{add}; SELECT DISTINCT extra FROM t")), "1");
     for function in ["disguised", "run"] {
         let statement = format!("ALTER TABLE t ADD other int DEFAULT {function}('TRUNCATE t')");
-        assert_eq!(session.run(&statement).state(), Some("55006"), "{function}");
+        assert_eq!(session.run(&statement).state(), Some("0A000"), "{function}");
     }
     session.text("ALTER TABLE t ADD other int GENERATED ALWAYS AS IDENTITY, ALTER other RESTART 100");
     assert_eq!(session.text("SELECT max(other), nextval('t_other_seq') FROM t"), "22|100");

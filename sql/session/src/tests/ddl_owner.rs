@@ -41,22 +41,24 @@ fn new_objects_belong_to_the_owner() {
 #[test]
 fn functions_get_only_the_rights_of_the_owner() {
     let session = &mut restoring();
-    let mut probe = |statement: &str| {
+    let mut probe = |caller: &str, statement: &str| {
         run(session, &format!("SET app.probe = $${statement}$$"));
-        let outcome = rows_and_tag(session, "BEGIN; ALTER TABLE existing ADD CHECK (probe())");
+        let outcome = rows_and_tag(session, &format!("BEGIN; {caller}"));
         run(session, "ROLLBACK");
         outcome.map(drop).map_err(|error| error.code().to_owned())
     };
-    assert_eq!(probe("SELECT 1 / (current_user = 'app')::int"), Ok(()));
-    for escape in [
-        "ALTER ROLE app SUPERUSER",
-        "CREATE TABLE public.planted ()",
-        "CREATE TEMP TABLE planted ()",
-        "RESET ROLE",
-        "SET SESSION AUTHORIZATION postgres",
-        "RESET alluvium.ddl_owner",
-    ] {
-        assert_eq!(probe(escape).unwrap_err(), "42501", "{escape}");
+    let check = "ALTER TABLE existing ADD CHECK (probe())";
+    let fill = "CREATE TABLE probed AS SELECT probe()";
+    for caller in [check, fill] {
+        assert_eq!(probe(caller, "SELECT 1 / (current_user = 'app')::int"), Ok(()), "{caller}");
+        for escape in ["RESET ROLE", "SET SESSION AUTHORIZATION postgres", "RESET alluvium.ddl_owner"] {
+            assert_eq!(probe(caller, escape).unwrap_err(), "42501", "{caller}: {escape}");
+        }
+    }
+    // The function of a check can run no DDL at all.
+    for escape in ["ALTER ROLE app SUPERUSER", "CREATE TABLE public.planted ()", "CREATE TEMP TABLE planted ()"] {
+        assert_eq!(probe(check, escape).unwrap_err(), "0A000", "{escape}");
+        assert_eq!(probe(fill, escape).unwrap_err(), "42501", "{escape}");
     }
 }
 
