@@ -10,6 +10,12 @@ pub(crate) fn read_error(key: &str, error: object_store::Error) -> ObjectError {
     }
 }
 
+/// Converts the error of a listing. A prefix without objects gives an empty listing, so "not found" means that the
+/// bucket is missing. Callers must not take that for the absence of an object.
+pub(crate) fn list_error(below: &str, error: object_store::Error) -> ObjectError {
+    write_error(below, error)
+}
+
 /// Converts the error of a write.
 pub(crate) fn write_error(key: &str, error: object_store::Error) -> ObjectError {
     use object_store::Error;

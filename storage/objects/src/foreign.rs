@@ -12,15 +12,19 @@ use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectStoreExt};
 
 use super::ObjectStore;
-use crate::error::read_error;
+use crate::error::{list_error, read_error};
 
-/// Converts the error of a lookup. In a local directory, a path below a file or a name that is too long also counts as
-/// not found.
-fn lookup_failed(key: &str, error: object_store::Error) -> ObjectError {
+/// Converts the error of a lookup. In a local directory, a path below a file or a name that is too long counts as not
+/// found. Every other error goes to `convert`.
+fn lookup_failed(
+    key: &str,
+    error: object_store::Error,
+    convert: fn(&str, object_store::Error) -> ObjectError,
+) -> ObjectError {
     let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
     match causes.find_map(|cause| Some(cause.downcast_ref::<std::io::Error>()?.kind())) {
         Some(ErrorKind::NotADirectory | ErrorKind::InvalidFilename) => ObjectError::NotFound { key: key.to_owned() },
-        _ => read_error(key, error),
+        _ => convert(key, error),
     }
 }
 
@@ -28,7 +32,8 @@ impl ObjectStore {
     /// The object with this key.
     pub async fn find(&self, key: &str) -> Result<ForeignObject, ObjectError> {
         let path = self.path(key)?;
-        let found = self.retry.run(|| async { self.inner.head(&path).await.map_err(|e| lookup_failed(key, e)) });
+        let found =
+            self.retry.run(|| async { self.inner.head(&path).await.map_err(|e| lookup_failed(key, e, read_error)) });
         let found = found.await?;
         Ok(ForeignObject::new(key.to_owned(), found.size, found.e_tag))
     }
@@ -42,7 +47,7 @@ impl ObjectStore {
         let skip = self.prefix.parts().count();
         let below = below.to_owned();
         let found = self.inner.list(Some(&path)).map(move |object| -> Result<ForeignObject, ObjectError> {
-            let object = object.map_err(|e| lookup_failed(&below, e))?;
+            let object = object.map_err(|e| lookup_failed(&below, e, list_error))?;
             let key = object.location.parts().skip(skip).collect::<Path>().to_string();
             Ok(ForeignObject::new(key, object.size, object.e_tag))
         });

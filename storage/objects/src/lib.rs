@@ -67,7 +67,7 @@ pub use scratch::Scratch;
 pub use transfers::Transfers;
 pub use upload::Upload;
 
-use crate::error::{read_error, write_error};
+use crate::error::{list_error, read_error, write_error};
 
 /// An object store below a prefix, with bounded retries. Cheap to share behind an `Arc`.
 #[derive(Clone, Debug)]
@@ -308,7 +308,7 @@ impl ObjectStore {
             let mut keys = Vec::new();
             let mut found = self.inner.list(Some(&path));
             while let Some(object) = found.next().await {
-                let object = object.map_err(|e| read_error(below, e))?;
+                let object = object.map_err(|e| list_error(below, e))?;
                 keys.push(object.location.parts().skip(skip).collect::<Path>().to_string());
             }
             Ok(keys)

@@ -52,6 +52,20 @@ async fn a_store_needs_usage_and_confines_its_paths() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_missing_bucket_is_not_an_empty_listing() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let server = S3Server::honest().await;
+    let program = Program::start(&directory.path().join("data"));
+    succeeded("ctl", ctl(&program, &add_command("landing", &server, directory.path())));
+    run(program.address, &format!("CREATE TABLE t (n int); {LOAD}"));
+    server.remove_bucket();
+    for load in [LOAD, "COPY t FROM 'store://landing/*.csv'"] {
+        let error = error_of(program.address, load);
+        assert!(error.contains("NoSuchBucket"), "{load}: {error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_number_and_the_size_of_stores_are_bounded() {
     let directory = tempfile::tempdir().expect("a directory");
     let server = S3Server::honest().await;
