@@ -21,6 +21,7 @@ use num_bigint::{BigInt, BigUint, Sign};
 use super::corrupted;
 use super::row::check;
 use crate::json::{Draft, Json, JsonRef, MAX_DEPTH};
+use crate::text::characters;
 use crate::{Array, BaseType, BitString, DataType, Datum, Inet, Interval, Numeric, json, without_blanks};
 
 /// Whether [`decode_key`] gives back the value itself, and not merely one equal to it (`1.0` for `1.00`, 30 days
@@ -67,7 +68,7 @@ fn put(value: &Datum, data_type: DataType, out: &mut Vec<u8>) -> Result<()> {
         (B::Bpchar, Datum::Bpchar(text)) => key::put_bytes(out, without_blanks(text)),
         // A text to search for: its trailing blanks count, and no char(n) has them.
         (B::Bpchar, Datum::Text(text)) => key::put_bytes(out, text.as_bytes()),
-        (B::Citext, Datum::Citext(text)) => key::put_bytes(out, text.to_lowercase().as_bytes()),
+        (B::Citext, Datum::Citext(text)) => key::put_bytes(out, characters::lowercase_text(text).as_bytes()),
         (B::Bytea | B::Tid, Datum::Bytea(bytes)) => key::put_bytes(out, bytes),
         (B::Date, Datum::Date(value)) => key::put_i32(out, *value),
         (B::Time, Datum::Time(value))

@@ -6,6 +6,7 @@ use icu_casemap::options::{LeadingAdjustment, TitlecaseOptions};
 use icu_locale_core::LanguageIdentifier;
 
 use crate::functions::strings::pattern::Classes;
+use crate::text::characters;
 
 /// The case mapping rules of the locales `C` and `POSIX`, in which only ASCII letters have a case.
 pub const ASCII: &str = "C";
@@ -88,7 +89,8 @@ pub fn initcap(text: &str, rules: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     let classes = Classes::of_case_rules(rules);
-    let in_word = |c: char| if classes == Classes::Libc { c.is_alphanumeric() } else { classes.is_alphanumeric(c) };
+    let in_word =
+        |c: char| if classes == Classes::Libc { characters::is_alphanumeric(c) } else { classes.is_alphanumeric(c) };
     while let Some(start) = rest.find(in_word) {
         let (before, from) = rest.split_at(start);
         let length =
@@ -114,10 +116,10 @@ fn word_length(text: &str) -> usize {
         '\'' | '’' | '.' | '·' => {
             let before = &text[..*at];
             let after = &text[at + c.len_utf8()..];
-            !(before.ends_with(char::is_alphabetic) && after.starts_with(char::is_alphabetic))
+            !(before.ends_with(characters::is_alphabetic) && after.starts_with(characters::is_alphabetic))
         }
         '_' | '\u{300}'..='\u{36f}' => false,
-        c => !c.is_alphanumeric(),
+        c => !characters::is_alphanumeric(c),
     };
     text.char_indices().find(ends).map_or(text.len(), |(at, _)| at)
 }

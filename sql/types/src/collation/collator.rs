@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::ascii::AsciiWeights;
 use super::locale;
 use crate::Datum;
+use crate::text::characters;
 
 /// The version of the sort keys. Any release of ICU4X may change them, so an index records the version that built it.
 pub const VERSION: &str = "2.4.1";
@@ -199,7 +200,7 @@ fn compared_text(value: &Datum) -> Option<Cow<'_, str>> {
     match value {
         Datum::Text(text) => Some(Cow::Borrowed(text)),
         Datum::Bpchar(text) => Some(Cow::Borrowed(text.trim_end_matches(' '))),
-        Datum::Citext(text) => Some(Cow::Owned(text.to_lowercase())),
+        Datum::Citext(text) => Some(Cow::Owned(characters::lowercase_text(text))),
         _ => None,
     }
 }

@@ -2,6 +2,7 @@
 
 mod array;
 mod bytea;
+pub(crate) mod characters;
 pub(crate) mod digits;
 pub mod encoding;
 mod floats;

@@ -46,6 +46,7 @@ token_types! {
     Entity "entity" "XML entity"
 }
 
+use crate::text::characters;
 use TokenType as T;
 
 impl TokenType {
@@ -111,7 +112,7 @@ fn is_alphanumeric(character: char) -> bool {
 fn is_letter(character: char) -> bool {
     static DIGIT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\p{Nd}").expect("the pattern is valid"));
     let is_digit = || matches!(DIGIT.is_match(character.encode_utf8(&mut [0; 4])), Ok(true));
-    character.is_alphabetic() || !character.is_ascii() && character.is_numeric() && is_digit()
+    characters::is_alphabetic(character) || !character.is_ascii() && character.is_numeric() && is_digit()
 }
 
 /// Returns whether a character is a letter, a digit or a combining mark.

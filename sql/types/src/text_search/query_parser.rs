@@ -6,6 +6,7 @@ use super::position::{Position, weight_of};
 use super::query::negate;
 use super::{MAX_LEXEME_BYTES, Operand, Operator, invalid_parameter};
 use crate::functions::ValueContext;
+use crate::text::characters;
 
 /// The notations in which lexemes are written.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -122,7 +123,7 @@ impl<'a> Scanner<'a> {
         let Some((word, rest)) = self.rest.split_at_checked(2) else { return false };
         let mut following = rest.chars();
         let is_operator = word.eq_ignore_ascii_case("or")
-            && following.next().is_some_and(|next| !next.is_alphanumeric() && !matches!(next, '-' | '_'))
+            && following.next().is_some_and(|next| !characters::is_alphanumeric(next) && !matches!(next, '-' | '_'))
             && following.any(|next| !next.is_whitespace());
         self.rest = if is_operator { rest } else { self.rest };
         is_operator

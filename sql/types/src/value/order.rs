@@ -6,6 +6,7 @@
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
+use crate::text::characters;
 use crate::{Array, Datum, Interval, Numeric, json};
 
 impl Interval {
@@ -196,9 +197,9 @@ fn compare_ignoring_case(a: &str, b: &str) -> Ordering {
     }
     // Only the lower case of a sigma depends on its neighbours.
     if a.contains('Σ') || b.contains('Σ') {
-        return a.to_lowercase().cmp(&b.to_lowercase());
+        return characters::lowercase_text(a).cmp(&characters::lowercase_text(b));
     }
-    a.chars().flat_map(char::to_lowercase).cmp(b.chars().flat_map(char::to_lowercase))
+    a.chars().flat_map(characters::lowercase).cmp(b.chars().flat_map(characters::lowercase))
 }
 
 /// Compares two floats. NaN equals itself and is greater than all other values, and -0 equals 0.
@@ -259,7 +260,7 @@ impl Hash for Datum {
             Numeric(value) => value.hash(state),
             Text(value) | Json(value) => state.write(value.as_bytes()),
             Bpchar(value) => state.write(without_blanks(value)),
-            Citext(value) => state.write(value.to_lowercase().as_bytes()),
+            Citext(value) => state.write(characters::lowercase_text(value).as_bytes()),
             Bytea(value) => state.write(value),
             Date(value) => state.write_i64((*value).into()),
             Time(value) | Timestamp(value) | Timestamptz(value) => state.write_i64(*value),

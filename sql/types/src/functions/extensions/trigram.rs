@@ -11,6 +11,7 @@ use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids, SettingDefi
 use crate::functions::framework::define::{scalar, session, string};
 use crate::functions::strings::string::lower_character;
 use crate::functions::{Intrinsic, ScalarFunction, SessionFunction, ValueContext, ValueSetting};
+use crate::text::characters;
 use crate::{BaseType, DataType as T, Datum, Parts};
 
 /// Three characters.
@@ -152,7 +153,7 @@ impl Measure {
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|char: char| !char.is_alphanumeric()).filter(|word| !word.is_empty())
+    text.split(|char: char| !characters::is_alphanumeric(char)).filter(|word| !word.is_empty())
 }
 
 /// The trigrams of a text.
@@ -216,7 +217,7 @@ pub fn of_pattern(pattern: &str) -> BTreeSet<Trigram> {
             '\\' => chars.next().unwrap_or('\\'),
             char => char,
         };
-        parts.push(if char.is_alphanumeric() { Part::Letter(char) } else { Part::Other });
+        parts.push(if characters::is_alphanumeric(char) { Part::Letter(char) } else { Part::Other });
     }
     let mut found = BTreeSet::new();
     let mut at = 0;

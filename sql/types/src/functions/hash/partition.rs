@@ -8,6 +8,7 @@ use alluvium_base::error::{Result, SqlError};
 use super::hash;
 use crate::json::{Json, JsonRef, to_numeric};
 use crate::range::Span;
+use crate::text::characters;
 use crate::{BaseType, DataType, Datum, Numeric, without_blanks};
 
 const SEED: u64 = 0x7A5B_2236_7996_DCFD;
@@ -85,7 +86,7 @@ pub(super) fn of_value(value: &Datum, base: BaseType, seed: u64) -> Result<u64> 
         }
         Datum::Text(text) => hash(text.as_bytes(), seed),
         Datum::Bpchar(text) => hash(without_blanks(text), seed),
-        Datum::Citext(text) => hash(text.to_lowercase().as_bytes(), seed),
+        Datum::Citext(text) => hash(characters::lowercase_text(text).as_bytes(), seed),
         Datum::Bytea(bytes) => hash(bytes, seed),
         Datum::Uuid(bytes) => hash(bytes.as_slice(), seed),
         Datum::Extension(_) if let Some(of) = base.extension() => match base {

@@ -7,6 +7,7 @@ use alluvium_base::supervision::{Polled, poll};
 use crate::cast::cast;
 use crate::functions::ScalarFunction;
 use crate::functions::framework::define::{bytea, int4, int8, scalar, string, typed};
+use crate::text::characters;
 use crate::text::quote_identifier;
 use crate::{BaseType, DataType as T, Datum, text};
 
@@ -157,12 +158,16 @@ pub(crate) fn lower(text: &str) -> String {
 
 /// The simple lower-case mapping. It differs from the full one only for `İ`, to which that adds a combining dot.
 pub(crate) fn lower_character(character: char) -> char {
-    character.to_lowercase().next().unwrap_or(character)
+    characters::lowercase(character).next().unwrap_or(character)
 }
 
 /// Converts a text to upper case, mapping each character to exactly one character.
 pub(crate) fn upper(text: &str) -> String {
-    if text.is_ascii() { text.to_ascii_uppercase() } else { text.chars().map(|c| one(c, c.to_uppercase())).collect() }
+    if text.is_ascii() {
+        text.to_ascii_uppercase()
+    } else {
+        text.chars().map(|c| one(c, characters::uppercase(c))).collect()
+    }
 }
 
 /// Applies a character's case mapping only if the result is a single character. The C library supports no other
@@ -178,8 +183,8 @@ fn one(character: char, mut mapped: impl Iterator<Item = char>) -> char {
 pub(crate) fn initcap(text: &str) -> String {
     let mut inside = false;
     let change = |c: char| {
-        let changed = if inside { lower_character(c) } else { one(c, c.to_uppercase()) };
-        inside = c.is_alphanumeric();
+        let changed = if inside { lower_character(c) } else { one(c, characters::uppercase(c)) };
+        inside = characters::is_alphanumeric(c);
         changed
     };
     text.chars().map(change).collect()

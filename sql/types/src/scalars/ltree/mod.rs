@@ -7,6 +7,7 @@ pub(crate) mod functions;
 pub(crate) mod pattern;
 pub(crate) mod word_query;
 
+use crate::text::characters;
 use alluvium_base::error::{Result, SqlError, SqlState};
 pub use pattern::{Outline, outline};
 pub use word_query::required_labels;
@@ -35,7 +36,7 @@ pub fn ancestors(path: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 fn is_label_character(character: char) -> bool {
-    character.is_alphanumeric() || matches!(character, '_' | '-')
+    characters::is_alphanumeric(character) || matches!(character, '_' | '-')
 }
 
 fn too_many(what: &str, count: usize) -> SqlError {

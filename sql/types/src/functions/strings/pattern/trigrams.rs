@@ -13,6 +13,7 @@ use super::{MAX_PATTERN_BYTES, Options, syntax, too_complex};
 use crate::functions::extensions::trigram::Trigram;
 use crate::functions::strings::string::lower_character;
 use crate::required::Required;
+use crate::text::characters;
 
 /// The most members of a bracket expression that are listed. A larger set counts as an unknown character.
 const MAX_MEMBERS: usize = 32;
@@ -81,7 +82,8 @@ impl Walk {
     }
 
     fn one_of(&mut self, characters: &[char]) -> Required<Trigram> {
-        let indexed = |character: &char| if character.is_alphanumeric() { lower_character(*character) } else { ' ' };
+        let indexed =
+            |character: &char| if characters::is_alphanumeric(*character) { lower_character(*character) } else { ' ' };
         let characters: BTreeSet<char> = characters.iter().map(indexed).collect();
         let required = self.trigrams_ending_in(&characters);
         let mut tails = Tails::new();
