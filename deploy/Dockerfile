@@ -3,7 +3,7 @@
 #     docker build -f deploy/Dockerfile -t alluvium .
 #
 # The image is for the processor that builds it. The context must include .cargo, which sets the allocator's page size for ARM.
-ARG BUILD_IMAGE=docker.io/library/rust:1.95-bookworm
+ARG BUILD_IMAGE=docker.io/library/rust:1.100-bookworm
 FROM ${BUILD_IMAGE} AS build
 # The profile `release` is built sooner, and gives a slower program. See docs/internals/build-time.md.
 ARG PROFILE=production

@@ -23,7 +23,7 @@ jobs:
     timeout-minutes: 150
     container:
       # The older peer of the tests is PostgreSQL 15, which is the version of this Debian release.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Fault tests mount file systems and create network namespaces. `--init` reaps the processes that they kill.
       options: --privileged --init
     env:

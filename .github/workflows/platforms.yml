@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 300
     container:
       # The QEMU of this Debian release can still emulate another page size.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     env:
       XDG_CACHE_HOME: /var/cache
@@ -48,7 +48,7 @@ jobs:
           python-version: "3.12"
       - uses: actions/setup-node@v4
         with:
-          node-version: 24
+          node-version: 26
       - run: tests/setup postgresql
       - name: Build the packages
         run: |

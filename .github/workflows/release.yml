@@ -61,7 +61,7 @@ jobs:
       - name: Build the packages
         run: |
           mkdir dist
-          docker run --rm --volume "$PWD:/source" --workdir /source --env CARGO_TARGET_DIR=/target rust:1.95-bookworm bash -euc '
+          docker run --rm --volume "$PWD:/source" --workdir /source --env CARGO_TARGET_DIR=/target rust:1.100-bookworm bash -euc '
             apt-get update -qq
             apt-get install -y -qq --no-install-recommends npm python3-venv
             rustup component add llvm-tools

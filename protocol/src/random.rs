@@ -1,6 +1,6 @@
 //! Random values for nonces and IDs. They come from the operating system's entropy, and never from a seed.
 
-use rand::Rng;
+use rand::RngExt;
 
 /// Returns random bytes.
 #[expect(clippy::disallowed_methods, reason = "a nonce must not repeat, also not in tests")]

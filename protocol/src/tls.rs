@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -14,6 +14,12 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// The name of PostgreSQL's protocol in ALPN (RFC 7301).
 pub(crate) const ALPN_PROTOCOL: &[u8] = b"postgresql";
+
+/// Returns the cryptographic algorithms of both sides of a connection.
+#[expect(deprecated, reason = "the provider with post-quantum key exchange would add a second cryptographic library")]
+pub(crate) fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
 
 /// A certificate with its key.
 pub struct Tls {
@@ -48,7 +54,7 @@ impl ClientAuthority<'_> {
         if self.revocations.is_some() && lists.is_empty() {
             return Err("there is no revocation list in the CRL file".into());
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crypto_provider();
         let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
         Ok(builder.with_crls(lists).allow_unauthenticated().build()?)
     }
@@ -69,7 +75,7 @@ impl Tls {
         let key = PrivateKeyDer::from_pem_slice(key).map_err(UnusableCertificate::Key)?;
         let verifier = clients.map_or_else(|| Ok(WebPkiClientVerifier::no_client_auth()), ClientAuthority::verifier);
         let verifier = verifier.map_err(UnusableCertificate::ClientAuthority)?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crypto_provider();
         let fingerprint = fingerprint(first);
 
         let config = rustls::ServerConfig::builder_with_provider(provider)
@@ -108,7 +114,7 @@ fn fingerprint(certificate: &[u8]) -> String {
 
 /// Connects only to a server whose certificate has this [`Tls::fingerprint`], whatever its names and its authority are.
 pub fn pinned_connector(fingerprint: &str) -> TlsConnector {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crypto_provider();
     let pinned = Arc::new(Pinned(fingerprint.to_owned(), provider.signature_verification_algorithms));
     let client = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let client =

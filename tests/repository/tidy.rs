@@ -137,8 +137,8 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
     ("proto/src", &["fn ", "impl "], "proto holds no logic"),
 ];
 
-/// Of these DataFusion brings a version of its own, whose types never leave it.
-const OF_DATAFUSION: &[&str] = &["object_store", "parking_lot"];
+/// Of these, DataFusion or Parquet brings a version of its own, whose types never leave it.
+const OF_DATAFUSION: &[&str] = &["lz4_flex", "object_store", "parking_lot"];
 
 /// Of these there is one version in the lock file, because their types cross crates.
 const SINGLE_VERSION: &[&str] =

@@ -108,7 +108,7 @@ async fn serve(arguments: StandbyArguments) -> Result<(), CommandError> {
     let cache_dir = directory.emptied("layers")?;
     let (cache_disk_bytes, cache_headroom) = arguments.cache.size(&cache_dir)?;
     let page_config = PageServerConfig {
-        cache_dir: Some(cache_dir).filter(|_| cache_disk_bytes > 0),
+        cache_dir: (cache_disk_bytes > 0).then_some(cache_dir),
         cache_disk_bytes,
         cache_headroom,
         buffer_bytes,

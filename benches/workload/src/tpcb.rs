@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio_postgres::{Client, Error, Statement};
 
 use crate::driver::{Done, Workload, connect};

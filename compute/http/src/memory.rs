@@ -30,7 +30,7 @@ impl MemoryLimit {
 
     fn take(&self, bytes: usize) -> Result<()> {
         let add = |used_bytes: usize| Some(used_bytes + bytes).filter(|sum_bytes| *sum_bytes <= self.limit_bytes);
-        if self.used_bytes.fetch_update(Relaxed, Relaxed, add).is_err() {
+        if self.used_bytes.try_update(Relaxed, Relaxed, add).is_err() {
             let detail = format!("The requests would exceed the gateway's limit of {} MiB.", self.limit_bytes >> 20);
             return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(detail));
         }

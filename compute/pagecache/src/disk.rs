@@ -323,7 +323,14 @@ impl DiskCache {
 
     /// Writes the oldest page of the queue; false if there is none. Only one thread may call this.
     pub fn write_next(&self, now: Instant) -> bool {
-        let _no_adoption = self.earlier.lock();
+        let no_adoption = self.earlier.lock();
+        let has_written = self.write_oldest(now);
+        // The writer returns at once while its queue has pages, so a waiting adoption must get the lock first.
+        MutexGuard::unlock_fair(no_adoption);
+        has_written
+    }
+
+    fn write_oldest(&self, now: Instant) -> bool {
         if self.queue.lock().failed_at.take_if(|failed_at| now >= *failed_at + GROW_AGAIN_AFTER).is_some() {
             self.check("resize", self.pages.resize(self.configured_bytes));
         }

@@ -11,7 +11,7 @@ use alluvium_storage::{Lsn, PageNo};
 use async_trait::async_trait;
 use bytes::Bytes;
 use hashbrown::HashMap;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::client::{CacheClient, CacheUnavailable, Renewal};
 use crate::entry::{CachedPage, Keyspace, Validity};
@@ -75,6 +75,7 @@ impl CacheNode {
                 if partition.count() <= self.capacity_of(number) || partition.evict().is_none() {
                     break;
                 }
+                MutexGuard::unlock_fair(partition);
             }
             let mut partition = partition.lock();
             if partition.count() == 0 {

@@ -14,7 +14,7 @@ impl Counter {
     /// Takes a slot, unless `limit` of them are taken.
     pub(crate) fn take(&self, limit: usize) -> Option<Slot> {
         let raised =
-            self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, |taken| (taken < limit).then_some(taken + 1));
+            self.0.try_update(Ordering::AcqRel, Ordering::Acquire, |taken| (taken < limit).then_some(taken + 1));
         raised.ok().map(|_| Slot(self.0.clone()))
     }
 }

@@ -32,6 +32,10 @@ pub enum HttpError {
 /// its own connection, because a pooled connection may lead to a process that has been replaced.
 fn builder() -> ClientBuilder {
     // Fails only if it is installed already.
+    #[expect(
+        deprecated,
+        reason = "the provider with post-quantum key exchange would add a second cryptographic library"
+    )]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let builder = Client::builder().no_proxy().redirect(Policy::none()).http1_only().pool_max_idle_per_host(0);
     builder.connect_timeout(CONNECT_TIMEOUT)

@@ -72,7 +72,7 @@ impl LogDecoder {
 }
 
 /// A list of encoded records, each with its page number.
-type Records<'a> = SmallVec<[(PageNo, &'a [u8]); FEW_RECORDS]>;
+type Records<'a> = SmallVec<(PageNo, &'a [u8]), FEW_RECORDS>;
 
 /// Collects the batch's records for the pages that `keep` selects into `wanted`. An output parameter avoids a copy for
 /// each transaction.

@@ -47,7 +47,7 @@ impl SpillSpace {
         }
         let more = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= self.limit_bytes);
         let used = self.used_bytes.clone();
-        used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).ok()?;
+        used.try_update(Ordering::Relaxed, Ordering::Relaxed, more).ok()?;
         Some(Room { used, bytes })
     }
 }

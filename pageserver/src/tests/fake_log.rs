@@ -124,7 +124,7 @@ impl LogClient for FakeLog {
         from_lsn: Lsn,
     ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError> {
         let one_less = |deaf: usize| deaf.checked_sub(1);
-        if self.deaf.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less).is_ok() {
+        if self.deaf.try_update(Ordering::SeqCst, Ordering::SeqCst, one_less).is_ok() {
             return Ok(futures::stream::pending().boxed());
         }
         let stream = self.stream(branch);

@@ -16,7 +16,7 @@ use super::transport::failure;
 
 /// The client's side of a TLS session that has not begun.
 pub(super) fn session(options: &Options<'_>) -> Result<ClientConnection> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crate::tls::crypto_provider();
     let checks_name = options.ssl_mode == SslMode::VerifyFull;
     let trusted = match options.roots {
         Some(pem) => Some(certificates(pem, "sslrootcert")?),

@@ -390,7 +390,7 @@ impl Interrupt {
     /// statements.
     pub fn clear(&self) {
         let cancel = |reason| (reason < InterruptReason::Shutdown as u8).then_some(0);
-        let _ = self.reason.fetch_update(Ordering::AcqRel, Ordering::Acquire, cancel);
+        let _ = self.reason.try_update(Ordering::AcqRel, Ordering::Acquire, cancel);
         self.is_overdue.store(false, Ordering::Relaxed);
         self.account.begin_statement();
     }

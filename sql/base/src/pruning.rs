@@ -18,7 +18,7 @@ impl Pruning {
     /// does so.
     pub fn is_due(&self, entries: usize) -> bool {
         let claim = |kept: usize| (entries >= MIN_ENTRIES.max(2 * kept)).then_some(entries);
-        self.kept.fetch_update(Ordering::Relaxed, Ordering::Relaxed, claim).is_ok()
+        self.kept.try_update(Ordering::Relaxed, Ordering::Relaxed, claim).is_ok()
     }
 
     /// Records the number of entries that remain in the map after pruning.

@@ -96,7 +96,9 @@ pub use context::budget::Workload;
 pub use context::checked_trees::CheckedTrees;
 pub use context::connection::ConnectionState;
 pub use context::frames::{FrameGuard, FrameKind, FrameRole};
-pub use context::host::{AccessFile, History, NamedStores, PoolCall, PrimaryLink, ReadPool};
+// Clippy finds this path of `clippy.toml` only if it has a statement of its own.
+pub use context::host::History;
+pub use context::host::{AccessFile, NamedStores, PoolCall, PrimaryLink, ReadPool};
 pub use context::lifecycle::Savepoint;
 pub use context::mobility::effects::Effect;
 pub use context::mobility::{CommitKind, MAX_STATE_BYTES, ReceiptWriter, Repetition, StateChanges};

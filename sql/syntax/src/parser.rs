@@ -335,7 +335,7 @@ impl<'s> Parser<'s> {
 
     /// The token `places` ahead, if it is a word or a quoted name.
     pub fn label_at(&self, places: usize) -> Option<Ident> {
-        let token = Some(self.token_at(places)).filter(|_| self.is_name_at(places, |_| true))?;
+        let token = self.is_name_at(places, |_| true).then(|| self.token_at(places))?;
         Some(Ident::at(unquote::name(token, self.source).ok()?, Pos::new(token.start)))
     }
 

@@ -57,7 +57,7 @@ pub struct Batch {
     /// The receipt of the commit. `None` if the commit has none, or if the log is filtered.
     pub receipt: Option<Receipt>,
     /// Payloads of the parts.
-    payloads: SmallVec<[Bytes; 1]>,
+    payloads: SmallVec<Bytes, 1>,
 }
 
 impl Batch {

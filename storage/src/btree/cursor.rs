@@ -26,7 +26,7 @@ pub struct Cursor<R: PageReader> {
     reader: R,
     tree: TreeId,
     /// Inner pages from the root down, each with the slot taken.
-    path: SmallVec<[(PageNo, usize); 6]>,
+    path: SmallVec<(PageNo, usize), 6>,
     leaf: Option<R::Owned>,
     slot: usize,
     key: Vec<u8>,

@@ -23,7 +23,7 @@ pub struct LeafRun {
 #[derive(Debug, Default)]
 pub struct Location {
     /// The leaves in key order. Each key is in exactly one run.
-    pub runs: SmallVec<[LeafRun; 1]>,
+    pub runs: SmallVec<LeafRun, 1>,
     /// The head pages of the keys' out-of-line values.
     heads: Vec<PageNo>,
 }
@@ -108,7 +108,9 @@ impl<R: PageReader> Walk<'_, R> {
                 }
             }
         }
-        self.found.runs.push(LeafRun { located: Located { path: Path::from_slice(&self.path), leaf: number }, keys });
+        self.found
+            .runs
+            .push(LeafRun { located: Located { path: Path::from(self.path.as_slice()), leaf: number }, keys });
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use crate::page::{
 };
 
 /// Inner pages from the root down, each with the slot of the child taken.
-pub(super) type Path = SmallVec<[(PageNo, usize); 4]>;
+pub(super) type Path = SmallVec<(PageNo, usize), 4>;
 
 /// A leaf and how it is reached.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ impl Located {
 pub struct Prepared {
     pub(super) tree: TreeId,
     /// Every leaf to be touched, with the number of its first write.
-    pub(super) leaves: SmallVec<[(usize, Located); 1]>,
+    pub(super) leaves: SmallVec<(usize, Located), 1>,
     /// The number of writes.
     pub(super) writes: usize,
     new_pages: usize,

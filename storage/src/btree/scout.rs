@@ -44,7 +44,7 @@ pub(super) struct Scout {
     tree: TreeId,
     forward: bool,
     /// The inner pages from the root down, each with the slot taken. It is empty once the scout has stopped.
-    path: SmallVec<[(PageNo, usize); 6]>,
+    path: SmallVec<(PageNo, usize), 6>,
     /// The number of leaves that the cursor has read.
     passed: usize,
     /// The number of prefetched leaves beyond the cursor's leaf.
@@ -84,7 +84,7 @@ impl Scout {
     ) -> Option<Box<Scout>> {
         let counted = reader.long_scans()?.0.clone();
         let ahead = read_ahead.asked();
-        let mut path = SmallVec::from_slice(path);
+        let mut path = SmallVec::from(path);
         let (_, slot): &mut (PageNo, usize) = path.last_mut()?;
         *slot = if forward { *slot + ahead } else { slot.checked_sub(ahead)? };
         let passed = read_ahead.passed();

@@ -31,7 +31,7 @@ pub fn seek_many<R: PageReader>(
     let mut next = 0;
     let mut group_keys = GROUP_KEYS;
     // The distinct pages of the current level.
-    let mut pages = SmallVec::<[R::Ref<'_>; GROUP_KEYS]>::new();
+    let mut pages = SmallVec::<R::Ref<'_>, GROUP_KEYS>::new();
     while next < keys.len() {
         let group = &keys[next..keys.len().min(next + group_keys)];
         // For each key, the position of its page in `pages`, and the result of its search in that page.
@@ -46,7 +46,7 @@ pub fn seek_many<R: PageReader>(
             if level == 0 {
                 break;
             }
-            let mut children = SmallVec::<[PageNo; GROUP_KEYS]>::new();
+            let mut children = SmallVec::<PageNo, GROUP_KEYS>::new();
             for (slot, place) in slots[..group.len()].iter().zip(&mut places) {
                 let child = pages[*place].child(slot.unwrap_or_else(|slot| slot.saturating_sub(1)));
                 *place = children.iter().rposition(|known| *known == child).unwrap_or(children.len());

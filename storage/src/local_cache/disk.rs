@@ -57,7 +57,7 @@ impl Disk for LocalFile {
         // Handing a runtime's worker to another thread costs more than a read from the kernel's cache.
         match read_cached(&self.file, bytes, offset) {
             Some(true) => {
-                let _ = self.cold_reads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+                let _ = self.cold_reads.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
             }
             Some(false) => {
                 self.cold_reads.store(COLD_READS, Ordering::Relaxed);

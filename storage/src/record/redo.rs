@@ -47,8 +47,8 @@ pub fn redo(page: &mut Page, op: &RedoOp<'_>) -> Result<(), RedoError> {
             page.splice_value(slot.into(), keep_front.into(), keep_back.into(), middle)
         }
         RedoOp::InsertNew { slot, suffix, front } => {
-            let mut value = SmallVec::<[u8; 256]>::from_slice(front);
-            value.extend_from_slice(&[0; COUNTER_BYTES]);
+            let mut value = SmallVec::<u8, 256>::from(front);
+            value.extend_from_slice_copy(&[0; COUNTER_BYTES]);
             page.insert_entry(slot.into(), EntryBytes { suffix, value: &value, out_of_line: false })
         }
         RedoOp::Revise { slot, offset, removed, middle, steps } => {

@@ -1,7 +1,7 @@
 //! The specification's random numbers and texts (clauses 2.1.6, 4.3.2 and 4.3.3).
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Repeats itself from a seed.
 #[derive(Clone)]

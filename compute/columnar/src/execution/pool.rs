@@ -15,7 +15,7 @@ use alluvium_base::system::priority::lower_priority;
 use datafusion_common_runtime::{JoinSetTracer, set_join_set_tracer};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use parking_lot::RwLock;
+use parking_lot::RecursiveRwLock;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 use tokio::task::coop::unconstrained;
@@ -33,8 +33,8 @@ tokio::task_local! {
 #[derive(Clone)]
 pub(crate) struct Pool {
     runtime: Handle,
-    /// Whether the runtime is about to shut down. [`Pool::wait`] holds the lock during each poll.
-    is_stopped: Arc<RwLock<bool>>,
+    /// Whether the runtime is about to shut down. [`Pool::wait`] holds the lock during each poll, and waits can nest.
+    is_stopped: Arc<RecursiveRwLock<bool>>,
 }
 
 impl Pool {
@@ -98,7 +98,7 @@ impl Pool {
         let mut future = std::pin::pin!(unconstrained(future));
         loop {
             interrupt.check()?;
-            let is_stopped = self.is_stopped.read_recursive();
+            let is_stopped = self.is_stopped.read();
             if *is_stopped {
                 return Err(SqlError::new(SqlState::ADMIN_SHUTDOWN, "the columnar engine is shutting down"));
             }

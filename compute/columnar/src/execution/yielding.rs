@@ -106,7 +106,8 @@ impl ExecutionPlan for YieldExec {
             drop(reserved);
             slice.yield_if_over().await;
             let Some(batch) = input.next().await.transpose()? else { return poll().map(|()| None) };
-            let reserved = Some(reserve_copy(batch.columns())?).filter(|_| is_copied);
+            let reservation = reserve_copy(batch.columns())?;
+            let reserved = is_copied.then_some(reservation);
             Ok(Some((batch, (input, slice, reserved))))
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches.fuse())))

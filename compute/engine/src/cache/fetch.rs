@@ -47,7 +47,7 @@ struct PendingFetch {
 /// The right to fetch some pages. Dropping it wakes the threads that wait for them, whatever the outcome.
 pub(super) struct FetchGuard {
     cache: Arc<PageCache>,
-    pub(super) pages: SmallVec<[PageNo; 1]>,
+    pub(super) pages: SmallVec<PageNo, 1>,
     flight: Arc<PendingFetch>,
 }
 
@@ -187,7 +187,7 @@ impl PageCache {
 
     /// Requests pages once, without retries. Returns one response for each page.
     pub(super) async fn ask(&self, pages: &[PageNo], at: Lsn, priority: Priority, route: Route) -> Vec<Answer> {
-        let requests: SmallVec<[GetPage; 1]> = pages.iter().map(|page| self.request_for(*page, at, priority)).collect();
+        let requests: SmallVec<GetPage, 1> = pages.iter().map(|page| self.request_for(*page, at, priority)).collect();
         let mut answers = self.lower.get_pages(&requests, route).await;
         let missing = || (Err(PageError::Unavailable { reason: "empty response".into() }), Tier::PageServer);
         answers.resize_with(pages.len(), missing);

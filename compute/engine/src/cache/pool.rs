@@ -21,7 +21,7 @@ use alluvium_storage::{Lsn, PageNo};
 
 use super::region::Region;
 use super::surplus::Surplus;
-use crate::sync::{AtomicU32, AtomicU64, Mutex};
+use crate::sync::{AtomicU32, AtomicU64, Mutex, MutexGuard};
 
 /// A frame's index; never zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -194,6 +194,7 @@ impl FramePool {
             free.surplus.add(index, |run| unsafe {
                 self.pages.release(run.start as usize * PAGE_SIZE_BYTES, run.len() * PAGE_SIZE_BYTES)
             });
+            MutexGuard::unlock_fair(free);
         }
     }
 

@@ -83,7 +83,7 @@ pub(crate) fn put_list(out: &mut Vec<u8>, numbers: &[u32]) {
 }
 
 /// Reads a list of numbers that [`put_list`] wrote.
-pub(crate) fn take_list(input: &mut Input<'_>) -> Result<SmallVec<[u32; 8]>, DecodeError> {
+pub(crate) fn take_list(input: &mut Input<'_>) -> Result<SmallVec<u32, 8>, DecodeError> {
     let count = input.varint()?;
     (0..count).map(|_| take_u32(input)).collect()
 }
@@ -103,7 +103,7 @@ pub(crate) struct Header {
     pub(crate) body: Option<TreeId>,
     /// The numbers of the commit's descriptions in the segment. In a commit's separate tree, a description's number is
     /// its index.
-    pub(crate) descriptions: SmallVec<[u32; 8]>,
+    pub(crate) descriptions: SmallVec<u32, 8>,
 }
 
 impl Header {

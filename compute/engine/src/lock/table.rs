@@ -67,7 +67,7 @@ pub(super) type Shard = HashMap<LockName, Lock, foldhash::fast::FixedState>;
 /// One lock. It always has a holder, and the waiter at the front of its queue is never grantable.
 #[derive(Clone, Default)]
 pub(super) struct Lock {
-    pub(super) holders: SmallVec<[(OwnerId, LockModes); 1]>,
+    pub(super) holders: SmallVec<(OwnerId, LockModes), 1>,
     /// The wait queue. It is boxed because almost no row lock ever has a waiter.
     #[allow(clippy::box_collection)]
     pub(super) queue: Option<Box<VecDeque<Arc<Waiter>>>>,

@@ -106,7 +106,7 @@ pub(crate) struct Commit {
 }
 
 /// Copies of leaves, sorted by page.
-pub(super) type Copies = SmallVec<[CopiedPage; 4]>;
+pub(super) type Copies = SmallVec<CopiedPage, 4>;
 
 impl Sequencer {
     /// Applies and logs a commit, and returns the end LSN of its batch. Returns `None` and does nothing if the cache
@@ -136,7 +136,7 @@ impl Sequencer {
             let mut copies = if attempt == 0 { staged.stage(&self.cache) } else { Copies::new() };
             let mut inner = self.enter()?;
             let outcome = self.commit_inside(&mut inner, commit, &mut copies, &mut staged);
-            self.leave_as(inner, commit.mode);
+            self.leave_as(inner, commit.mode, drop);
             // Unused copies take room that another attempt may need.
             staged.unstage();
             drop(copies);

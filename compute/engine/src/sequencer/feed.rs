@@ -103,7 +103,7 @@ impl Sequencer {
         let described = new.iter().map(|(number, new)| (key(DESCRIPTION, u64::from(*number)), &new.bytes[..]));
         let listed: Vec<_> = described.chain(captured.body.map(|tree| (key(BODY, tree.0.0), &b""[..]))).collect();
         let keys = (0..=u8::MAX).map(|chunk| commit_key(header.commit.start_lsn, chunk));
-        let chunks: SmallVec<[_; 2]> = keys.zip(buffer.chunks(CHUNK_BYTES)).collect();
+        let chunks: SmallVec<_, 2> = keys.zip(buffer.chunks(CHUNK_BYTES)).collect();
         let rows = listed.iter().map(|(key, value)| (&key[..], Some(*value)));
         let rows = rows.chain(chunks.iter().map(|(key, value)| (&key[..], Some(*value))));
         let prepared = btree::prepare(writer, open.tree, rows.clone()).map_err(refused)?;

@@ -311,21 +311,32 @@ impl Sequencer {
     /// Releases the sequencer's lock, and sends the applied commits to the log if a flush is due. Waking the log
     /// shipper may take a system call.
     fn leave(&self, inner: MutexGuard<'_, Inner>) {
-        self.leave_as(inner, CommitMode::Synchronous);
+        self.leave_as(inner, CommitMode::Synchronous, drop);
+    }
+
+    /// Like [`Sequencer::leave`], but hands the lock to a waiting thread. A caller that enters again at once would
+    /// otherwise keep commits out for as long as it has work.
+    fn leave_to_waiter(&self, inner: MutexGuard<'_, Inner>) {
+        self.leave_as(inner, CommitMode::Synchronous, MutexGuard::unlock_fair);
     }
 
     /// Releases the sequencer after a commit, and ships the applied batches if due. Depending on `mode`, the commit's
     /// thread may write the group itself.
-    fn leave_as(&self, mut inner: MutexGuard<'_, Inner>, mode: CommitMode) {
+    fn leave_as<'a>(
+        &self,
+        mut inner: MutexGuard<'a, Inner>,
+        mode: CommitMode,
+        unlock: impl FnOnce(MutexGuard<'a, Inner>),
+    ) {
         let _stop_on_panic = StopOnPanic::new(&self.shipper);
         let mut replaced = std::mem::take(&mut inner.replaced);
         match self.close_group(&mut inner) {
             // Nothing was applied, or the log is busy. The shipper calls `ship_more` when it can take another group.
-            None => drop(inner),
+            None => unlock(inner),
             // Only one session is writing. Its own thread writes the group, which saves two switches of threads.
             Some(group) if mode == CommitMode::Lone && self.shipper.is_alone(&group) => {
                 // A group that overtakes this one meets a gap, and is sent again.
-                drop(inner);
+                unlock(inner);
                 if self.shipper.write_now(&group, &self.cache) {
                     self.ship_more();
                 } else {
@@ -335,7 +346,7 @@ impl Sequencer {
             }
             Some(group) => {
                 let _sending = self.sending.lock();
-                drop(inner);
+                unlock(inner);
                 self.shipper.send(group);
             }
         }

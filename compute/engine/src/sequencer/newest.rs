@@ -188,7 +188,7 @@ impl Sequencer {
 }
 
 /// Pages from the root to a leaf.
-type Path = SmallVec<[PageNo; 6]>;
+type Path = SmallVec<PageNo, 6>;
 
 /// Returns the leaf of a key and the path to it, or `None` if the tree did not exist.
 fn descend<'r, R: PageReader>(reader: &'r R, tree: TreeId, key: &[u8]) -> Result<Option<(Path, R::Ref<'r>)>, R::Error> {

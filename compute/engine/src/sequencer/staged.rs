@@ -26,10 +26,10 @@ const MIN_COPIES: usize = 256;
 /// A commit's writes, divided among their leaves.
 pub(super) struct Staged<'c> {
     /// The keys of all trees. `values` has an element for each.
-    keys: SmallVec<[&'c [u8]; MIN_STAGED_WRITES]>,
-    values: SmallVec<[Option<&'c [u8]>; MIN_STAGED_WRITES]>,
+    keys: SmallVec<&'c [u8], MIN_STAGED_WRITES>,
+    values: SmallVec<Option<&'c [u8]>, MIN_STAGED_WRITES>,
     /// The parts of the trees that have been added, in the order of the writes.
-    parts: SmallVec<[Part; 4]>,
+    parts: SmallVec<Part, 4>,
 }
 
 /// The writes that belonged to one leaf at an LSN, or all writes of a tree that could not be read then.
@@ -179,7 +179,7 @@ impl<'c> Staged<'c> {
         prepared.iter().flat_map(Prepared::leaf_pages).any(|leaf| staged.binary_search(&leaf).is_ok())
     }
 
-    fn prepare_rest(&self, writer: &BatchWriter<'_>) -> Result<SmallVec<[Prepared; 8]>, SequencerError> {
+    fn prepare_rest(&self, writer: &BatchWriter<'_>) -> Result<SmallVec<Prepared, 8>, SequencerError> {
         let mut prepared = SmallVec::new();
         for parts in self.unfinished_trees() {
             prepared.push(btree::prepare_located(writer, parts[0].tree, self.rest(parts)).map_err(refused)?);

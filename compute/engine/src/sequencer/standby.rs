@@ -25,7 +25,7 @@ impl Sequencer {
             let mut inner = self.lock_inner();
             let Inner { changes, replaced: made, .. } = &mut *inner;
             let guard = reclamation::pin();
-            let _residency = self.cache.hold_residency();
+            let residency = self.cache.hold_residency();
             for record in batch.records() {
                 let record = record.map_err(|error| damaged(batch.start_lsn, error.0))?;
                 let is_kept = record.op.initializes_page_of().is_some_and(|tree| self.cache.admits(tree, &guard));
@@ -48,6 +48,9 @@ impl Sequencer {
             if batch.changes_catalog {
                 inner.catalog_history.record(batch.end_lsn, batch.catalog_keys.as_ref().map(CatalogKeys::to_vec));
             }
+            // Replay returns at once with its next batch, so eviction and readers of the catalog must get the locks first.
+            crate::sync::MutexGuard::unlock_fair(residency);
+            parking_lot::MutexGuard::unlock_fair(inner);
         }
         self.recent_writes.note_upkeep(batch.end_lsn);
         self.positions.set_applied(batch.end_lsn);

@@ -55,7 +55,7 @@ impl Sequencer {
                     made = Some(change(writer)?);
                     Ok(())
                 });
-                self.leave(inner);
+                self.leave_to_waiter(inner);
                 outcome
             };
             match outcome {

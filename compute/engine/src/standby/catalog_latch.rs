@@ -40,7 +40,7 @@ impl CatalogLatch {
     /// Enters the latch. Called before a statement's last check of the catalog.
     pub(crate) fn enter(&self) -> LatchHold {
         let enter = |state: u64| (state & CHANGING == 0).then_some(state + 1);
-        let before = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, enter).unwrap_or_else(|_| {
+        let before = self.state.try_update(Ordering::AcqRel, Ordering::Acquire, enter).unwrap_or_else(|_| {
             let _not_publishing = self.changing.lock();
             self.state.fetch_add(1, Ordering::AcqRel)
         });
@@ -51,7 +51,7 @@ impl CatalogLatch {
     /// changed meanwhile.
     pub(crate) fn leave(&self, hold: LatchHold) -> bool {
         let leave = |state: u64| (state / GENERATION == hold.0).then(|| state - 1);
-        let Ok(before) = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, leave) else { return false };
+        let Ok(before) = self.state.try_update(Ordering::AcqRel, Ordering::Acquire, leave) else { return false };
         if before & CHANGING != 0 && before & INSIDE == 1 {
             let _waiting = self.changing.lock();
             self.left.notify_all();

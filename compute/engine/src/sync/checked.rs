@@ -119,7 +119,7 @@ impl AtomicU64 {
         self.update(order, |old| old & value)
     }
 
-    pub(crate) fn fetch_update(
+    pub(crate) fn try_update(
         &self,
         success: Ordering,
         failure: Ordering,
@@ -153,6 +153,13 @@ impl<T> Mutex<T> {
         let shadow = model::current().map(|model| model.mutexes.of(ptr::from_ref(self), 0).0);
         let shadow = shadow.map(|shadow| shadow.lock().expect("a panic ends the model"));
         MutexGuard { data: self.0.lock(), shadow }
+    }
+}
+
+impl<T> MutexGuard<'_, T> {
+    pub(crate) fn unlock_fair(guard: Self) {
+        parking_lot::MutexGuard::unlock_fair(guard.data);
+        drop(guard.shadow);
     }
 }
 

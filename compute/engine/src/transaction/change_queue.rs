@@ -65,7 +65,7 @@ impl ChangeQueue {
         if self.captured.changes == MAX_CHANGES {
             return Err(too_large(format!("It would capture more than {MAX_CHANGES} changes.")));
         }
-        let indexes: SmallVec<[u32; 1]> =
+        let indexes: SmallVec<u32, 1> =
             change.descriptions.iter().map(|description| self.index(description)).collect::<Result<_>>()?;
         self.captured.message_bytes = self.captured.message_bytes.max(change.message_bytes);
         self.list.clear();

@@ -20,7 +20,7 @@ const MAX_LOCKS: usize = 1 << 23;
 const EXCLUSIVE_ROW: LockModes = LockModes::of_row(RowLockMode::Exclusive);
 
 /// Tables, each with the modes in which it is locked.
-type TableLocks = SmallVec<[(u64, LockModes); 8]>;
+type TableLocks = SmallVec<(u64, LockModes), 8>;
 
 /// The locks that a transaction has taken, in order, so that a rollback to a savepoint can release the later ones.
 pub(super) struct Locks {

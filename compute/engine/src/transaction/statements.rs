@@ -28,7 +28,7 @@ pub(super) struct Open {
 
 /// A transaction's open statements with their snapshots, oldest first.
 #[derive(Default)]
-pub(super) struct OpenStatements(SmallVec<[Open; 1]>);
+pub(super) struct OpenStatements(SmallVec<Open, 1>);
 
 fn ended() -> SqlError {
     SqlError::internal("the statement has ended")

@@ -20,7 +20,7 @@ const MIN_GROWTH_BYTES: usize = 256;
 #[derive(Clone, Default)]
 pub(crate) struct TreeWrites {
     /// The chunks in key order. None is empty.
-    chunks: SmallVec<[Chunk; 1]>,
+    chunks: SmallVec<Chunk, 1>,
     len: usize,
 }
 

@@ -12,7 +12,7 @@ use alluvium_protocol::stream::Stream;
 use alluvium_protocol::{login, proxy};
 use alluvium_session::{ConnectionRequest, Server};
 use bytes::BytesMut;
-use rand::Rng;
+use rand::RngExt;
 use tokio::io::AsyncWriteExt;
 
 use super::Front;

@@ -32,12 +32,12 @@ pub(super) struct BranchSeries(Mutex<BTreeMap<Series, Weak<AtomicU64>>>);
 impl BranchSeries {
     /// Returns the counter for a key, or `None` if the key does not belong to a branch.
     pub fn counter(&self, key: &Key) -> Option<Counter> {
-        self.register(key, Kind::Counter).map(Counter::from_arc)
+        self.register(key, Kind::Counter).map(|value| Counter::from_arc(value))
     }
 
     /// Returns the gauge for a key, or `None` if the key does not belong to a branch.
     pub fn gauge(&self, key: &Key) -> Option<Gauge> {
-        self.register(key, Kind::Gauge).map(Gauge::from_arc)
+        self.register(key, Kind::Gauge).map(|value| Gauge::from_arc(value))
     }
 
     fn register(&self, key: &Key, kind: Kind) -> Option<Arc<AtomicU64>> {

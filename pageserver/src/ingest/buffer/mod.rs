@@ -12,7 +12,7 @@ use alluvium_storage::commit::{Commit, Moment};
 use alluvium_storage::record::Record;
 use alluvium_storage::{Lsn, PageNo};
 use bytes::{Bytes, BytesMut};
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockWriteGuard};
 
 use self::group::{GROUP_PAGES, PageGroup, Position};
 pub use self::scan::BufferScan;
@@ -109,7 +109,10 @@ impl RecordBuffer {
     /// and in log order.
     pub fn insert<T>(&self, fill: impl FnOnce(&mut dyn FnMut(PageBatch<'_>)) -> T) -> T {
         let mut contents = self.contents.write();
-        fill(&mut |batch| contents.insert(self.start_lsn, batch))
+        let filled = fill(&mut |batch| contents.insert(self.start_lsn, batch));
+        // Ingest returns at once with its next batches, so waiting readers must get the lock first.
+        RwLockWriteGuard::unlock_fair(contents);
+        filled
     }
 
     /// Records that the buffer has all records up to `end_lsn`.

@@ -78,6 +78,10 @@ impl Configs {
             roots.add(trusted).map_err(|error| UnusableCertificates::Authority(error.into()))?;
         }
         let roots = Arc::new(roots);
+        #[expect(
+            deprecated,
+            reason = "the provider with post-quantum key exchange would add a second cryptographic library"
+        )]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())

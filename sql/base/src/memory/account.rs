@@ -48,7 +48,7 @@ impl Key {
         let less = |slot: u64| {
             ((slot >> 32) as u32 == self.generation() && slot as u32 >= granules).then(|| slot - u64::from(granules))
         };
-        if self.slot().fetch_update(Relaxed, Relaxed, less).is_ok() {
+        if self.slot().try_update(Relaxed, Relaxed, less).is_ok() {
             TOTAL.fetch_sub(granules as usize, Relaxed);
         }
     }

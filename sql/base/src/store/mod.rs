@@ -54,9 +54,11 @@ use alluvium_storage::Lsn;
 
 pub use self::cache_status::CacheStatus;
 pub use self::catalog::{CatalogDelta, CatalogVersions, STATISTICS_KEY_PREFIX};
+// Clippy finds this path of `clippy.toml` only if it has a statement of its own.
+pub use self::change_feed::ChangeFeed;
 pub use self::change_feed::{
-    ChangeCapture, ChangeFeed, DescriptionId, FeedChange, FeedCommit, FeedCursor, FeedDescription, MAX_ORIGIN_BYTES,
-    NewChange, Origin,
+    ChangeCapture, DescriptionId, FeedChange, FeedCommit, FeedCursor, FeedDescription, MAX_ORIGIN_BYTES, NewChange,
+    Origin,
 };
 pub use self::change_tracking::{ChangeTracking, ChangedKeys};
 pub use self::cursor::{Cursor, Direction, KeyRange, PeekVisitor};

@@ -546,7 +546,7 @@ impl Sink {
     #[cold]
     fn bad_row(&self, Rejection { error, field }: Rejection, line: &[u8]) -> BadRow {
         match field {
-            Some(field) => self.parser.bad_value(error, field, Some(line).filter(|_| !self.fields[field].is_null())),
+            Some(field) => self.parser.bad_value(error, field, (!self.fields[field].is_null()).then_some(line)),
             None => error.into(),
         }
     }

@@ -54,7 +54,7 @@ impl CompiledExpr {
                 {
                     return function.call(cx.eval(), &row[index..=index], types);
                 }
-                let mut values: SmallVec<[Datum; 4]> = SmallVec::with_capacity(args.len());
+                let mut values: SmallVec<Datum, 4> = SmallVec::with_capacity(args.len());
                 let mut null = false;
                 // All of them, also behind a NULL: their errors are the call's.
                 for arg in args {
@@ -406,7 +406,7 @@ pub(super) fn array_of(parts: Parts, element: DataType) -> Result<Datum> {
 /// `array[index, …]`: NULL outside the bounds, or with another number of indexes than dimensions.
 fn subscript(array: &CompiledExpr, indexes: &[CompiledExpr], row: &[Datum], cx: &Context) -> Result<Datum> {
     let value = array.eval(row, cx)?;
-    let mut positions: SmallVec<[i64; 4]> = SmallVec::new();
+    let mut positions: SmallVec<i64, 4> = SmallVec::new();
     for index in indexes {
         match index.eval(row, cx)? {
             Datum::Int4(index) => positions.push(i64::from(index)),

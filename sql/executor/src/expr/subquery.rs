@@ -87,7 +87,7 @@ struct Runner {
 }
 
 /// The values by which a set or a cache is searched.
-type Key = SmallVec<[Datum; 4]>;
+type Key = SmallVec<Datum, 4>;
 
 /// Whether an error has a class with which built-in functions, casts and subqueries reject their operands.
 fn is_caused_by_value(error: &SqlError) -> bool {

@@ -6,7 +6,7 @@ use crate::logical::rel::{Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ColumnSet(SmallVec<[u64; 4]>);
+pub(crate) struct ColumnSet(SmallVec<u64, 4>);
 
 impl ColumnSet {
     pub fn insert(&mut self, id: ColumnId) {

@@ -32,7 +32,7 @@ const MAX_TESTS: usize = 64;
 pub struct ValueClass {
     /// The result of each condition, or `None` if its evaluation failed.
     outcomes: Vec<Option<Datum>>,
-    levels: SmallVec<[u8; 16]>,
+    levels: SmallVec<u8, 16>,
 }
 
 /// Assigns a statement's parameter values to a class of values that share one plan. This is much faster than planning.
@@ -73,7 +73,7 @@ impl Measure {
             }
             Self::Range(variable, ends) => {
                 let ends = ends.iter().map(|(predicate, side)| RangeEnd::of(predicate, *side));
-                variable.rows * variable.within(&ends.collect::<Option<SmallVec<[_; 2]>>>()?, known)?
+                variable.rows * variable.within(&ends.collect::<Option<SmallVec<_, 2>>>()?, known)?
             }
             Self::Count(count) => known.of(count)?.as_f64()?,
             Self::Length(array) => known.array_length(array),

@@ -375,7 +375,7 @@ impl Prepared {
 
     /// Records an execution of a plan that scans key ranges.
     pub(crate) fn note_range_read(&self) {
-        _ = self.long_executions.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        _ = self.long_executions.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
     }
 }
 

@@ -9,7 +9,7 @@ use alluvium_ddl::DdlContext;
 use alluvium_executor::StatementRunner;
 use alluvium_syntax::ast::{Ddl, LockTable, ParsedStatement, Statement};
 use parking_lot::Mutex;
-use rand::RngCore;
+use rand::Rng;
 
 use super::Runner;
 use crate::context::service::DdlCall;

@@ -88,8 +88,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Numeric> {
         return Err(malformed(DataType::NUMERIC));
     }
     let mut magnitude = Magnitude::Small(0);
-    for pair in rest.chunks_exact(2) {
-        let digit = u16::from_be_bytes([pair[0], pair[1]]);
+    for pair in rest.as_chunks::<2>().0 {
+        let digit = u16::from_be_bytes(*pair);
         if digit > 9_999 {
             return Err(invalid("digit"));
         }

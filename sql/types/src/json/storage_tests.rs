@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hasher};
 
 use alluvium_base::error::Result;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
 use super::*;

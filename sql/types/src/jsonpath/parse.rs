@@ -1,7 +1,6 @@
 //! Parser of SQL/JSON paths.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::Number;
 
 use super::escapes::unescaped;
 use super::{JsonPath, PathExpr, PathMethod, PathOperator, PathStep};
@@ -279,8 +278,7 @@ impl Parser {
                 let inner = self.binary(5)?;
                 return Ok(match inner {
                     PathExpr::Number(number) if negative => {
-                        let negated = Numeric::parse(number.as_str())?.neg().to_string();
-                        PathExpr::Number(Number::from_string_unchecked(negated))
+                        literal(&Numeric::parse(number.as_str())?.neg().to_string())
                     }
                     number @ PathExpr::Number(_) => number,
                     inner => PathExpr::Sign(negative, Box::new(inner)),
@@ -308,7 +306,7 @@ impl Parser {
             Some(Token::Sign("@")) => PathExpr::Current,
             Some(Token::String(text)) => PathExpr::String(text),
             Some(Token::Variable(name)) => PathExpr::Variable(name),
-            Some(Token::Number(digits)) => PathExpr::Number(Number::from_string_unchecked(digits)),
+            Some(Token::Number(digits)) => literal(&digits),
             Some(Token::Word(word)) if word == "null" => PathExpr::Null,
             Some(Token::Word(word)) if word == "true" || word == "false" => PathExpr::Bool(word == "true"),
             Some(Token::Word(word)) if word.eq_ignore_ascii_case("last") => match self.in_subscript {
@@ -454,4 +452,9 @@ impl Parser {
             }
         }
     }
+}
+
+/// Returns the path of a number, given as the text of a finite [`Numeric`].
+fn literal(digits: &str) -> PathExpr {
+    PathExpr::Number(digits.parse().expect("the text of a finite numeric is a number of JSON"))
 }

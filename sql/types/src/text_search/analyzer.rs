@@ -18,7 +18,7 @@ use crate::functions::ValueContext;
 pub(super) struct Analyzer<'a> {
     pub context: &'a ValueContext,
     mappings: &'a Mappings,
-    lexizers: SmallVec<[(u32, Lexizer<'a>); 4]>,
+    lexizers: SmallVec<(u32, Lexizer<'a>), 4>,
 }
 
 impl<'a> Analyzer<'a> {

@@ -154,7 +154,7 @@ impl<'a> Query<'a> {
 
     /// All nodes in the order of the binary format: an operator, its right operand, its left operand.
     pub(super) fn nodes(self) -> impl Iterator<Item = Node<'a>> {
-        let mut open = smallvec::SmallVec::<[Query<'a>; 8]>::from_iter((!self.0.is_empty()).then_some(self));
+        let mut open = smallvec::SmallVec::<Query<'a>, 8>::from_iter((!self.0.is_empty()).then_some(self));
         std::iter::from_fn(move || {
             let node = open.pop()?.node();
             match node {

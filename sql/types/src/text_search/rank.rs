@@ -33,7 +33,7 @@ fn length(vector: Vector<'_>) -> f64 {
 /// Implements `ts_rank`.
 pub(super) fn by_frequency(weights: &Weights, vector: Vector<'_>, query: Query<'_>, normalization: i32) -> Result<f32> {
     let lexemes = vector.entries().len() as f64;
-    let mut operands: SmallVec<[Operand<'_>; 8]> = query.operands().collect();
+    let mut operands: SmallVec<Operand<'_>, 8> = query.operands().collect();
     if lexemes == 0.0 || operands.is_empty() {
         return Ok(0.0);
     }
@@ -87,7 +87,7 @@ fn proximity(weights: &Weights, vector: Vector<'_>, operands: &[Operand<'_>]) ->
     };
     let far = Position::new(Position::MAX, 0);
     let mut rank = None;
-    let mut earlier = SmallVec::<[Entry<'_>; 8]>::new();
+    let mut earlier = SmallVec::<Entry<'_>, 8>::new();
     for operand in operands {
         let mut last = None;
         for entry in vector.find(*operand) {

@@ -123,8 +123,8 @@ pub(super) fn rewrite(query: Query<'_>, target: Query<'_>, substitute: Query<'_>
     if query.0.is_empty() || target.0.is_empty() {
         return Ok(query.0.to_vec());
     }
-    let substitute =
-        Some(Tree { is_final: true, ..Tree::new(substitute, false)? }).filter(|_| !substitute.0.is_empty());
+    let tree = Tree { is_final: true, ..Tree::new(substitute, false)? };
+    let substitute = (!substitute.0.is_empty()).then_some(tree);
     let replaced = Tree::new(query, true)?.replace(&Tree::new(target, true)?, substitute.as_ref())?;
     replaced.map_or(Ok(Vec::new()), |tree| tree.to_query())
 }

@@ -112,7 +112,7 @@ fn prefixes(pairs: &Datum) -> Result<Prefixes<'_>> {
     if pairs.elements.iter().any(Datum::is_null) {
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "neither namespace name nor URI may be null"));
     }
-    pairs.elements.chunks_exact(2).map(|pair| Ok((string(&pair[0])?, string(&pair[1])?))).collect()
+    pairs.elements.as_chunks::<2>().0.iter().map(|pair| Ok((string(&pair[0])?, string(&pair[1])?))).collect()
 }
 
 fn xpath(context: &ValueContext, args: &[Datum]) -> Result<Datum> {

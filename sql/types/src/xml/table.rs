@@ -41,7 +41,7 @@ fn open(_: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
         return Ok(Box::new(std::iter::empty()));
     }
     let tree = Tree::parse(super::text(&args[0])?)?;
-    let pairs = array(&args[2])?.elements.chunks_exact(2);
+    let pairs = array(&args[2])?.elements.as_chunks::<2>().0.iter();
     let prefixes: Prefixes<'_> =
         pairs.map(|pair| Ok((string(&pair[0])?, required(&pair[1], "namespace URI")?))).collect::<Result<_>>()?;
     let row_path = path(&args[1], "row")?;

@@ -466,7 +466,10 @@ pub(super) fn decode_handles(bytes: &[u8], first: u32, mut offset: u64) -> Vec<B
         offset = block.range().end;
         block
     };
-    (first..u32::MAX).zip(bytes.chunks_exact(INDEX_ENTRY_BYTES)).map(handle).collect()
+    (first..u32::MAX)
+        .zip(bytes.as_chunks::<INDEX_ENTRY_BYTES>().0.iter().map(|entry| entry.as_slice()))
+        .map(handle)
+        .collect()
 }
 
 /// The bytes that follow the blocks of a layer: index and footer. The descriptor's size is not used.

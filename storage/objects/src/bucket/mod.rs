@@ -61,6 +61,10 @@ pub(super) fn split(rest: &str) -> Result<(&str, Path), BucketError> {
 
 pub(super) fn install_tls() {
     // Fails only if it is installed already.
+    #[expect(
+        deprecated,
+        reason = "the provider with post-quantum key exchange would add a second cryptographic library"
+    )]
     let _ = rustls::crypto::ring::default_provider().install_default();
 }
 

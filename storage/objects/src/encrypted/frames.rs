@@ -35,8 +35,9 @@ pub(crate) fn stored_range(range: &Range<u64>) -> Range<u64> {
 
 /// Returns the highest data key number in the complete encrypted frames of `stored`. The number is not authenticated.
 pub(super) fn newest_key(stored: &[u8]) -> u32 {
-    let number = |frame: &[u8]| u32::from_le_bytes(*frame.first_chunk().expect("a frame has a head"));
-    stored.chunks_exact(STORED_FRAME_BYTES).map(number).max().unwrap_or(0)
+    let number =
+        |frame: &[u8; STORED_FRAME_BYTES]| u32::from_le_bytes(*frame.first_chunk().expect("a frame has a head"));
+    stored.as_chunks().0.iter().map(number).max().unwrap_or(0)
 }
 
 /// The encryption state of one write of an object.

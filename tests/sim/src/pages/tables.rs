@@ -71,7 +71,7 @@ pub fn list_value(list: &[u64], random: &mut Random) -> Vec<u8> {
 
 /// Of such a value.
 pub fn list(value: &[u8]) -> Vec<u64> {
-    let mut numbers = value.chunks_exact(8).map(|bytes| u64::from_le_bytes(bytes.try_into().expect("eight bytes")));
+    let mut numbers = value.as_chunks::<8>().0.iter().copied().map(u64::from_le_bytes);
     let length = numbers.next().expect("a list has a length") as usize;
     numbers.take(length).collect()
 }

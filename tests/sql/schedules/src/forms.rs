@@ -14,7 +14,7 @@
 //!
 //! A form must lock its rows in an order that does not depend on their physical positions: see the crate's documentation.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
@@ -210,7 +210,7 @@ impl<'a> Statements<'a> {
         let is_wanted = |group: &&Group| !group.features.iter().any(|feature| without.contains(feature));
         let possible: Vec<_> = GROUPS.iter().filter(is_wanted).filter(|group| (group.applies_to)(schema)).collect();
         let count = random.random_range(3..=7);
-        let chosen = possible.choose_multiple_weighted(random, count, |group| group.weight);
+        let chosen = possible.sample_weighted(random, count, |group| group.weight);
         let groups = chosen.expect("the weights are positive").copied().collect();
         let preferred_id = random.random_range(1..=ROWS);
         Statements { schema, groups, preferred_id, previous_id: preferred_id }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::forms::{ROWS, STRENGTHS, Statements};
 use crate::schema::{Layout, Schema};

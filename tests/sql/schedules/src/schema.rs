@@ -1,6 +1,6 @@
 //! The tables of a schedule: `parent` and `child`, with generated keys and triggers.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 

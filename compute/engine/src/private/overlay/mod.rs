@@ -61,7 +61,7 @@ pub(crate) struct Overlay {
     /// The number of the newest statement or savepoint.
     sequence: Sequence,
     /// Open statements, ascending.
-    statements: SmallVec<[Sequence; 2]>,
+    statements: SmallVec<Sequence, 2>,
     /// The positions of the open savepoints, in ascending order.
     savepoints: Vec<Sequence>,
     /// The segments on disk. They are older than all in-memory layers.
@@ -69,7 +69,7 @@ pub(crate) struct Overlay {
     /// The spill space of the runs. It is set when the first run is written.
     space: Option<Arc<SpillSpace>>,
     /// The segments in memory, oldest first.
-    layers: SmallVec<[Layer; 2]>,
+    layers: SmallVec<Layer, 2>,
     /// The emptied map of a merged layer, which saves the next statement an allocation.
     spare: HashMap<TreeId, Arc<TreeWrites>>,
     /// Memory of all layers.

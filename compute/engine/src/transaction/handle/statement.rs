@@ -283,8 +283,8 @@ impl StatementReads for EngineTransaction {
         self.prepare_read(id, tree)?;
         let (keys, answers) = lookups.split();
         // The keys that the transaction has not written, and their positions among all keys.
-        let mut unwritten = SmallVec::<[&[u8]; 16]>::with_capacity(keys.len());
-        let mut positions = SmallVec::<[usize; 16]>::with_capacity(keys.len());
+        let mut unwritten = SmallVec::<&[u8], 16>::with_capacity(keys.len());
+        let mut positions = SmallVec::<usize, 16>::with_capacity(keys.len());
         let state = self.shared.state.lock();
         let at = self.base_of(&state, id, tree)?;
         let has_written = state.overlay.has_written_to(tree);

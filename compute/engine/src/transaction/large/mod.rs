@@ -481,7 +481,9 @@ impl<'a> Work<'a> {
         }
         let taken = &self.engine.pinned_inner_pages;
         let before = taken.fetch_add(pages, Ordering::Relaxed);
-        Ok(Some(Allowance { taken, pages }).filter(|_| pages <= MIN_INNER_PAGES || before + pages <= limit))
+        // A refused allowance gives its pages back when it is dropped.
+        let allowance = Allowance { taken, pages };
+        Ok((pages <= MIN_INNER_PAGES || before + pages <= limit).then_some(allowance))
     }
 
     /// Puts the writes of the `stale` replacements, which ascend, in their place. Returns false and changes nothing if those writes are

@@ -201,7 +201,7 @@ impl ColumnTest {
             CompiledExpr::Parameter(index) => ValueRef::of(cx.parameter(*index).ok()?),
             _ => None,
         });
-        let Some(items) = items.collect::<Option<SmallVec<[ValueRef<'_>; 8]>>>() else { return selection.give_up() };
+        let Some(items) = items.collect::<Option<SmallVec<ValueRef<'_>, 8>>>() else { return selection.give_up() };
         let passes_unlisted = negated && !items.iter().any(|item| item.is_null());
         selection.retain_values(rows, &self.column, |bytes| {
             let value = self.kind.read(bytes)?;

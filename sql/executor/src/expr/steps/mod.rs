@@ -68,7 +68,7 @@ pub(crate) struct Steps(Vec<Step>);
 impl Steps {
     /// Computes the value for an input row and a stored row. Returns `None` if a step gives up.
     pub(super) fn run<'a>(&'a self, row: &'a [Datum], stored: &'a [u8], cx: &'a Context) -> Option<ValueRef<'a>> {
-        let mut registers: SmallVec<[ValueRef<'a>; MAX_STEPS]> = SmallVec::new();
+        let mut registers: SmallVec<ValueRef<'a>, MAX_STEPS> = SmallVec::new();
         for step in &self.0 {
             let value = match step {
                 Step::Constant(value) => ValueRef::of(value)?,

@@ -26,13 +26,13 @@ pub(crate) struct SearchKey {
 /// The keys from `start` up to but not including `end`, without the columns before the bounded one.
 type Interval = std::ops::Range<Vec<u8>>;
 /// Disjoint intervals in ascending order.
-type Intervals = SmallVec<[Interval; 1]>;
+type Intervals = SmallVec<Interval, 1>;
 
 /// The evaluated bounds of a search.
 #[derive(Default)]
 pub(super) struct Ends {
     /// The position of each bounded column, in ascending order, with the intersection of the bounds that begin at it.
-    of_columns: SmallVec<[(usize, Intervals); 1]>,
+    of_columns: SmallVec<(usize, Intervals), 1>,
 }
 
 impl Ends {

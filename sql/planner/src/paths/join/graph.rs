@@ -21,7 +21,7 @@ use crate::proofs::equivalence::{EquivalenceClasses, equated_columns};
 pub(super) type Leaves = u64;
 
 /// Positions in [`JoinGraph::conditions`].
-pub(super) type Conditions = SmallVec<[usize; 8]>;
+pub(super) type Conditions = SmallVec<usize, 8>;
 
 /// The maximum number of joins that are ordered together. In a longer list, the lower joins form one leaf and are
 /// ordered separately.
@@ -329,7 +329,7 @@ impl<'r> JoinGraph<'r> {
 
 /// The columns that some conditions make equal, as a union-find forest of links from child to parent.
 #[derive(Default)]
-pub(super) struct EqualColumns(SmallVec<[(ColumnId, ColumnId); 16]>);
+pub(super) struct EqualColumns(SmallVec<(ColumnId, ColumnId), 16>);
 
 impl EqualColumns {
     /// Notes that a condition holds. Returns false if it follows from those before it.

@@ -52,7 +52,7 @@ pub(super) struct Lookup {
 /// The parameterized paths generated so far for one join input.
 #[derive(Clone)]
 pub(super) struct Lookups {
-    known: Vec<(SmallVec<[Parameter; 4]>, Rc<Lookup>)>,
+    known: Vec<(SmallVec<Parameter, 4>, Rc<Lookup>)>,
     capacity: usize,
     /// The columns whose expressions may raise an error. It is set only if the join input groups rows (see
     /// [`has_groups`]).
@@ -125,7 +125,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
 
     /// Returns the join conditions that can be pushed into the join input `at`. Each column gets at most one equality
     /// from its equivalence class.
-    fn parameters(&self, at: usize, conditions: &[usize]) -> (SmallVec<[Parameter; 4]>, Conditions) {
+    fn parameters(&self, at: usize, conditions: &[usize]) -> (SmallVec<Parameter, 4>, Conditions) {
         let leaf = &self.graph.leaves[at];
         let mut parameters = SmallVec::new();
         let mut moved = Conditions::new();

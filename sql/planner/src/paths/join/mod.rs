@@ -140,7 +140,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             Method::Hash { right, .. } | Method::SortMerge { right } | Method::Materialized { right } => {
                 (self.path(right)?, Conditions::new())
             }
-            Method::Merge { right, condition, .. } => (self.path(right)?, Conditions::from_slice(&[*condition])),
+            Method::Merge { right, condition, .. } => (self.path(right)?, Conditions::from([*condition])),
             Method::Parameterized { leaf, lookup: None, .. } => (self.inputs[*leaf].whole.clone(), Conditions::new()),
             Method::Parameterized { leaf, lookup: Some(lookup), .. } => {
                 self.lookup_path(*leaf, &self.graph.join_conditions(left_set, right_set), lookup)?

@@ -306,7 +306,7 @@ pub fn slice_function() -> FunctionRef {
 
 fn slice(args: &[Datum]) -> Result<Datum> {
     let Datum::Array(array) = &args[0] else { return Ok(Datum::Null) };
-    let bounds = args[1..].chunks_exact(4);
+    let bounds = args[1..].as_chunks::<4>().0.iter();
     let wanted = bounds.len();
     // First and last position in each dimension, from 0.
     let mut ranges: Vec<(usize, usize)> = Vec::with_capacity(array.dimensions.len());

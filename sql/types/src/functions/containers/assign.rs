@@ -58,7 +58,7 @@ fn bounds(args: &[Datum]) -> Result<Vec<(Option<i64>, Option<i64>)>> {
             Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message))
         }
     };
-    args.chunks_exact(4).map(|part| Ok((one(&part[0], &part[1])?, one(&part[2], &part[3])?))).collect()
+    args.as_chunks::<4>().0.iter().map(|part| Ok((one(&part[0], &part[1])?, one(&part[2], &part[3])?))).collect()
 }
 
 /// A copy of the array that is assigned to. NULL counts as an empty one.

@@ -362,7 +362,7 @@ fn pairs_of(from: &Array) -> Result<Pairs<'_>> {
         [_, _] => return error("array must have two columns"),
         _ => return error("wrong number of array subscripts"),
     }
-    with_keys(from.elements.chunks_exact(2).map(|pair| (&pair[0], &pair[1])).collect())
+    with_keys(from.elements.as_chunks::<2>().0.iter().map(|pair| (&pair[0], &pair[1])).collect())
 }
 
 fn with_keys(pairs: Pairs<'_>) -> Result<Pairs<'_>> {

@@ -108,7 +108,7 @@ fn of_pairs(pairs: &Datum) -> Result<Datum> {
     if !pairs.elements.len().is_multiple_of(2) || pairs.dimensions.get(1).is_some_and(|(length, _)| *length != 2) {
         return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must have even number of elements"));
     }
-    let pairs = pairs.elements.chunks_exact(2).map(|pair| Ok((key_text(&pair[0])?, value(&pair[1])?)));
+    let pairs = pairs.elements.as_chunks::<2>().0.iter().map(|pair| Ok((key_text(&pair[0])?, value(&pair[1])?)));
     datum(pairs.collect::<Result<_>>()?)
 }
 

@@ -42,14 +42,14 @@ pub(crate) fn hash(bytes: &[u8], seed: u64) -> u64 {
     if seed != 0 {
         state = mix([start.wrapping_add((seed >> 32) as u32), start.wrapping_add(seed as u32), start]);
     }
-    let mut blocks = bytes.chunks_exact(12);
-    for block in &mut blocks {
-        for (word, bytes) in state.iter_mut().zip(block.chunks_exact(4)) {
-            *word = word.wrapping_add(u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]));
+    let (blocks, rest) = bytes.as_chunks::<12>();
+    for block in blocks {
+        for (word, bytes) in state.iter_mut().zip(block.as_chunks::<4>().0) {
+            *word = word.wrapping_add(u32::from_le_bytes(*bytes));
         }
         state = mix(state);
     }
-    for (at, byte) in blocks.remainder().iter().enumerate() {
+    for (at, byte) in rest.iter().enumerate() {
         // The lowest byte of the last word is left to the length.
         let at = if at < 8 { at } else { at + 1 };
         state[at / 4] = state[at / 4].wrapping_add(u32::from(*byte) << (at % 4 * 8));

@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 use super::frames::STORED_FRAME_BYTES;
 
 /// The positions of the frames of one read, in runs of adjacent frames.
-pub(super) type Runs = SmallVec<[Range<u64>; 2]>;
+pub(super) type Runs = SmallVec<Range<u64>, 2>;
 
 /// Appends positions to `runs`, and joins them to the last run if they continue it.
 pub(super) fn push_run(runs: &mut Runs, positions: Range<u64>) {

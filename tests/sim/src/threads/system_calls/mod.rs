@@ -35,33 +35,7 @@ thread_local! {
 pub fn begin() {
     assert_eq!(std::env::consts::OS, "linux", "system calls can be simulated only on Linux");
     ARE_SIMULATED.store(true, Ordering::Relaxed);
-    disable_fair_unlocks();
     TAKES_PART.set(true);
-}
-
-/// Keeps `parking_lot` from handing a mutex directly to a waiter, as it does about once a millisecond for each bucket of its table.
-///
-/// The bucket depends on the address of the mutex, so a seed would not repeat. The waiter would also hold the mutex before it has the
-/// baton, and a task cannot wait for that. A bucket's first such unlock is due after its creation, and the table is created anew
-/// whenever more threads use it than before. So this lets more threads use it than a seed has, under a clock that no seed reaches.
-fn disable_fair_unlocks() {
-    /// The table then has room for nearly twice as many.
-    const THREADS: usize = 180;
-    let turn = std::sync::Mutex::new(());
-    let all_have_waited = std::sync::Barrier::new(THREADS);
-    let use_table = || {
-        let turn = turn.lock();
-        let mutex = parking_lot::Mutex::new(());
-        simulated(|| parking_lot::Condvar::new().wait_for(&mut mutex.lock(), std::time::Duration::ZERO));
-        drop(turn);
-        all_have_waited.wait();
-    };
-    set_time(u32::MAX.into());
-    std::thread::scope(|scope| {
-        let threads = [(); THREADS].map(|()| scope.spawn(use_table));
-        threads.into_iter().for_each(|thread| thread.join().expect("the thread only waits"));
-    });
-    set_time(0);
 }
 
 pub(super) fn are_simulated() -> bool {

@@ -103,7 +103,7 @@ fn object(context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<
     let unique_keys = boolean(&args[1])?;
     let mut out = String::from("{");
     let mut keys = HashSet::new();
-    for (pair, types) in args[2..].chunks_exact(2).zip(types[2..].chunks_exact(2)) {
+    for (pair, types) in args[2..].as_chunks::<2>().0.iter().zip(types[2..].as_chunks::<2>().0) {
         if pair[0].is_null() {
             return Err(null_key());
         }
@@ -124,7 +124,7 @@ fn object(context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<
 
 fn variables(context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
     let mut out = String::from("{");
-    for (pair, types) in args.chunks_exact(2).zip(types.chunks_exact(2)) {
+    for (pair, types) in args.as_chunks::<2>().0.iter().zip(types.as_chunks::<2>().0) {
         out.push_str(if out.len() > 1 { "," } else { "" });
         json::quote(string(&pair[0])?, &mut out)?;
         out.push(':');

@@ -7,7 +7,7 @@ mod sha_crypt;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use hmac::{EagerHash, Hmac, KeyInit, Mac};
-use rand::RngCore;
+use rand::Rng;
 use sha2::Digest;
 
 use super::{AvailableExtension, Oids};

@@ -102,7 +102,7 @@ impl Automaton {
 struct Graph {
     edges: Vec<Edge>,
     /// For each state and direction, the edges that leave it.
-    adjacent: Vec<[SmallVec<[u32; 2]>; 2]>,
+    adjacent: Vec<[SmallVec<u32, 2>; 2]>,
     /// The size of the sets of characters, each counted once.
     set_bytes: usize,
     /// The number of back references whose groups are being copied.

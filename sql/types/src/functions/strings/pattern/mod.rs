@@ -31,11 +31,11 @@ pub use options::Options;
 use parking_lot::Mutex;
 use prefilter::{Outcome, Prefilter};
 use simulation::Simulation;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 pub use trigrams::required_trigrams;
 
 /// Byte offsets of the start and the end of a match, and then of each group.
-pub type Found = SmallVec<[Option<(usize, usize)>; 4]>;
+pub type Found = SmallVec<Option<(usize, usize)>, 4>;
 
 /// The longest pattern. Its syntax tree takes about a hundred bytes for each byte.
 const MAX_PATTERN_BYTES: usize = 256 << 10;
@@ -162,7 +162,7 @@ impl Matches<'_> {
         let text = self.simulation.text;
         while self.from <= text.len() {
             poll()?;
-            let mut found: Found = smallvec![None; self.pattern.groups + 1];
+            let mut found: Found = std::iter::repeat_n(None, self.pattern.groups + 1).collect();
             let start = match self.prefilter.map_or(Ok(Outcome::Unknown), |it| it.find(text, self.from, &mut found))? {
                 Outcome::Complete => return Ok(Some(found)),
                 Outcome::StartsAt(start) => Some(start),

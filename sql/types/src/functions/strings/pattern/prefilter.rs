@@ -16,7 +16,7 @@ use regex_automata::nfa::thompson::{self, NFA, WhichCaptures};
 use regex_automata::util::primitives::NonMaxUsize;
 use regex_automata::{Input, meta};
 use regex_syntax::hir::{Capture, Class, Hir, HirKind, Look, Repetition};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::Found;
 use super::tree::{Anchor, Kind, Node};
@@ -215,7 +215,8 @@ impl Prefilter {
         if !self.is_exact {
             return Ok(self.regex.search(&input).map_or(Outcome::NoMatch, |first| Outcome::StartsAt(first.start())));
         }
-        let mut slots: SmallVec<[Option<NonMaxUsize>; 8]> = smallvec![None; self.regex.group_info().slot_len()];
+        let mut slots: SmallVec<Option<NonMaxUsize>, 8> =
+            std::iter::repeat_n(None, self.regex.group_info().slot_len()).collect();
         if self.regex.search_slots(&input, &mut slots).is_none() {
             return Ok(Outcome::NoMatch);
         }

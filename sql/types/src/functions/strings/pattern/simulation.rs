@@ -3,14 +3,14 @@
 
 use alluvium_base::error::Result;
 use alluvium_base::supervision::poll;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::Options;
 use super::automaton::{Automaton, Fragment, Label, StateId};
 use super::classes::Set;
 use super::tree::{Anchor, Direction};
 
-type States = SmallVec<[StateId; 16]>;
+type States = SmallVec<StateId, 16>;
 
 /// The simulation of a regular expression's automaton over a text. Positions are byte offsets.
 pub(super) struct Simulation<'a> {
@@ -55,7 +55,7 @@ impl<'a> Simulation<'a> {
     /// reached before that character.
     fn follow(&mut self, state: StateId, step: &Step, after: &mut States) -> Result<bool> {
         let automaton = self.automaton;
-        let mut pending: States = smallvec![state];
+        let mut pending = States::from([state]);
         let mut is_reached = false;
         while let Some(state) = pending.pop() {
             if std::mem::replace(&mut self.reached_in[state as usize], step.number) == step.number {
@@ -122,7 +122,7 @@ impl<'a> Simulation<'a> {
         matched: &mut dyn FnMut(usize) -> bool,
     ) -> Result<()> {
         let (first, goal) = fragment.ends(direction);
-        let mut states: States = smallvec![first];
+        let mut states = States::from([first]);
         let mut after = States::new();
         while !states.is_empty() {
             let step = self.step(at, direction, goal)?;

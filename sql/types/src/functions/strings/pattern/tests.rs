@@ -47,7 +47,7 @@ fn the_library_divides_a_match_after_an_optional_prefix() {
         let mut pattern = Pattern::compile(source, Options::default()).unwrap();
         let texts = ["", "ab", "abac", "ababc", "cabaéc\nc", "abab"];
         let fast = texts.map(|text| all(&pattern, text));
-        let outcome = pattern.prefilter.take().unwrap().find("ababc", 0, &mut smallvec![None; 2]).unwrap();
+        let outcome = pattern.prefilter.take().unwrap().find("ababc", 0, &mut Found::from([None; 2])).unwrap();
         assert_eq!(matches!(outcome, Outcome::Complete), is_complete, "{source}");
         assert_eq!(texts.map(|text| all(&pattern, text)), fast, "{source}");
     }
@@ -67,7 +67,7 @@ fn a_tail_that_takes_any_text_is_not_searched() {
     // With its tail, this match would be too long for the library.
     let mut prefilter = Pattern::compile("^(a+)/(.*)$", Options::default()).unwrap().prefilter.unwrap();
     prefilter.poll_beyond(3);
-    let mut found: Found = smallvec![None; 3];
+    let mut found = Found::from([None; 3]);
     assert!(matches!(prefilter.find("aa/bbbb", 0, &mut found).unwrap(), Outcome::Complete));
     assert_eq!(found[..], [Some((0, 7)), Some((0, 2)), Some((3, 7))]);
 }

@@ -233,7 +233,7 @@ fn pad(payload: &[u8], block_bytes: usize) -> Result<Vec<u8>> {
     let count = block_bytes.checked_sub(payload.len() + 3).filter(|count| *count >= MIN_PADDING_BYTES);
     let mut random = vec![0; 2 * count.ok_or_else(corrupt_key)?];
     fill_randomly(&mut random);
-    let padding = random.chunks_exact(2).map(|pair| (u16::from_be_bytes([pair[0], pair[1]]) % 255 + 1) as u8);
+    let padding = random.as_chunks::<2>().0.iter().map(|pair| (u16::from_be_bytes(*pair) % 255 + 1) as u8);
     Ok([0, 2].into_iter().chain(padding).chain([0]).chain(payload.iter().copied()).collect())
 }
 

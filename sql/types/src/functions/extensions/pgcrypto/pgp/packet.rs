@@ -107,8 +107,7 @@ pub(super) fn append(out: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
 pub(super) fn write(tag: u8, body: &[u8], out: &mut Vec<u8>) -> Result<()> {
     const PART_POWER: u8 = 16;
     out.push(0xc0 | tag);
-    let parts = body.chunks_exact(1 << PART_POWER);
-    let last = parts.remainder();
+    let (parts, last) = body.as_chunks::<{ 1 << PART_POWER }>();
     for part in parts {
         out.push(0xe0 | PART_POWER);
         append(out, part)?;
