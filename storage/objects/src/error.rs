@@ -11,9 +11,14 @@ pub(crate) fn read_error(key: &str, error: object_store::Error) -> ObjectError {
 }
 
 /// Converts the error of a listing. A prefix without objects gives an empty listing, so "not found" means that the
-/// bucket is missing. Callers must not take that for the absence of an object.
+/// bucket is missing. The store is then unavailable, and callers must not conclude that an object is absent.
 pub(crate) fn list_error(below: &str, error: object_store::Error) -> ObjectError {
-    write_error(below, error)
+    match error {
+        object_store::Error::NotFound { .. } => {
+            ObjectError::Transient { key: below.to_owned(), reason: without_markup(with_cause(&error)) }
+        }
+        other => write_error(below, other),
+    }
 }
 
 /// Converts the error of a write.

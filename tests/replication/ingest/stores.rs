@@ -61,7 +61,7 @@ async fn a_missing_bucket_is_not_an_empty_listing() {
     server.remove_bucket();
     for load in [LOAD, "COPY t FROM 'store://landing/*.csv'"] {
         let error = error_of(program.address, load);
-        assert!(error.contains("NoSuchBucket"), "{load}: {error}");
+        assert!(error.contains("58030"), "{load}: {error}");
     }
 }
 
