@@ -136,6 +136,8 @@ impl Bucket {
         if let Some(endpoint) = &self.endpoint {
             builder = builder.with_base_url(endpoint).with_client_options(self.client_options(endpoint));
         }
+        // Bulk deletion needs Google's JSON API, which compatible services lack. All other requests use the XML API.
+        builder = builder.with_disable_bulk_delete(true);
         let built =
             builder.with_bucket_name(name).with_http_connector(LenientListings).with_retry(client_retries()).build();
         Ok(Arc::new(built.map_err(|error| self.safe_error(error, "the JSON key of a service account"))?))
