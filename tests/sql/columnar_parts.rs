@@ -110,6 +110,7 @@ async fn parts_fall_back_one_by_one_and_ignore_rows_that_do_not_count() {
     for query in [
         "SELECT count(*) FROM line WHERE pieces <> 0 AND id / pieces > 5 AND id % pieces = 1",
         "SELECT count(*) FROM line WHERE pieces <> 0 AND value::int > 2",
+        "SELECT count(*) FROM line WHERE pieces = 0 OR pieces = 1 OR value::int > 2",
         "SELECT pieces, sum(id / pieces) FILTER (WHERE pieces <> 0) FROM line GROUP BY 1",
         "SELECT left(value, pieces), substr(value, pieces + 1, length(value)), count(*) FROM line GROUP BY 1, 2",
         &format!("SELECT count(*) FROM line WHERE id < 20 AND ({many})"),
@@ -119,7 +120,7 @@ async fn parts_fall_back_one_by_one_and_ignore_rows_that_do_not_count() {
     }
     for second in [
         "SELECT sum(id * 1e29 * 1e9) FROM line",
-        "SELECT count(*) FROM line WHERE pieces = 0 OR pieces = 1 OR value::int > 2",
+        "SELECT count(*) FROM line WHERE EXISTS (SELECT FROM line WHERE value::int = 2)",
     ] {
         check(
             &client,

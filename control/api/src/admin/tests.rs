@@ -6,7 +6,7 @@ use super::query::Query;
 use super::*;
 
 fn headers(name: header::HeaderName, value: &str) -> HeaderMap {
-    HeaderMap::from_iter([(name, HeaderValue::from_str(value).expect("a header"))])
+    HeaderMap::from_iter([(name, HeaderValue::from_bytes(value.as_bytes()).expect("a header"))])
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn without_tokens_other_sites_may_not_call() {
     let check = |host: &str, origin: Option<&str>| {
         let mut headers = headers(header::HOST, host);
         if let Some(origin) = origin {
-            headers.insert(header::ORIGIN, HeaderValue::from_str(origin).expect("a header"));
+            headers.insert(header::ORIGIN, HeaderValue::from_bytes(origin.as_bytes()).expect("a header"));
         }
         Access::Open.check(&headers, Scope::Operate).is_ok()
     };

@@ -121,10 +121,11 @@ fn a_claim_waits_and_is_given_up_with_its_transaction() {
     assert_eq!(waiter.claim_absent(tree, &keys), Ok(false));
     let error = waiter.claim_key(tree, &key(5), WaitPolicy::Block).expect_err("held by another");
     assert_eq!(error.state(), SqlState::LOCK_NOT_AVAILABLE);
-    // What it had claimed before goes with it.
-    assert_eq!(holder.claim_key(tree, &key(4), WaitPolicy::Skip), Ok(KeyClaim::Busy));
+    // What it had claimed before goes with it. The keys of a batch are claimed in no particular order.
+    let claimed = keys.iter().find(|key| holder.claim_key(tree, key, WaitPolicy::Skip) == Ok(KeyClaim::Busy));
+    let claimed = claimed.expect("the waiter has claimed a key before it met the holder's");
     waiter.rollback();
-    assert_eq!(holder.claim_key(tree, &key(4), WaitPolicy::Skip), Ok(KeyClaim::Free));
+    assert_eq!(holder.claim_key(tree, claimed, WaitPolicy::Skip), Ok(KeyClaim::Free));
 }
 
 #[test]
