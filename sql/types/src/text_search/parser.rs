@@ -46,8 +46,9 @@ token_types! {
     Entity "entity" "XML entity"
 }
 
-use crate::text::characters;
 use TokenType as T;
+
+use crate::text::characters;
 
 impl TokenType {
     /// Returns the token type's number, counted from 1.

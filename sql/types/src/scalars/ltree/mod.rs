@@ -7,8 +7,9 @@ pub(crate) mod functions;
 pub(crate) mod pattern;
 pub(crate) mod word_query;
 
-use crate::text::characters;
 use alluvium_base::error::{Result, SqlError, SqlState};
+
+use crate::text::characters;
 pub use pattern::{Outline, outline};
 pub use word_query::required_labels;
 
