@@ -5,7 +5,7 @@
 # The image is for the processor that builds it. The context must include .cargo, which sets the allocator's page size for ARM.
 ARG BUILD_IMAGE=docker.io/library/rust:1.100-bookworm
 FROM ${BUILD_IMAGE} AS build
-# The profile `release` is built sooner, and gives a slower program. See docs/internals/build-time.md.
+# The profile `release` is built sooner, and gives a slower program. See docs/internals/testing.md.
 ARG PROFILE=production
 WORKDIR /source
 COPY . .

@@ -245,7 +245,7 @@ async fn a_standby_takes_over() {
     log.store.shutdown();
 }
 
-/// Fault 18 of `faults.md`: the log that a paused replica would need next is trimmed. It goes on from the end, without its cache.
+/// The log that a paused replica would need next is trimmed. It goes on from the end, without its cache.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_the_log_has_left_behind_begins_anew() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -308,7 +308,7 @@ async fn a_replica_that_the_log_has_left_behind_begins_anew() {
 }
 
 /// A query that takes long on a replica while the primary writes, changes the table and drops it, and page servers keep hardly any
-/// history. `ALLUVIUM_READER_SECONDS` sets how long (10).
+/// history. `ALLUVIUM_SECONDS` sets how long (10).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_transaction_on_a_replica_keeps_its_snapshot() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -336,7 +336,7 @@ async fn a_long_transaction_on_a_replica_keeps_its_snapshot() {
     let sum = "SELECT (count(*) + sum(length(b)) + sum(a))::bigint FROM t";
     let expected: i64 = long.query_one(sum, &[]).await.expect("readable").get(0);
 
-    let limit = Duration::from_secs(crate::harness::tools::setting("ALLUVIUM_READER_SECONDS", 10));
+    let limit = Duration::from_secs(crate::harness::tools::setting("ALLUVIUM_SECONDS", 10));
     let begun = std::time::Instant::now();
     let mut reads = 0;
     let mut longest = Duration::ZERO;

@@ -1,4 +1,4 @@
-//! A vector index under eight writers, a searching standby, `kill -9` and failover. `ALLUVIUM_FAILOVERS` sets how many.
+//! A vector index under eight writers, a searching standby, `kill -9` and failover. `ALLUVIUM_CASES` sets how many.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ async fn a_vector_index_outlives_its_primaries() {
     run(primary, SCHEMA);
     cluster.compute_options = vec!["--standby".to_owned()];
     let mut acknowledged = 0;
-    for round in 0..setting("ALLUVIUM_FAILOVERS", 2) {
+    for round in 0..setting("ALLUVIUM_CASES", 2) {
         let standby = cluster.another_compute(&format!("127.0.0.1:{}", free_port()), &format!("standby-{round}"));
         wait_for_rows(standby.address("psql"), "SELECT count(*) >= 0 FROM t", "t");
         let reader = connect(&config(standby.address("psql"))).await;

@@ -2,7 +2,7 @@
 //! sent to the real program. Each is answered or refused, never with an internal error; and another session is served
 //! meanwhile.
 //!
-//! `ALLUVIUM_STATEMENTS` sets how many (60), `ALLUVIUM_SEED` with which seed they begin, `ALLUVIUM_STATEMENT_DIGITS=4` allows ten
+//! `ALLUVIUM_CASES` sets how many (60), `ALLUVIUM_SEED` with which seed they begin, `ALLUVIUM_STATEMENT_DIGITS=4` allows ten
 //! thousand parts instead of one thousand.
 
 use std::sync::Arc;
@@ -45,7 +45,7 @@ async fn every_statement_is_answered_or_refused() {
         }
     });
 
-    let count: u64 = setting("ALLUVIUM_STATEMENTS", 60);
+    let count: u64 = setting("ALLUVIUM_CASES", 60);
     let first: u64 = setting("ALLUVIUM_SEED", 1);
     let mut answered = 0;
     let mut refused = 0;

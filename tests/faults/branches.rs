@@ -1,7 +1,6 @@
-//! Branches and restores while processes are killed or stopped and history is dropped: what a branch holds is what was there
-//! (fault 27 of `faults.md`).
+//! Branches and restores while processes are killed or stopped and history is dropped: what a branch holds is what was there.
 //!
-//! `ALLUVIUM_BRANCH_ROUNDS` sets the number of faults (3, one of each kind), and `ALLUVIUM_SEED` the seed. The simulator's ordinary
+//! `ALLUVIUM_CASES` sets the number of faults (3, one of each kind), and `ALLUVIUM_SEED` the seed. The simulator's ordinary
 //! seeds have the combinations of these faults.
 
 use std::collections::BTreeMap;
@@ -77,7 +76,7 @@ async fn make_branch(cluster: &Cluster<'_>, name: &str, at: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_branch_holds_what_was_there_whatever_happens_meanwhile() {
-    let rounds: u64 = setting("ALLUVIUM_BRANCH_ROUNDS", 3);
+    let rounds: u64 = setting("ALLUVIUM_CASES", 3);
     let mut random = Random(setting("ALLUVIUM_SEED", 27));
     let directory = tempfile::tempdir().expect("a temporary directory");
     let store = S3Server::honest().await;

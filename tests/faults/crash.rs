@@ -3,7 +3,7 @@
 //! answers within two seconds of its restart, however long it ran before. In half the rounds the page server's local
 //! directory is deleted first; in some, the restart itself is killed too.
 //!
-//! `ALLUVIUM_CRASH_ROUNDS` sets the number of rounds (4), `ALLUVIUM_CRASH_AGE_SECONDS` how long pgbench runs without a
+//! `ALLUVIUM_CASES` sets the number of rounds (4), `ALLUVIUM_SECONDS` how long pgbench runs without a
 //! kill before the second half of them (3), `ALLUVIUM_PGBENCH_SCALE` the scale (1), `ALLUVIUM_SEED` the seed.
 
 use std::collections::HashMap;
@@ -81,8 +81,8 @@ fn log_bytes(address: std::net::SocketAddr) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
     let limit = answer_limit();
-    let rounds: u64 = setting("ALLUVIUM_CRASH_ROUNDS", 4);
-    let age: u64 = setting("ALLUVIUM_CRASH_AGE_SECONDS", 3);
+    let rounds: u64 = setting("ALLUVIUM_CASES", 4);
+    let age: u64 = setting("ALLUVIUM_SECONDS", 3);
     let seed: u64 = setting("ALLUVIUM_SEED", 20_261_120);
     let mut random = Random(seed);
     let directory = tempfile::tempdir().expect("a temporary directory");

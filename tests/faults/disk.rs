@@ -1,4 +1,4 @@
-//! Real disks that are full: those of the log nodes, of a page server's cache, of a compute's temporary files (fault 3 of `faults.md`).
+//! Real disks that are full: those of the log nodes, of a page server's cache, of a compute's temporary files.
 //! Acknowledged commits stay, reads continue, writes that need space fail with 53100, and all resumes by itself.
 
 use std::net::SocketAddr;

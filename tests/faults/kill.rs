@@ -1,7 +1,7 @@
 //! Kill -9 of any tier at any point, under pgbench and under clients that record what they were told: three log nodes, two
-//! page servers and a compute on an S3 server (fault 1 of `faults.md`), a log node that loses its disk (8).
+//! page servers and a compute on an S3 server, and a log node that loses its disk.
 //!
-//! `ALLUVIUM_FAULT_SECONDS` sets how long processes are killed (20 at the full size), `ALLUVIUM_SEED` the seed.
+//! `ALLUVIUM_SECONDS` sets how long processes are killed (20 at the full size), `ALLUVIUM_SEED` the seed.
 
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ async fn check_from_nothing(cluster: &mut Cluster<'_>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_acknowledged_is_lost_whichever_tier_is_killed() {
     let limit = recovery_limit();
-    let seconds: u64 = setting("ALLUVIUM_FAULT_SECONDS", size(10, 20));
+    let seconds: u64 = setting("ALLUVIUM_SECONDS", size(10, 20));
     let seed: u64 = setting("ALLUVIUM_SEED", 20_261_120);
     let mut random = Random(seed);
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -110,7 +110,7 @@ async fn nothing_acknowledged_is_lost_whichever_tier_is_killed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_node_that_lost_its_disk_comes_back_under_load() {
     let limit = recovery_limit();
-    let seconds: u64 = setting("ALLUVIUM_FAULT_SECONDS", 20) / 5;
+    let seconds: u64 = setting("ALLUVIUM_SECONDS", 20) / 5;
     let directory = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = Cluster::start(directory.path(), &["one"]).await;
     let address = cluster.address();

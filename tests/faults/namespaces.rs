@@ -1,4 +1,4 @@
-//! Partitions of real networks: log nodes in network namespaces, which lose packets or their cable (fault 9 of `faults.md`). What a
+//! Partitions of real networks: log nodes in network namespaces, which lose packets or their cable. What a
 //! cut wire keeps and sends on when it is mended (`tests/faults/network.rs`) is lost here. The simulator's `--log-minority` has the other
 //! direction, and the faults of a follower.
 

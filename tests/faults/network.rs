@@ -1,6 +1,6 @@
-//! Network partitions, paused processes, and stale leaders and owners: faults 9, 10, 15 and 16 of `faults.md`.
+//! Network partitions, paused processes, and stale leaders and owners.
 //!
-//! `ALLUVIUM_PAUSE_SECONDS` sets how long processes are stopped and parted (5).
+//! `ALLUVIUM_SECONDS` sets how long processes are stopped and parted (5).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +21,7 @@ fn majority_limit() -> Duration {
 }
 
 fn pause() -> Duration {
-    Duration::from_secs(setting("ALLUVIUM_PAUSE_SECONDS", 5))
+    Duration::from_secs(setting("ALLUVIUM_SECONDS", 5))
 }
 
 /// The highest term that any node knows.

@@ -1,7 +1,7 @@
 //! The object store is away: commits go on within the log's budget, reading goes on, and afterwards everything catches up by
-//! itself in at most twice the time (fault 14 of `faults.md`, in small).
+//! itself in at most twice the time.
 //!
-//! `ALLUVIUM_OUTAGE_SECONDS` sets how long it is away (15 at the full size).
+//! `ALLUVIUM_SECONDS` sets how long it is away (15 at the full size).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +19,7 @@ const MIB: u64 = 1 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commits_go_on_while_the_object_store_is_away() {
-    let seconds: u64 = setting("ALLUVIUM_OUTAGE_SECONDS", size(5, 15));
+    let seconds: u64 = setting("ALLUVIUM_SECONDS", size(5, 15));
     let directory = tempfile::tempdir().expect("a temporary directory");
     let away = Arc::new(AtomicBool::new(false));
     let is_away = away.clone();

@@ -1,5 +1,5 @@
 //! The code in an ordinary role's definitions runs as a superuser only where PostgreSQL runs it so. The generator is the crate in
-//! `attacks/`, and `docs/internals/generated-tests.md` describes long searches.
+//! `attacks/`, and `docs/internals/suites.md` describes long searches.
 
 use alluvium_attacks::tripwires::{Report, Search};
 
@@ -28,7 +28,7 @@ async fn every_statement_of_the_superuser_is_valid_and_safe_over_the_fixed_wires
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_generated_wire_runs_as_another_role() {
-    let seeds = Seeds::from_environment("ALLUVIUM_TRIPWIRES", 1);
+    let seeds = Seeds::from_environment(1);
     let report = search(seeds.iter(), seeds.is_gate).await;
     // A server that refused the wires would pass.
     assert!(!seeds.is_gate || report.wires >= 60, "the definitions have only {} wires", report.wires);

@@ -1,4 +1,4 @@
-//! Runs each fuzz target on its corpus and on seeded mutations of it. See `docs/internals/generated-tests.md`.
+//! Runs each fuzz target on its corpus and on seeded mutations of it. See `docs/internals/suites.md`.
 
 mod mutate;
 mod targets;
@@ -122,7 +122,7 @@ impl Target {
         if let Some(directory) = std::env::var_os("ALLUVIUM_FUZZ_EXPORT") {
             self.export(&repository().join(directory).join(self.name));
         }
-        let seeds = Seeds::from_environment("ALLUVIUM_FUZZ", gate_seeds);
+        let seeds = Seeds::from_environment(gate_seeds);
         let originals = self.corpus.iter().map(|input| (None, input.clone()));
         let name = self.name;
         let function = self.function;
@@ -134,7 +134,7 @@ impl Target {
                 Ok(true) => valid += 1,
                 Ok(false) => refused += 1,
                 Err(_) => {
-                    let origin = seed.map_or("the corpus".to_owned(), |seed| format!("ALLUVIUM_FUZZ_SEED={seed}"));
+                    let origin = seed.map_or("the corpus".to_owned(), |seed| format!("ALLUVIUM_SEED={seed}"));
                     println!("{name} fails on this input from {origin}:\n{}", input.escape_ascii());
                     failed += 1;
                     if failed >= setting("ALLUVIUM_FUZZ_FAILURES", 1_u64) {

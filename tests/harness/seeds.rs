@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::tools::setting;
 
-/// Read from `<PREFIX>_SEED` (the first one), `<PREFIX>_SEEDS` (their number) and `<PREFIX>_SECONDS` (a duration).
+/// Read from `ALLUVIUM_SEED` (the first one), `ALLUVIUM_CASES` (their number) and `ALLUVIUM_SECONDS` (a duration).
 /// A first seed without the other two runs alone.
 pub struct Seeds {
     /// The first seed.
@@ -17,14 +17,11 @@ pub struct Seeds {
 
 impl Seeds {
     /// Without any of the variables: 1 to `gate_count`.
-    pub fn from_environment(prefix: &str, gate_count: u64) -> Seeds {
-        let read = |suffix: &str| {
-            let name = format!("{prefix}_{suffix}");
-            std::env::var_os(&name).map(|_| setting(&name, 0_u64))
-        };
-        let first = read("SEED");
-        let count = read("SEEDS");
-        let seconds = read("SECONDS");
+    pub fn from_environment(gate_count: u64) -> Seeds {
+        let read = |name: &str| std::env::var_os(name).map(|_| setting(name, 0_u64));
+        let first = read("ALLUVIUM_SEED");
+        let count = read("ALLUVIUM_CASES");
+        let seconds = read("ALLUVIUM_SECONDS");
         Seeds {
             first: first.unwrap_or(1),
             is_gate: (first, count, seconds) == (None, None, None),

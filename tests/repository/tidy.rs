@@ -433,7 +433,7 @@ fn one_version_number_everywhere() {
     report(&format!("the version is {version} everywhere"), &offenders);
 }
 
-/// A failed fsync makes untrue what rests on one, and each of these has its test (fault 6 of `faults.md`). Caches and temporary files sync
+/// A failed fsync makes untrue what rests on one, and each of these has its test. Caches and temporary files sync
 /// nothing, because nothing rests on them.
 #[test]
 fn only_the_log_the_local_object_store_and_secrets_are_synced() {

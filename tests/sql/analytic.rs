@@ -1,6 +1,6 @@
 //! Random analytic queries: the row engine, the columnar engine and PostgreSQL 18 give the same answers.
 //!
-//! `ALLUVIUM_ANALYTIC_QUERIES=50000` asks more of them, `ALLUVIUM_ANALYTIC_SEED=7` others.
+//! `ALLUVIUM_CASES=50000` asks more of them, `ALLUVIUM_SEED=7` others.
 
 use alluvium_storage::testing::Random;
 use tokio_postgres::{Client, SimpleQueryMessage};
@@ -196,8 +196,8 @@ async fn random_queries_have_the_same_answers_by_rows_by_columns_and_on_postgres
     }
     by_rows.batch_execute("SET alluvium.columnar = off").await.expect("a setting");
     by_columns.batch_execute("SET alluvium.columnar = force").await.expect("a setting");
-    let mut generator = Generator(Random(setting("ALLUVIUM_ANALYTIC_SEED", 1)));
-    let count = setting("ALLUVIUM_ANALYTIC_QUERIES", size(100_u64, 250));
+    let mut generator = Generator(Random(setting("ALLUVIUM_SEED", 1)));
+    let count = setting("ALLUVIUM_CASES", size(100_u64, 250));
     let mut columnar = 0;
     let mut errors = 0;
     let mut failures = Vec::new();

@@ -79,7 +79,7 @@ const QUERY: &str =
 
 /// Changes the table for some seconds. Answers how often.
 async fn write(client: Client) -> usize {
-    let seconds = if std::env::var_os("ALLUVIUM_COLUMNAR_SECONDS").is_some() { 60 } else { 6 };
+    let seconds = crate::harness::tools::setting("ALLUVIUM_SECONDS", 6);
     let begun = Instant::now();
     let mut round = 0;
     while begun.elapsed() < Duration::from_secs(seconds) {

@@ -1,7 +1,7 @@
 //! Checker E against the whole program: clients append to lists and read them, at all isolation levels, while all is well and
 //! while processes are killed, stopped and parted; their history is free of what the levels forbid.
 //!
-//! `ALLUVIUM_FAULT_SECONDS` sets how long each test lasts (20 at the full size), `ALLUVIUM_SEED` the seed.
+//! `ALLUVIUM_SECONDS` sets how long each test lasts (20 at the full size), `ALLUVIUM_SEED` the seed.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ use crate::harness::{Program, tools};
 const GOES_ON_WITHIN: Duration = Duration::from_secs(60);
 
 fn lasts() -> Duration {
-    Duration::from_secs(setting("ALLUVIUM_FAULT_SECONDS", size(8, 20)))
+    Duration::from_secs(setting("ALLUVIUM_SECONDS", size(8, 20)))
 }
 
 fn seed() -> u64 {

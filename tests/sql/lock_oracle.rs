@@ -1,6 +1,6 @@
 //! The oracle of locks: concurrent transactions must answer, wait, deadlock and lock rows as in PostgreSQL.
 //!
-//! The generator and the comparison are the crate in `schedules/`. `docs/internals/generated-tests.md` describes long searches.
+//! The generator and the comparison are the crate in `schedules/`. `docs/internals/suites.md` describes long searches.
 
 use std::num::NonZeroUsize;
 
@@ -15,7 +15,7 @@ const JOBS: NonZeroUsize = NonZeroUsize::new(4).expect("not zero");
 
 #[tokio::test]
 async fn generated_schedules_behave_as_in_postgres() {
-    let seeds = Seeds::from_environment("ALLUVIUM_SCHEDULES", GATE_SEEDS);
+    let seeds = Seeds::from_environment(GATE_SEEDS);
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
     let postgres = Postgres::start();

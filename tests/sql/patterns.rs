@@ -1,4 +1,4 @@
-//! Generated regular expressions give the matches, groups and errors of PostgreSQL. `ALLUVIUM_PATTERNS` sets their number.
+//! Generated regular expressions give the matches, groups and errors of PostgreSQL. `ALLUVIUM_CASES` sets their number.
 
 use alluvium_storage::testing::Random;
 use tokio_postgres::{Client, Row};
@@ -128,7 +128,7 @@ async fn patterns_match_as_in_postgresql() {
     let our_client = program.connect().await;
     let their_client = connect(&config(postgres.address)).await;
     let mut generator = Generator { random: Random(setting("ALLUVIUM_SEED", 1)), groups: 0, closed: Vec::new() };
-    let generated = (0..setting("ALLUVIUM_PATTERNS", 1000)).map(|_| generator.pattern());
+    let generated = (0..setting("ALLUVIUM_CASES", 1000)).map(|_| generator.pattern());
     let mut differences = Vec::new();
     for (number, pattern) in generated.chain(FOUND_BY_SEARCHES.map(str::to_owned)).enumerate() {
         let collation = if number % 4 == 0 { "C" } else { "default" };

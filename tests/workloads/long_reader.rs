@@ -1,7 +1,7 @@
 //! A transaction that reads for a long time while pgbench writes: it sees its snapshot and nothing else,
 //! the server's memory stays under its limit, and the writers do not notice.
 //!
-//! `ALLUVIUM_READER_SECONDS` sets how long it reads.
+//! `ALLUVIUM_SECONDS` sets how long it reads.
 
 use std::time::{Duration, Instant};
 
@@ -42,7 +42,7 @@ async fn write(program: &Program, seconds: u64) -> pgbench::Report {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_reader_sees_its_snapshot_and_hinders_nobody() {
-    let seconds: u64 = setting("ALLUVIUM_READER_SECONDS", size(3, 10));
+    let seconds: u64 = setting("ALLUVIUM_SECONDS", size(3, 10));
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
     pgbench::initialise(program.address, 1);

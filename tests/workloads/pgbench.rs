@@ -1,6 +1,6 @@
 //! pgbench in its three protocol modes: no transaction fails, and no money is made or lost.
 //!
-//! `ALLUVIUM_PGBENCH_SECONDS` (for each mode) and `ALLUVIUM_PGBENCH_SCALE` (1) set the size;
+//! `ALLUVIUM_SECONDS` (for each mode) and `ALLUVIUM_PGBENCH_SCALE` (1) set the size;
 //! `ALLUVIUM_PGBENCH_CLIENTS` (8) the clients.
 
 use crate::harness::sizes::size;
@@ -9,7 +9,7 @@ use crate::harness::{Program, pgbench};
 
 #[test]
 fn no_transaction_fails_and_the_sums_hold() {
-    let seconds = setting("ALLUVIUM_PGBENCH_SECONDS", size(2, 5));
+    let seconds = setting("ALLUVIUM_SECONDS", size(2, 5));
     let clients = setting("ALLUVIUM_PGBENCH_CLIENTS", 8);
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());

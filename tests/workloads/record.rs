@@ -2,7 +2,7 @@
 //! page, the bytes in the compute's cache and those that the page server answers, at the end and at LSNs in between; and
 //! any prefix of the log that ends at a batch is a database that opens, is sound and can be written to.
 //!
-//! `ALLUVIUM_RECORD_ROUNDS` sets how long each session works (60), `ALLUVIUM_RECORD_PREFIXES` the distance in
+//! `ALLUVIUM_CASES` sets how long each session works (60), `ALLUVIUM_RECORD_PREFIXES` the distance in
 //! batches between the prefixes that are opened (5).
 
 use std::collections::BTreeMap;
@@ -258,7 +258,7 @@ async fn compare(expected: &Pages, at: Lsn, pages: &dyn PageClient, compute: &Co
 
 #[test]
 fn the_log_replayed_from_empty_gives_the_pages_of_every_tier() {
-    let rounds = setting("ALLUVIUM_RECORD_ROUNDS", 60);
+    let rounds = setting("ALLUVIUM_CASES", 60);
     let directory = tempfile::tempdir().expect("a temporary directory");
     let runtime = runtime();
     let config = LogStoreConfig { retain_all: true, ..LogStoreConfig::new(directory.path().join("log")) };
@@ -321,7 +321,7 @@ fn any_prefix_that_ends_at_a_batch_is_a_sound_database() {
     };
     let compute = start(&log);
     let server = open(compute.clone());
-    work(&server, setting("ALLUVIUM_RECORD_ROUNDS", 60).min(16));
+    work(&server, setting("ALLUVIUM_CASES", 60).min(16));
     runtime.block_on(compute.shutdown()).expect("all is durable");
     let bytes = log.bytes();
     let ends: Vec<u64> = decode_log(&bytes).iter().map(|batch| batch.end_lsn.0).collect();

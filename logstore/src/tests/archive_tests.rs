@@ -136,7 +136,7 @@ async fn what_is_trimmed_is_read_from_the_archive() {
     drop(archiver);
 }
 
-/// Fault 14 of `faults.md`: the object store is away for so long that the log reaches its budget. Until then commits go on, then they
+/// The object store is away for so long that the log reaches its budget. Until then commits go on, then they
 /// are refused by name; when the store is back everything catches up unaided.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_that_is_away_costs_log_and_nothing_else() {

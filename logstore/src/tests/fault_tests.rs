@@ -1,5 +1,5 @@
-//! Faults of disks and machines, as docs/internals/faults.md numbers them: a second crash during recovery (2), writes that are torn,
-//! short or misdirected (4), bit rot that others make good (5), crashes at every step of a change of members (19).
+//! Faults of disks and machines: a second crash during recovery, writes that are torn, short or misdirected, bit rot that
+//! other copies repair, and crashes at every step of a change of members.
 
 use std::sync::Arc;
 use std::time::Duration;

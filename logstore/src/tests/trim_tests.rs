@@ -1,4 +1,4 @@
-//! Fault 17 of `faults.md`: three nodes on simulated disks and network, an archiver, readers, changes of the leader and crashes, in an
+//! Three nodes on simulated disks and network, an archiver, readers, changes of the leader and crashes, in an
 //! order that is drawn from a seed. No node ever trims above min(archived, every reader).
 
 use std::collections::BTreeMap;

@@ -243,7 +243,7 @@ async fn lost_answers_are_settled_by_reading_back() {
     }
 }
 
-/// Fault 6 of `faults.md`: each sync of a local store fails in turn. What was not made durable is not acknowledged, also not because it can be
+/// Each sync of a local store fails in turn. What was not made durable is not acknowledged, also not because it can be
 /// read back; and where an object had its name already, the store gives and takes nothing more.
 #[tokio::test]
 async fn a_failed_sync_acknowledges_nothing() {

@@ -1,5 +1,5 @@
 //! No input of an ordinary role takes the server down. The generator is the crate in `../attacks`, and
-//! `docs/internals/generated-tests.md` describes long searches.
+//! `docs/internals/suites.md` describes long searches.
 
 mod bystanders;
 mod known;
@@ -23,7 +23,7 @@ fn bounds() -> Bounds {
 }
 
 async fn search(families: &[Family], gate_seeds: u64) {
-    let seeds = Seeds::from_environment("ALLUVIUM_HOSTILE", gate_seeds);
+    let seeds = Seeds::from_environment(gate_seeds);
     let search = Search {
         binary: binary().into(),
         bounds: bounds(),

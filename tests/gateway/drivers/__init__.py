@@ -10,5 +10,5 @@
     cuts          tries every message of every scenario
     kills         kills primaries at random moments under load
 
-See docs/internals/drivers.md.
+See docs/internals/suites.md.
 """

@@ -4,7 +4,7 @@
     tests/gateway/drivers/run --binary BINARY --scenario plain --trace pdo
     tests/gateway/drivers/run --binary BINARY --kills 100 pdo laravel   kills at random moments
 
-See docs/internals/drivers.md.
+See docs/internals/suites.md.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-//! Scheduled loads across failovers. `ALLUVIUM_FILES=1000 ALLUVIUM_FAILOVERS=20` is the full size.
+//! Scheduled loads across failovers. `ALLUVIUM_FILES=1000 ALLUVIUM_CASES=20` is the full size.
 
 use super::{LOAD, add_command, producer};
 use crate::harness::cluster::Cluster;
@@ -10,7 +10,7 @@ use crate::replication::{run, wait_for_rows};
 #[tokio::test(flavor = "multi_thread")]
 async fn each_file_and_each_run_commits_once_in_failovers() {
     let files: usize = setting("ALLUVIUM_FILES", 40);
-    let failovers: usize = setting("ALLUVIUM_FAILOVERS", 2);
+    let failovers: usize = setting("ALLUVIUM_CASES", 2);
     let directory = tempfile::tempdir().expect("a directory");
     let server = S3Server::honest().await;
     let mut cluster = Cluster::start(directory.path(), &["a"]).await;

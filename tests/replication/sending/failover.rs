@@ -1,4 +1,4 @@
-//! PostgreSQL's subscriber and `pg_recvlogical`, while primaries are killed under load. `ALLUVIUM_FAILOVERS` sets the number of kills.
+//! PostgreSQL's subscriber and `pg_recvlogical`, while primaries are killed under load. `ALLUVIUM_CASES` sets the number of kills.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -44,7 +44,7 @@ async fn consumers_lose_nothing_in_failovers() {
     run(peer.address, &format!("{TABLE} CREATE SUBSCRIPTION s CONNECTION '{source}' PUBLICATION p WITH (streaming)"));
 
     cluster.compute_options = vec!["--standby".to_owned()];
-    for round in 0..setting("ALLUVIUM_FAILOVERS", 2) {
+    for round in 0..setting("ALLUVIUM_CASES", 2) {
         let standby = cluster.another_compute(&spare.to_string(), &format!("standby-{round}"));
         let wanted = run(address, "SELECT count(*) + 100 FROM t").parse::<usize>().expect("a number");
         let writer = client_program("psql", address).args(["-Xc", WRITER]).stderr(Stdio::null()).spawn();

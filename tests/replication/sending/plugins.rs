@@ -1,5 +1,5 @@
 //! Generated transactions give PostgreSQL's output in all plugins, apart from positions, numbers, times and empty transactions.
-//! Each seed of `ALLUVIUM_DECODING` is one transaction.
+//! Each seed is one transaction.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -134,7 +134,7 @@ fn sort_rows(lines: &mut [String]) {
 
 #[test]
 fn generated_transactions_give_postgresqls_messages() {
-    let seeds = Seeds::from_environment("ALLUVIUM_DECODING", 200);
+    let seeds = Seeds::from_environment(200);
     let mut remaining = seeds.iter().peekable();
     while remaining.peek().is_some() {
         compare(&Vec::from_iter(remaining.by_ref().take(BATCH)));

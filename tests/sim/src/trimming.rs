@@ -1,5 +1,4 @@
-//! Checks of the log archive: it equals the committed log without gaps, and no node trims past it or past its consumers
-//! (fault 17 of `faults.md`).
+//! Checks of the log archive: it equals the committed log without gaps, and no node trims past it or past its consumers.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,7 +2,7 @@
 
 use alluvium_sim::{Slow, with_a_slow_disk};
 
-/// Fault 7 of `faults.md`. Whichever disk is slow, the other two form a majority.
+/// Whichever disk is slow, the other two form a majority.
 #[test]
 fn one_slow_disk_of_three_does_not_slow_commits() {
     for slow in [Slow::Leader, Slow::Follower] {

@@ -49,7 +49,7 @@ fn a_seed_with_failover_repeats_itself() {
     assert!(reports.iter().any(|report| !report.contains("promotions: 0,")), "{reports:?}");
 }
 
-/// Fault 14 of `faults.md`. The assertions are in `outage.rs`.
+/// The assertions are in `outage.rs`.
 #[test]
 fn an_hour_without_the_object_store_is_made_good() {
     let (holds, report, failure) = simulate(&["--outage"]);
@@ -108,11 +108,11 @@ fn commits_that_pin_pages_do_not_starve_each_other() {
     }
 }
 
-/// `ALLUVIUM_SIM_SEEDS` sets how many. A fifth of them run with `--failover`, because few ordinary seeds promote a standby.
+/// `ALLUVIUM_CASES` sets how many. A fifth of them run with `--failover`, because few ordinary seeds promote a standby.
 #[test]
 fn seeds_hold() {
     let seeds: u64 =
-        std::env::var("ALLUVIUM_SIM_SEEDS").map_or(size(15, 40), |text| text.parse().expect("a number of seeds"));
+        std::env::var("ALLUVIUM_CASES").map_or(size(15, 40), |text| text.parse().expect("a number of seeds"));
     let failover_seeds = seeds / 5;
     let mut totals = BTreeMap::<String, u64>::new();
     // Few seeds have merges of many pieces. Seed 39 is one of them.
@@ -130,10 +130,10 @@ fn seeds_hold() {
     assert!(totals.len() >= 8 && totals.values().all(|total| *total > 0), "{totals:?}");
 }
 
-/// The assertions are in `restore/mod.rs`. `ALLUVIUM_SIM_RESTORES` sets how many seeds.
+/// The assertions are in `restore/mod.rs`. `ALLUVIUM_CASES` sets how many seeds.
 #[test]
 fn restores_hold() {
-    let seeds = std::env::var("ALLUVIUM_SIM_RESTORES").unwrap_or_else(|_| "12".to_owned());
+    let seeds = std::env::var("ALLUVIUM_CASES").unwrap_or_else(|_| "12".to_owned());
     let (holds, report, failures) = simulate(&["--restore", "--seeds", &seeds, "--jobs", "2"]);
     assert!(holds, "{report}\n{failures}");
     for done in ["from_archive", "from_backup", "interrupted", "rewound", "fenced", "pages_compared", "standby_pages"] {

@@ -6,5 +6,5 @@
     differences   compares the outcome with PostgreSQL's
     search        reduces and reports the findings, and checks that the run has exercised something
 
-See docs/internals/crossing.md.
+See docs/internals/suites.md.
 """

@@ -3,7 +3,7 @@
     tests/sql/crossing/run --binary BINARY --seconds 1800
     tests/sql/crossing/run --binary BINARY place=stable,policy event='reindex*'
 
-See docs/internals/crossing.md.
+See docs/internals/suites.md.
 """
 
 import fnmatch

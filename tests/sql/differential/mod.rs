@@ -3,7 +3,7 @@
 //! A generator makes a run, a list of steps, from a seed. After each step both servers must have given the same rows, columns, row
 //! counts and SQLSTATEs. A run with a difference is reduced and printed as a script.
 //!
-//! The generators and the environment variables for long searches are described in `docs/internals/generated-tests.md`.
+//! The generators and the environment variables for long searches are described in `docs/internals/suites.md`.
 
 mod client;
 mod compare;
@@ -70,14 +70,14 @@ async fn statements_have_the_same_outcome_as_on_postgresql() {
     let servers = Servers { alluvium: program.address, postgres: postgres.address };
     let names = setting("ALLUVIUM_DIFFERENTIAL_GENERATORS", GENERATORS.to_owned());
     let mut generators: Vec<_> = names.split(',').map(Generator::named).collect();
-    let seeds = Seeds::from_environment("ALLUVIUM_DIFFERENTIAL", size(2, 4));
+    let seeds = Seeds::from_environment(size(2, 4));
     let begun = Instant::now();
     let mut last = seeds.first;
     let mut failed = Vec::new();
     'search: for seed in seeds.iter() {
         last = seed;
         for generator in &mut generators {
-            let run = format!("ALLUVIUM_DIFFERENTIAL_GENERATORS={} ALLUVIUM_DIFFERENTIAL_SEED={seed}", generator.name);
+            let run = format!("ALLUVIUM_DIFFERENTIAL_GENERATORS={} ALLUVIUM_SEED={seed}", generator.name);
             let steps = (generator.steps)(seed);
             let parts_before = columnar_parts(&program);
             let differences = servers.differences(&steps, &mut generator.totals).await;

@@ -63,7 +63,7 @@ async fn assert_calls_are_counted(client: &Client) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conditions_are_cheap_in_every_order_spelling_and_wrapping() {
-    let seeds = Seeds::from_environment("ALLUVIUM_WORK", GATE_SEEDS);
+    let seeds = Seeds::from_environment(GATE_SEEDS);
     let postgres = Postgres::start();
     let directory = tempfile::tempdir().expect("a temporary directory");
     // Statistics must not change at a moment that differs between runs.
@@ -86,7 +86,7 @@ async fn conditions_are_cheap_in_every_order_spelling_and_wrapping() {
         // The grammar has no partial functions, so PostgreSQL must answer every query.
         if verdict != Verdict::Passed {
             let script = statements.join("; ");
-            println!("-- {verdict:?}, ALLUVIUM_WORK_SEED={seed}: {reason}\n{script}");
+            println!("-- {verdict:?}, ALLUVIUM_SEED={seed}: {reason}\n{script}");
             work::print_plans(&ours, &theirs, statements.last().expect("a seed has a query"), verdict).await;
             findings.insert(script, verdict);
         }

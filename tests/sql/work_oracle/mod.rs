@@ -1,7 +1,7 @@
 //! The oracle of work: generated queries on large tables must give PostgreSQL's answers, raise no error that it lacks, and
 //! read fewer than ten times its rows.
 //!
-//! `docs/internals/generated-tests.md` describes the files of this folder and the variables for long searches.
+//! `docs/internals/suites.md` describes the files of this folder and the variables for long searches.
 
 mod cliffs;
 mod work;
@@ -138,7 +138,7 @@ impl Oracle {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queries_give_the_answers_of_postgresql_and_read_about_as_few_rows() {
-    let seeds = Seeds::from_environment("ALLUVIUM_WORK", GATE_SEEDS);
+    let seeds = Seeds::from_environment(GATE_SEEDS);
     let rows = setting("ALLUVIUM_WORK_ROWS", if seeds.is_gate { GATE_ROWS } else { ROWS });
     let begun = Instant::now();
     let postgres = Postgres::start();
@@ -162,7 +162,7 @@ async fn queries_give_the_answers_of_postgresql_and_read_about_as_few_rows() {
     let grammar = Grammar::parse(&(rules + file("queries.grammar").as_str()));
     for seed in seeds.iter() {
         for step in grammar.steps(seed) {
-            oracle.check(&format!("ALLUVIUM_WORK_SEED={seed}"), &step.text, step.is_ordered, &mut generated).await;
+            oracle.check(&format!("ALLUVIUM_SEED={seed}"), &step.text, step.is_ordered, &mut generated).await;
         }
     }
 

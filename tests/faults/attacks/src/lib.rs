@@ -6,7 +6,7 @@
 //!   runs it so.
 //!
 //! Neither has a list of known faults. Their inputs come from small grammars and from the catalog of the server under test, and a
-//! seed always gives the same input for the same catalog. `docs/internals/generated-tests.md` describes their use.
+//! seed always gives the same input for the same catalog. `docs/internals/suites.md` describes their use.
 
 mod choices;
 pub mod hostile;

@@ -1,5 +1,5 @@
 //! Checks of what the object store holds, at every change: no layer is written twice, a manifest only grows, everything
-//! that a manifest names is there, and nothing that one names is deleted (faults 13, 16, 27 of `faults.md`).
+//! that a manifest names is there, and nothing that one names is deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 

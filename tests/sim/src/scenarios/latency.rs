@@ -1,4 +1,4 @@
-//! How long commits take when one of three disks is slow (fault 7 of `faults.md`), in simulated time. No other faults.
+//! How long commits take when one of three disks is slow, in simulated time. No other faults.
 
 use std::collections::BTreeMap;
 

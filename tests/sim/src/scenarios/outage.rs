@@ -1,4 +1,4 @@
-//! The object store is away for an hour (fault 14 of `faults.md`), in simulated time: a log node with its archiver, a page server and a compute,
+//! The object store is away for an hour, in simulated time: a log node with its archiver, a page server and a compute,
 //! all as they are, and no other faults. Three log nodes would be the same, and most events their messages.
 //!
 //! Commits go on until the log has reached its budget, and then are refused as of a full disk. When the store is back, everything

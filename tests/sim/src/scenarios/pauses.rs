@@ -1,4 +1,4 @@
-//! A process that does nothing for a minute and goes on as if no time had passed (fault 10 of `faults.md`): a log node, a page server or a
+//! A process that does nothing for a minute and goes on as if no time had passed: a log node, a page server or a
 //! compute, once a run, in few runs. What it believed is long over by then: that it leads, that a shard or a branch is its own.
 //!
 //! Meanwhile the others have less to do, so that such a run takes hardly longer than one without.
