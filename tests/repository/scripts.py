@@ -126,6 +126,26 @@ class LongSuites(Project):
         self.shell("git commit --amend -m rewritten")
         self.assert_overdue("first")
 
+    def test_a_new_toolchain_or_library_makes_every_suite_overdue(self):
+        for name in ("Cargo.lock", "rust-toolchain.toml"):
+            self.shell("tests/long && tests/long --status")
+            self.shell(f"echo >>{name} && git add . && git commit -m upgrade")
+            self.assert_overdue("first second")
+
+    def test_a_combined_suite_runs_every_part_and_fails_with_any(self):
+        parts = """
+def part(count, command):
+    return Suite(lambda builds, seeds: builds.run(command, "seeds", seeds.start, len(seeds)), (), count)
+SUITES = {"all": combined(part(3, "echo"), part(1, "false"), part(0, "echo"), part(7, "echo"))}
+"""
+        (self.clone / "tests/tools/long_suites.py").write_text((TESTS / "tools/long_suites.py").read_text() + parts)
+        self.shell("git commit -am parts")
+        for scale in (1, 10):
+            lines = self.shell(f"tests/long --scale {scale}", succeeds=False).stdout.splitlines()
+            first = self.column(3)[0]
+            self.assertEqual([line for line in lines if line.startswith("seeds")], [f"seeds {first} {n * scale}" for n in (3, 0, 7)])
+        self.assertEqual((self.column(4), self.column(6)), (["11", "110"], ["failed", "failed"]))
+
     def test_uncommitted_suites_are_refused(self):
         self.shell("echo >>tests/tools/long_suites.py && tests/long", succeeds=False)
         self.assertEqual(self.column(1), [])

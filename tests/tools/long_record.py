@@ -7,6 +7,8 @@ from typing import NamedTuple
 
 # A suite is overdue when more commits than this have followed the one on which it last passed.
 MAX_AGE_COMMITS = 150
+# A change of one of these files replaces the compiler or a library, so no earlier run counts.
+BUILD_INPUTS = ("rust-toolchain.toml", "Cargo.lock")
 # New seeds follow the clock, so that two clones do not search the same ones. No suite tries this many in a second.
 SEEDS_PER_SECOND = 1_000_000
 # The first second of 2027.
@@ -54,15 +56,27 @@ class Record:
                 failures.append(last)
         return failures[0] if failures else last
 
-    def age(self, suite):
-        """Returns the number of commits since a suite's last run. It is infinite unless that run passed, on an ancestor of HEAD."""
+    def git(self, *arguments):
+        return subprocess.run(["git", "-C", self.checkout, *arguments], capture_output=True, text=True)
+
+    def objection(self, suite):
+        """Returns the reason why a suite has no run that counts for HEAD, or None."""
         run = self.latest(suite)
-        if run is None or run.result != "passed":
+        if run is None:
+            return "has never run"
+        if run.result != "passed":
+            return f"FAILED at {run.commit}"
+        if self.git("merge-base", "--is-ancestor", run.commit, "HEAD").returncode:
+            return f"passed at {run.commit}, which is not in this history"
+        if changed := [name for name in BUILD_INPUTS if self.git("diff", "--quiet", run.commit, "HEAD", "--", name).returncode]:
+            return f"passed at {run.commit}, with another {' and '.join(changed)}"
+        return None
+
+    def age(self, suite):
+        """Returns the number of commits since a suite's last run, or infinity if that run does not count."""
+        if self.objection(suite):
             return math.inf
-        git = ["git", "-C", self.checkout]
-        if subprocess.run([*git, "merge-base", "--is-ancestor", run.commit, "HEAD"], capture_output=True).returncode:
-            return math.inf
-        return int(subprocess.check_output([*git, "rev-list", "--count", f"{run.commit}..HEAD"]))
+        return int(self.git("rev-list", "--count", f"{self.latest(suite).commit}..HEAD").stdout)
 
     def longest_waiting_first(self, suites):
         """Sorts the names of suites by their age, and those of equal age by the position of their last run."""

@@ -1,7 +1,9 @@
-"""The suites of `tests/long`. A new suite needs one entry in `SUITES`."""
+"""The suites of `tests/long`. A new check becomes a part of one of the suites in `SUITES`."""
 
+import math
 import re
 import shutil
+import subprocess
 import tempfile
 from typing import Callable, NamedTuple
 
@@ -9,7 +11,7 @@ from .long_builds import FOLDER
 
 
 class Suite(NamedTuple):
-    """One unit of the record."""
+    """One unit of the record, or a part of one."""
 
     # A function of the `Builds` and a range of seeds, which raises `SubprocessError` if the suite fails.
     run: Callable
@@ -17,6 +19,26 @@ class Suite(NamedTuple):
     needs: tuple = ("debug",)
     # The number of new seeds in one run.
     seeds: int = 0
+
+
+def combined(*parts):
+    """A suite that runs all its parts, even after one has failed. Its number of seeds is the sum of theirs."""
+    total = sum(part.seeds for part in parts)
+
+    def run(builds, seeds):
+        failures = []
+        for part in parts:
+            # All parts begin at the first seed, so that a larger scale repeats the seeds of a smaller one.
+            share = math.ceil(len(seeds) * part.seeds / total) if total else 0
+            try:
+                part.run(builds, seeds[:share])
+            except subprocess.SubprocessError as error:
+                print(error, file=builds.log, flush=True)
+                failures.append(str(error))
+        if failures:
+            raise subprocess.SubprocessError(f"{len(failures)} of {len(parts)} parts failed: {' '.join(failures)}")
+
+    return Suite(run, tuple(dict.fromkeys(need for part in parts for need in part.needs)), total)
 
 
 def simulation(count, *options):
@@ -39,22 +61,21 @@ def single_simulations(count, option):
     return Suite(run, seeds=count)
 
 
-def search(count, selection, first_variable, count_variable=None, build="debug"):
-    """A generated test, which reads its first seed and its number of inputs from two environment variables."""
+def search(count, selection, build="debug"):
+    """A generated test that makes one input from each seed."""
 
     def run(builds, seeds):
-        variables = {first_variable: seeds.start, count_variable or f"{first_variable}S": len(seeds)}
-        builds.run_tests(getattr(builds, build), selection, **variables)
+        builds.run_tests(getattr(builds, build), selection, ALLUVIUM_SEED=seeds.start, ALLUVIUM_CASES=len(seeds))
 
     return Suite(run, ("tests", build), count)
 
 
-def streams(selection, seed_variable, **variables):
+def streams(cases, selection):
     """A generated test that draws all its inputs from one seed."""
 
     def run(builds, seeds):
         for seed in seeds:
-            builds.run_tests(builds.debug, selection, **{seed_variable: seed}, **variables)
+            builds.run_tests(builds.debug, selection, ALLUVIUM_SEED=seed, ALLUVIUM_CASES=cases)
 
     return Suite(run, seeds=5)
 
@@ -86,8 +107,10 @@ def full_sizes(builds, _):
 
 def strict_limits(builds, seeds):
     selection = callers(builds.source, "limits", "time_limit|are_limits_strict")
+    # A seed would reduce each generator of attacks to one attack. The suite `attacks` gives them new seeds.
+    builds.run_tests(builds.shipped, f"({selection}) & test(hostile::)", "strict", ALLUVIUM_FULL_SIZE=1)
     for seed in seeds:
-        builds.run_tests(builds.shipped, selection, "strict", ALLUVIUM_FULL_SIZE=1, ALLUVIUM_SEED=seed)
+        builds.run_tests(builds.shipped, f"({selection}) - test(hostile::)", "strict", ALLUVIUM_FULL_SIZE=1, ALLUVIUM_SEED=seed)
 
 
 def upgrade(builds, _):
@@ -156,49 +179,61 @@ def no_default_features(builds, _):
 SLOW_FUZZ_TARGETS = "test(/^fuzz::(copy|wire|xml|pgp|parquet)$/)"
 
 SUITES = {
-    "sim": simulation(400),
-    "sim-failover": simulation(100, "--failover"),
-    "sim-restore": simulation(300, "--restore"),
-    "sim-histories": simulation(1000, "--histories"),
-    "sim-ageing": simulation(20, "--ageing"),
-    "sim-sql": simulation(300, "--sql"),
-    "sim-gateway": simulation(600, "--gateway"),
-    "sim-schema-changes": simulation(400, "--schema-changes"),
-    "sim-current-reads": simulation(200, "--replica-reads=current"),
-    "sim-vectors": simulation(100, "--vectors"),
-    "sim-zones": simulation(60, "--zones"),
-    "sim-takeovers": simulation(40, "--takeovers"),
-    "sim-log-minority": simulation(60, "--log-minority"),
-    "sim-outage-reads": simulation(40, "--outage-reads"),
-    "sim-outage": single_simulations(10, "--outage"),
-    "sim-branch-computes": single_simulations(60, "--branch-computes"),
-    "differential": search(20, "test(differential::statements)", "ALLUVIUM_DIFFERENTIAL_SEED"),
+    "sim-storage": combined(
+        simulation(400),
+        simulation(300, "--restore"),
+        simulation(20, "--ageing"),
+        simulation(60, "--zones"),
+        simulation(60, "--log-minority"),
+        simulation(40, "--outage-reads"),
+        single_simulations(10, "--outage"),
+    ),
+    "sim-computes": combined(
+        simulation(100, "--failover"),
+        simulation(1000, "--histories"),
+        simulation(200, "--replica-reads=current"),
+        simulation(40, "--takeovers"),
+        single_simulations(60, "--branch-computes"),
+    ),
+    "sim-sessions": combined(
+        simulation(300, "--sql"),
+        simulation(600, "--gateway"),
+        simulation(400, "--schema-changes"),
+        simulation(100, "--vectors"),
+    ),
+    "oracles": combined(
+        search(20, "test(differential::statements)"),
+        search(2_000, "test(lock_oracle::)"),
+        search(2_000, "test(plugins::generated_transactions)"),
+        search(3_000, "test(work_oracle::cliffs)"),
+        streams(300, "test(analytic::random_queries)"),
+        streams(2000, "test(patterns::patterns_match)"),
+        exhaustive("test(plan_oracle::)", "ALLUVIUM_PLAN_ORACLE"),
+    ),
+    "fuzzing": combined(
+        search(300_000, f"test(/^fuzz::/) - {SLOW_FUZZ_TARGETS}"),
+        search(3_000, SLOW_FUZZ_TARGETS),
+        search(1_500, "test(any_statement::)"),
+    ),
+    "scripts": combined(
+        exhaustive("test(in_their_forms)", "ALLUVIUM_FORMS"),
+        exhaustive("test(query_forms::moving::)", "ALLUVIUM_GATEWAY_SCRIPTS"),
+        exhaustive("test(query_forms::forwarded::)", "ALLUVIUM_FORWARDED_SCRIPTS"),
+    ),
     "crossing": Suite(crossing, seeds=1),
-    "drivers": drivers(),
-    "drivers-kills": drivers("--kills=100", "pdo", "laravel"),
-    "spark": Suite(spark, ("spark", "debug")),
-    "postgis": Suite(postgis, ("postgis", "debug"), seeds=3),
-    "lock-oracle": search(2_000, "test(lock_oracle::)", "ALLUVIUM_SCHEDULES_SEED"),
-    "analytic": streams("test(analytic::random_queries)", "ALLUVIUM_ANALYTIC_SEED", ALLUVIUM_ANALYTIC_QUERIES=300),
-    "patterns": streams("test(patterns::patterns_match)", "ALLUVIUM_SEED", ALLUVIUM_PATTERNS=2000),
-    "any-statement": search(1_500, "test(any_statement::)", "ALLUVIUM_SEED", "ALLUVIUM_STATEMENTS"),
-    "decoding": search(2_000, "test(plugins::generated_transactions)", "ALLUVIUM_DECODING_SEED"),
-    "fuzz": search(300_000, f"test(/^fuzz::/) - {SLOW_FUZZ_TARGETS}", "ALLUVIUM_FUZZ_SEED"),
-    "fuzz-slow": search(3_000, SLOW_FUZZ_TARGETS, "ALLUVIUM_FUZZ_SEED"),
-    "plan-oracle": exhaustive("test(plan_oracle::)", "ALLUVIUM_PLAN_ORACLE"),
-    "scripts-all-forms": exhaustive("test(in_their_forms)", "ALLUVIUM_FORMS"),
-    "scripts-gateway": exhaustive("test(query_forms::moving::)", "ALLUVIUM_GATEWAY_SCRIPTS"),
-    "scripts-forwarded": exhaustive("test(query_forms::forwarded::)", "ALLUVIUM_FORWARDED_SCRIPTS"),
+    "driver-losses": combined(drivers(), drivers("--kills=100", "pdo", "laravel")),
+    "integrations": combined(Suite(spark, ("spark", "debug")), Suite(postgis, ("postgis", "debug"), seeds=3)),
     "full-sizes": Suite(full_sizes),
-    "rustdoc": Suite(rustdoc, needs=()),
-    "no-default-features": Suite(no_default_features, needs=()),
-    "packages": Suite(packages, ("tests", "shipped")),
+    "other-builds": combined(Suite(rustdoc, needs=()), Suite(no_default_features, needs=())),
+    "release": combined(Suite(packages, ("tests", "shipped")), Suite(upgrade, ("tests", "shipped", "oldest"))),
     "strict-limits": Suite(strict_limits, ("namespaces", "tests", "shipped"), seeds=1),
-    "upgrade": Suite(upgrade, ("tests", "shipped", "oldest")),
-    "hostile": search(100, "test(hostile::no_generated)", "ALLUVIUM_HOSTILE_SEED", build="shipped"),
-    "tripwires": search(5, "test(tripwires::no_generated)", "ALLUVIUM_TRIPWIRES_SEED", build="shipped"),
-    "work-oracle": search(500, "test(work_oracle::queries)", "ALLUVIUM_WORK_SEED", build="shipped"),
-    "cliffs": search(3_000, "test(work_oracle::cliffs)", "ALLUVIUM_WORK_SEED"),
-    "instructions": Suite(instructions, ("valgrind", "release", "oldest")),
-    "benchmarks": Suite(benchmarks, ("tests", "shipped")),
+    "attacks": combined(
+        search(100, "test(hostile::no_generated)", build="shipped"),
+        search(5, "test(tripwires::no_generated)", build="shipped"),
+    ),
+    "performance": combined(
+        search(500, "test(work_oracle::queries)", build="shipped"),
+        Suite(instructions, ("valgrind", "release", "oldest")),
+        Suite(benchmarks, ("tests", "shipped")),
+    ),
 }
