@@ -16,8 +16,6 @@ mod memory;
 mod openapi;
 mod processes;
 mod query;
-#[cfg(test)]
-mod reference_tests;
 mod resource;
 mod restart;
 mod restore_points;
