@@ -77,7 +77,7 @@ encryption:
   # A Secret whose key encryption-key replaces the generated key. Name it before the first installation.
   secretName: ""
 
-# pg_hba.conf of all computes, which follow changes without a restart: docs/deployment/access-rules.md.
+# pg_hba.conf of all computes, which follow changes without a restart: docs/deployment/authentication.md.
 accessRules: |
   hostssl all all all scram-sha-256
 
@@ -105,7 +105,7 @@ compactor:
   memory: 256MiB
   resources: {requests: {cpu: 250m, memory: 384Mi}, limits: {memory: 512Mi}}
 
-# docs/operations/caches.md says when to use cache nodes.
+# docs/operations/sizing.md says when to use cache nodes.
 cache:
   replicas: 0
   memory: 2GiB
