@@ -3,24 +3,26 @@
 import argparse
 import contextlib
 import glob
+import http.client
 import json
 import os
 import pwd
 import re
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import time
-import urllib.error
 import urllib.request
+from pathlib import Path
 
 TICKS = os.sysconf("SC_CLK_TCK")
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 POSTGRES = "/opt/alluvium-tests/postgresql/bin"
 # Of Alluvium. PostgreSQL has the page cache of the whole machine besides its buffers.
 MEMORY = "8GiB"
-# `benches/smallest` only tries the scripts. A trial enforces no performance target, and hardly waits for background work.
+# `benches/run --smallest` only tries the scripts. A trial enforces no performance target, and hardly waits for background work.
 IS_TRIAL = os.environ.get("BENCH_TRIAL") == "1"
 TRIAL_PAUSE_SECONDS = 0.1
 
@@ -288,32 +290,59 @@ class Minio:
             process.wait()
 
 
-class Cluster:
-    """Three log nodes, a page server and two computes with --standby, each a process.
+def make_secrets(directory, binary):
+    """Generates certificates, tokens and keys as Compose does. Returns the directory that has them all."""
+    secrets = Path(directory, "secrets")
+    hosts = ["--client-hosts", "127.0.0.1", "--cluster-hosts", "127.0.0.1"]
+    command = [binary, "ctl", "secrets", secrets, "--distribute", Path(directory, "distributed"), "--quiet", *hosts]
+    subprocess.run(command, check=True, stdout=sys.stderr)
+    return secrets
 
-    `page_options` replace those of the page server. With `round_trip_us`, computes reach it through a proxy that adds that delay.
-    `log_options` are added to those of each log node.
+
+class Cluster(Server):
+    """Three log nodes and a page server, each a process. Two computes with --standby, a gateway and `control` are started on request.
+
+    `page_options` replace those of the page servers. With `round_trip_us`, computes reach them through a proxy that adds that delay.
+    `log_options` are added to those of each log node, and `shared_options` to those of every process but the gateway.
+    With `is_secure`, clients and tiers use TLS, and the data is encrypted. With `has_zones`, each process of a tier has its own zone.
     """
 
+    name = "alluvium"
     compute_role = "--standby"
 
-    def __init__(self, directory, binary, page_options=(), round_trip_us=0, log_options=()):
+    def __init__(
+        self, directory, binary, page_options=(), round_trip_us=0, log_options=(), shared_options=(), page_servers=1, is_secure=False, has_zones=False
+    ):
+        self.directory, self.binary, self.has_zones = directory, binary, has_zones
+        self.running, self.commands, self.admins = {}, {}, {}
+        self.shared_options, self.client_tls, self.authority = list(shared_options), [], []
+        self.secrets, self.tls, self.password = None, None, "bench"
+        if is_secure:
+            self.secure()
         # A compute asks for a password; libpq and the first start of a database take it from here.
-        os.environ |= {"PGPASSWORD": "bench", "ALLUVIUM_INITIAL_PASSWORD": "bench"}
-        self.directory, self.binary, self.running = directory, binary, {}
+        os.environ |= {"PGPASSWORD": self.password, "ALLUVIUM_INITIAL_PASSWORD": self.password}
         ports = {node: free_port() for node in (1, 2, 3)}
         peers = ",".join(f"{node}=127.0.0.1:{port}" for node, port in ports.items())
         self.peers, self.log_options = peers, log_options
         for node in ports:
             self.start_log(node)
         self.log = ",".join(f"127.0.0.1:{port}" for port in ports.values())
-        port = free_port()
-        advertised = delay(self, port, round_trip_us) if round_trip_us else port
-        pages = ["--listen", f"127.0.0.1:{port}", "--advertise", f"127.0.0.1:{advertised}", "--admin-listen", "127.0.0.1:0"]
-        pages += page_options or ["--store", f"file://{self.path('objects')}", "--memory", "512MiB"]
-        self.start("pages", "pageserver", "--log", self.log, "--data-dir", self.path("pages"), *pages)
+        for number in range(1, page_servers + 1):
+            self.start_page_server(number, page_options or ["--store", f"file://{self.path('objects')}", "--memory", "512MiB"], round_trip_us)
         self.compute_options = ["--memory", "512MiB"]
         self.computes = {name: (free_port(), free_port()) for name in ("compute-1", "compute-2")}
+
+    def secure(self):
+        secrets = self.secrets = make_secrets(self.directory, self.binary)
+        self.password = (secrets / "postgres-password").read_text().strip()
+        self.authority = [f"--cluster-tls-authority={secrets}/cluster-authority.pem"]
+        self.shared_options += [*self.authority, f"--cluster-tls-certificate={secrets}/cluster-certificate.pem"]
+        self.shared_options += [f"--cluster-tls-key={secrets}/cluster-key.pem", f"--cluster-token-file={secrets}/cluster-token"]
+        self.shared_options += [f"--encryption-key-file={secrets}/encryption-key"]
+        self.client_tls = [f"--tls-certificate={secrets}/clients-certificate.pem", f"--tls-key={secrets}/clients-key.pem"]
+        self.tls = ssl.create_default_context(cafile=secrets / "cluster-authority.pem")
+        self.tls.load_verify_locations(secrets / "clients-authority.pem")
+        self.tls.load_cert_chain(secrets / "cluster-certificate.pem", secrets / "cluster-key.pem")
 
     def open(self):
         for name in self.computes:
@@ -325,12 +354,58 @@ class Cluster:
         return os.path.join(self.directory, name)
 
     def start(self, name, *arguments):
-        log = open(self.path(f"{name}.txt"), "a")
-        self.running[name] = subprocess.Popen([self.binary, *arguments], stdout=log, stderr=subprocess.STDOUT)
+        self.commands[name] = arguments
+        with open(self.path(f"{name}.txt"), "a") as log:
+            self.running[name] = subprocess.Popen([self.binary, *arguments], stdout=log, stderr=subprocess.STDOUT)
+
+    def admin_address(self, name, port=None):
+        """Notes the admin port of a process for `get`. The gateway's has no TLS."""
+        address = f"127.0.0.1:{port or free_port()}"
+        self.admins[name] = f"{'https' if self.tls and name != 'gateway' else 'http'}://{address}"
+        return address
+
+    def start_tier(self, name, *arguments, admin=None):
+        """Starts a log node, page server or compute, whose name ends with its number."""
+        zone = [f"--zone=zone-{name.rpartition('-')[2]}"] if self.has_zones else []
+        self.start(name, *arguments, "--admin-listen", self.admin_address(name, admin), *zone, *self.shared_options)
 
     def start_log(self, node):
-        options = ["--cluster-id", "bench", "--node-id", str(node), "--peers", self.peers, "--admin-listen", "127.0.0.1:0"]
-        self.start(f"log-{node}", "logstore", *options, *self.log_options, "--data-dir", self.path(f"log-{node}"))
+        options = ["--cluster-id", "bench", "--node-id", str(node), "--peers", self.peers]
+        self.start_tier(f"log-{node}", "logstore", *options, *self.log_options, "--data-dir", self.path(f"log-{node}"))
+
+    def start_page_server(self, number, options, round_trip_us):
+        name, port = f"pages-{number}", free_port()
+        advertised = delay(self, port, round_trip_us) if round_trip_us else port
+        addresses = ["--listen", f"127.0.0.1:{port}", "--advertise", f"127.0.0.1:{advertised}"]
+        self.start_tier(name, "pageserver", "--log", self.log, "--data-dir", self.path(name), *addresses, *options)
+
+    def start_control(self, *options):
+        tokens = self.secrets / "tokens" if self.secrets else Path(self.path("tokens"))
+        if not self.secrets:
+            tokens.write_text(f"read {'0' * 64} nobody\n")
+        common = ["--log", self.log, "--listen", self.admin_address("control"), "--tokens", str(tokens)]
+        self.start("control", "control", *common, *self.client_tls, *self.shared_options, *options)
+
+    def get(self, name, path, seconds=5):
+        """The answer of a process's admin port, or None if it fails."""
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            with urllib.request.urlopen(self.admins[name] + path, timeout=seconds, context=self.tls) as answer:
+                return answer.read().decode()
+        return None
+
+    def api(self, path, body=None, seconds=120):
+        """Calls the admin API of a secure cluster's `control`."""
+        headers = {"Authorization": f"Bearer {(self.secrets / 'operator-token').read_text().strip()}", "Content-Type": "application/json"}
+        request = urllib.request.Request(f"{self.admins['control']}/v1/clusters/main/{path}", body, headers)
+        with urllib.request.urlopen(request, timeout=seconds, context=self.tls) as answer:
+            return json.load(answer)
+
+    def cpu(self):
+        return sum(exact_cpu_seconds(process.pid) for process in self.running.values())
+
+    def front_options(self):
+        """The TLS options of a port for clients."""
+        return [*self.client_tls, "--require-tls"] if self.client_tls else []
 
     def log_nodes(self):
         """Roles of the log nodes by number, once all are there."""
@@ -344,8 +419,9 @@ class Cluster:
 
     def start_compute(self, name):
         port, admin = self.computes[name]
-        options = ["--listen", f"127.0.0.1:{port}", "--admin-listen", f"127.0.0.1:{admin}", "--temp-dir", self.path(f"{name}-tmp")]
-        self.start(name, "compute", self.compute_role, "--log", self.log, *self.compute_options, *options)
+        options = ["--listen", f"127.0.0.1:{port}", "--temp-dir", self.path(f"{name}-tmp"), *self.front_options()]
+        role = [self.compute_role] if self.compute_role else []
+        self.start_tier(name, "compute", *role, "--log", self.log, *self.compute_options, *options, admin=admin)
 
     def gateway_token(self):
         """The option with which computes and the gateway find their common token."""
@@ -355,12 +431,12 @@ class Cluster:
                 file.write(os.urandom(16).hex())
         return ["--gateway-token-file", path]
 
-    def start_gateway(self):
+    def start_gateway(self, *options):
         """Starts a gateway before the computes, which need `gateway_token`. Returns its ports for writes and for reads."""
         writes, reads, self.gateway_admin = free_port(), free_port(), free_port()
         computes = ",".join(f"127.0.0.1:{admin}" for _, admin in self.computes.values())
-        ports = ["--listen", f"127.0.0.1:{writes}", "--read-listen", f"127.0.0.1:{reads}", "--admin-listen", f"127.0.0.1:{self.gateway_admin}"]
-        self.start("gateway", "gateway", "--computes", computes, *ports, *self.gateway_token())
+        ports = ["--listen", f"127.0.0.1:{writes}", "--read-listen", f"127.0.0.1:{reads}", "--admin-listen", self.admin_address("gateway", self.gateway_admin)]
+        self.start("gateway", "gateway", "--computes", computes, *ports, *self.gateway_token(), *self.front_options(), *self.authority, *options)
         return writes, reads
 
     def restart_computes(self, options, names=("compute-1",)):
@@ -376,7 +452,7 @@ class Cluster:
             self.wait_for("/replica", 60)
         primary, server = self.wait_for("/primary", 60), Server()
         server.name, server.process = "alluvium", self.running[primary]
-        server.url = f"postgresql://postgres:bench@127.0.0.1:{self.computes[primary][0]}/postgres"
+        server.url = f"postgresql://postgres:{self.password}@127.0.0.1:{self.computes[primary][0]}/postgres"
         server.wait()
         return server
 
@@ -393,13 +469,7 @@ class Cluster:
 
     def find(self, role):
         """The compute that has a role now."""
-        for name, (_, admin) in self.computes.items():
-            try:
-                urllib.request.urlopen(f"http://127.0.0.1:{admin}{role}", timeout=1).close()
-                return name
-            except (urllib.error.URLError, OSError):
-                pass
-        return None
+        return next((name for name in self.computes if name in self.admins and self.get(name, role, 1) is not None), None)
 
     def wait_for(self, role, seconds):
         deadline = time.monotonic() + seconds

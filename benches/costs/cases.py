@@ -20,7 +20,7 @@ import uuid
 
 from psycopg import pq
 
-from servers import VACUUM, common, statements_of
+from servers import VACUUM, answer_of, statements_of
 
 
 def word(n):
@@ -67,7 +67,7 @@ def digest(result):
         return hash(tuple(sorted(result)))
     if result.status == pq.ExecStatus.TUPLES_OK and result.ntuples > 5000:
         return result.ntuples
-    answer = common.answer_of(result)
+    answer = answer_of(result)
     return answer if isinstance(answer, str) else hash(tuple(sorted(map(repr, answer))))
 
 

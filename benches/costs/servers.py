@@ -1,6 +1,7 @@
 """Alluvium and PostgreSQL for the benchmarks of this folder, with the CPU of all their processes. Needs psycopg 3."""
 
 import contextlib
+import decimal
 import pathlib
 import re
 import sys
@@ -13,8 +14,9 @@ import psycopg
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.append(str(HERE.parent))
 import harness
-from planner import common
 
+SETTINGS = {"jit": "off", "max_parallel_workers_per_gather": 0, "autovacuum": "off", "random_page_cost": 1.1, "work_mem": "32MB"}
+LOCALE = ["-E", "UTF8", "--lc-collate=C", "--lc-ctype=C.UTF-8", "--lc-messages=C"]
 # Without the option, PostgreSQL may leave the index entries of deleted rows to a later VACUUM.
 VACUUM = "vacuum (index_cleanup on)"
 
@@ -98,11 +100,11 @@ class MeasuredServer:
 @contextlib.contextmanager
 def both(options, locale=None):
     """Starts Alluvium and PostgreSQL with empty databases, and yields them in that order. `locale` is an ICU locale for both."""
-    settings = common.SETTINGS | {"checkpoint_timeout": "1h", "max_parallel_maintenance_workers": 0}
+    settings = SETTINGS | {"checkpoint_timeout": "1h", "max_parallel_maintenance_workers": 0}
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="alluvium-costs-"))
         ours = stack.enter_context(harness.Alluvium(directory, options.binary, f"{options.memory_mib}MiB"))
-        theirs = stack.enter_context(harness.PostgreSQL(directory, options.postgres, f"{options.memory_mib // 3}MB", settings, common.LOCALE))
+        theirs = stack.enter_context(harness.PostgreSQL(directory, options.postgres, f"{options.memory_mib // 3}MB", settings, LOCALE))
         if locale:
             ours.use_locale(locale)
             theirs.use_locale(locale)
@@ -111,6 +113,20 @@ def both(options, locale=None):
             stack.callback(server.connection.close)
         print(f"beside PostgreSQL {theirs.psql('show server_version')}")
         yield pair
+
+
+def answer_of(result):
+    """Sorted rows, or the text of an error."""
+    if result.status == psycopg.pq.ExecStatus.COMMAND_OK:
+        return [result.command_status]
+    if result.status != psycopg.pq.ExecStatus.TUPLES_OK:
+        return result.error_message.decode().partition("\n")[0] or "no answer"
+    return sorted(repr([rounded(result.get_value(row, at)) for at in range(result.nfields)]) for row in range(result.ntuples))
+
+
+def rounded(cell):
+    """Floating-point sums differ in their last digits."""
+    return decimal.Context(prec=9).normalize(decimal.Decimal(cell.decode())) if re.fullmatch(rb"-?\d+\.\d+", cell or b"") else cell
 
 
 def statements_of(text):

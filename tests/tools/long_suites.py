@@ -156,7 +156,7 @@ def postgis(builds, seeds):
 
 
 def benchmarks(builds, _):
-    builds.run("benches/smallest", "--binary", builds.shipped)
+    builds.run("benches/run", "--smallest", "--binary", builds.shipped)
 
 
 def instructions(builds, _):

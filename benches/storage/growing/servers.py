@@ -3,16 +3,12 @@
 import collections
 import contextlib
 import http.client
-import json
 import os
 import re
 import shutil
-import ssl
-import subprocess
 import sys
 import threading
 import time
-import urllib.request
 from pathlib import Path
 
 import harness
@@ -22,29 +18,16 @@ from . import progress
 GATEWAY_MEMORY_MIB = 256
 # A cluster is busy while it uses this share of a core more than when it was empty, or moves this many bytes a second to and from the store.
 BUSY_CORES, BUSY_STORE_BYTES = 0.08, 100_000
-Member = collections.namedtuple("Member", "tier arguments admin memory_mib")
+TIERS = {"log": "log nodes", "pages": "page servers", "compute": "standby"}
 Peak = collections.namedtuple("Peak", "anonymous_mib resident_mib", defaults=(0, 0))
-
-
-def local_address():
-    return f"127.0.0.1:{harness.free_port()}"
-
-
-def make_secrets(directory, binary):
-    """Generates certificates, tokens and keys as Compose does. Returns the directory that has them all."""
-    secrets = Path(directory, "secrets")
-    hosts = ["--client-hosts", "127.0.0.1", "--cluster-hosts", "127.0.0.1"]
-    command = [binary, "ctl", "secrets", secrets, "--distribute", Path(directory, "distributed"), "--quiet", *hosts]
-    subprocess.run(command, check=True, stdout=sys.stderr)
-    return secrets
 
 
 def tls_parameters(secrets):
     return f"sslmode=verify-full&sslrootcert={secrets}/clients-authority.pem"
 
 
-class Cluster(harness.Server):
-    name = key = "alluvium"
+class Cluster(harness.Cluster):
+    key = "alluvium"
     title = "Alluvium"
 
     @staticmethod
@@ -56,8 +39,7 @@ class Cluster(harness.Server):
         return bucket + caches + 3 * min(gib + 0.2, 2)
 
     def __init__(self, directory, options):
-        self.directory, self.options = directory, options
-        self.members, self.running = {}, {}
+        self.options = options
         # The last metrics of each process by its ID. Those of a killed process stay, so that sums of counters never fall.
         self.scraped = {}
         self.peaks, self.peaks_lock = {}, threading.Lock()
@@ -66,90 +48,33 @@ class Cluster(harness.Server):
             del os.environ[name]
         # By default, MinIO keeps deleted objects on the disk for minutes, and scans the others with the cores that the cluster needs.
         os.environ |= {"MINIO_API_DELETE_CLEANUP_INTERVAL": "10s", "MINIO_SCANNER_SPEED": "slowest", "MINIO_UPDATE": "off"}
-        self.secrets = make_secrets(directory, options.binary)
         self.minio = harness.Minio(directory, options.minio, options.store_delay_ms)
-        self.tls = ssl.create_default_context(cafile=self.secrets / "cluster-authority.pem")
-        self.tls.load_verify_locations(self.secrets / "clients-authority.pem")
-        self.tls.load_cert_chain(self.secrets / "cluster-certificate.pem", self.secrets / "cluster-key.pem")
-        gateway = local_address()
-        self.url = f"postgresql://postgres@{gateway}/postgres?{tls_parameters(self.secrets)}"
-        os.environ["PGPASSWORD"] = (self.secrets / "postgres-password").read_text().strip()
-        self.define_members(gateway)
-        for name in self.members:
-            self.start(name)
-        self.wait_for("/primary")
-        self.wait_for("/replica")
+        pages = [f"--cache={options.page_server_cache_mib}MiB", f"--memory={options.page_server_memory_mib}MiB"]
+        super().__init__(directory, options.binary, pages, shared_options=self.minio.options, page_servers=2, is_secure=True, has_zones=options.zones)
+        self.compute_options = [f"--disk-cache={options.compute_cache_mib}MiB", f"--memory={options.compute_memory_mib}MiB", *self.gateway_token()]
+        self.open()
+        port, _ = self.start_gateway(f"--memory={GATEWAY_MEMORY_MIB}MiB")
+        self.start_control()
+        self.url = f"postgresql://postgres@127.0.0.1:{port}/postgres?{tls_parameters(self.secrets)}"
         self.wait()
         self.wait_for_balance()
         self.idle_cores = min(self.activity()[0] for _ in range(2))
         progress(f"the empty cluster uses {self.idle_cores:.2f} cores")
         threading.Thread(target=self.watch_memory, daemon=True).start()
 
-    def define_members(self, gateway):
-        options, secrets = self.options, self.secrets
-        authority = [f"--cluster-tls-authority={secrets}/cluster-authority.pem"]
-        common = [*authority, f"--cluster-tls-certificate={secrets}/cluster-certificate.pem", f"--cluster-tls-key={secrets}/cluster-key.pem"]
-        common += [f"--cluster-token-file={secrets}/cluster-token", f"--encryption-key-file={secrets}/encryption-key", *self.minio.options]
-        client_tls = [f"--tls-certificate={secrets}/clients-certificate.pem", f"--tls-key={secrets}/clients-key.pem"]
-        front = [*client_tls, "--require-tls", f"--gateway-token-file={secrets}/gateway-token"]
-
-        def define(name, tier, arguments, memory_mib=None, zone=None, scheme="https"):
-            admin = local_address()
-            arguments += ["--listen" if tier == "control" else "--admin-listen", admin]
-            arguments += [f"--memory={memory_mib}MiB"] if memory_mib else []
-            arguments += [f"--zone=zone-{zone}"] if zone and options.zones else []
-            self.members[name] = Member(tier, arguments, f"{scheme}://{admin}", memory_mib)
-
-        log_nodes = {number: local_address() for number in (1, 2, 3)}
-        peers = ",".join(f"{number}={address}" for number, address in log_nodes.items())
-        for number in log_nodes:
-            arguments = ["logstore", "--cluster-id=bench", f"--node-id={number}", f"--peers={peers}", f"--data-dir={self.directory}/log-{number}"]
-            define(f"log-{number}", "log nodes", arguments + common, zone=number)
-        common.append(f"--log={','.join(log_nodes.values())}")
-        for number in (1, 2):
-            name = f"pages-{number}"
-            arguments = ["pageserver", f"--id={name}", f"--listen={local_address()}", f"--data-dir={self.directory}/{name}"]
-            arguments += [f"--cache={options.page_server_cache_mib}MiB", *common]
-            define(name, "page servers", arguments, options.page_server_memory_mib, zone=number)
-        for number in (1, 2):
-            name = f"compute-{number}"
-            arguments = ["compute", "--standby", f"--node-name={name}", f"--listen={local_address()}", f"--temp-dir={self.directory}/{name}"]
-            arguments += [f"--disk-cache={options.compute_cache_mib}MiB", f"--initial-password-file={secrets}/postgres-password", *front, *common]
-            define(name, "computes", arguments, options.compute_memory_mib, zone=number)
-        computes = ",".join(self.members[name].admin.removeprefix("https://") for name in self.computes())
-        arguments = ["gateway", f"--listen={gateway}", f"--computes={computes}", *front, *authority]
-        define("gateway", "gateway", arguments, GATEWAY_MEMORY_MIB, scheme="http")
-        define("control", "control", ["control", f"--tokens={secrets}/tokens", *client_tls, *common])
-
-    def computes(self):
-        return [name for name, member in self.members.items() if member.tier == "computes"]
-
-    def start(self, name):
-        with open(os.path.join(self.directory, f"{name}.txt"), "a") as output:
-            self.running[name] = subprocess.Popen([self.options.binary, *self.members[name].arguments], stdout=output, stderr=output)
+    def memory_mib(self, name):
+        """The `--memory` of a process, or None."""
+        found = re.search(r"--memory=(\d+)MiB", " ".join(self.commands[name]))
+        return found and int(found[1])
 
     def check_processes(self):
         for name, process in self.running.items():
             if process.poll() is not None:
                 sys.exit(f"{name} has ended with status {process.returncode}")
 
-    def get(self, name, path, headers=()):
-        """The answer of a process's admin port, or None if it fails."""
-        request = urllib.request.Request(self.members[name].admin + path, headers=dict(headers))
-        with contextlib.suppress(OSError, http.client.HTTPException), urllib.request.urlopen(request, timeout=5, context=self.tls) as answer:
-            return answer.read().decode()
-        return None
-
     def wait_for(self, role, seconds=120):
-        """Returns the name of the compute that has a role, as soon as there is one."""
-        deadline = time.monotonic() + seconds
-        while time.monotonic() < deadline:
-            self.check_processes()
-            for name in self.computes():
-                if self.get(name, role) is not None:
-                    return name
-            time.sleep(0.1)
-        sys.exit(f"there is no {role[1:]} after {seconds} s")
+        self.check_processes()
+        return super().wait_for(role, seconds)
 
     def wait_for_balance(self, seconds=120):
         """Waits until both page servers have equally many shards. The first one to start takes them all, and a move would disturb a measurement."""
@@ -164,11 +89,10 @@ class Cluster(harness.Server):
 
     def problems(self):
         """The kinds of the cluster's health problems."""
-        token = (self.secrets / "reader-token").read_text().strip()
-        answer = self.get("control", "/v1/clusters/main/health", {"Authorization": f"Bearer {token}"})
-        if answer is None:
+        try:
+            return {problem["kind"] for problem in self.api("health", seconds=5)["problems"]}
+        except (OSError, http.client.HTTPException):
             return {"no answer"}
-        return {problem["kind"] for problem in json.loads(answer)["problems"]}
 
     def scrape(self):
         """Fetches the metrics that `series` and `total` then report."""
@@ -199,18 +123,13 @@ class Cluster(harness.Server):
 
     def tiers(self):
         """The tier of each process, with the computes named by their present roles."""
-        primary = self.wait_for("/primary")
-        roles = {name: "primary" if name == primary else "standby" for name in self.computes()}
-        return {name: member.tier for name, member in self.members.items()} | roles
+        return {name: TIERS.get(name.partition("-")[0], name) for name in self.commands} | {self.wait_for("/primary"): "primary"}
 
     def cpu_by_tier(self):
         seconds = collections.Counter()
         for name, tier in self.tiers().items():
             seconds[tier] += harness.exact_cpu_seconds(self.running[name].pid)
         return seconds
-
-    def cpu(self):
-        return sum(harness.exact_cpu_seconds(process.pid) for process in self.running.values())
 
     def activity(self):
         """The cores in use and the store's bytes a second, over two seconds."""
@@ -262,7 +181,7 @@ class Alone:
         return cls.copies * (1.2 * gib + min(2 * gib, 4))
 
     def __init__(self, directory, options, buffers_mib):
-        secrets = make_secrets(directory, options.binary)
+        secrets = harness.make_secrets(directory, options.binary)
         settings = {"ssl": "on", "max_wal_size": "2GB", "jit": "off"}
         for setting, name in (("ssl_cert_file", "clients-certificate.pem"), ("ssl_key_file", "clients-key.pem")):
             settings[setting] = shutil.copy(secrets / name, directory)

@@ -160,7 +160,7 @@ class Run:
         self.killed_at = time.monotonic()
         process.wait()
         progress(f"{primary} was killed, and {self.cluster.wait_for('/primary')} has taken over")
-        self.cluster.start(primary)
+        self.cluster.start_compute(primary)
 
     def longest_read(self, during_failover):
         overlaps = lambda start, end: end >= self.killed_at and start <= self.resumed_at
@@ -195,7 +195,7 @@ class Run:
         rows = [[name, figure(value)] for name, value in figures.items()] + [[name, f"{count:,}"] for name, count in counts.items()]
         rows.append(["the table has exactly the acknowledged updates, besides those of unknown outcome", "yes" if is_sum_right else "no"])
         print_table([f"{self.options.sustain:g} minutes of updates on {self.options.gib[-1]:g} GiB, by {len(self.writers)} writers", "result"], rows)
-        rows = [[name, str(member.memory_mib or ""), *map(str, self.peaks[name])] for name, member in self.cluster.members.items()]
+        rows = [[name, str(self.cluster.memory_mib(name) or ""), *map(str, self.peaks[name])] for name in self.cluster.commands]
         print_table(["memory during the updates, MiB", "`--memory`", "peak anonymous", "peak resident, with the program's file"], rows)
 
     def missed_targets(self):
@@ -210,7 +210,7 @@ class Run:
             missed.append(f"the archive was {self.archive_lag_seconds:.1f} s behind")
         if (pause := self.resumed_at - self.killed_at) >= LONGEST_PAUSE_SECONDS:
             missed.append(f"writes paused for {pause:.2f} s at the failover")
-        for name, member in self.cluster.members.items():
-            if member.memory_mib and self.peaks[name].anonymous_mib > member.memory_mib:
-                missed.append(f"{name} used {self.peaks[name].anonymous_mib} MiB, with a --memory of {member.memory_mib} MiB")
+        for name in self.cluster.commands:
+            if (memory_mib := self.cluster.memory_mib(name)) and self.peaks[name].anonymous_mib > memory_mib:
+                missed.append(f"{name} used {self.peaks[name].anonymous_mib} MiB, with a --memory of {memory_mib} MiB")
         return missed
