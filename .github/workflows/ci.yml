@@ -1,4 +1,4 @@
-# Runs the gate, `.ci/run`, on x86-64 and on ARM, and lints the Helm chart, for every pull request and every commit on main.
+# Runs `.ci/run` on x86-64 and on ARM, and lints the Helm chart, for every pull request and every commit on main.
 name: CI
 
 on:
@@ -34,7 +34,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          # The gate checks the messages of new commits.
+          # `.ci/run` checks the messages of new commits.
           fetch-depth: 0
       - uses: actions/cache@v4
         with:
