@@ -218,13 +218,10 @@ fn create_hypothetical(runner: &Runner, sql: &str) -> Result<Vec<Row>> {
 fn table_to_index(runner: &Runner, statement: &CreateIndex, catalog: &Catalog) -> Result<Arc<Table>> {
     let name = &statement.table.name;
     let role = runner.context.role();
-    if name.database().is_some_and(|database| database != runner.context.activity.database) {
-        return Err(SqlError::unsupported(format!("the cross-database reference \"{}\"", name.dotted())));
-    }
-    if let Some(schema) = name.schema().and_then(|schema| catalog.schema_oid(schema)) {
+    if let Some(schema) = catalog.written_schema(name)?.and_then(|schema| catalog.schema_oid(schema)) {
         catalog.require_schema_privilege(role, schema, Privilege::Usage)?;
     }
-    match catalog.require_relation(name.schema(), &name.name, &runner.context.search_path())? {
+    match catalog.written_relation(name, &runner.context.search_path())? {
         Relation::Table(table) => require_readable(&table, role, catalog).map(|()| table),
         other => {
             let message = format!("hypopg: \"{}\" is not a table or materialized view", other.name());

@@ -40,6 +40,7 @@ pub mod page_reads;
 pub mod plan_options;
 pub mod postgres_version;
 pub mod pruning;
+pub mod qualifiers;
 pub mod read_mostly;
 pub mod scram;
 pub mod stack;

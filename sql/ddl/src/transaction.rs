@@ -74,16 +74,7 @@ impl std::fmt::Display for QualifiedName {
 
 /// `name`, `schema.name` or, of the current database, `database.schema.name`.
 pub(super) fn qualified(name: &ast::QualifiedName, work: &DdlTransaction<'_>) -> Result<QualifiedName> {
-    if name.qualifiers.len() > 2 {
-        let message = format!("improper qualified name (too many dotted names): {}", name.dotted());
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-    }
-    if let Some(database) = name.database()
-        && work.catalog.database(work.context.database).is_none_or(|own| own.name != database)
-    {
-        return Err(SqlError::unsupported(format!("the cross-database reference \"{}\"", name.dotted())));
-    }
-    Ok(QualifiedName { schema: name.schema().map(str::to_owned), name: name.name.clone() })
+    Ok(QualifiedName { schema: work.catalog.written_schema(name)?.map(str::to_owned), name: name.name.clone() })
 }
 
 /// The relation of `relation.column`; `None` if the name has one part.

@@ -266,7 +266,7 @@ impl Resolver<'_> {
     fn row_of(&self, name: &QualifiedName) -> Result<DataType> {
         let named =
             data_type_of(&alluvium_syntax::ast::TypeName::new(name.clone()), self.host.eval(), self.search_path);
-        match self.catalog.require_relation(name.schema(), &name.name, self.search_path) {
+        match self.catalog.written_relation(name, self.search_path) {
             Ok(relation) => Ok(DataType::row_of(relation.oid())),
             Err(error) => named.ok().filter(|data_type| data_type.is_composite()).ok_or(error),
         }

@@ -2,6 +2,8 @@
 //! `docs/reference/sql.md` says how it ended. A difference between the two is a failure, so the page cannot promise what does not
 //! run. `BLESS=1 cargo test -p alluvium-sql support::` writes the page anew.
 
+mod databases;
+
 use std::fmt::Write as _;
 use std::path::Path;
 

@@ -178,7 +178,7 @@ fn run(runner: &Runner, role: Oid, row: &DdlRow) -> Result<()> {
 fn require_owner(runner: &Runner, role: Oid, name: &QualifiedName) -> Result<Oid> {
     let catalog = runner.context.catalog()?;
     let missing = || SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", name.dotted()));
-    let found = catalog.relation(name.schema(), &name.name, &[]).ok_or_else(missing)?;
+    let found = catalog.relation(catalog.written_schema(name)?, &name.name, &[]).ok_or_else(missing)?;
     if catalog.table(found.oid()).is_some_and(|table| catalog.acts_as(role, table.owner)) {
         return Ok(found.oid());
     }

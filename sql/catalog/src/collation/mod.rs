@@ -239,12 +239,13 @@ impl Catalog {
     pub(crate) fn collation_of_syntax(&self, name: &QualifiedName, search_path: &[String]) -> Option<&Collation> {
         match name.oid() {
             Some(oid) => self.collation(oid),
-            None => self.collation_named(name.schema(), &name.name, search_path),
+            None => self.collation_named(self.written_schema(name).ok()?, &name.name, search_path),
         }
     }
 
     /// Returns the collation that a statement or a stored definition names. Fails with 42704 if there is none.
     pub fn require_collation(&self, name: &QualifiedName, search_path: &[String]) -> Result<&Collation> {
+        self.written_schema(name)?;
         self.collation_of_syntax(name, search_path).ok_or_else(|| undefined(&name.dotted()))
     }
 

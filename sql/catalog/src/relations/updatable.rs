@@ -151,7 +151,7 @@ fn descend_until(
         let select = updatable(*view.query.query(catalog)?);
         let select = select.map_err(|reason| write.not_updatable(&view.name, reason))?;
         let (name, _) = source(&select)?;
-        found = catalog.require_relation(name.schema(), &name.name, search_path)?;
+        found = catalog.written_relation(name, search_path)?;
         layers.push(Layer { view, select, below: found.oid(), columns: Vec::new() });
     };
     let is_partition = table.is_partition();

@@ -180,7 +180,11 @@ impl Catalog {
     pub fn functions_of_call(&self, name: &QualifiedName, search_path: &[String]) -> VisibleFunctions<'_> {
         match name.oid() {
             Some(oid) => VisibleFunctions { functions: self.function(oid).into_iter().collect(), builtins_at: None },
-            None => self.visible_functions(name.schema(), &name.name, search_path),
+            None => match self.written_schema(name) {
+                Ok(schema) => self.visible_functions(schema, &name.name, search_path),
+                // The binder reports a name in another database.
+                Err(_) => VisibleFunctions::default(),
+            },
         }
     }
 
@@ -228,7 +232,7 @@ impl Catalog {
     /// The functions that a call with positional arguments can mean, with their declared types.
     pub fn overloads<'n>(&self, called: &'n QualifiedName, search_path: &[String]) -> Overloads<'n> {
         let name = called.name.as_str();
-        let is_bare = called.schema().is_none() && called.identity.is_none();
+        let is_bare = !called.is_qualified() && called.identity.is_none();
         if is_bare && !self.has_routine_named(name) && extension_of_function(name).is_none() {
             return Overloads::builtin(name);
         }

@@ -13,6 +13,7 @@ pub(crate) mod past;
 pub(crate) mod pinned;
 pub(crate) mod shared_map;
 pub(crate) mod version;
+mod written_names;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

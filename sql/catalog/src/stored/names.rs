@@ -188,7 +188,7 @@ fn missing(oid: Oid) -> SqlError {
 impl Source<'_> {
     fn relation(&self, stored: &QualifiedName) -> Result<QualifiedName> {
         let Self::Query { catalog, search_path, ctes } = self else { return Ok(stored.clone()) };
-        let found = match (stored.oid(), stored.schema()) {
+        let found = match (stored.oid(), catalog.written_schema(stored)?) {
             (Some(oid), _) => catalog.relation_by_oid(oid).ok_or_else(|| missing(oid))?,
             (None, None) => return Ok(stored.clone()),
             (None, schema) => catalog.require_relation(schema, &stored.name, &[])?,

@@ -155,7 +155,7 @@ impl Catalog {
     pub fn type_of_syntax(&self, name: &TypeName, search_path: &[String]) -> Option<DataType> {
         let found = match name.name.oid() {
             Some(oid) => self.type_of_oid(oid),
-            None => self.type_named(name.name.schema(), &name.name.name, search_path),
+            None => self.type_named(self.written_schema(&name.name).ok()?, &name.name.name, search_path),
         };
         let found = found.filter(|_| name.modifiers.is_empty())?;
         Some(if name.array_bounds.is_empty() { found } else { found.array_type() })

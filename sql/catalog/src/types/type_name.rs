@@ -7,7 +7,7 @@ use alluvium_syntax::Print;
 use alluvium_syntax::ast::{Expr, Literal, TypeName};
 use alluvium_types::functions::extensions::extension_of_type;
 use alluvium_types::text::{NameKind, ObjectName};
-use alluvium_types::{BaseType, DataType, IntervalFields, TYPES};
+use alluvium_types::{BaseType, DataType, IntervalFields, TYPES, TypeLookup};
 
 use crate::Catalog;
 
@@ -39,9 +39,8 @@ pub fn resolve_type<'a>(
     existing_built_in_type(name, search_path, catalog).or_else(|error| match error.state() {
         SqlState::UNDEFINED_OBJECT => {
             let Some(catalog) = catalog() else { return Err(error) };
-            if let Some(schema) =
-                name.name.schema().filter(|schema| *schema != "pg_temp" && catalog.schema_oid(schema).is_none())
-            {
+            let schema = catalog.written_schema(&name.name)?;
+            if let Some(schema) = schema.filter(|schema| *schema != "pg_temp" && catalog.schema_oid(schema).is_none()) {
                 return Err(SqlError::new(
                     SqlState::INVALID_SCHEMA_NAME,
                     format!("schema \"{schema}\" does not exist"),
@@ -63,29 +62,34 @@ fn undefined_type(TypeName { name, array_bounds, .. }: &TypeName) -> SqlError {
 pub fn existing_built_in_type<'a>(
     name: &TypeName,
     search_path: &[String],
-    catalog: impl FnOnce() -> Option<&'a Catalog>,
+    catalog: impl Fn() -> Option<&'a Catalog>,
 ) -> Result<DataType> {
+    let schema = name.name.schema_in(|| catalog()?.current_database())?;
     let element = name.name.name.strip_prefix('_').unwrap_or(&name.name.name);
     if extension_of_type(element).is_some()
         && let Some((found, catalog)) = by_catalog_name(element).zip(catalog())
-        && !catalog.has_builtin_type(name.name.schema(), found, search_path)
+        && !catalog.has_builtin_type(schema, found, search_path)
     {
         return Err(undefined_type(name));
     }
-    built_in_type(name)
+    built_in_type_in(schema, name)
 }
 
-/// The built-in type that a type name means, or 42704. The types of extensions are found under any schema.
+/// The built-in type that a type name means, or 42704. The types of extensions are found under any schema. A name that begins with
+/// a database is refused.
 pub fn built_in_type(type_name: &TypeName) -> Result<DataType> {
+    built_in_type_in(type_name.name.schema_in(|| None)?, type_name)
+}
+
+fn built_in_type_in(schema: Option<&str>, type_name: &TypeName) -> Result<DataType> {
     let TypeName { name, modifiers, fields, array_bounds } = type_name;
-    if let (Some("information_schema"), Some(found), []) =
-        (name.schema(), information_schema_type(&name.name), &modifiers[..])
+    if let (Some("information_schema"), Some(found), []) = (schema, information_schema_type(&name.name), &modifiers[..])
     {
         return Ok(DataType { array: !array_bounds.is_empty(), ..found });
     }
     let element = name.name.strip_prefix('_');
     let is_in_schema =
-        |base: &&str| extension_of_type(base).is_some() || name.schema().is_none_or(|schema| schema == "pg_catalog");
+        |base: &&str| extension_of_type(base).is_some() || schema.is_none_or(|schema| schema == "pg_catalog");
     let Some(found) = Some(element.unwrap_or(&name.name)).filter(is_in_schema).and_then(by_catalog_name) else {
         return Err(undefined_type(type_name));
     };

@@ -42,7 +42,8 @@ impl DdlTransaction<'_> {
             self.add_index_column(table, element, &mut index)?;
             let operands = [index.data_type(table, &index.columns[index.columns.len() - 1]); 2];
             let path = self.context.search_path;
-            if self.catalog.operator_with_operands(operator.schema(), &operator.name, &operands, path).is_some() {
+            let schema = self.catalog.written_schema(operator)?;
+            if self.catalog.operator_with_operands(schema, &operator.name, &operands, path).is_some() {
                 return Err(SqlError::unsupported("a user-defined operator in an exclusion constraint"));
             }
             index.exclusion.push(operator.name.clone());

@@ -48,7 +48,8 @@ fn create_elements(work: &mut DdlTransaction<'_>, name: &str, owner: Oid, elemen
             Ddl::CreateTrigger(create) => (4, Some(&create.table)),
             _ => (5, None),
         };
-        if let Some(other) = relation.and_then(|relation| relation.schema()).filter(|other| *other != name) {
+        let schema = relation.map_or(Ok(None), |relation| work.catalog.written_schema(relation))?;
+        if let Some(other) = schema.filter(|other| *other != name) {
             let message = format!("CREATE specifies a schema ({other}) different from the one being created ({name})");
             return Err(SqlError::new(SqlState::INVALID_SCHEMA_DEFINITION, message));
         }

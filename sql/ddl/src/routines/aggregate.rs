@@ -225,7 +225,8 @@ fn sort_operator(work: &DdlTransaction<'_>, attributes: &Attributes<'_>, inputs:
     let [input] = *inputs else {
         return Err(invalid_definition("sort operator can only be specified for single-argument aggregates"));
     };
-    let defined = work.catalog.operator_with_operands(name.schema(), &name.name, &[input; 2], work.context.search_path);
+    let schema = work.catalog.written_schema(&name)?;
+    let defined = work.catalog.operator_with_operands(schema, &name.name, &[input; 2], work.context.search_path);
     let found =
         defined.map(|found| found.oid).or_else(|| operator_oids(&name.name, &[input; 2]).map(|found| found.oid));
     found.map(Some).ok_or_else(|| super::operator::undefined(work, &name, &[input; 2]))

@@ -119,7 +119,7 @@ impl DdlTransaction<'_> {
     pub fn support_function(&mut self, name: &ast::QualifiedName, types: &[DataType]) -> Result<SupportFunction> {
         self.require_usage(&qualified(name, self)?)?;
         let catalog = self.catalog.clone();
-        let visible = catalog.visible_functions(name.schema(), &name.name, self.context.search_path);
+        let visible = catalog.visible_functions(catalog.written_schema(name)?, &name.name, self.context.search_path);
         let defined = visible.functions.iter().filter(|function| function.kind == RoutineKind::Function);
         let mut candidates: Vec<FunctionRef> =
             defined.filter_map(|function| catalog.scalar_function(function.oid)).collect();

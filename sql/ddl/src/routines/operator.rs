@@ -74,7 +74,7 @@ fn hints_of(work: &DdlTransaction<'_>, operator: &Operator, attributes: &Attribu
         let Some(name) = attributes.name(attribute)? else { return Ok(None) };
         let known = work.catalog.operator_with_operands(None, &name.name, operands, work.context.search_path);
         let builtin = operator_oids(&name.name, operands).map(|_| PG_CATALOG_OID);
-        let schema = name.schema().map(|schema| work.schema(schema)).transpose()?;
+        let schema = work.catalog.written_schema(&name)?.map(|schema| work.schema(schema)).transpose()?;
         let schema = schema.or(known.map(|known| known.schema)).or(builtin).unwrap_or(operator.schema);
         require_may_link(work, schema, &name.name, operands)?;
         Ok(Some((schema, name.name)))
@@ -152,11 +152,12 @@ pub(crate) fn lock(
     work.require_usage(&qualified(name, work)?)?;
     let operands: Vec<DataType> =
         left.iter().chain([right]).map(|of| work.address_type(of, false)).collect::<Result<_>>()?;
+    let schema = work.catalog.written_schema(name)?;
     let mut locked = None;
     loop {
-        let found = work.catalog.operator_with_operands(name.schema(), &name.name, &operands, work.context.search_path);
+        let found = work.catalog.operator_with_operands(schema, &name.name, &operands, work.context.search_path);
         let found = found.cloned().ok_or_else(|| match operator_oids(&name.name, &operands) {
-            Some(_) if name.schema().is_none_or(|schema| schema == "pg_catalog") => {
+            Some(_) if schema.is_none_or(|schema| schema == "pg_catalog") => {
                 SqlError::unsupported("changing a built-in operator")
             }
             _ => undefined(work, name, &operands),

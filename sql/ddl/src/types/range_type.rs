@@ -122,8 +122,8 @@ fn difference_function(work: &DdlTransaction<'_>, name: &ast::QualifiedName, sub
             format!("range subtype diff function {shown} must {rule}"),
         ))
     };
-    match work.catalog.function_with_arguments(name.schema(), &name.name, &[subtype, subtype], work.context.search_path)
-    {
+    let schema = work.catalog.written_schema(name)?;
+    match work.catalog.function_with_arguments(schema, &name.name, &[subtype, subtype], work.context.search_path) {
         Some(found) if found.result != DataType::FLOAT8 => invalid("return type double precision"),
         Some(found) if found.volatility != Volatility::Immutable => invalid("be immutable"),
         Some(found) => work.catalog.require_execute(work.context.role, found).map(|()| found.oid),

@@ -61,7 +61,7 @@ pub(crate) fn catalog_update(dml: &Dml) -> Option<CatalogUpdate<'_>> {
     let [Assignment::Single(assigned, value)] = statement.assignments.as_slice() else { return None };
     let name = &statement.target.relation.name;
     let target = WritableColumn::find(&name.name, &assigned.column.name)?;
-    let has_form = name.schema().is_none_or(|schema| schema == "pg_catalog")
+    let has_form = (!name.is_qualified() || name.is_system())
         && assigned.steps.is_empty()
         && statement.with.is_none()
         && statement.from.is_empty()

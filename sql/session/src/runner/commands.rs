@@ -118,10 +118,7 @@ impl Runner {
         let wait = if lock.nowait { WaitPolicy::Error } else { WaitPolicy::Block };
         let search_path = self.context.search_path();
         for table in &lock.tables {
-            if table.name.database().is_some() {
-                return Err(SqlError::unsupported("LOCK TABLE of another database"));
-            }
-            let schema = table.name.schema();
+            let schema = catalog.written_schema(&table.name)?;
             let name = &table.name.name;
             if let Some(schema) = schema.and_then(|schema| catalog.schema_oid(schema)) {
                 catalog.require_schema_privilege(self.context.role(), schema, Privilege::Usage)?;

@@ -64,7 +64,7 @@ impl Runner {
     }
 
     fn table_named(&self, name: &QualifiedName) -> Result<Arc<Table>> {
-        match self.context.catalog()?.require_relation(name.schema(), &name.name, &self.context.search_path())? {
+        match self.context.catalog()?.written_relation(name, &self.context.search_path())? {
             Relation::Table(table) => Ok(table),
             other => Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", other.name()))),
         }

@@ -2,7 +2,8 @@
 //!
 //! Each kind of reference is a node type of its own, so that a visitor can find and replace it.
 
-use alluvium_base::error::SqlError;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::qualifiers::{NameKind, schema_among};
 
 use super::{Expr, Identity};
 
@@ -143,14 +144,15 @@ impl QualifiedName {
         Self { pos, ..Self::new(Some("pg_catalog"), name) }
     }
 
-    /// The schema, if one is written.
-    pub fn schema(&self) -> Option<&str> {
-        self.qualifiers.last().map(String::as_str)
+    /// Returns the schema, if one is written. Fails with 0A000 if the name is in another database than `current_database`, which is
+    /// called only for a name that has a database. No other function gives the schema, so that no lookup can skip this check.
+    pub fn schema_in<'d>(&self, current_database: impl FnOnce() -> Option<&'d str>) -> Result<Option<&str>> {
+        schema_among(&self.qualifiers, &self.name, NameKind::Other, current_database)
     }
 
-    /// The database, if one is written.
-    pub fn database(&self) -> Option<&str> {
-        self.qualifiers.iter().rev().nth(1).map(String::as_str)
+    /// Whether a schema is written.
+    pub fn is_qualified(&self) -> bool {
+        !self.qualifiers.is_empty()
     }
 
     /// Whether the name is qualified by `pg_catalog` alone.

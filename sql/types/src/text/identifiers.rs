@@ -6,6 +6,8 @@
 use std::fmt;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+pub use alluvium_base::qualifiers::NameKind;
+use alluvium_base::qualifiers::schema_among;
 
 use super::{is_blank, truncate_name};
 use crate::TypeLookup;
@@ -19,15 +21,6 @@ pub struct ObjectName {
     pub name: String,
 }
 
-/// The kinds of names whose errors are worded differently.
-#[derive(Clone, Copy, Debug)]
-pub enum NameKind {
-    /// The name of a table, view, index or sequence.
-    Relation,
-    /// The name of any other object.
-    Other,
-}
-
 impl ObjectName {
     /// Parses `[[database.]schema.]name`. Fails like [`split_qualified_name`] and [`ObjectName::of_parts`].
     pub fn parse(text: &str, kind: NameKind, catalog: &dyn TypeLookup) -> Result<Self> {
@@ -37,23 +30,10 @@ impl ObjectName {
     /// Interprets the parts of a name. Fails with 42601 for more than three parts, and with 0A000 if they name a database
     /// other than that of `catalog`.
     pub fn of_parts(parts: &[String], kind: NameKind, catalog: Option<&dyn TypeLookup>) -> Result<Self> {
-        let (adjective, quote) = match kind {
-            NameKind::Relation => ("relation", "\""),
-            NameKind::Other => ("qualified", ""),
-        };
-        match parts {
-            [database, _, _] if catalog.and_then(TypeLookup::current_database) != Some(database) => {
-                let message =
-                    format!("cross-database references are not implemented: {quote}{}{quote}", parts.join("."));
-                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
-            }
-            [name] => Ok(Self { schema: None, name: name.clone() }),
-            [schema, name] | [_, schema, name] => Ok(Self { schema: Some(schema.clone()), name: name.clone() }),
-            _ => {
-                let message = format!("improper {adjective} name (too many dotted names): {}", parts.join("."));
-                Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
-            }
-        }
+        let (name, qualifiers) =
+            parts.split_last().ok_or_else(|| SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"))?;
+        let schema = schema_among(qualifiers, name, kind, || catalog?.current_database())?;
+        Ok(Self { schema: schema.map(str::to_owned), name: name.clone() })
     }
 }
 

@@ -42,8 +42,8 @@ pub fn is_replicable(statement: &Ddl) -> bool {
 impl DdlTransaction<'_> {
     /// Whether a name stood for a temporary relation when the statement began.
     pub(super) fn names_temporary(&self, name: &QualifiedName, before: &Catalog) -> bool {
-        let found = before.relation(name.schema(), &name.name, self.context.search_path);
-        found.is_some_and(|found| before.is_temporary(found.schema()))
+        let found = before.written_relation(name, self.context.search_path);
+        found.is_ok_and(|found| before.is_temporary(found.schema()))
     }
 
     /// The text of a statement that has run. `before` is the catalog with which it began.

@@ -95,6 +95,7 @@ impl DdlTransaction<'_> {
             Some(name) => Some(self.named_collation(name, data_type)?),
             None => inherited.clone()?,
         };
+        element.class.iter().try_for_each(|class| self.require_named_schema(class))?;
         let class = element
             .class
             .as_ref()

@@ -114,8 +114,8 @@ fn named_object(statement: &Ddl, work: &DdlTransaction<'_>) -> Option<ObjectId> 
         Ddl::AlterObject(AlterObject {
             kind: ObjectKind::Statistics, object: ast::ObjectAddress::Name(name), ..
         }) => {
-            let (_, found) =
-                work.catalog.statistics_object_named(name.schema(), &name.name, work.context.search_path)?;
+            let schema = work.catalog.written_schema(name).ok()?;
+            let (_, found) = work.catalog.statistics_object_named(schema, &name.name, work.context.search_path)?;
             Some((class::STATISTICS, found.oid, 0))
         }
         Ddl::AlterType(alter) => {

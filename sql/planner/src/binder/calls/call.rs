@@ -50,6 +50,7 @@ impl Binder<'_> {
         let pos = function.name.0.pos;
         let place = |binder: &Self, error| binder.place(error, pos);
         let name = &function.name.0.name;
+        self.written_schema(&function.name.0)?;
         self.refuse_absent(name).map_err(|error| place(self, error))?;
         let mut overloads = Overloads::builtin(name).naming(&self.context.eval).casting(self.implicit_casts());
         let mut bound = None;
@@ -132,7 +133,7 @@ impl Binder<'_> {
         require_plain_call(function)?;
         let name = &function.name.0;
         let mut args = self.args(&super::named_args::positional(&name.name, &function.args)?, scope)?;
-        let is_visible = name.schema().is_none_or(|schema| schema == "pg_catalog");
+        let is_visible = self.written_schema(name)?.is_none_or(|schema| schema == "pg_catalog");
         let Some(called) =
             variadic_function(&name.name).filter(|called| is_visible && called.args().len() == args.len())
         else {
@@ -166,7 +167,7 @@ impl Binder<'_> {
         let name = &function.name.0;
         self.refuse_absent(&name.name)?;
         let overloads = self.overloads(name);
-        if name.schema().is_some() && !overloads.has_builtins() && !overloads.has_routines() {
+        if self.written_schema(name)?.is_some() && !overloads.has_builtins() && !overloads.has_routines() {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,
                 format!("function {} does not exist", name.dotted()),

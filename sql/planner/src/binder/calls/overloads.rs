@@ -37,7 +37,9 @@ impl<'a> From<&'a str> for Operator<'a> {
 
 impl<'a> From<&'a OperatorName> for Operator<'a> {
     fn from(name: &'a OperatorName) -> Self {
-        Self { schema: name.0.schema(), symbol: &name.0.name, oid: name.0.oid(), pos: name.0.pos }
+        // `written_operator` has checked the database. A definition that 0.5.0 has stored may name any, and must stay usable.
+        let schema = name.0.qualifiers.last().map(String::as_str);
+        Self { schema, symbol: &name.0.name, oid: name.0.oid(), pos: name.0.pos }
     }
 }
 
@@ -47,7 +49,7 @@ impl<'c> Binder<'c> {
     where
         'c: 'n,
     {
-        if self.in_stored() && name.schema() == Some("pg_catalog") {
+        if self.in_stored() && name.is_system() {
             return Overloads::builtin(&name.name).naming(&self.context.eval).casting(self.implicit_casts());
         }
         self.context
@@ -60,8 +62,8 @@ impl<'c> Binder<'c> {
     /// Converts an operator name from the statement to an `Operator`. `OPERATOR(schema.op)` requires USAGE on the
     /// schema.
     pub(crate) fn written_operator<'n>(&mut self, name: &'n OperatorName) -> Result<Operator<'n>> {
-        let is_named = name.0.schema().is_some_and(|schema| self.context.catalog.schema_oid(schema).is_some());
-        if is_named && !self.in_stored() {
+        let exists = |schema| self.context.catalog.schema_oid(schema).is_some();
+        if !self.in_stored() && self.written_schema(&name.0)?.is_some_and(exists) {
             self.look_into_schema_of(&name.0)?;
         }
         Ok(name.into())

@@ -96,7 +96,7 @@ impl<'c> Binder<'c> {
         first_exact: Option<usize>,
     ) -> Option<Precedence> {
         let name = &call.name.0.name;
-        let builtins_at = visible.builtins_at.filter(|_| call.name.0.schema().is_none())?;
+        let builtins_at = visible.builtins_at.filter(|_| !call.name.0.is_qualified())?;
         let target = self.type_of_call(name);
         let by_names = if is_positional(call) { Vec::new() } else { reserved_names::declared_types(call) };
         let is_builtin = target.is_some() || is_builtin_name(name) || !by_names.is_empty();

@@ -175,7 +175,7 @@ impl<'c> Binder<'c> {
     pub(crate) fn procedure_call(&mut self, call: &ast::Call, scope: &Scope<'_>) -> Result<Scalar> {
         let name = &call.name.0;
         let catalog: &'c Catalog = &self.context.catalog;
-        let visible = catalog.visible_functions(name.schema(), &name.name, self.context.search_path);
+        let visible = catalog.visible_functions(self.written_schema(name)?, &name.name, self.context.search_path);
         self.context.eval.functions_were_read(&name.name);
         let written: Vec<&Expr> = call.args.iter().map(|arg| &arg.value).collect();
         let args = self.args(&written, &scope.in_clause(Clause::Call))?;

@@ -113,10 +113,10 @@ impl<'c> Binder<'c> {
     /// functions.
     pub(crate) fn user_functions(&self, name: &ast::QualifiedName) -> Option<VisibleFunctions<'c>> {
         let catalog: &'c Catalog = &self.context.catalog;
-        let catalog = match (name.oid(), name.schema()) {
+        let catalog = match (name.oid(), self.stored_catalog().written_schema(name)) {
             (Some(_), _) => self.stored_catalog(),
-            (None, Some("pg_catalog")) => return None,
-            (None, None) if !catalog.has_routine_named(&name.name) => return None,
+            (None, Ok(Some("pg_catalog"))) => return None,
+            (None, Ok(None)) if !catalog.has_routine_named(&name.name) => return None,
             (None, _) => catalog,
         };
         let visible = catalog.functions_of_call(name, self.context.search_path);
@@ -193,7 +193,7 @@ impl<'c> Binder<'c> {
         };
         // Syntax and casts are called like functions, too.
         let may_be_builtin = visible.builtins_at.is_some() && (is_positional || is_builtin_name(name));
-        if state == SqlState::UNDEFINED_FUNCTION && may_be_builtin && !is_procedure && call.name.0.schema().is_none() {
+        if state == SqlState::UNDEFINED_FUNCTION && may_be_builtin && !is_procedure && !call.name.0.is_qualified() {
             return Ok(None);
         }
         let kind = if is_procedure { "procedure" } else { "function" };
@@ -206,9 +206,21 @@ impl<'c> Binder<'c> {
         Err(SqlError::new(state, format!("{kind} {text} {problem}")).with_hint(hint))
     }
 
+    /// Returns the schema of a name, if one is written. Fails with 0A000 for a name in another database.
+    pub(crate) fn written_schema<'n>(&self, name: &'n ast::QualifiedName) -> Result<Option<&'n str>> {
+        self.stored_catalog().written_schema(name).map_err(|error| self.place(error, name.pos))
+    }
+
+    /// Checks the database of the relation in `database.schema.relation.column` or `database.schema.relation.*`.
+    pub(crate) fn require_own_database(&self, relation: &[ast::Ident]) -> Result<()> {
+        let [database, schema, name] = relation else { return Ok(()) };
+        let qualifiers = vec![database.name.clone(), schema.name.clone()];
+        self.written_schema(&ast::QualifiedName::at(qualifiers, name.name.clone(), database.pos)).map(drop)
+    }
+
     /// Requires the schema that qualifies a name, and the right to use it.
     pub(crate) fn look_into_schema_of(&mut self, name: &ast::QualifiedName) -> Result<()> {
-        let Some(schema) = name.schema().filter(|schema| *schema != "pg_temp") else {
+        let Some(schema) = self.written_schema(name)?.filter(|schema| *schema != "pg_temp") else {
             return Ok(());
         };
         let missing = || SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"));

@@ -84,7 +84,7 @@ impl Binder<'_> {
     /// The OID of the collation of a name.
     pub(super) fn collation_named(&self, CollationName(name): &CollationName) -> Result<Oid> {
         let catalog = catalog_of(self.context);
-        let built_in = catalog.collation_in(PG_CATALOG_OID, &name.name).filter(|_| name.schema().is_none());
+        let built_in = catalog.collation_in(PG_CATALOG_OID, &name.name).filter(|_| !name.is_qualified());
         let found = match built_in.filter(|_| self.in_stored()) {
             Some(found) => found,
             None => catalog

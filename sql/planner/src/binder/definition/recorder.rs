@@ -338,8 +338,8 @@ impl Binder<'_> {
         if let FromItem::Relation { relation: ast::RelationRef { name, .. }, .. } = written
             && !matches!(rel, Rel::Cte { .. })
         {
-            let found = catalog.require_relation(name.schema(), &name.name, self.context.search_path)?;
-            if name.schema().is_some() {
+            let found = catalog.written_relation(name, self.context.search_path)?;
+            if name.is_qualified() {
                 catalog.require_schema_privilege(recorder.definer.role, found.schema(), Privilege::Usage)?;
             }
             entry.source = Some(match &found {

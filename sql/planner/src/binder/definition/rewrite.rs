@@ -178,7 +178,7 @@ impl Rewrite<'_> {
         };
         match &mut expr.kind {
             ExprKind::Call(call)
-                if call.name.0.schema() == Some("pg_catalog")
+                if call.name.0.is_system()
                     && extension_with_namesake(&call.name.0.name) == Some(of.extension)
                     && call.args.iter().take(2).all(|arg| self.is_of_type(of, &arg.value)) =>
             {
@@ -425,12 +425,13 @@ impl VisitorMut for Rewrite<'_> {
             return Ok(());
         }
         // An alias is in pg_catalog and in an extension: the schema tells which of them is meant.
-        let names_extension = name.extension().is_some() || name.schema().is_some_and(|schema| schema != "pg_catalog");
+        drop_database(name);
+        let names_extension = name.extension().is_some() || (name.is_qualified() && !name.is_system());
         let of_alias = EXTENSIONS.iter().find(|found| names_extension && found.aliases.contains(&name.name.as_str()));
         let extension = self.extension_of(name).or(of_alias.map(|found| found.name));
         name.identity = None;
         extension.into_iter().for_each(|extension| identity::set_extension(name, extension));
-        if name.schema() != Some("information_schema") {
+        if name.qualifiers != ["information_schema"] {
             name.qualifiers = vec!["pg_catalog".to_owned()];
         }
         Ok(())
@@ -442,6 +443,7 @@ impl VisitorMut for Rewrite<'_> {
             return Ok(());
         }
         name.identity = None;
+        drop_database(name);
         if let Some(extension) = self.extension_of(name) {
             name.qualifiers.clear();
             identity::set_extension(name, extension);
@@ -451,8 +453,9 @@ impl VisitorMut for Rewrite<'_> {
 
     fn type_name(&mut self, name: &mut TypeName) -> Result<()> {
         let PlanContext { eval, search_path, .. } = self.context;
+        drop_database(&mut name.name);
         match data_type_of(name, eval, search_path)? {
-            found if found.custom != 0 || name.name.schema() == Some("information_schema") => {
+            found if found.custom != 0 || name.name.qualifiers == ["information_schema"] => {
                 *name = identity::type_name(found)
             }
             _ => {
@@ -461,5 +464,12 @@ impl VisitorMut for Rewrite<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// Removes the database, which the binder has checked, from a name. A stored definition must outlast a rename or a copy of its database.
+fn drop_database(name: &mut QualifiedName) {
+    if name.qualifiers.len() == 2 {
+        name.qualifiers.remove(0);
     }
 }

@@ -21,7 +21,7 @@ impl Binder<'_> {
         }
         self.depends_on_type(found);
         if found.custom != 0
-            && name.name.schema().is_some()
+            && name.name.is_qualified()
             && let Some((schema, _)) =
                 Catalog::of_types(&self.context.eval).and_then(|catalog| catalog.type_address(found.custom))
         {

@@ -186,6 +186,7 @@ impl Binder<'_> {
         let scalar = match parts {
             [relation, column] => scope.qualified(None, &relation.name, &column.name)?,
             [schema, relation, column] | [_, schema, relation, column] => {
+                self.require_own_database(&parts[..parts.len() - 1])?;
                 scope.qualified(Some(&schema.name), &relation.name, &column.name)?
             }
             _ => return Err(too_many_names(parts)),

@@ -326,6 +326,7 @@ impl Binder<'_> {
 
     /// A relation's row written as `relation.*`.
     pub(crate) fn starred_row(&mut self, parts: &[Ident], scope: &Scope<'_>) -> Result<Scalar> {
+        self.require_own_database(parts)?;
         let row = row_of(starred_item(parts, scope)?);
         self.accesses.read(&row);
         Ok(row)

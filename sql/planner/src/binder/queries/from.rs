@@ -248,7 +248,7 @@ impl Binder<'_> {
 
     /// A relation by name: CTE, table, view or system view.
     fn relation(&mut self, name: &QualifiedName, alias: Option<&Alias>, only: bool) -> Result<(Rel, Namespace)> {
-        let schema = name.schema();
+        let schema = self.written_schema(name)?;
         let relation_name = &name.name;
         if schema.is_none()
             && let Some(found) = self.cte_reference(relation_name)?.or_else(|| self.transition_table(relation_name))
@@ -439,7 +439,8 @@ impl Binder<'_> {
         {
             return self.xml_table(call, columns, alias, &scope).map_err(|error| self.place(error, expr.pos));
         }
-        if call.is_some() {
+        if let Some(call) = call {
+            self.written_schema(&call.name.0)?;
             self.refuse_absent(&function_name).map_err(|error| self.place(error, expr.pos))?;
         }
         let visible = alias.map_or_else(|| function_name.clone(), |alias| alias.name.name.clone());

@@ -15,6 +15,9 @@ impl Binder<'_> {
             let error = no_operator("ordering", expr.data_type(), &self.context.eval);
             return Err(error.with_hint("Use an explicit ordering operator or modify the query."));
         }
+        if let Direction::Using(op) = &item.direction {
+            self.written_operator(op)?;
+        }
         let descending = match &item.direction {
             Direction::Default | Direction::Ascending => false,
             Direction::Descending => true,

@@ -298,6 +298,7 @@ impl Binder<'_> {
                     }));
                     return Ok(true);
                 }
+                self.require_own_database(parts)?;
                 let first = items.len();
                 let mut add = |name: &str, scalar| {
                     self.accesses.read(&scalar);

@@ -75,8 +75,8 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         };
         let method = &sample.method.0;
-        let is_by_share = ["system", BERNOULLI.name].contains(&method.name.as_str())
-            && (method.schema().is_none() || method.is_system());
+        let is_system = self.written_schema(method)?.is_none_or(|schema| schema == "pg_catalog");
+        let is_by_share = is_system && ["system", BERNOULLI.name].contains(&method.name.as_str());
         let is_by_count = method.name == tsm_system_rows::METHOD && self.overloads(method).has_builtins();
         if !is_by_share && !is_by_count {
             let message = format!("tablesample method {} does not exist", method.dotted());

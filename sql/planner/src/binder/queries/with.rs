@@ -264,7 +264,7 @@ impl Binder<'_> {
     /// Whether a FROM entry names the working table of a recursive query, outside any subquery.
     pub(crate) fn names_working_table(&self, item: &FromItem) -> bool {
         match item {
-            FromItem::Relation { relation: ast::RelationRef { name, .. }, .. } if name.schema().is_none() => {
+            FromItem::Relation { relation: ast::RelationRef { name, .. }, .. } if !name.is_qualified() => {
                 self.ctes.iter().rfind(|entry| entry.name == name.name).is_some_and(|entry| entry.working)
             }
             FromItem::Join(join) => self.names_working_table(&join.right) || self.names_working_table(&join.left),
@@ -355,7 +355,7 @@ impl Visitor for Relations {
     }
 
     fn relation(&mut self, relation: &ast::RelationRef) -> Result<()> {
-        if relation.name.schema().is_none() {
+        if !relation.name.is_qualified() {
             let name = &relation.name.name;
             self.all.insert(name.clone());
             self.outer.extend((!self.defined.iter().any(|names| names.contains(name))).then(|| name.clone()));

@@ -146,7 +146,7 @@ impl Binder<'_> {
     /// 0A000 if the target of a statement is a transition table.
     pub(crate) fn refuse_transition_target(&self, name: &QualifiedName) -> Result<()> {
         let session = self.context.eval.caller()?;
-        if name.schema().is_some() || session.transition_table(&name.name).is_none() {
+        if name.is_qualified() || session.transition_table(&name.name).is_none() {
             return Ok(());
         }
         let message = format!("relation \"{}\" cannot be the target of a modifying statement", name.name);

@@ -158,7 +158,7 @@ impl Binder<'_> {
         write: Write,
     ) -> Result<WriteTarget> {
         self.refuse_transition_target(name)?;
-        let schema = name.schema();
+        let schema = self.written_schema(name)?;
         let found = self.context.catalog.require_relation(schema, &name.name, self.context.search_path);
         let found = found.map_err(|error| self.place(error, name.pos))?;
         if schema.is_some() {
@@ -243,7 +243,7 @@ impl Binder<'_> {
             Some(alias) => alias.name.name.clone(),
             None => name.name.clone(),
         };
-        let schema = if alias.is_none() { name.schema().map(str::to_owned) } else { None };
+        let schema = if alias.is_none() { self.written_schema(name)?.map(str::to_owned) } else { None };
         let mut namespace = Namespace { items: vec![target.item(visible.clone(), schema, below)], merged: None };
         if alias.is_some_and(|alias| !alias.columns.is_empty()) {
             namespace = self.listed(visible, None, namespace.visible(), alias)?;

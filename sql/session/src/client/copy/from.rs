@@ -257,10 +257,7 @@ impl Session {
 
     /// Returns the system catalog with this name, if that catalog is a table in PostgreSQL.
     fn copied_catalog(&self, name: &QualifiedName) -> Result<Option<&'static SystemView>> {
-        if name.database().is_some() {
-            return Ok(None);
-        }
-        Ok(match self.context.catalog()?.require_relation(name.schema(), &name.name, &self.context.search_path())? {
+        Ok(match self.context.catalog()?.written_relation(name, &self.context.search_path())? {
             Relation::System(view) if view.is_table() => Some(view),
             _ => None,
         })
@@ -268,10 +265,7 @@ impl Session {
 
     /// Looks up the table of a COPY. `direction` is `to` or `from`.
     pub(super) fn copied_table(&self, name: &QualifiedName, direction: &str) -> Result<Arc<Table>> {
-        if name.database().is_some() {
-            return Err(SqlError::unsupported("a table of another database"));
-        }
-        match self.context.catalog()?.require_relation(name.schema(), &name.name, &self.context.search_path())? {
+        match self.context.catalog()?.written_relation(name, &self.context.search_path())? {
             Relation::Table(table) if table.materialized.is_none() || direction == "from" => Ok(table),
             Relation::View(view) if direction == "to" && view.has_instead_of(TriggerEvent::Insert) => {
                 Ok(Arc::new(view.as_table()))

@@ -141,7 +141,7 @@ struct Calls<'a>(&'a SessionContext);
 
 /// The name of a function, unless it is qualified by a schema of the user.
 fn built_in(name: &FunctionName) -> Option<&str> {
-    name.0.schema().is_none_or(|schema| schema == "pg_catalog").then_some(name.0.name.as_str())
+    (!name.0.is_qualified() || name.0.is_system()).then_some(name.0.name.as_str())
 }
 
 impl Visitor for Calls<'_> {

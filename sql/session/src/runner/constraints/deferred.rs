@@ -100,10 +100,8 @@ impl Runner {
         let mut constraints = Vec::new();
         for name in names {
             let shown = name.dotted();
-            if name.database().is_some() {
-                return Err(SqlError::unsupported(format!("the cross-database reference \"{shown}\"")));
-            }
-            let found = catalog.constraints_named(name.schema(), &name.name, &self.context.search_path());
+            let found =
+                catalog.constraints_named(catalog.written_schema(name)?, &name.name, &self.context.search_path());
             if found.is_empty() {
                 let message = format!("constraint \"{shown}\" does not exist");
                 return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
