@@ -2,6 +2,8 @@
 //!
 //! A crash keeps, of what was not synced, a random choice of 512-byte sectors and a random prefix of the
 //! directory operations (file systems journal those in order). Every choice comes from the seed.
+//!
+//! A failed sync does what Linux does: the bytes that it covers stay readable until the machine stops, but no later sync writes them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -43,6 +45,25 @@ struct FileState {
     current: Vec<u8>,
     /// Byte ranges of `current` written since the last sync.
     pending: Vec<(usize, usize)>,
+}
+
+impl FileState {
+    /// Makes a random choice of the pending sectors durable. The others are pending no more.
+    fn write_back_in_part(&mut self, choice: &mut Random) {
+        for (start, end) in std::mem::take(&mut self.pending) {
+            let mut sector = start;
+            while sector < end {
+                let next = ((sector / SECTOR_BYTES + 1) * SECTOR_BYTES).min(end);
+                if choice.below(2) == 0 {
+                    if self.durable.len() < next {
+                        self.durable.resize(next, 0);
+                    }
+                    self.durable[sector..next].copy_from_slice(&self.current[sector..next]);
+                }
+                sector = next;
+            }
+        }
+    }
 }
 
 enum NameOperation {
@@ -163,19 +184,7 @@ impl SimulatedDisk {
             operation.apply(&mut names);
         }
         for file in &mut state.files {
-            for (start, end) in std::mem::take(&mut file.pending) {
-                let mut sector = start;
-                while sector < end {
-                    let next = ((sector / SECTOR_BYTES + 1) * SECTOR_BYTES).min(end);
-                    if choice.below(2) == 0 {
-                        if file.durable.len() < next {
-                            file.durable.resize(next, 0);
-                        }
-                        file.durable[sector..next].copy_from_slice(&file.current[sector..next]);
-                    }
-                    sector = next;
-                }
-            }
+            file.write_back_in_part(&mut choice);
             file.current = file.durable.clone();
         }
         state.names = names.clone();
@@ -342,6 +351,8 @@ impl DiskFile for SimulatedFile {
         state.begin(self.life)?;
         state.syncs += 1;
         if std::mem::take(&mut state.fail_next_sync) {
+            let mut choice = Random(state.syncs);
+            state.files[self.file].write_back_in_part(&mut choice);
             return Err(io::Error::other("simulated fsync failure"));
         }
         let file = &mut state.files[self.file];

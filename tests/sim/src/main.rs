@@ -36,6 +36,10 @@ struct Arguments {
     #[arg(long, conflicts_with = "outage")]
     failover: bool,
 
+    /// Every seed has only the log, whose syncs fail, and whose machines lose power.
+    #[arg(long, conflicts_with_all = ["outage", "failover"])]
+    failed_syncs: bool,
+
     /// No seed with faults: a cluster whose object store is away for an hour.
     #[arg(long, conflicts_with = "seeds")]
     outage: bool,
@@ -117,7 +121,11 @@ fn main() -> ExitCode {
                 let to_stderr = tracing_subscriber::fmt().with_writer(std::io::stderr).without_time();
                 to_stderr.with_env_filter(levels).with_ansi(false).init();
             }
-            let mixture = if arguments.failover { Mixture::Failover } else { Mixture::Any };
+            let mixture = match arguments {
+                Arguments { failover: true, .. } => Mixture::Failover,
+                Arguments { failed_syncs: true, .. } => Mixture::FailedSyncs,
+                _ => Mixture::Any,
+            };
             run_one(seed, mixture, &arguments)
         }
         None => run_many(&arguments),
@@ -193,6 +201,7 @@ impl Running {
         let process = Command::new(program)
             .args(["--seed", &seed.to_string()])
             .args(arguments.failover.then_some("--failover"))
+            .args(arguments.failed_syncs.then_some("--failed-syncs"))
             .args(arguments.outage_reads.then_some("--outage-reads"))
             .args(arguments.zones.then_some("--zones"))
             .args(arguments.takeovers.then_some("--takeovers"))
@@ -307,6 +316,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
     ];
     let names: &[&str] = match arguments {
         Arguments { outage_reads: true, .. } => &["commits", "pages_compared"],
+        Arguments { failed_syncs: true, .. } => &["events", "acknowledged"],
         Arguments { zones: true, .. } => &["commits", "promotions", "disk_hits", "cache_node_hits"],
         Arguments { takeovers: true, .. } => &["takeover_ms", "wrong_guesses", "commits", "snapshots_checked"],
         Arguments { log_minority: true, .. } => &["elections", "commits", "snapshots_checked"],

@@ -112,6 +112,8 @@ pub enum Mixture {
     Any,
     /// Those with compute nodes that fail over, without branches, splits, compactors and the archive, which makes a seed cheaper.
     Failover,
+    /// Those of the log alone, with frequent failed syncs and power cuts.
+    FailedSyncs,
 }
 
 /// Of the object store.
@@ -298,7 +300,11 @@ impl Options {
                     let pages = options.pages.map(|pages| PageOptions { branches: false, readers: 1, ..pages });
                     return Options { pages, archive: None, splits: false, compactors: 0, ..options };
                 }
-                Mixture::Failover => {}
+                Mixture::FailedSyncs if options.store.is_none() && !options.long_pause => {
+                    let fault_every_ms = options.fault_every_ms.div_ceil(4);
+                    return Options { failed_syncs: true, power_cuts: true, fault_every_ms, ..options };
+                }
+                Mixture::Failover | Mixture::FailedSyncs => {}
             }
         }
     }

@@ -99,6 +99,14 @@ fn branch_computes_start_take_over_and_stop() {
     }
 }
 
+/// A process that is restarted after a failed sync can read bytes that are not durable.
+#[test]
+fn failed_syncs_lose_nothing() {
+    let seeds = size(20, 1_000).to_string();
+    let (holds, report, failures) = simulate(&["--failed-syncs", "--seeds", &seeds, "--jobs", "2"]);
+    assert!(holds, "{report}\n{failures}");
+}
+
 /// In these seeds, the pages that concurrent commits pin would fill the smallest page cache.
 #[test]
 fn commits_that_pin_pages_do_not_starve_each_other() {

@@ -12,7 +12,7 @@ use crate::faults::Fault;
 use crate::machine::Machine;
 
 impl World {
-    pub(super) fn power_cut(&mut self, id: u64) {
+    fn power_cut(&mut self, id: u64) {
         let seed = self.random.next_u64();
         let pause = self.random.between(50, 2_000);
         let machine = self.machines.get_mut(&id).expect("it exists");
@@ -29,6 +29,11 @@ impl World {
         machine.disk.restart_process();
         let life = machine.life;
         self.after(pause, Event::Start { machine: id, life });
+    }
+
+    /// Restarts a node that has stopped with an error. Unless its machine has stopped, the kernel's cache survives.
+    pub(super) fn restart_failed(&mut self, id: u64) {
+        if self.machines[&id].disk.crashed() { self.power_cut(id) } else { self.crash(id) }
     }
 
     pub(super) fn inject(&mut self, fault: Fault) {

@@ -479,7 +479,7 @@ impl World {
                 assert!(expected, "node {id} does not open: {text}");
                 self.note("start failed", &[id]);
                 self.machines.get_mut(&id).expect("it exists").last_failure = Some(text);
-                self.power_cut(id);
+                self.restart_failed(id);
             }
         }
     }
@@ -518,7 +518,7 @@ impl World {
             self.note("died", &[id]);
             let expected = ["simulated", "no space"].iter().any(|part| reason.contains(part));
             assert!(expected, "node {id} ended by itself: {reason}");
-            self.power_cut(id);
+            self.restart_failed(id);
             return;
         }
         let machine = &self.machines[&id];
