@@ -53,7 +53,7 @@ pub trait DiskFile: Send + Sync {
     /// Writes all of `bytes` at `offset`.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// Makes everything written durable (fdatasync). After a failure the state of the file is unknown: the
-    /// caller must stop, never retry.
+    /// caller must stop, never retry. The bytes may stay readable, also for the next process, which must write them again.
     fn sync(&self) -> io::Result<()>;
     /// [`DiskFile::write_at`] and [`DiskFile::sync`] in one, for a caller that waits for both. No other write may be under way.
     fn write_through(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {

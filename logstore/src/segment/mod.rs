@@ -28,6 +28,7 @@ mod golden_tests;
 mod leftovers;
 mod open;
 mod reader;
+mod rewrite;
 mod set;
 mod spare;
 mod writer;

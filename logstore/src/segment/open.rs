@@ -13,6 +13,7 @@ use super::checkpoint::Checkpoint;
 use super::format::{Damage, RECORD_ALIGNMENT_BYTES, RecordKind};
 use super::leftovers::end_of_records;
 use super::reader::to_entry;
+use super::rewrite::{erase, rewrite_unproven};
 use super::set::{Segment, SegmentSet};
 use super::spare::{Spare, is_spare_name};
 use super::writer::{FLAG_RESTARTED, Location, SegmentConfig, SegmentLog, new_segment};
@@ -121,6 +122,7 @@ impl SegmentLog {
             return begin(disk, config, spare, voters);
         }
         config.raft_id = remove_before_restart(&disk, &config, &mut segments)?;
+        rewrite_unproven(&segments).map_err(io("rewriting the end of the log"))?;
         let forgotten_bytes = drop_unsettled(&disk, &mut segments)?;
         let mut recovered = recover(disk, config, spare, segments)?;
         recovered.torn_bytes += forgotten_bytes;
@@ -171,8 +173,6 @@ fn drop_unsettled(disk: &Arc<dyn Disk>, segments: &mut Vec<Arc<Segment>>) -> Res
         }
     }
     if is_complete(disk, before)? {
-        // The process may have died before this was synced, and the machine not.
-        before.file().sync().map_err(io("syncing a segment"))?;
         return Ok(0);
     }
     let end =
@@ -383,8 +383,8 @@ fn recover(
     })
 }
 
-/// Erases the bytes after the last valid record, so that they can never follow a new record. Also syncs everything that
-/// was read, because the process may have died between a write and its fsync.
+/// Erases the bytes after the last valid record, so that they can never follow a new record. Also syncs the names that
+/// recovery has read or removed.
 ///
 /// Returns the size of the torn write. The old contents of a recycled file do not count, but they are erased too, because they cannot
 /// be told from the payload of a record whose header was lost.
@@ -392,14 +392,12 @@ fn erase_tail(disk: &Arc<dyn Disk>, segment: &Segment, scan: &Scan) -> Result<u6
     let io = |doing| StoreError::io(&**disk, doing);
     // The end mark stays: what it says is still true.
     let limit = end_marks::begin(segment.length_bytes());
-    let end = segment.reader_at(scan.end_offset).end_of_written(limit).map_err(io("reading a segment"))?;
+    let tail = scan.end_offset..limit;
     let torn_end =
-        end_of_records(&**segment.file(), segment.sequence(), scan.end_offset..end).map_err(io("reading a segment"))?;
-    if end > scan.end_offset && !scan.sealed {
-        let zeros = vec![0; (end - scan.end_offset) as usize];
-        segment.file().write_at(scan.end_offset, &zeros).map_err(io("truncating a torn write"))?;
+        end_of_records(&**segment.file(), segment.sequence(), tail.clone()).map_err(io("reading a segment"))?;
+    if !scan.sealed {
+        erase(&**segment.file(), tail).map_err(io("truncating a torn write"))?;
     }
-    segment.file().sync().map_err(io("syncing a segment"))?;
     disk.sync_directory().map_err(io("syncing the log directory"))?;
     Ok(torn_end.map_or(0, |torn_end| torn_end - scan.end_offset))
 }

@@ -124,22 +124,6 @@ impl RecordReader {
         }
         Ok(None)
     }
-
-    /// End of the last block before `limit` that holds anything but zeros, at or after the current offset.
-    pub(super) fn end_of_written(&mut self, limit: u64) -> std::io::Result<u64> {
-        let start = self.offset;
-        let mut end = self.offset;
-        while self.offset < limit {
-            let length = (limit - self.offset).min(PROBE_BYTES as u64) as usize;
-            let probe = self.bytes(0, length)?;
-            self.offset += length as u64;
-            if probe[..] != ZEROS[..length] {
-                end = self.offset;
-            }
-        }
-        self.offset = start;
-        Ok(end)
-    }
 }
 
 /// Turns an entry record into the Raft entry; `None` for other records.

@@ -342,6 +342,34 @@ fn a_failed_fsync_stops_the_node_and_acknowledges_nothing() {
     client.check(&open(&disk).expect("open after the fault"));
 }
 
+/// Story: after a failed sync, a new process read the lost bytes from the kernel's cache, and acknowledged commits behind them. The log
+/// then had a hole, and did not open after the next reboot.
+#[test]
+fn a_process_that_follows_a_failed_fsync_leaves_no_hole() {
+    for groups in 1..60 {
+        let disk = SimulatedDisk::new();
+        let mut client = Client::default();
+        let mut choice = Random(groups);
+        let mut node = open(&disk).expect("open");
+        client.run(&mut node, &mut choice, groups as usize).expect("no fault");
+        let bytes = content(client.end, 1500, client.epoch.0);
+        client.sent.push((client.end, 1500, client.epoch.0));
+        propose(&mut node, &Command::Append { branch: BRANCH, epoch: client.epoch, start_lsn: client.end, bytes });
+        disk.fail_next_sync();
+        assert!(node.run(&mut NoPeers).is_err());
+        drop(node);
+        disk.restart_process();
+        if groups % 2 == 0 {
+            disk.fail_next_sync();
+            assert!(open(&disk).is_err(), "the sync of the recovery fails too");
+            disk.restart_process();
+        }
+        client.run(&mut open(&disk).expect("open"), &mut choice, 2).expect("no fault");
+        disk.restart(groups);
+        client.check(&open(&disk).unwrap_or_else(|error| panic!("after {groups} groups: {error}")));
+    }
+}
+
 #[test]
 fn a_failed_fsync_on_a_clients_thread_is_not_tried_again() {
     let disk = SimulatedDisk::new();
