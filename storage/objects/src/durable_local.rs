@@ -7,6 +7,10 @@
 //! A sync that fails after an object was moved ends the store: the object would be read back and taken for written, and a
 //! second sync proves nothing about the first. So all reads and writes fail until the store is opened anew.
 //!
+//! An object's bytes are durable before it gets its name, so no process can read bytes whose sync has failed. Its name may be left
+//! unsynced by a process that dies. Opening the store therefore syncs every directory, and so does a creation that finds its object. A
+//! journaling file system that has failed to sync a directory refuses all later syncs.
+//!
 //! A directory that is moved away or unmounted is a store that does not answer, not an empty one: nothing is made anew in its
 //! place, and what is there instead is not read.
 //!
@@ -16,9 +20,9 @@
 use std::collections::HashSet;
 use std::fmt;
 use std::fs::{File, OpenOptions};
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::ops::Range;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path as FsPath, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -190,34 +194,65 @@ fn create_directories(directory: &FsPath, syncs: &Syncs) -> std::io::Result<()> 
     Ok(())
 }
 
-/// Writes a synced file beside `destination`. The `#digits` suffix keeps it out of listings.
-fn stage(destination: &FsPath, payload: &PutPayload, syncs: &Syncs) -> std::io::Result<(File, PathBuf)> {
-    static COUNTER: AtomicU64 = AtomicU64::new(0);
-    loop {
-        let number = u64::from(std::process::id()) * 1_000_000_000 + COUNTER.fetch_add(1, Ordering::Relaxed);
-        let mut name = destination.as_os_str().to_owned();
-        name.push(format!("#{number}"));
-        let staged = PathBuf::from(name);
-        let mut file = match OpenOptions::new().write(true).create_new(true).open(&staged) {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => continue,
-            outcome => outcome?,
-        };
-        let written = payload.iter().try_for_each(|part| file.write_all(part)).and_then(|()| syncs.staged(&file));
-        if let Err(error) = written {
-            let _ = std::fs::remove_file(&staged);
-            return Err(error);
+/// A file beside an object's place. It is removed when this is dropped, unless it has been moved there.
+#[derive(Debug)]
+struct Staged {
+    file: File,
+    path: PathBuf,
+}
+
+impl Staged {
+    /// Creates an empty file beside `destination`. The `#digits` suffix keeps it out of listings.
+    fn create(destination: &FsPath) -> std::io::Result<Staged> {
+        static COUNTER: AtomicU64 = AtomicU64::new(0);
+        loop {
+            let number = u64::from(std::process::id()) * 1_000_000_000 + COUNTER.fetch_add(1, Ordering::Relaxed);
+            let mut name = destination.as_os_str().to_owned();
+            name.push(format!("#{number}"));
+            let path = PathBuf::from(name);
+            match OpenOptions::new().write(true).create_new(true).open(&path) {
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+                outcome => return outcome.map(|file| Staged { file, path }),
+            }
         }
-        return Ok((file, staged));
+    }
+
+    /// Creates a synced file with the payload beside `destination`.
+    fn with_payload(destination: &FsPath, payload: &PutPayload, syncs: &Syncs) -> std::io::Result<Staged> {
+        let staged = Staged::create(destination)?;
+        staged.write_at(0, payload)?;
+        syncs.staged(&staged.file).map(|()| staged)
+    }
+
+    fn write_at(&self, mut offset: u64, payload: &PutPayload) -> std::io::Result<()> {
+        for part in payload {
+            self.file.write_all_at(part, offset)?;
+            offset += part.len() as u64;
+        }
+        Ok(())
+    }
+
+    /// Moves the file, which must be synced, to `destination`, and makes that name durable.
+    fn replace(&self, destination: &FsPath, syncs: &Syncs) -> std::io::Result<()> {
+        std::fs::rename(&self.path, destination)?;
+        syncs.placed(destination.parent().expect("an object's path lies below the root"))
     }
 }
 
-/// Removes the staged files that a crashed process left behind. A concurrent write of a running process then fails and
-/// is retried.
-fn remove_staged(directory: &FsPath) -> std::io::Result<()> {
+impl Drop for Staged {
+    fn drop(&mut self) {
+        // The name is never used again. A file that stays is removed when the store is next opened.
+        let _ = std::fs::remove_file(&self.path);
+    }
+}
+
+/// Removes the staged files that a crashed process left behind, and makes the names that it has created durable. A concurrent write of
+/// a running process then fails and is retried.
+fn recover(directory: &FsPath, syncs: &Syncs) -> std::io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
-            match remove_staged(&entry.path()) {
+            match recover(&entry.path(), syncs) {
                 // Another process has just removed the directories of a deleted branch.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 outcome => outcome?,
@@ -233,7 +268,7 @@ fn remove_staged(directory: &FsPath) -> std::io::Result<()> {
             }
         }
     }
-    Ok(())
+    syncs.placed(directory)
 }
 
 /// Removes a directory and those below it, as far as they hold no file.
@@ -265,7 +300,7 @@ impl DurableLocal {
         let syncs = Arc::new(Syncs { sync, failed: OnceLock::new() });
         create_directories(root, &syncs).map_err(failed)?;
         let root = Root::open(root.canonicalize().map_err(failed)?).map_err(failed)?;
-        remove_staged(&root.path).map_err(failed)?;
+        recover(&root.path, &syncs).map_err(failed)?;
         let files = Arc::new(LocalFileSystem::new_with_prefix(&root.path)?);
         Ok(DurableLocal { files, root: Arc::new(root), directories: Arc::default(), syncs, lock_queue: Arc::default() })
     }
@@ -320,7 +355,7 @@ impl DurableLocal {
         blocking(move || {
             let directory = destination.parent().expect("an object's path lies below the root").to_owned();
             root.create_below(&directory, &known, &syncs).map_err(failed)?;
-            let (_, staged) = match stage(&destination, &payload, &syncs) {
+            let staged = match Staged::with_payload(&destination, &payload, &syncs) {
                 // The directory went away behind our back: forget that it was there, so that a retry makes it.
                 Err(error) if error.kind() == ErrorKind::NotFound => {
                     known.lock().clear();
@@ -328,23 +363,19 @@ impl DurableLocal {
                 }
                 outcome => outcome.map_err(failed)?,
             };
-            let placed = if overwrite {
-                std::fs::rename(&staged, &destination).map_err(failed)
-            } else {
-                let linked = std::fs::hard_link(&staged, &destination).map_err(|error| match error.kind() {
-                    ErrorKind::AlreadyExists => {
-                        Error::AlreadyExists { path: destination.display().to_string(), source: error.into() }
-                    }
-                    _ => failed(error),
-                });
-                let _ = std::fs::remove_file(&staged);
-                linked
-            };
-            if placed.is_err() {
-                let _ = std::fs::remove_file(&staged);
+            if overwrite {
+                return staged.replace(&destination, &syncs).map_err(failed);
             }
-            placed?;
-            syncs.placed(&directory).map_err(failed)
+            let linked = std::fs::hard_link(&staged.path, &destination);
+            drop(staged);
+            // The caller also relies on an object that is there already, and its writer may have died before this sync.
+            syncs.placed(&directory).map_err(failed)?;
+            linked.map_err(|error| match error.kind() {
+                ErrorKind::AlreadyExists => {
+                    Error::AlreadyExists { path: destination.display().to_string(), source: error.into() }
+                }
+                _ => failed(error),
+            })
         })
         .await
     }
@@ -378,23 +409,16 @@ impl DurableLocal {
         }
         let syncs = self.syncs.clone();
         blocking(move || {
-            let (file, staged) = stage(&destination, &payload, &syncs).map_err(failed)?;
             let place = || -> std::io::Result<()> {
-                let old = std::fs::metadata(&destination)?.modified()?;
-                let new = file.metadata()?.modified()?;
-                let least = old + Duration::from_micros(1);
-                if new < least {
-                    file.set_modified(least)?;
-                    syncs.staged(&file)?;
+                let staged = Staged::with_payload(&destination, &payload, &syncs)?;
+                let least = std::fs::metadata(&destination)?.modified()? + Duration::from_micros(1);
+                if staged.file.metadata()?.modified()? < least {
+                    staged.file.set_modified(least)?;
+                    syncs.staged(&staged.file)?;
                 }
-                std::fs::rename(&staged, &destination)?;
-                syncs.placed(destination.parent().expect("an object's path lies below the root"))
+                staged.replace(&destination, &syncs)
             };
-            let placed = place().map_err(failed);
-            if placed.is_err() {
-                let _ = std::fs::remove_file(&staged);
-            }
-            placed.map(|()| lock)
+            place().map(|()| lock).map_err(failed)
         })
         .await
     }
@@ -433,7 +457,7 @@ impl ObjectStore for DurableLocal {
     async fn put_multipart_opts(
         &self,
         location: &Path,
-        options: PutMultipartOptions,
+        _options: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
         self.check().await?;
         let path = self.files.path_to_filesystem(location)?;
@@ -441,9 +465,12 @@ impl ObjectStore for DurableLocal {
         let root = self.root.clone();
         let known = self.directories.clone();
         let syncs = self.syncs.clone();
-        blocking(move || root.create_below(&directory, &known, &syncs).map_err(failed)).await?;
-        let parts = self.files.put_multipart_opts(location, options).await?;
-        Ok(Box::new(DurableUpload { parts, path, syncs: self.syncs.clone() }))
+        blocking(move || {
+            root.create_below(&directory, &known, &syncs).map_err(failed)?;
+            let staged = Some(Arc::new(Staged::create(&path).map_err(failed)?));
+            Ok(Box::new(DurableUpload { staged, length_bytes: 0, path, syncs }) as Box<dyn MultipartUpload>)
+        })
+        .await
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
@@ -483,35 +510,46 @@ impl ObjectStore for DurableLocal {
     }
 }
 
-/// Parts written by `object_store`; synced when they become one object.
+/// An upload whose parts go into one staged file.
 #[derive(Debug)]
 struct DurableUpload {
-    parts: Box<dyn MultipartUpload>,
+    /// `None` after the first attempt to complete the upload: a second sync would not write what the first has lost.
+    staged: Option<Arc<Staged>>,
+    length_bytes: u64,
     path: PathBuf,
     syncs: Arc<Syncs>,
+}
+
+fn upload_has_ended() -> Error {
+    failed(std::io::Error::other("the upload has ended"))
 }
 
 #[async_trait]
 impl MultipartUpload for DurableUpload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
-        self.parts.put_part(data)
+        let staged = self.staged.clone();
+        let offset = self.length_bytes;
+        self.length_bytes += data.content_length() as u64;
+        Box::pin(blocking(move || staged.ok_or_else(upload_has_ended)?.write_at(offset, &data).map_err(failed)))
     }
 
     async fn complete(&mut self) -> Result<PutResult> {
         self.syncs.check()?;
-        let result = self.parts.complete().await?;
+        let staged = self.staged.take().ok_or_else(upload_has_ended)?;
         let path = self.path.clone();
         let syncs = self.syncs.clone();
-        // The object is not read before this returns, so syncing it in its final place is early enough.
-        blocking(move || {
-            syncs.placed(&path).map_err(failed)?;
-            syncs.placed(path.parent().expect("an object's path lies below the root")).map_err(failed)
-        })
-        .await?;
-        Ok(result)
+        blocking(move || syncs.staged(&staged.file).and_then(|()| staged.replace(&path, &syncs)).map_err(failed))
+            .await?;
+        Ok(PutResult { e_tag: None, version: None, extensions: Default::default() })
     }
 
     async fn abort(&mut self) -> Result<()> {
-        self.parts.abort().await
+        let staged = self.staged.take();
+        // Freeing a large file takes long.
+        blocking(move || {
+            drop(staged);
+            Ok(())
+        })
+        .await
     }
 }

@@ -298,6 +298,21 @@ async fn a_failed_sync_acknowledges_nothing() {
     assert!(of_directories >= 4 && of_files >= 3, "{of_directories} of directories, {of_files} of files");
 }
 
+/// The kernel keeps such bytes readable, so the next process would take the object for written.
+#[tokio::test]
+async fn an_upload_whose_sync_fails_gets_no_name() {
+    fn sync(file: &std::fs::File) -> std::io::Result<()> {
+        if file.metadata()?.is_dir() { Ok(()) } else { Err(std::io::Error::other("simulated fsync failure")) }
+    }
+    use object_store::ObjectStoreExt;
+    let directory = tempfile::tempdir().expect("a directory");
+    let files = DurableLocal::open_with(directory.path(), sync).expect("opens");
+    let mut upload = files.put_multipart(&Path::from("a/large")).await.expect("begins");
+    upload.put_part(vec![7; 100].into()).await.expect("is written");
+    assert!(upload.complete().await.is_err() && upload.complete().await.is_err());
+    assert_eq!(std::fs::read_dir(directory.path().join("a")).expect("exists").count(), 0);
+}
+
 #[tokio::test]
 async fn a_range_beyond_the_end_is_not_retried_like_an_outage() {
     let store = ObjectStore::memory(RetryPolicy::new(10, |retry| Box::pin(async move { assert!(retry <= 1) })));

@@ -135,9 +135,15 @@ fn random_text() -> String {
 
 /// Makes a file that only its owner may read, and syncs its content.
 pub fn create(path: &Path, text: &str) -> Result<(), CommandError> {
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    let new = path.with_extension(format!("{}.staged", std::process::id()));
+    // One may be left from a process that had this number.
+    let _ = std::fs::remove_file(&new);
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new);
     let written = file.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
-    written.context(path.display())
+    // Bytes whose sync has failed stay readable. Under the final name, the next run would take them for a durable key.
+    let linked = written.and_then(|()| std::fs::hard_link(&new, path));
+    let _ = std::fs::remove_file(&new);
+    linked.context(path.display())
 }
 
 /// Makes a file's name durable. A crash must not lose a key with which data has been encrypted.
