@@ -10,6 +10,7 @@ use alluvium_catalog::{Catalog, Database, Oid, POSTGRES_DATABASE_OID, Privilege,
 use alluvium_monitoring::activity::{Now, SessionActivity, is_limited};
 use alluvium_monitoring::roster::Ticket;
 use alluvium_settings::{Scope, SettingRole, Settings, Source, assignment, budget};
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use parking_lot::Mutex;
 
 use super::Session;
@@ -167,6 +168,17 @@ impl Server {
         let session = self.session_without_budget(request, settings, login_role, database, beginning)?;
         self.usage.enter(&session.context.connection.usage, &self.catalogs);
         Ok(Some(session))
+    }
+
+    /// Begins a background session of the bootstrap superuser, for work that concerns all databases. Users can drop any single database.
+    pub(super) fn maintenance_session(self: &Arc<Self>) -> Result<Session> {
+        let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
+        for database in catalog.databases() {
+            if let Some(session) = self.background_session(database.oid, BOOTSTRAP_ROLE_OID, Arc::default())? {
+                return Ok(session);
+            }
+        }
+        Err(SqlError::internal("all databases or the bootstrap superuser are missing"))
     }
 
     /// Creates a session that is subject to the budget of its login role.

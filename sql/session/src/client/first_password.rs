@@ -34,8 +34,7 @@ impl Server {
         if !role.is_some_and(|role| role.name == SUPERUSER && role.login && role.password.is_none()) {
             return Ok(false);
         }
-        let session = self.background_session(POSTGRES_DATABASE_OID, BOOTSTRAP_ROLE_OID, Arc::default())?;
-        let Some(mut session) = session else { return Ok(false) };
+        let mut session = self.maintenance_session()?;
         let statement = format!(
             "SET lock_timeout = 0; SET password_encryption = 'scram-sha-256'; ALTER ROLE {SUPERUSER} PASSWORD '{}'",
             password.replace('\'', "''")

@@ -4,13 +4,10 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::Interrupt;
-use alluvium_catalog::POSTGRES_DATABASE_OID;
+use alluvium_base::error::Result;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 
 use super::portal::RowSink;
 use crate::context::checked_trees::CheckedTrees;
@@ -41,10 +38,7 @@ impl Server {
     /// Checks the tables and indexes of all databases, and returns a message for each problem. An index whose definition calls a
     /// routine is checked by itself, and is not compared with its table.
     pub fn verify(self: &Arc<Self>, trees: CheckedTrees) -> Result<Vec<String>> {
-        let session =
-            self.background_session(POSTGRES_DATABASE_OID, BOOTSTRAP_ROLE_OID, Arc::<Interrupt>::default())?;
-        let mut session =
-            session.ok_or_else(|| SqlError::internal("the first database or the first role is missing"))?;
+        let mut session = self.maintenance_session()?;
         assert!(session.context.verified_trees.set(trees).is_ok(), "the session is new");
         let mut problems = Problems(Vec::new());
         for parsed in session.parse_script(CHECK)? {
