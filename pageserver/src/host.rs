@@ -27,6 +27,7 @@ use tokio::sync::watch;
 
 use crate::config::PageServerConfig;
 use crate::damage::{branch_objects, branch_prefixes};
+use crate::deletion::Deletion;
 use crate::demand::Demand;
 use crate::ingest::buffer_budget::GUARANTEED_BRANCH_BYTES;
 use crate::read::caches::Caches;
@@ -295,15 +296,16 @@ impl PageHost {
         Arc::new(ShiftedLog::new(self.log.clone(), branch_history.begins()))
     }
 
-    /// Deletes a branch's own objects and its log stream.
+    /// Deletes a branch's own objects and its log stream. Returns false if some objects are spared for kept backups.
     pub(crate) async fn sweep(
         &self,
         branch_history: &BranchHistory,
         layout: ShardLayout,
-    ) -> Result<(), DirectoryError> {
-        self.remove_objects(branch_history.branch()).await?;
+    ) -> Result<bool, DirectoryError> {
+        let is_removed = self.remove_objects(branch_history.branch()).await?;
         self.release_ancestors(branch_history, layout).await?;
-        self.log.drop_branch(branch_history.branch()).await.map_err(DirectoryError::Log)
+        self.log.drop_branch(branch_history.branch()).await.map_err(DirectoryError::Log)?;
+        Ok(is_removed)
     }
 
     /// Allows trimming of the logs that a branch's shards hold. The branch's own log must have been fenced.
@@ -336,15 +338,14 @@ impl PageHost {
         found.map(|keys| !keys.is_empty()).map_err(DirectoryError::Store)
     }
 
-    /// Deletes a branch's own objects from the object store.
-    pub(crate) async fn remove_objects(&self, branch: BranchId) -> Result<(), DirectoryError> {
-        for key in branch_objects(&self.store, branch).await? {
-            self.store.delete(&key).await?;
-        }
+    /// Deletes a branch's own objects from the object store. Returns false if some are spared for kept backups.
+    pub(crate) async fn remove_objects(&self, branch: BranchId) -> Result<bool, DirectoryError> {
+        let keys = branch_objects(&self.store, branch).await?;
+        let is_removed = Deletion::new(&self.store, self.first_generation()).delete_all(&keys).await?;
         for prefix in branch_prefixes(branch) {
             self.store.remove_directories(&prefix).await?;
         }
-        Ok(())
+        Ok(is_removed)
     }
 
     /// Stops serving a shard. With `flushes`, what is in memory is written first, unless another owns the shard already.

@@ -62,6 +62,7 @@ pub mod compaction;
 pub mod compactors;
 pub mod config;
 pub mod damage;
+pub mod deletion;
 pub mod grpc;
 pub mod host;
 pub mod ingest;

@@ -308,7 +308,7 @@ async fn backups_are_incremental_verified_and_restored() {
     flipped[sound.len() / 2] ^= 4;
     std::fs::write(layer, flipped).expect("it is ours");
     let damaged = format!("{key:?} is damaged");
-    assert!(ctl(&["disaster-recovery", "--store", &backups, "--dry-run"]).contains("Add --verify"));
+    assert!(ctl(&["disaster-recovery", "--store", &backups, "--dry-run"]).contains("until the cluster has verified"));
     assert_refused(&["disaster-recovery", "--store", &backups, "--verify", "--yes"], &damaged);
     assert_refused(&["disaster-recovery", "--from", &backups, "--store", &copy, "--yes"], "choose another backup");
     assert_refused(&["backup", "verify", "--backup-to", &backups], &format!("{key:?} is damaged"));
@@ -340,6 +340,37 @@ async fn backups_are_incremental_verified_and_restored() {
     ctl(&["disaster-recovery", "--store", &backups, "--verify", "--yes"]);
     assert_eq!(gapless_rows(Program::start_with(&path("third"), &["--store", &backups]).address), 3001);
     assert_refused(&["backup", "create", "--store", &live, "--backup-to", &backups], "holds no backups any more");
+}
+
+#[test]
+fn a_restore_that_leaves_out_a_branch_fails_and_a_sound_backup_passes_without_postgres() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = |name: &str| directory.path().join(name);
+    let backups = url(&path("backups"));
+    let options = ["--backup-to", &backups, "--archive-within", "1s"];
+    let program = Program::start_with(&path("dev"), &options);
+    let api = format!("http://{}", program.address_of("watch"));
+    let tenant = ctl(&["branch", "create", "tenant", "--api", &api]);
+    let tenant = tenant.lines().next().expect("the URL");
+    let mut psql = harness::tools::client_program("psql", program.address);
+    psql.args(["-Xv", "ON_ERROR_STOP=1", tenant, "-c", "CREATE DATABASE shop", "-c", r"\c shop"]);
+    psql.args(["-c", "DROP DATABASE postgres", "-c", "CREATE TABLE own AS SELECT generate_series(1, 3000)"]);
+    harness::tools::succeeded("psql", psql.output().expect("it starts"));
+    // So that there are layers.
+    program.stop();
+    let program = Program::start_with(&path("dev"), &options);
+    ctl(&["backup", "create", "--api", &format!("http://{}", program.address_of("watch"))]);
+    program.stop();
+    assert!(ctl(&["backup", "verify", "--backup-to", &backups]).contains("is intact"));
+
+    let layers = files(&path("backups/branches/2"));
+    let (layer, mut bytes) = layers.into_iter().max_by_key(|(_, bytes)| bytes.len()).expect("there is a layer");
+    bytes[100] ^= 4;
+    std::fs::write(layer, bytes).expect("it is ours");
+    let restore = ["disaster-recovery", "--from", &backups, "--yes", "--store"];
+    assert_refused(&[&restore[..], &[&url(&path("rest"))]].concat(), "left out these damaged branches: tenant");
+    assert!(ctl(&["disaster-recovery", "--store", &url(&path("rest")), "--dry-run"]).contains("completed before"));
+    ctl(&[&restore[..], &[&url(&path("accepted")), "--branch", "main"]].concat());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

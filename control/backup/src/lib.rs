@@ -10,7 +10,8 @@
 //! 1. Everything that a restore needs is read and checked before anything is changed.
 //! 2. A restore fences first: the recovery object, then each manifest. It reads its image after that.
 //! 3. Each operation takes effect by one compare-and-swap at its end, and can be repeated after an interruption at any step.
-//! 4. A backup has the keys of its source, so its store can become a cluster's store without a copy.
+//! 4. A backup has the keys of its source, so its store can become a cluster's store without a copy. Its backups are kept
+//!    until the restored one has been verified (`catalog/kept.rs`).
 //!
 //! # Further invariants
 //!

@@ -75,7 +75,7 @@ pub struct Summary {
     pub time: WallTime,
     /// The backup that is restored.
     pub backup: Option<u64>,
-    /// The target ceases to be a store of backups.
+    /// The target ceases to be a store of backups, once the restored one has been verified.
     pub consumes_backups: bool,
     /// Whether the restore completes a switchover, so that replication slots, subscriptions and jobs continue.
     pub continues_flows: bool,
@@ -178,7 +178,11 @@ impl Restore {
             let (backups, id, copies) = match source {
                 Source::Own if holds_backups => (own_backups, None, None),
                 Source::OwnBackup(id) if holds_backups => (own_backups, Some(id), None),
-                Source::OwnBackup(_) => return refused("the store holds no backups"),
+                Source::OwnBackup(_) => {
+                    return refused(
+                        "the store holds no backups, or a cluster was restored in it: use --from and an empty store",
+                    );
+                }
                 _ if holds_backups => return refused("the store holds backups: restore into an empty one"),
                 Source::Own => return Restore::in_place(target, None, selection).await,
                 Source::Survivor(survivor) => return Restore::in_place(target, Some(survivor), selection).await,
@@ -414,11 +418,12 @@ impl Restore {
                     backups.close().await?;
                     // The backup may have been collected since the plan. One that is listed now keeps its objects.
                     let (record, _) = backups.open(summary.backup.filter(|_| !is_newest), true).await?;
-                    // The store's other backups are given up, so a newer one must not be passed over.
+                    // The store's other backups will be given up, so a newer one must not be passed over.
                     if Some(record.id) != summary.backup {
                         let reason = format!("backup {} has become the newest since the plan", record.id);
                         return Err(BackupError::NotFound(reason));
                     }
+                    backups.keep_until_verified(record.id).await?;
                 }
                 let timeline = found.as_ref().map_or(0, |(found, _)| found.fence).max(image.point.lineage.timeline) + 1;
                 let importing = RecoveryObject {

@@ -125,6 +125,36 @@ async fn a_branch_with_a_damaged_layer_is_left_out_or_salvaged() {
 }
 
 #[tokio::test]
+async fn older_backups_outlast_a_restore_in_place_until_it_is_verified() {
+    for promotes in [false, true] {
+        let source = database(&[]).await;
+        let store = empty_store();
+        let older = back_up(&source, &store, 1).await;
+        add_branch(&source, TRIAL, "trial", MAIN_BRANCH).await;
+        let newer = back_up(&source, &store, 2).await;
+        let key = layer_of(&store, TRIAL).await;
+        let sound = store.get(&key).await.unwrap();
+        flip(&store, &key, 20).await;
+        let backups = BackupStore::new(store.clone(), 3);
+        if promotes {
+            let promotion = region::Promotion::plan(&backups).await.unwrap().unwrap();
+            promotion.run(&Default::default(), RENEWAL, &Progress::default()).await.unwrap();
+        } else {
+            restore(&store, Source::Own, Selection::default()).await.unwrap();
+        }
+        assert!(matches!(backups.verify_restored().await, Err(BackupError::Damaged(_))));
+        let of_older = || Source::Backup(backups.clone(), Some(older));
+        assert_eq!(backups.listing().await.unwrap().backups.len(), 2);
+        restore(&empty_store(), of_older(), Selection::default()).await.unwrap();
+
+        store.put(&key, sound).await.unwrap();
+        assert_eq!(backups.verify_restored().await.unwrap(), Some(newer));
+        let refusal = restore(&empty_store(), of_older(), Selection::default()).await.unwrap_err();
+        assert!(refusal.to_string().contains("holds no backups any more"), "{refusal}");
+    }
+}
+
+#[tokio::test]
 async fn a_damaged_main_must_be_salvaged() {
     let backups = empty_store();
     back_up(&with_branches().await, &backups, 1).await;

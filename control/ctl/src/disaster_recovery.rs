@@ -28,6 +28,9 @@ use crate::output::{Consent, Output, with_progress};
 
 /// The maximum number of unreadable page ranges that are listed for one branch.
 const MAX_LISTED_RANGES: usize = 20;
+/// The fate of the backups in a store that becomes a cluster's store.
+pub const KEEPS_BACKUPS: &str = "The cluster takes over this store. Its backups can be restored with --from until the cluster has verified \
+                                 the restored data, and are then given up.";
 /// The options that the admin API lacks.
 const LOCAL_OPTIONS: &[&str] = &[
     "store",
@@ -90,7 +93,8 @@ pub struct RecoveryArguments {
     branch: Vec<String>,
 
     /// Restore damaged branches too, after listing the pages that will be unreadable. A recovery in place then deletes a branch that
-    /// has lost its log or its file list. With --from, this implies --verify.
+    /// has lost its log or its file list. With --from, this implies --verify. Without it, a restore that leaves out a branch fails
+    /// after it has restored the others.
     #[arg(long)]
     salvage: bool,
 
@@ -193,7 +197,7 @@ async fn through_api(arguments: &RecoveryArguments, output: Output) -> Result<()
     if !outcome.done && !arguments.dry_run {
         arguments.consent.confirm(
             "The old cluster is fenced (permanently disabled), and other backups in its own store are \
-                 lost. Restore?",
+                 given up once the restored data has been verified. Restore?",
         )?;
         outcome = request(true).await?;
     }
@@ -324,7 +328,16 @@ async fn recover(arguments: RecoveryArguments, from: &S3Arguments, output: Outpu
         "The store is restored. Log nodes with empty directories, or `alluvium dev --store`, can now start from it.",
     );
     output.finish(&DisasterRecovery::of(&summary, true));
-    Ok(())
+    let left_out = summary.damaged.iter().filter(|branch| branch.unreadable.is_none());
+    let names: Vec<&str> = left_out.map(|branch| branch.name.as_str()).collect();
+    if names.is_empty() || arguments.salvage {
+        return Ok(());
+    }
+    Err(command_error!(
+        "the restore has left out these damaged branches: {}. Restore another backup into an empty store with --backup, or accept the \
+         loss with --branch or --salvage.",
+        names.join(", ")
+    ))
 }
 
 /// Prints the end of each branch after a restore.
@@ -391,15 +404,7 @@ fn warn(summary: &Summary, arguments: &RecoveryArguments, is_in_place: bool, out
         output.note(format!("Branch number {branch} was created later, and is deleted."));
     }
     if summary.consumes_backups {
-        output.note(
-            "The cluster takes over this store: its other backups cannot be restored any more. --from keeps them.",
-        );
-        if !arguments.verify {
-            output.note(
-                "The content of the data files was NOT read. Add --verify to find damage while the other \
-                 backups exist.",
-            );
-        }
+        output.note(KEEPS_BACKUPS);
     } else if is_in_place {
         output.note("The old cluster is fenced: it stops if it still runs, and its log's disks cannot be used again.");
     } else {

@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::disaster_recovery::{describe, warn_of_flows};
+use super::disaster_recovery::{KEEPS_BACKUPS, describe, warn_of_flows};
 use crate::api::{Api, HttpArguments};
 use crate::options::backup::{BackupS3Arguments, open_backups};
 use crate::options::log::SecretOptions;
@@ -38,7 +38,7 @@ pub struct StatusArguments {
 /// The stores of the two regions.
 #[derive(Args)]
 struct RegionStores {
-    /// Backup store that becomes the store of the new cluster. Its other backups are given up.
+    /// Backup store that becomes the store of the new cluster. Its backups are given up once that cluster has verified its data.
     #[arg(long, env = "ALLUVIUM_STANDBY_FROM", value_name = "URL")]
     from: String,
 
@@ -229,7 +229,8 @@ pub async fn promote(arguments: PromoteArguments, output: Output) -> Result<(), 
         describe(promotion.summary(), output);
     }
     warn_of_flows(promotion.summary().continues_flows, output);
-    stores.consent.confirm("Later commits may be lost, and the other backups in the store are given up. Promote?")?;
+    output.note(KEEPS_BACKUPS);
+    stores.consent.confirm("Later commits may be lost. Promote?")?;
     if let Some(mut fencing) = fencing {
         let forced = |step: &str, outcome: Result<(), BackupError>| match outcome {
             Ok(()) => Ok(true),
@@ -280,9 +281,8 @@ pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Resul
     stores.check_writable().await.map_err(unchanged)?;
     // A store that `promote` has fenced may have lost commits.
     warn_of_flows(!is_fenced || promotion.summary().continues_flows, output);
-    stores.consent.confirm(
-        "The first region is disabled for good, and the other backups in the store are given up. Switch over?",
-    )?;
+    output.note(KEEPS_BACKUPS);
+    stores.consent.confirm("The first region is disabled for good. Switch over?")?;
     if is_fenced {
         output.note("The old store was fenced before. If `promote` did that, its log's last commits may be lost.");
         with_progress("copied", &progress, fencing.back_up(now(), &progress)).await?;

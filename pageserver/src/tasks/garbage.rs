@@ -16,6 +16,7 @@ use crate::cluster::descendants::Kept;
 use crate::commit_times::expire;
 use crate::compaction::{Garbage, has_expired_history, keep_from, plan_garbage};
 use crate::damage::STAGED_PREFIX;
+use crate::deletion::{Deletion, layer_name};
 use crate::shard::Shard;
 use crate::shard::error::OwnerError;
 
@@ -183,9 +184,11 @@ pub(crate) async fn delete_garbage(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
         if free.is_empty() || !shard.is_owner().await {
             continue;
         }
+        let mut deletion = Deletion::new(&shard.store, shard.generation());
         for name in free {
-            match shard.store.delete(&shard.layer_key(name)).await {
-                Ok(()) => {
+            match deletion.delete(&shard.layer_key(name)).await {
+                Ok(false) => {}
+                Ok(true) => {
                     deleted.insert(name);
                     if let Some(disk) = &shard.disk {
                         disk.forget_object(shard.layer_key(name)).await;
@@ -215,12 +218,15 @@ async fn delete_strays(shard: &Shard, log: &dyn LogClient) -> Result<(), SweepEr
     let mut strays = shard.store.list(&shard.layers_prefix()).await?;
     // A repair that was interrupted leaves its copies.
     strays.extend(shard.store.list(&format!("{STAGED_PREFIX}{}", shard.layers_prefix())).await?);
-    strays.retain(|key| key.rsplit('/').next().and_then(LayerName::parse).is_some_and(is_stray));
+    strays.retain(|key| layer_name(key).is_some_and(is_stray));
     if !strays.is_empty() {
         check_is_newest(shard, log).await?;
     }
+    let mut deletion = Deletion::new(&shard.store, shard.generation());
     for key in strays.iter().take_while(|_| !shard.stopping() && !shard.is_lost()) {
-        shard.store.delete(key).await?;
+        if !deletion.delete(key).await? {
+            shard.sweep_again();
+        }
     }
     Ok(())
 }

@@ -58,6 +58,24 @@ async fn an_idle_owner_notices_a_missing_manifest_and_the_next_one_writes_it_aga
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_layer_from_before_a_restore_stays_while_backups_are_kept() {
+    let mut fixture = Fixture::new(6, 30);
+    let name = alluvium_storage::LayerName { generation: alluvium_storage::Generation(1), sequence: 1 };
+    let of_backup = alluvium_layers::layer::layer_key("branches/3/shards/0", name);
+    fixture.store.put(&of_backup, "an older backup's".into()).await.unwrap();
+    fixture.store.put(crate::deletion::KEPT_BACKUPS, "2".into()).await.unwrap();
+    let lineage = alluvium_logstore_api::archive::Lineage { timeline: 1, ..Default::default() };
+    let sweep_pause = Duration::from_secs(10);
+    let config = PageServerConfig { first_generation: lineage.first_generation(), sweep_pause, ..config() };
+    let server = fixture.start(config).await;
+    flushed(&mut fixture, &server).await;
+    assert!(fixture.store.get(&of_backup).await.is_ok());
+    fixture.store.delete(crate::deletion::KEPT_BACKUPS).await.unwrap();
+    tokio::time::sleep(3 * sweep_pause).await;
+    assert!(fixture.store.get(&of_backup).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_outdated_manifest_has_no_layer_deleted() {
     let mut fixture = Fixture::new(6, 30);
     let server = fixture.start(config()).await;

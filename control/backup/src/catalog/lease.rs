@@ -78,7 +78,7 @@ impl BackupStore {
             Err(error) => {
                 // This fails as well unless only the write has failed.
                 let (catalog, _) = self.require().await?;
-                catalog.refuse_closed()?;
+                self.refuse_given_up(&catalog).await?;
                 let backup = catalog.find(id)?.id;
                 tracing::warn!(%error, "cannot take a lease on backup {backup}; it may be deleted while it is read");
                 Ok(Lease { store: self.clone(), holder: None, backup })

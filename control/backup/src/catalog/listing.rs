@@ -81,7 +81,8 @@ pub(crate) struct LastSeen {
 impl BackupStore {
     /// The contents of the store. They are empty if it was never used.
     pub async fn listing(&self) -> Result<Listing, BackupError> {
-        let mut catalog = self.read_open().await?;
+        let mut catalog = self.read().await?.map(|(catalog, _)| catalog).unwrap_or_default();
+        self.refuse_given_up(&catalog).await?;
         catalog.deleted.retain(|deleted| deleted.removal != Removal::Purged);
         Ok(Listing {
             leased: catalog.leases.iter().map(|lease| lease.backup).collect(),

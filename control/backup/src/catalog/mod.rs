@@ -4,12 +4,14 @@
 //! backup/catalog            changes by compare-and-swap; a backup exists once it is listed here. It holds two copies
 //! backup/descriptors/<id>   one for each backup
 //! backup/holds/<id>         one for each held backup, so that a rebuilt catalog holds it too
+//! backup/kept               exists from a restore in this store until the restored backup has been verified
 //! branches/…, log/<archive>/…   layers and pieces under the keys of the source, shared by all backups
 //! log/recovery, identity/current   say that the store holds backups, so that no cluster takes it for an empty one
 //! ```
 //!
 //! A catalog that is missing or unreadable is rebuilt from the descriptors at every read, until a change stores it again.
 
+mod kept;
 mod lease;
 mod lifetime;
 mod listing;
@@ -373,7 +375,7 @@ impl BackupStore {
         Ok(self.read_open().await?.kept().any(|record| record.id == id))
     }
 
-    /// Opens a backup, by default the newest. `may_be_closed` accepts a closed store, so that the restore that closed
+    /// Opens a backup, by default the newest. `may_be_closed` accepts a store whose backups were given up, so that the restore that closed
     /// it can be repeated.
     pub(crate) async fn open(
         &self,
@@ -382,7 +384,7 @@ impl BackupStore {
     ) -> Result<(BackupRecord, Descriptor), BackupError> {
         let (catalog, _) = self.require().await?;
         if !may_be_closed {
-            catalog.refuse_closed()?;
+            self.refuse_given_up(&catalog).await?;
         }
         let record = catalog.find(id)?;
         Ok((record.clone(), self.descriptor(&catalog, record).await?.0))

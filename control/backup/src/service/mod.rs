@@ -3,6 +3,7 @@
 mod deadline;
 mod health;
 mod history_store;
+mod restored;
 mod standbys;
 #[cfg(test)]
 mod tests;
@@ -384,11 +385,12 @@ impl Service {
         })
     }
 
-    /// Checks the objects that belong to no shard once a day, without end. A process without stores only waits.
+    /// Checks the objects that belong to no shard once a day, without end, and verifies a backup that was restored in place. A
+    /// process without stores only waits.
     pub fn scrub_periodically(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             match self.scrubber() {
-                Some(scrubber) => scrubber.run().await,
+                Some(scrubber) => tokio::join!(scrubber.run(), self.verify_restored()).0,
                 None => std::future::pending().await,
             }
         })

@@ -467,7 +467,9 @@ impl Agent {
                 continue;
             }
             match self.host.sweep(&branch_history, record.layout).await {
-                Ok(()) => self.directory.forget_branch(record.branch).await?,
+                Ok(true) => self.directory.forget_branch(record.branch).await?,
+                // Kept backups need some of its layers. The next attempt waits as long as the first did.
+                Ok(false) => drop(self.deleting.insert(record.branch, now)),
                 Err(error) => {
                     tracing::warn!(
                         branch = %record.branch, %error,
@@ -508,11 +510,12 @@ impl Agent {
                 true => Err(DirectoryError::Refused(
                     "an ancestor is missing from the cluster metadata, but the branch still has objects".to_owned(),
                 )),
-                false => Ok(()),
+                false => Ok(true),
             }),
         };
         match removed {
-            Ok(()) => {
+            Ok(false) => Ok(()),
+            Ok(true) => {
                 self.host.log().drop_branch(branch).await?;
                 self.directory.forget_branch(branch).await
             }

@@ -24,6 +24,7 @@ use uuid::Uuid;
 use super::Agent;
 use crate::cluster::descendants::{DependentShards, Heir, manifests_of, may_have_gained};
 use crate::damage::{STAGED_PREFIX, branch_objects};
+use crate::deletion::Deletion;
 
 /// One server's progress in cleaning up each deleted branch that still has descendants.
 #[derive(Default)]
@@ -131,11 +132,9 @@ impl Agent {
             return self.splice(&now, branch, parent).await.map(|()| false);
         }
         kept.extend(record.layout.ids().map(|shard| manifest_key(&shard_prefix(branch, shard))));
-        let is_unused = |key: &&String| !kept.contains(key.trim_start_matches(STAGED_PREFIX));
-        for key in branch_objects(store, branch).await?.iter().filter(is_unused) {
-            store.delete(key).await?;
-        }
-        Ok(true)
+        let mut unused = branch_objects(store, branch).await?;
+        unused.retain(|key| !kept.contains(key.trim_start_matches(STAGED_PREFIX)));
+        Ok(Deletion::new(store, self.host.first_generation()).delete_all(&unused).await?)
     }
 
     async fn write_tombstone(&self, record: &BranchRecord, shard: ShardId) -> Result<(), DirectoryError> {
