@@ -1,4 +1,4 @@
-# Tries Linux on ARM and macOS every night: under emulation, and from packages on the real processors. `ci.yml` runs the gate on ARM.
+# Tries Linux on ARM and macOS every night: under emulation, and from packages on the real processors. `ci.yml` runs all tests on ARM.
 name: Platforms
 
 on:
