@@ -1,6 +1,7 @@
 """Starts Alluvium and a local PostgreSQL for the benchmarks, drives them, and measures what they use."""
 
 import argparse
+import collections
 import contextlib
 import glob
 import http.client
@@ -25,6 +26,7 @@ MEMORY = "8GiB"
 # `benches/run --smallest` only tries the scripts. A trial enforces no performance target, and hardly waits for background work.
 IS_TRIAL = os.environ.get("BENCH_TRIAL") == "1"
 TRIAL_PAUSE_SECONDS = 0.1
+RECENT_PORTS = collections.deque(maxlen=256)
 
 
 def record(name, **values):
@@ -42,9 +44,14 @@ def miss_target(message):
 
 
 def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    """A port that is free, and is none of the last ones returned, whose servers may not have bound them yet."""
+    while True:
+        with socket.socket() as probe:
+            probe.bind(("127.0.0.1", 0))
+            port = probe.getsockname()[1]
+        if port not in RECENT_PORTS:
+            RECENT_PORTS.append(port)
+            return port
 
 
 def cpu_seconds(pid, with_children):
@@ -477,7 +484,10 @@ class Cluster(Server):
             if name := self.find(role):
                 return name
             time.sleep(0.02)
-        sys.exit(f"there is no {role[1:]} after {seconds} s: see {self.directory}")
+        # The caller may delete the directory, so the message has the last words of the processes that have ended.
+        ended = [name for name, process in self.running.items() if process.poll() is not None and name in self.commands]
+        reasons = "".join(f"\n{name} has ended: {Path(self.path(f'{name}.txt')).read_text(errors='replace')[-300:]}" for name in ended)
+        sys.exit(f"there is no {role[1:]} after {seconds} s: see {self.directory}{reasons}")
 
     def stop(self):
         """Stops the log nodes last. Without them, a page server retries its last requests for 20 seconds."""
