@@ -36,9 +36,10 @@ fn beginnings(statement: &str) -> Vec<usize> {
 /// Runs a statement, takes it back, and returns its SQLSTATE.
 fn try_out(session: &mut Session, statement: &str) -> String {
     let is_idle = session.transaction_status() == TransactionStatus::Idle;
-    run_one(session, if is_idle { "BEGIN" } else { "SAVEPOINT trial" }).unwrap();
+    run_one(session, if is_idle { "BEGIN" } else { "SAVEPOINT trial" }).expect("transaction control succeeds");
     let outcome = run_one(session, statement).inspect_err(|_| session.statement_failed());
-    run_one(session, if is_idle { "ROLLBACK" } else { "ROLLBACK TO trial; RELEASE trial" }).unwrap();
+    run_one(session, if is_idle { "ROLLBACK" } else { "ROLLBACK TO trial; RELEASE trial" })
+        .expect("transaction control succeeds");
     outcome.map_or_else(|error| error.code().to_string(), |()| "00000".to_owned())
 }
 
