@@ -8,6 +8,7 @@ pub(crate) mod dump_views;
 mod fixtures;
 pub(crate) mod http;
 pub(crate) mod large_objects;
+mod manual;
 mod packages;
 pub(crate) mod prompt;
 mod protocol_versions;

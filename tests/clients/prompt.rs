@@ -1,4 +1,4 @@
-//! README's first two commands end in a psql prompt that works: in a terminal, as a person would use it, with
+//! "Getting started" leads to a psql prompt that works: in a terminal, as a person would use it, with
 //! tab completion.
 
 use std::io::{Read, Write};
@@ -75,10 +75,9 @@ impl Drop for Terminal {
 }
 
 #[test]
-fn the_readme_ends_in_a_prompt_that_works() {
-    let readme = std::fs::read_to_string(repository().join("README.md")).expect("there is a README");
-    assert!(readme.contains("cargo run --release -p alluvium -- dev\n"), "the README starts `alluvium dev`");
-    let told = readme.lines().find(|line| line.starts_with("psql ")).expect("the README calls psql");
+fn getting_started_leads_to_a_prompt_that_works() {
+    let page = std::fs::read_to_string(repository().join("docs/getting-started.md")).expect("the page exists");
+    let told = page.lines().find(|line| line.starts_with("psql ")).expect("the page calls psql");
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start(directory.path());
     // The test's server listens elsewhere; nothing else differs.

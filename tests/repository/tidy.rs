@@ -5,13 +5,14 @@
 mod defaults;
 mod dependencies;
 mod imports;
+mod manual;
 mod scripts;
 mod style;
 mod workspace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use self::workspace::{MEMBERS, member};
 
@@ -554,106 +555,6 @@ fn nothing_tells_where_it_was_made() {
         }
     }
     report("no paths of a developer's machine", &offenders);
-}
-
-/// The anchor that a Markdown heading gets.
-fn anchor(heading: &str) -> String {
-    let kept = heading.trim().chars().filter(|character| character.is_alphanumeric() || "-_ ".contains(*character));
-    kept.map(|character| if character == ' ' { '-' } else { character.to_ascii_lowercase() }).collect()
-}
-
-/// Lines of a Markdown text outside code blocks, with their numbers.
-fn prose(text: &str) -> Vec<(usize, &str)> {
-    let mut in_code = false;
-    let outside = text.lines().enumerate().filter(|(_, line)| {
-        let fence = line.trim_start().starts_with("```");
-        in_code ^= fence;
-        !fence && !in_code
-    });
-    outside.map(|(number, line)| (number + 1, line)).collect()
-}
-
-/// Targets of the links in a line, what stands between backticks left out.
-fn links(line: &str) -> Vec<String> {
-    let without_code: String = line.split('`').step_by(2).collect::<Vec<_>>().join("x");
-    let targets = without_code.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
-    targets.map(|(target, _)| target.trim().to_owned()).collect()
-}
-
-#[test]
-fn links_lead_somewhere() {
-    let pages: BTreeMap<String, String> = texts(&[".md"]).into_iter().collect();
-    let anchors = |text: &str| -> BTreeSet<String> {
-        let headings = prose(text).into_iter().filter(|(_, line)| line.starts_with('#'));
-        headings.map(|(_, line)| anchor(line.trim_start_matches('#'))).collect()
-    };
-    let mut offenders = Vec::new();
-    for (path, text) in &pages {
-        for (number, line) in prose(text) {
-            for target in links(line) {
-                if target.contains("://") || target.starts_with("mailto:") {
-                    continue;
-                }
-                let (file, fragment) = target.split_once('#').unwrap_or((&target, ""));
-                let mut resolved = PathBuf::from(path);
-                if !file.is_empty() {
-                    resolved.pop();
-                }
-                for component in Path::new(file).components() {
-                    match component {
-                        Component::ParentDir => drop(resolved.pop()),
-                        Component::Normal(part) => resolved.push(part),
-                        _ => {}
-                    }
-                }
-                let shown = resolved.to_string_lossy().into_owned();
-                if !root().join(&resolved).exists() {
-                    offenders.push(format!("{path}:{number}: {target}: no such file"));
-                } else if path.starts_with("docs/") && !resolved.starts_with("docs") {
-                    offenders.push(format!("{path}:{number}: {target}: outside the book; name the path instead"));
-                } else if !fragment.is_empty()
-                    && pages.get(&shown).is_some_and(|page| !anchors(page).contains(fragment))
-                {
-                    offenders.push(format!("{path}:{number}: {target}: no such heading"));
-                }
-            }
-        }
-    }
-    report("links in Markdown resolve", &offenders);
-}
-
-/// Pages of the manual, with their paths from `docs/`.
-fn manual() -> Vec<(String, String)> {
-    let pages = texts(&[".md"]).into_iter();
-    let pages = pages.filter_map(|(path, text)| Some((path.strip_prefix("docs/")?.to_owned(), text)));
-    pages.filter(|(path, _)| path != "SUMMARY.md").collect()
-}
-
-#[test]
-fn every_page_is_in_the_summary() {
-    let listed: Vec<String> = read("docs/SUMMARY.md").lines().flat_map(links).collect();
-    let offenders = manual().into_iter().filter_map(|(path, _)| {
-        let count = listed.iter().filter(|target| **target == path).count();
-        (count != 1).then(|| format!("docs/{path}: listed {count} times"))
-    });
-    report("docs/SUMMARY.md lists each page once", &offenders.collect::<Vec<_>>());
-}
-
-#[test]
-fn task_pages_are_short_and_begin_with_their_commands() {
-    const MAX_BYTES: usize = 12_000;
-    const NOT_TASKS: [&str; 3] = ["concepts/", "reference/", "internals/"];
-    let mut offenders = Vec::new();
-    for (path, text) in manual().iter().filter(|(path, _)| !NOT_TASKS.iter().any(|folder| path.starts_with(folder))) {
-        if text.len() > MAX_BYTES {
-            offenders.push(format!("docs/{path}: {} bytes", text.len()));
-        }
-        // A migration begins with the differences, which decide whether to migrate at all.
-        if path != "applications/migrating.md" && !text.lines().take(6).any(|line| line.starts_with("```")) {
-            offenders.push(format!("docs/{path}: no commands below the title"));
-        }
-    }
-    report(&format!("a task page has at most {MAX_BYTES} bytes, and its commands come first"), &offenders);
 }
 
 #[test]
