@@ -108,7 +108,8 @@ fn a_dump_carries_the_settings_and_privileges_of_its_database() {
     psql_text(old.address, &["-q"], SOURCE);
     let password = reader.query("postgres", OWN_PASSWORD);
     let procedure = commands("docs/applications/migrating.md", "## Move with a dump", "\n- ");
-    let procedure = format!("OLD=postgresql://postgres@{} NEW=postgresql://postgres@127.0.0.1:5432\n{procedure}", old.address);
+    let procedure =
+        format!("OLD=postgresql://postgres@{} NEW=postgresql://postgres@127.0.0.1:5432\n{procedure}", old.address);
 
     succeeded("the procedure", reader.run_installed(&procedure));
     assert_eq!(reader.query("app", BEHAVIOUR), "f\n2026-01-02|serializable|1min\n");

@@ -128,7 +128,7 @@ async fn dev_has_branches_at_its_one_address() {
     ctl.run("branch retention rescue --yes");
     assert!(retention().is_null());
     ctl.refuses("retention --time 0s", "the history of branch main from");
-    assert!(ctl.run("retention").contains("history is kept for 7d"));
+    assert!(ctl.run("retention").contains("History is kept for 7 days."));
     ctl.run("retention --time 30d --keep-deleted 2d");
     let lsn = query(program.address, "SELECT pg_current_wal_lsn()");
     ctl.run(&format!("branch lease export {lsn} --for 2h"));
@@ -161,7 +161,7 @@ async fn dev_has_branches_at_its_one_address() {
     program.kill();
     let program = Program::start(directory.path());
     let ctl = Ctl::of_dev(&program);
-    assert!(ctl.run("retention").contains("history is kept for 30d"));
+    assert!(ctl.run("retention").contains("History is kept for 30 days"));
     assert!(ctl.run("branch deleted").contains("short"));
     ctl.refuses("branch undelete short", "already exists");
     ctl.run("branch undelete short --as expired");

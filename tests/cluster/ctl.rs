@@ -97,10 +97,12 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
         ("overview", "healthy"),
         ("processes", env!("CARGO_PKG_VERSION")),
         ("connection", "postgresql://"),
-        ("locks", "granted"),
+        ("locks", "transactionSeconds"),
+        ("sessions", "application"),
         ("tables", "public"),
         ("roles", "SUPERUSER"),
-        ("schema-diff main main", "are equal"),
+        ("schema-diff main main", "\"postgres\" has the same schema"),
+        ("schema-diff main main --database template1", "Not compared: postgres."),
         ("insights", "working set"),
         ("plans", "plans: "),
         ("plans TABLE/**/t", "Seq Scan on t"),
@@ -161,7 +163,8 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
     ] {
         ctl.run(line);
     }
-    assert_eq!(ctl.read("retention", "kept for 36h")["origin"], "COMMAND");
+    assert_eq!(ctl.read("retention", "kept for 36 hours.")["origin"], "COMMAND");
+    ctl.read("storage", "trial (deleted)");
     ctl.refuses("retention --keep-deleted 0s", "the deleted branch trial");
     assert_eq!(ctl.read("branch deleted", "trial")["deleted"][0]["formerName"], "trial");
     ctl.read("restore-point deleted", "before");
@@ -199,6 +202,8 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
     // A token that may only read changes nothing by the routes of log nodes, archive, shards and tokens.
     let reader = Ctl { api: ctl.api.clone(), token_file: format!("{secrets}/reader-token"), lines: RefCell::default() };
     reader.run("status");
+    let anonymous = program(&format!("ctl status --api {}", ctl.api), &[]);
+    assert!(String::from_utf8_lossy(&anonymous.stderr).contains("pass --token-file"), "{anonymous:?}");
     reader.refuses(&verify, "read-only");
     for line in ["log add 9 a:1", "log remove 1", "log abandon-archive", "shard split", "shard move 0 a", "shard scrub"]
     {
@@ -237,7 +242,10 @@ async fn every_command_works_against_dev() {
     query(dev.address, &format!("ALTER ROLE postgres PASSWORD '{PASSWORD}'"));
     let ctl = Ctl::new(dev.address_of("watch"), &secrets);
     run_common_commands(&ctl, dev.address, &secrets).await;
+    let status = succeeded("status", ctl.output("status"));
+    assert!(!status.contains("read-pool") && !status.contains("idle"), "{status}");
     assert_eq!(ctl.run("instance scale read-pool 1 --wait")["response"]["readyNodes"], 1);
+    ctl.read("status", "read-pool");
     assert_eq!(ctl.run("instance restart read-pool --wait")["done"], true);
     ctl.run("instance delete read-pool --wait");
     assert_eq!(ctl.run("instance create reads --wait")["response"]["readyNodes"], 1);

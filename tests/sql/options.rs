@@ -215,11 +215,13 @@ async fn long_lock_waits_are_logged() {
     let (server, holder) = Server::start("SELECT pg_advisory_lock(1)").await;
     let waiter = connect(&server.config("postgres", "postgres")).await;
     run(&waiter, "SET log_lock_waits = on").await;
+    let pid: i32 = holder.query_one("SELECT pg_backend_pid()", &[]).await.expect("it runs").get(0);
     tokio::join!(run(&waiter, "SELECT pg_advisory_lock(1)"), async {
-        server.log_with("still waiting for a lock after").await;
+        server.log_with("still waiting for ExclusiveLock on advisory lock [").await;
+        server.log_with(&format!(" ms; blocked by process {pid}")).await;
         run(&holder, "SELECT pg_advisory_unlock(1)").await;
     });
-    server.log_with("acquired a lock after").await;
+    server.log_with("acquired ExclusiveLock on advisory lock [").await;
 }
 
 #[tokio::test]

@@ -58,7 +58,7 @@ pub(crate) fn refuse_put_back(catalog: &Catalog, point: &RecoveryPoint) -> Resul
     for backup in catalog.backups.iter().rev().chain(deleted) {
         if has_left(point, backup)? {
             return Err(BackupError::Refused(format!(
-                "the database was put back from a copy that is older than backup {}: choose an empty location for further backups",
+                "the database was restored from a snapshot that is older than backup {}: choose an empty location for further backups",
                 backup.id
             )));
         }

@@ -643,7 +643,7 @@ async fn is_backed_up(source: Stores, backups: &BackupStore) -> bool {
     let mut writer = BackupWriter::new(source, backups.clone());
     match writer.run(BackupKind::OnDemand, RENEWAL.now, &Progress::default()).await {
         Ok(_) => true,
-        Err(BackupError::Refused(reason)) if reason.contains("put back from a copy") => false,
+        Err(BackupError::Refused(reason)) if reason.contains("restored from a snapshot") => false,
         Err(error) => panic!("{error}"),
     }
 }

@@ -114,7 +114,12 @@ impl Http {
             request = request.bearer_auth(tokens::read(path)?.trim());
         }
         let response = http::send(request, MAX_RESPONSE_BYTES).await;
-        response.map_err(|error| command_error!("no response from {}: {error}; check --api", self.url))
+        match response.map_err(|error| command_error!("no response from {}: {error}; check --api", self.url))? {
+            (StatusCode::UNAUTHORIZED, _) if self.token_file.is_none() => {
+                Err(command_error!("this server needs a token: pass --token-file"))
+            }
+            response => Ok(response),
+        }
     }
 }
 

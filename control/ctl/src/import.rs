@@ -22,7 +22,7 @@ pub struct ImportArguments {
     /// Keep old rows that break a CHECK constraint or a foreign key, and mark that constraint NOT VALID.
     #[arg(long)]
     carry_not_valid: bool,
-    /// Replicate schema changes, also on the way back. It needs a superuser at the source, and each server must trust the other.
+    /// Replicate schema changes, also in reverse replication. It needs a superuser at the source, and each server must trust the other.
     #[arg(long)]
     follow_ddl: bool,
     #[command(subcommand)]
@@ -54,7 +54,7 @@ enum ImportCommand {
         #[command(flatten)]
         switch: SwitchArguments,
     },
-    /// Takes tables out of the way back, which then goes on without them. The rollback copies them whole.
+    /// Takes tables out of reverse replication, which then goes on without them. The rollback copies them whole.
     Unstream {
         /// Names of tables, in `public` unless they are qualified.
         #[arg(required = true)]
@@ -62,7 +62,7 @@ enum ImportCommand {
     },
     /// Moves the writes back to the source.
     Rollback(SwitchArguments),
-    /// Ends the import after its cutover, and gives up the way back.
+    /// Ends the import after its cutover, and stops reverse replication.
     Finish,
     /// Ends the import before its cutover or after a rollback, and removes it from the source.
     Abort,

@@ -130,7 +130,7 @@ pub async fn run(command: InstanceCommand, api: &Api) -> Result<(), CommandError
 }
 
 /// All computes: those of each instance, and those of none.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Placement {
     instances: Vec<InstanceResource>,
@@ -142,6 +142,17 @@ impl Placement {
     pub async fn read(api: &Api) -> Result<Placement, CommandError> {
         let (listed, cluster) = futures::try_join!(api.get::<Instances>("instances"), api.get::<Cluster>(""))?;
         Ok(Placement { instances: listed.instances, idle_nodes: cluster.idle_nodes })
+    }
+
+    /// Leaves out the replicas that `alluvium dev` could start, and its read pool while that is empty.
+    pub fn without_unused_replicas(mut self) -> Placement {
+        // Only the nodes of `dev` have no admin port of their own.
+        if self.idle_nodes.iter().any(|node| node.admin_address.is_empty()) {
+            self.idle_nodes.clear();
+            self.instances
+                .retain(|one| one.read_pool_config.is_none() || one.wanted_nodes > 0 || !one.nodes.is_empty());
+        }
+        self
     }
 }
 

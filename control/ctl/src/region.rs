@@ -282,7 +282,7 @@ pub async fn switchover(arguments: SwitchoverArguments, output: Output) -> Resul
     // A store that `promote` has fenced may have lost commits.
     warn_of_flows(!is_fenced || promotion.summary().continues_flows, output);
     output.note(KEEPS_BACKUPS);
-    stores.consent.confirm("The first region is disabled for good. Switch over?")?;
+    stores.consent.confirm("The first region is disabled permanently. Switch over?")?;
     if is_fenced {
         output.note("The old store was fenced before. If `promote` did that, its log's last commits may be lost.");
         with_progress("copied", &progress, fencing.back_up(now(), &progress)).await?;

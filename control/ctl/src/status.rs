@@ -148,5 +148,5 @@ fn print(status: &Status) {
         item(&format!("{:<24} {}{state}", short_name(&branch.name), from.unwrap_or_default()));
     }
     println!();
-    instance::print(&status.computes);
+    instance::print(&status.computes.clone().without_unused_replicas());
 }

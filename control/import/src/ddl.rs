@@ -44,7 +44,7 @@ pub(crate) fn require_trusted_owners(
         return Ok(());
     }
     Err(failure(format!(
-        "on the way back, roles that change the schema can run code as a superuser at the source; accept this with {}",
+        "in reverse replication, roles that change the schema can run code as a superuser at the source; accept this with {}",
         options.join(" ")
     )))
 }

@@ -24,7 +24,7 @@ class Admin:
         return name
 
     def drop_branch(self, name: str) -> None:
-        """Ends the sessions of a branch, and deletes the branch for good."""
+        """Ends the sessions of a branch, and deletes the branch permanently."""
         self._api.call("DELETE", f"branches/{name}?purge=true")
 
     def restart(self, branch: str) -> None:

@@ -92,7 +92,7 @@ fn rules_choose_the_method_and_are_reloaded() {
     assert!(told(address, "user=new password=n", &["TABLE pg_hba_file_rules"]).contains("42501"));
 
     files.set_rules("host all new all reject\nhost all all all ldap");
-    let error = r#"invalid authentication method "ldap""#;
+    let error = r#"authentication method "ldap" is not supported: use scram-sha-256 or cert"#;
     assert!(told(address, "", &["SELECT pg_reload_conf()"]).contains(&format!("line 3: {error}")));
     admin(address, "SELECT error FROM pg_hba_file_rules WHERE error IS NOT NULL", error);
     let is_valid = |value: u8| {

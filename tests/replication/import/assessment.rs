@@ -16,7 +16,7 @@ fn failing_statements_and_rows_are_named_and_broken_constraints_are_carried_over
         r#"error: COLUMN "public"."invoices"."vat": is computed anew"#,
         r#"error: "public"."prices_low": has a row that cannot be imported"#,
         r#"warning: "public"."trap": its rows are not tried"#,
-        "warning: CONSTRAINT is_known of public.addresses: is not immutable; the way back stops",
+        "warning: CONSTRAINT is_known of public.addresses: is not immutable; reverse replication stops",
     ];
     let text = import.fails(&["--check", "--unkeyed", "full", "--sample-rows", "all"], &findings);
     assert_eq!(text.matches("violation: ").count(), 5, "{text}");

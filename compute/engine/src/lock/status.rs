@@ -90,7 +90,7 @@ fn add(name: LockName, lock: &Lock, found: &mut Vec<LockStatus>) {
 }
 
 /// The processes that a waiter waits for.
-fn blockers(lock: &Lock, waiter: &Arc<Waiter>) -> Vec<u32> {
+pub(super) fn blockers(lock: &Lock, waiter: &Arc<Waiter>) -> Vec<u32> {
     let others = lock.blockers(waiter).into_iter().filter(|owner| !owner.is_same_session(waiter.owner));
     let mut processes: Vec<u32> = others.filter_map(|owner| owner.process()).collect();
     processes.sort_unstable();

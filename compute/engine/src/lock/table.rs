@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::commit_lsns::CommitLsns;
 use super::fast_path::FastPath;
 use super::spill::Published;
-use super::{LockModes, LockName, OwnerId};
+use super::{LockModes, LockName, OwnerId, status};
 use crate::blocking::blocking;
 use crate::threads;
 
@@ -30,6 +30,8 @@ const FAST_PATH_SLOTS: usize = 256;
 const FAST_PATH_COUNTERS: usize = 1024;
 /// The time until a waiter searches again after it has found a cycle through a queue.
 const NEXT_DEADLOCK_CHECK: Duration = Duration::from_millis(100);
+/// The number of blocking processes that `log_lock_waits` names for one wait.
+const LOGGED_BLOCKERS: usize = 10;
 /// The longest sleep of a waiter that has nothing to do until it is woken.
 const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 
@@ -113,11 +115,13 @@ impl Deadlines {
         Self { gives_up, next_check, began, is_logged: false }
     }
 
-    /// Writes the state of the wait and its duration to the server log.
-    fn log(&self, interrupt: &Interrupt, state: &str) {
+    /// Writes the state of the wait, its lock and its duration to the server log. `blockers` are the processes that it waits for.
+    fn log(&self, interrupt: &Interrupt, state: &str, name: LockName, waiter: &Waiter, blockers: &[u32]) {
         let pid = interrupt.process();
         let waited_ms = Instant::now().saturating_duration_since(self.began).as_secs_f64() * 1e3;
-        tracing::info!(target: "statements", pid, "process {pid} {state} a lock after {waited_ms:.3} ms");
+        let lock = format!("{} on {}", waiter.modes.name(), name.describe());
+        let blockers: String = blockers.iter().map(|blocker| format!("; blocked by process {blocker}")).collect();
+        tracing::info!(target: "statements", pid, "process {pid} {state} {lock} after {waited_ms:.3} ms{blockers}");
     }
 
     /// Returns the time until the earliest deadline.
@@ -674,7 +678,7 @@ impl LockTable {
     ) -> Result<bool> {
         if *waiter.granted.lock() {
             if std::mem::take(&mut deadlines.is_logged) {
-                deadlines.log(interrupt, "acquired");
+                deadlines.log(interrupt, "acquired", name, waiter, &[]);
             }
             return Ok(true);
         }
@@ -698,7 +702,15 @@ impl LockTable {
                 }
             };
             if interrupt.logs_lock_waits() && !std::mem::replace(&mut deadlines.is_logged, true) {
-                deadlines.log(interrupt, "still waiting for");
+                let blockers = self.shard(name).lock().get(&name).map(|lock| status::blockers(lock, waiter));
+                let blockers = blockers.unwrap_or_default();
+                deadlines.log(
+                    interrupt,
+                    "still waiting for",
+                    name,
+                    waiter,
+                    &blockers[..blockers.len().min(LOGGED_BLOCKERS)],
+                );
             }
         }
         Ok(false)

@@ -21,6 +21,8 @@ pub(super) enum RuleError {
     InvalidMask { text: String },
     #[error("invalid authentication method \"{method_name}\"")]
     InvalidMethod { method_name: String },
+    #[error("authentication method \"{method_name}\" is not supported: use scram-sha-256 or cert")]
+    UnsupportedMethod { method_name: String },
     #[error("cert authentication is only supported on hostssl connections")]
     CertificateWithoutTls,
     #[error("password authentication is only supported on hostssl connections")]

@@ -237,6 +237,9 @@ fn rule(fields: Vec<Vec<Token>>) -> Result<Rule, RuleError> {
         }
         Some(method) => method,
         None if is_local && method_name == "peer" => Method::Reject,
+        None if ["bsd", "gss", "ident", "ldap", "oauth", "pam", "radius", "sspi"].contains(&method_name.as_str()) => {
+            return Err(RuleError::UnsupportedMethod { method_name });
+        }
         None => return Err(RuleError::InvalidMethod { method_name }),
     };
     let mut client_check = (method == Method::Certificate).then_some(ClientCheck::Full);

@@ -75,7 +75,7 @@ const BACKUP_COLUMNS = [
   [">", ({ id, held }) => h("div.actions",
     action("Verify", begin(`backups/${id}:verify`, "Verification started")),
     held ? action("Release", begin(`backups/${id}:release`, "Released")) : action("Hold", begin(`backups/${id}:hold`, "Held")),
-    !held && action("Delete", () => ask({ title: `Delete backup ${id}?`, text: "It can be brought back for seven days.", confirm: "Delete", danger: true, run: () => remove(`backups/${id}`).then(() => "Deleted") })))],
+    !held && action("Delete", () => ask({ title: `Delete backup ${id}?`, text: "It can be undeleted for seven days.", confirm: "Delete", danger: true, run: () => remove(`backups/${id}`).then(() => "Deleted") })))],
 ];
 
 export function backups() {

@@ -96,7 +96,7 @@ function restoreWindow({ earliestRestoreTime: earliest, retention }) {
   return [h("div", seconds < 120 ? "since" : `${duration(seconds)}, since`, " ", h("time", dateTime(earliest))), own];
 }
 
-/** The deleted branches and restore points that can be brought back, each with the path of its resource. */
+/** The deleted branches and restore points that can be undeleted, each with the path of its resource. */
 async function deletedOnes() {
   const of = async collection => (await call(`deleted/${collection}`)).deleted.map(one => ({ ...one, path: `deleted/${collection}/${encodeURIComponent(one.id)}` }));
   return (await Promise.all(["branches", "restorePoints"].map(of))).flat();
@@ -126,7 +126,7 @@ export function branches() {
         h("button", { onclick: () => showConnection(name) }, "Connect"),
         name !== "main" && action("Limits", () => changeLimits(branch)),
         !branch.protected && action("Restore", () => restore(known, name)),
-        name !== "main" && !branch.protected && deletion(`Delete branch ${name}?`, "Its sessions are ended. It can be brought back until it is purged.", path(name), name));
+        name !== "main" && !branch.protected && deletion(`Delete branch ${name}?`, "Its sessions are ended. It can be undeleted until it is purged.", path(name), name));
     }],
   ];
   const pointColumns = [
@@ -137,7 +137,7 @@ export function branches() {
     [">", point => h("div.actions",
       action("Branch", () => create(known, point.branch, shortName(point))),
       action(`Restore ${point.branch}`, () => restore(known, point.branch, shortName(point))),
-      deletion(`Delete restore point ${shortName(point)}?`, "It can be brought back until it is purged.", `restorePoints/${encodeURIComponent(shortName(point))}`))],
+      deletion(`Delete restore point ${shortName(point)}?`, "It can be undeleted until it is purged.", `restorePoints/${encodeURIComponent(shortName(point))}`))],
   ];
   const refresh = async () => {
     Object.assign(known, ...(await Promise.all([call("branches"), call("restorePoints")])));

@@ -25,7 +25,7 @@ export function schemaDiff() {
   const show = () => {
     if (!found) return;
     const { differences, differenceCount, base } = found;
-    if (!differenceCount) return fill(output, h("p.notice.good", `The schemas of ${base} and ${context.branch} are equal.`));
+    if (!differenceCount) return fill(output, h("p.notice.good", `This database has the same schema in ${base} and ${context.branch}.`));
     const matching = differences.filter(one => `${one.kind} ${one.object} ${one.part ?? ""}`.toLowerCase().includes(search.value.toLowerCase()));
     const objects = [...Map.groupBy(matching, one => one.object)];
     const remarks = [

@@ -50,7 +50,7 @@ pub struct BackupResource {
     pub in_use: bool,
 }
 
-/// A backup that is deleted or has expired, and can be brought back.
+/// A backup that is deleted or has expired, and can be undeleted.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = DeletedBackup)]
@@ -160,7 +160,7 @@ pub struct BackupsResource {
     pub standbys: Vec<RegionalStandby>,
     /// The backups, newest first.
     pub backups: Vec<BackupResource>,
-    /// The backups that can be brought back.
+    /// The backups that can be undeleted.
     pub deleted_backups: Vec<DeletedBackupResource>,
     /// The last job of each kind.
     pub jobs: Vec<BackupJob>,

@@ -324,7 +324,7 @@ async fn undelete_backup(admin: &Admin, id: u64) -> Result<(), BackupError> {
     admin.backups.undelete(id).await
 }
 
-/// Deletes a backup for good, also one that is deleted already, and the objects that no other backup needs.
+/// Deletes a backup permanently, also one that is deleted already, and the objects that no other backup needs.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/backups/{backup}:purge",
     params(("cluster" = String, Path), ("backup" = String, Path)), responses((status = 200), openapi::Failures))]
 async fn purge_backup(admin: &Admin, id: u64) -> Result<(), BackupError> {
@@ -354,7 +354,7 @@ async fn act_on_backup(
     Ok(json(&serde_json::Map::new()))
 }
 
-/// Deletes a backup. It can be brought back for seven days.
+/// Deletes a backup. It can be undeleted for seven days.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/backups/{backup}",
     params(("cluster" = String, Path), ("backup" = String, Path)), responses((status = 200), openapi::Failures))]
 async fn delete_backup(

@@ -324,7 +324,7 @@ pub(super) async fn restore_branch(
     Ok(json(&Restored { branch, saved: admin.show_branch(&saved, &addresses).await }))
 }
 
-/// Deletes a branch and its restore points. They can be brought back until they are purged. Its descendants keep the history that they
+/// Deletes a branch and its restore points. They can be undeleted until they are purged. Its descendants keep the history that they
 /// have inherited.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/branches/{branch}",
     params(("cluster" = String, Path), ("branch" = String, Path),

@@ -15,7 +15,7 @@ use super::query::Query;
 use super::resource::time;
 use super::{Admin, Answer, Scope, Shared, json, openapi};
 
-/// A deleted or expired branch or restore point that can be brought back.
+/// A deleted or expired branch or restore point that can be undeleted.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DeletedResource {
@@ -47,7 +47,7 @@ pub struct UndeleteRequest {
     pub new_name: Option<String>,
 }
 
-/// A branch or restore point that has been brought back.
+/// A branch or restore point that has been undeleted.
 #[derive(Serialize, Deserialize, ToSchema)]
 pub struct Undeleted {
     /// The resource's name, such as `clusters/{cluster}/branches/{branch}`.
@@ -90,7 +90,7 @@ impl Admin {
     }
 }
 
-/// Lists the deleted and expired branches or restore points that can be brought back. The collection is `branches` or `restorePoints`.
+/// Lists the deleted and expired branches or restore points that can be undeleted. The collection is `branches` or `restorePoints`.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/deleted/{collection}",
     params(("cluster" = String, Path), ("collection" = String, Path)),
     responses((status = 200, body = DeletedResources), openapi::Failures))]

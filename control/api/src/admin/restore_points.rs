@@ -99,7 +99,7 @@ pub(super) async fn create_restore_point(
     Ok(json(&RestorePoint::of(&cluster, &made, &branches)))
 }
 
-/// Deletes a restore point. It can be brought back, and keeps its history, until it is purged.
+/// Deletes a restore point. It can be undeleted, and keeps its history, until it is purged.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/restorePoints/{restorePoint}",
     params(("cluster" = String, Path), ("restorePoint" = String, Path),
         ("purge" = Option<bool>, Query, description = "Delete it permanently")),

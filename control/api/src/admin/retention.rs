@@ -59,7 +59,7 @@ pub struct RetentionPolicy {
     pub bytes: u64,
     /// The time for which history is kept, such as `604800s`.
     pub time: String,
-    /// The time for which a deleted or expired branch or restore point can be brought back.
+    /// The time for which a deleted or expired branch or restore point can be undeleted.
     pub keep_deleted: String,
     /// The source of the database's policy: `DEFAULT`, `OPTION` of a page server, or `COMMAND`.
     pub origin: String,
@@ -77,7 +77,7 @@ pub struct RetentionChange {
     pub bytes: Option<u64>,
     /// The time for which history is kept, such as `604800s`.
     pub time: Option<String>,
-    /// The time for which a deleted or expired branch or restore point can be brought back. A branch has no value of its own.
+    /// The time for which a deleted or expired branch or restore point can be undeleted. A branch has no value of its own.
     pub keep_deleted: Option<String>,
 }
 

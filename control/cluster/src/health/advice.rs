@@ -75,7 +75,7 @@ impl ProblemKind {
                 "Start a majority of the log nodes, and check their disks. Only if those are lost, run `alluvium ctl disaster-recovery`."
             }
             Self::LogNodeSilent => {
-                "Start that log node, and stop no other meanwhile. `alluvium ctl log remove` removes one for good."
+                "Start that log node, and stop no other meanwhile. `alluvium ctl log remove` removes one permanently."
             }
             Self::LogFull | Self::LogNodeFull => {
                 "Enlarge that disk. The log is trimmed once the archive and the page servers have caught up."

@@ -72,11 +72,11 @@ enum BackupCommand {
         #[arg(long, hide = true, requires = "id", num_args = 3, value_names = ["CYCLE", "FIRST", "COUNT"])]
         only_open: Vec<u64>,
     },
-    /// Deletes a backup. It can be brought back for seven days, unless it is purged.
+    /// Deletes a backup. It can be undeleted for seven days, unless it is purged.
     Delete {
         /// Backup number.
         id: u64,
-        /// Delete it for good, also if it is deleted already, and the objects that no other backup needs.
+        /// Delete it permanently, also if it is deleted already, and the objects that no other backup needs.
         #[arg(long)]
         purge: bool,
         #[command(flatten)]
@@ -111,9 +111,9 @@ impl BackupCommand {
     /// The report of a command that has changed one backup.
     fn outcome(&self) -> String {
         match self {
-            BackupCommand::Delete { id, purge: true, .. } => format!("backup {id} is deleted for good"),
+            BackupCommand::Delete { id, purge: true, .. } => format!("backup {id} is deleted permanently"),
             BackupCommand::Delete { id, .. } => {
-                format!("backup {id} is deleted, and can be brought back for seven days")
+                format!("backup {id} is deleted, and can be undeleted for seven days")
             }
             BackupCommand::Undelete { id } => format!("backup {id} is back, and is held until it is released"),
             BackupCommand::Hold { id } => format!("backup {id} is held until it is released"),
@@ -131,7 +131,7 @@ pub async fn run(
     output: Output,
 ) -> Result<(), CommandError> {
     if let BackupCommand::Delete { id, purge, consent } = arguments.command {
-        consent.confirm(&format!("Delete backup {id}{}?", if purge { " for good" } else { "" }))?;
+        consent.confirm(&format!("Delete backup {id}{}?", if purge { " permanently" } else { "" }))?;
     }
     let Some(url) = arguments.backups.url() else {
         return through_api(&arguments.command, &api.connect(servers, output).await?).await;

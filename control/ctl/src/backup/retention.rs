@@ -54,7 +54,7 @@ pub async fn change(
         output.note("No backup is older than the new retention.");
     } else {
         output.note(format!(
-            "These backups expire with the next backup, and are deleted for good {} later:",
+            "These backups expire with the next backup, and are deleted permanently {} later:",
             describe_period(RECOVERABLE_FOR)
         ));
     }

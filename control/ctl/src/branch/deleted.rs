@@ -27,7 +27,7 @@ pub const RESTORE_POINTS: Collection =
 pub struct DeleteArguments {
     /// Its name.
     name: String,
-    /// Delete it permanently, so that its space is freed and it cannot be brought back.
+    /// Delete it permanently, so that its space is freed and it cannot be undeleted.
     #[arg(long)]
     purge: bool,
     #[command(flatten)]
@@ -37,7 +37,7 @@ pub struct DeleteArguments {
 /// The commands for what has been deleted.
 #[derive(Subcommand)]
 pub enum DeletedCommand {
-    /// Lists the deleted and expired ones that can be brought back.
+    /// Lists the deleted and expired ones that can be undeleted.
     Deleted,
     /// Brings back a deleted or expired one. It has no expiry time afterwards.
     Undelete {
@@ -61,7 +61,7 @@ impl Collection {
     pub async fn delete(&self, arguments: DeleteArguments, api: &Api) -> Result<(), CommandError> {
         let Collection { path, command, noun } = self;
         let DeleteArguments { name, purge, consent } = arguments;
-        let effect = if purge { "This cannot be undone." } else { "It can be brought back until it is purged." };
+        let effect = if purge { "This cannot be undone." } else { "It can be undeleted until it is purged." };
         consent.confirm_at_terminal(&format!("Delete {noun} {name}? {effect}"))?;
         let path = format!("{path}/{}?purge={purge}", percent_encoded(&name));
         let deleted: Empty = api.call(Method::DELETE, &path, &()).await?;

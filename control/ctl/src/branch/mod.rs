@@ -205,7 +205,7 @@ pub enum BranchCommand {
         /// Branch name or number.
         name: String,
     },
-    /// Deletes a branch with its restore points. It can be brought back for some days. Its descendants are not affected.
+    /// Deletes a branch with its restore points. It can be undeleted for some days. Its descendants are not affected.
     Delete(DeleteArguments),
     #[command(flatten)]
     Deleted(DeletedCommand),

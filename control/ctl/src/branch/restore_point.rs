@@ -29,7 +29,7 @@ pub enum RestorePointCommand {
     },
     /// Lists the restore points.
     List,
-    /// Deletes a restore point. It can be brought back for some days, and keeps its history until then.
+    /// Deletes a restore point. It can be undeleted for some days, and keeps its history until then.
     Delete(DeleteArguments),
     #[command(flatten)]
     Deleted(DeletedCommand),

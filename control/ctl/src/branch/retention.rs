@@ -39,7 +39,7 @@ pub struct RetentionArguments {
     /// Give the branch the retention of the database again.
     #[arg(long, requires = "branch", conflicts_with_all = ["time", "bytes"])]
     inherit: bool,
-    /// Time for which a deleted or expired branch or restore point can be brought back, such as 7d.
+    /// Time for which a deleted or expired branch or restore point can be undeleted, such as 7d.
     #[arg(long, value_parser = size::parse_duration, conflicts_with = "branch")]
     keep_deleted: Option<Duration>,
     #[command(flatten)]
@@ -108,14 +108,17 @@ fn losses(effect: &RetentionEffect) -> Vec<String> {
 /// A field such as `604800s`, in the largest unit that gives a whole number.
 fn duration(given: &str) -> String {
     let Ok(seconds) = given.trim_end_matches('s').parse::<u64>() else { return given.to_owned() };
-    let units = [(86_400, "d"), (3_600, "h"), (60, "min")];
-    match units.into_iter().find(|(length, _)| seconds > 0 && seconds.is_multiple_of(*length)) {
-        Some((length, unit)) => format!("{}{unit}", seconds / length),
-        None => given.to_owned(),
-    }
+    let units = [(86_400, "day"), (3_600, "hour"), (60, "minute")];
+    let whole = units.into_iter().find(|(length, _)| seconds > 0 && seconds.is_multiple_of(*length));
+    let (length, unit) = whole.unwrap_or((1, "second"));
+    format!("{} {unit}{}", seconds / length, if seconds == length { "" } else { "s" })
 }
 
 fn print(policy: &RetentionPolicy) {
-    println!("history is kept for {}, and for {} of log", duration(&policy.time), output::size(policy.bytes));
-    println!("deleted branches and restore points are kept for {}", duration(&policy.keep_deleted));
+    let time = duration(&policy.time);
+    match policy.bytes {
+        0 => println!("History is kept for {time}."),
+        bytes => println!("History is kept for {time}, and for at least {} of log.", output::size(bytes)),
+    }
+    println!("Deleted branches and restore points are kept for {}.", duration(&policy.keep_deleted));
 }

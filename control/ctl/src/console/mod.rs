@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use alluvium_control::admin::{Branch, percent_encoded};
 use alluvium_control::console::{
-    DiffRequest, Endpoints, Explain, Health, Login, SchemaDiff, Session, Signal, SqlAnswer, SqlFailure, SqlRequest,
+    DiffRequest, Endpoints, Explain, Health, Login, Roles, SchemaDiff, Session, Signal, SqlAnswer, SqlFailure,
+    SqlRequest,
 };
 use alluvium_directory::record::DEAD_AFTER;
 use alluvium_process::{CommandError, command_error, size};
@@ -212,7 +213,11 @@ pub async fn run(command: ConsoleCommand, api: &Api) -> Result<(), CommandError>
             api.change(Method::DELETE, &path, &(), format!("{name} is no longer monitored")).await
         }
         ConsoleCommand::Events { count } => api.show(&format!("events?pageSize={count}"), print::events).await,
-        ConsoleCommand::Storage => api.show("storage", print::storage).await,
+        ConsoleCommand::Storage => {
+            let (storage, deleted) = futures::try_join!(api.get("storage"), api.get("deleted/branches"))?;
+            api.output.show(&storage, |storage| print::storage(storage, &deleted));
+            Ok(())
+        }
         ConsoleCommand::Connection(of) => {
             let endpoints = if of.branch == "main" {
                 api.get("endpoints").await?
@@ -269,9 +274,13 @@ async fn schema_diff(arguments: DiffArguments, api: &Api) -> Result<(), CommandE
     let DiffArguments { base, branch, login, base_password_file } = arguments;
     let base_password = read_password(base_password_file.as_deref())?;
     let body = DiffRequest { base, login: login.read()?, base_password };
-    let answer: SchemaDiff = api.call(Method::POST, &OfBranch { branch }.path("/schema:diff"), &body).await?;
+    let of = OfBranch { branch };
+    let answer: SchemaDiff = api.call(Method::POST, &of.path("/schema:diff"), &body).await?;
     check_failure(answer.failure.as_ref())?;
-    api.output.show(&answer, print::schema_diff);
+    let database = body.login.database.as_deref().unwrap_or("postgres");
+    let databases = api.get::<Roles>(&of.path("/roles")).await?.databases.into_iter();
+    let others: Vec<_> = databases.filter(|one| !one.is_template && one.name != database).map(|one| one.name).collect();
+    api.output.show(&answer, |answer| print::schema_diff(answer, database, &others));
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use alluvium_control::admin::RunningProcesses;
+use alluvium_control::admin::{DeletedResources, RunningProcesses};
 use alluvium_control::console::{
     BranchStorage, CacheTier, Charts, ClusterStorage, Endpoints, Events, Flow, Flows, Health, Insights, LoadShare,
     Plans, Roles, SchemaDiff, Sessions, ShardStorage, SqlAnswer, StatementInsight, Table, Tables,
@@ -52,14 +52,19 @@ pub fn flows(found: &Flows) {
     found.unreachable.iter().for_each(|node| eprintln!("compute {node} does not answer"));
 }
 
-pub fn storage(found: &ClusterStorage) {
+pub fn storage(found: &ClusterStorage, deleted: &DeletedResources) {
+    // A deleted branch has given up its name, and is listed by its number.
+    let name = |branch: &BranchStorage| match deleted.deleted.iter().find(|one| one.id == branch.branch) {
+        Some(one) => format!("{} (deleted)", one.former_name),
+        None => branch.branch.clone(),
+    };
     let of_branch =
-        |one: &BranchStorage| row![one.branch, size(one.present_bytes), size(one.history_bytes), size(one.own_bytes)];
+        |one: &BranchStorage| row![name(one), size(one.present_bytes), size(one.history_bytes), size(one.own_bytes)];
     table(&["branch", "present", "history", "own"], found.branches.iter().map(of_branch));
     println!();
     let of_shard = |branch: &BranchStorage, shard: &ShardStorage| {
         row![
-            branch.branch,
+            name(branch),
             shard.shard,
             shard.state,
             shard.owner,
@@ -102,18 +107,32 @@ fn unreachable(nodes: &[String]) {
 }
 
 pub fn sessions(found: &Sessions) {
-    let headings =
-        ["node", "pid", "user", "database", "client", "state", "wait", "blockedBy", "statementSeconds", "statement"];
+    let headings = [
+        "node",
+        "pid",
+        "user",
+        "database",
+        "application",
+        "client",
+        "state",
+        "wait",
+        "blockedBy",
+        "transactionSeconds",
+        "statementSeconds",
+        "statement",
+    ];
     let rows = found.sessions.iter().map(|one| {
         row![
             one.node,
             one.pid,
             one.user,
             one.database,
+            one.application,
             one.client,
             one.state,
             one.wait,
             one.blocked_by,
+            one.transaction_seconds,
             one.statement_seconds,
             one.statement
         ]
@@ -131,9 +150,13 @@ pub fn sessions(found: &Sessions) {
 }
 
 pub fn locks(found: &Sessions) {
-    let rows =
-        found.locks.iter().map(|lock| row![lock.node, lock.pid, lock.kind, lock.object, lock.mode, lock.granted]);
-    table(&["node", "pid", "kind", "object", "mode", "granted"], rows);
+    let rows = found.locks.iter().map(|lock| {
+        let session = found.sessions.iter().find(|one| one.node == lock.node && one.pid == lock.pid);
+        let application = session.map(|one| &one.application);
+        let transaction_seconds = session.and_then(|one| one.transaction_seconds);
+        row![lock.node, lock.pid, lock.kind, lock.object, lock.mode, lock.granted, application, transaction_seconds]
+    });
+    table(&["node", "pid", "kind", "object", "mode", "granted", "application", "transactionSeconds"], rows);
     unreachable(&found.unreachable);
 }
 
@@ -232,7 +255,8 @@ pub fn roles(found: &Roles) {
     println!("\nroles: {}, databases: {}", found.role_count, found.databases.len());
 }
 
-pub fn schema_diff(found: &SchemaDiff) {
+/// Prints the differences in `database`, and names the `others` that were not compared.
+pub fn schema_diff(found: &SchemaDiff, database: &str, others: &[String]) {
     for one in &found.differences {
         let part = if one.part.is_empty() { String::new() } else { format!(" {} of", one.part) };
         let title = format!("{} {}{part} {}", one.change.to_lowercase(), one.kind, one.object);
@@ -242,8 +266,16 @@ pub fn schema_diff(found: &SchemaDiff) {
         }
     }
     match found.difference_count {
-        0 => println!("The schemas are equal."),
-        count => println!("\ndifferences: {} of {count}", found.differences.len()),
+        0 => println!("The database \"{}\" has the same schema in both branches.", printable(database)),
+        1 => println!("\n1 difference"),
+        count => println!("\n{count} differences"),
+    }
+    let omitted = found.difference_count.saturating_sub(found.differences.len() as u64);
+    if omitted > 0 {
+        println!("Not shown: {omitted}.");
+    }
+    if !others.is_empty() {
+        println!("Not compared: {}. Choose one with --database.", printable(&others.join(", ")));
     }
 }
 

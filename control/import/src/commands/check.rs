@@ -120,8 +120,7 @@ impl<'a> Check<'a> {
         check.catalogs()?;
         check.tables()?;
         for table in &way_back::tables_without_equality(&mut check.source)? - &check.plan.left_out {
-            let message =
-                "has no key and a column without equality, so on the way back it is copied whole while writes pause";
+            let message = "has no key and a column without equality, so a rollback copies it whole while writes pause";
             check.add(Level::Warning, &table, message);
         }
         if options.follows_ddl {
@@ -336,8 +335,7 @@ impl<'a> Check<'a> {
             self.add(Level::Warning, &format!("publication {name}"), text);
         }
         if applies_as_importer(&mut self.source)? {
-            let text =
-                "needs `cutover --trust-role` for the way back, where DDL can run code as a superuser at the source";
+            let text = "needs `cutover --trust-role` for reverse replication, where DDL can run code as a superuser at the source";
             self.add(Level::Warning, "--follow-ddl", text);
         }
         for extension in self.source.names("SELECT extname FROM pg_extension WHERE extconfig IS NOT NULL")? {

@@ -54,7 +54,7 @@ pub fn cut_over(
             context.say("waiting for the source to follow the target");
             import.stream(Side::Target).catch_up()?;
         } else if way_back.is_some() {
-            return Err(failure("the cutover has already taken place, without a way back"));
+            return Err(failure("the cutover has already taken place, without reverse replication"));
         }
         Ok(pause)
     })
@@ -209,7 +209,7 @@ impl Import<'_> {
             self.prove_before_pause(old)?;
         }
         if let Some(route) = way_back {
-            context.say("preparing the way back");
+            context.say("preparing reverse replication");
             self.prepare_way_back(route, &streamed)?;
         }
         context.say(format!("preparing the {old}, and catching up"));
@@ -272,7 +272,7 @@ impl Import<'_> {
             ddl::require_trusted_owners(&mut self.source, &mut self.target, &self.state.plan.trusted_roles)?;
         }
         if runs_as_owner && let Some(risk) = risk_of_owners(&mut self.source, &self.state.plan.trusted_roles)? {
-            return Err(failure(format!("on the way back, {risk}")));
+            return Err(failure(format!("in reverse replication, {risk}")));
         }
         let context = self.context;
         let mut stream = self.stream(Side::Target);

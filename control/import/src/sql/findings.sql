@@ -61,7 +61,7 @@ UNION ALL SELECT 'warning', 'FUNCTION ' || p.oid::regprocedure,
             classid IN ('pg_constraint'::regclass, 'pg_class'::regclass) OR classid = 'pg_attrdef'::regclass AND objid IN (
                 SELECT d.oid FROM pg_attrdef d JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum) WHERE attgenerated <> '')))
 UNION ALL SELECT 'warning', 'DOMAIN ' || contypid::regtype,
-        'has a NOT VALID constraint; while the way back exists, an update that keeps a value that breaks it is refused'
+        'has a NOT VALID constraint; during reverse replication, an update that keeps a value that breaks it is refused'
     FROM pg_constraint WHERE contypid <> 0 AND NOT convalidated
 UNION ALL SELECT 'warning', 'locale', format(
         '%s of the C library becomes the locale of ICU, which sorts spaces and punctuation before letters instead of ignoring them', datcollate)
@@ -75,21 +75,21 @@ UNION ALL SELECT 'warning', label, 'relies on the order of ctid, which in Alluvi
         UNION ALL SELECT 'VIEW ' || oid::regclass, pg_get_viewdef(oid) FROM pg_class WHERE relkind IN ('v', 'm')
             AND oid IN (SELECT ev_class FROM pg_rewrite r JOIN pg_depend ON objid = r.oid WHERE refobjsubid = -1)) code (label, text)
     WHERE text ~* '\m(min|max)\s*\([\w."\s]*\mctid\M|\mctid\s*([<>](?!>)|between\M)|\morder\s+by\s[\w.",\s]*\mctid\M'
-UNION ALL SELECT 'warning', 'way back', 'needs a role that may create a subscription at the source'
+UNION ALL SELECT 'warning', 'reverse replication', 'needs a role that may create a subscription at the source'
     WHERE current_setting('is_superuser') = 'off'
         AND NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'pg_create_subscription' AND pg_has_role(oid, 'USAGE'))
-UNION ALL SELECT 'warning', 'way back', 'while it exists, Alluvium refuses ' || CASE
+UNION ALL SELECT 'warning', 'reverse replication', 'while it exists, Alluvium refuses ' || CASE
         WHEN encoding = 'SQL_ASCII' THEN 'a text with more bytes than its varchar(n) or char(n) allows, as the source does'
         WHEN encoding IN ('EUC_TW', 'EUC_JIS_2004') THEN 'all characters but ASCII, because it cannot convert them to ' || encoding
         ELSE format('the characters that %s lacks, as the source does', encoding) END
     FROM getdatabaseencoding() encoding WHERE encoding <> 'UTF8'
-UNION ALL SELECT 'warning', 'way back', format(
+UNION ALL SELECT 'warning', 'reverse replication', format(
         'while it exists, Alluvium refuses entries of more than 2704 bytes in B-trees such as %s, as the source does', min(c.oid::regclass::text))
     FROM pg_index JOIN relations r ON r.oid = indrelid JOIN pg_class c ON c.oid = indexrelid JOIN pg_am m ON m.oid = relam
     JOIN pg_attribute ON attrelid = c.oid WHERE amname = 'btree' AND attlen < 0 AND atttypmod NOT BETWEEN 0 AND 600 AND attstorage <> 'm'
     HAVING count(*) > 0
 -- Built-in functions have no dependencies, so they are found in the stored tree.
 UNION ALL SELECT 'warning', format('CONSTRAINT %I of %s', conname, coalesce(nullif(conrelid, 0)::regclass::text, 'DOMAIN ' || contypid::regtype)),
-        'is not immutable; the way back stops if a row no longer meets it when the source applies that row'
+        'is not immutable; reverse replication stops if a row no longer meets it when the source applies that row'
     FROM pg_constraint WHERE contype = 'c' AND oid >= 16384 AND coninhcount = 0 AND (conbin::text ~ 'SQLVALUEFUNCTION' OR EXISTS (
         SELECT FROM regexp_matches(conbin::text, ' :funcid (\d+)', 'g') call JOIN pg_proc p ON p.oid = call[1]::oid WHERE provolatile <> 'i'))

@@ -110,10 +110,7 @@ impl Catalog {
         let file = format!("{extension}.control");
         let Some(text) = self.control_text(&file).filter(|_| !extension.contains("--")) else {
             let message = format!("extension \"{extension}\" is not available");
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(
-                "See pg_available_extensions. A superuser can add an extension that is written in SQL with \
-                 alluvium_store_extension_file().",
-            ));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint_for_missing(extension)));
         };
         Control::parse(&file, text)
     }
@@ -127,4 +124,19 @@ impl Catalog {
             None => Ok(primary),
         }
     }
+}
+
+/// Returns the hint for an extension that is neither built in nor stored.
+fn hint_for_missing(extension: &str) -> String {
+    let substitute = match extension {
+        "dblink" | "postgres_fdw" => "A subscription can copy the tables of another database.",
+        "aws_s3" | "file_fdw" => "COPY can read and write a named store, as store://NAME/PATH.",
+        "pg_repack" | "pg_squeeze" => "VACUUM FULL frees space without blocking readers or writers.",
+        _ => {
+            return "See pg_available_extensions. A superuser can add an extension that is written in SQL with \
+                    alluvium_store_extension_file()."
+                .to_owned();
+        }
+    };
+    format!("This extension is written in C, and cannot be added. {substitute}")
 }

@@ -44,6 +44,10 @@ impl Session {
         match &statement.endpoint {
             CopyEndpoint::Client => {}
             CopyEndpoint::File(name) if name.starts_with(STORE_SCHEME) => url = Some(self.store_url(name, to)?),
+            CopyEndpoint::File(name) if ["s3://", "gs://", "az://"].iter().any(|scheme| name.starts_with(scheme)) => {
+                return Err(SqlError::unsupported("COPY with the URL of a bucket")
+                    .with_hint("Add the bucket with \"alluvium ctl store add\", and use store://NAME/PATH."));
+            }
             CopyEndpoint::File(_) if to => self.require_export_privilege()?,
             CopyEndpoint::File(_) | CopyEndpoint::Program(_) => {
                 return Err(SqlError::unsupported("COPY from a file or with a program on the server").with_hint(
