@@ -1,9 +1,10 @@
 //! Lookup of text search configurations, dictionaries and templates, built in or made by users.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::qualifiers::NameKind;
 use alluvium_types::functions::SessionFunction as F;
+use alluvium_types::text::ObjectName;
 use alluvium_types::text::quote_identifier;
-use alluvium_types::text::{NameKind, ObjectName};
 use alluvium_types::text_search::dictionary::Template;
 use alluvium_types::text_search::objects::{self, TextSearchKind, TextSearchObject};
 

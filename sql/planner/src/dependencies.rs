@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use alluvium_base::error::Result;
+use alluvium_base::qualifiers::NameKind;
 use alluvium_catalog::{Catalog, Oid, RelationVersion, Table};
-use alluvium_types::text::{NameKind, ObjectName};
+use alluvium_types::text::ObjectName;
 use alluvium_types::{BaseType, DataType};
 use parking_lot::Mutex;
 

@@ -2,8 +2,9 @@
 //! `obj_description` and others.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::qualifiers::NameKind;
 use alluvium_types::functions::{EvalContext, SessionFunction as F};
-use alluvium_types::text::{NameKind, ObjectName, encoding, find_object, find_type};
+use alluvium_types::text::{ObjectName, encoding, find_object, find_type};
 use alluvium_types::{BaseType, Datum};
 
 use crate::reach::{ReachesCatalog, ReachesSession};

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::qualifiers::NameKind;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::functions::{CatalogFunction as F, ValueContext};
-use alluvium_types::text::{NameKind, ObjectName};
+use alluvium_types::text::ObjectName;
 use alluvium_types::{DataType, Datum, text};
 
 use super::information_functions::Call;

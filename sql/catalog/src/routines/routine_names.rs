@@ -1,7 +1,8 @@
 //! The names of functions and operators as text: in messages, and as values of `regproc` and its kin.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_types::text::{NameKind, ObjectName, quote_identifier};
+use alluvium_base::qualifiers::NameKind;
+use alluvium_types::text::{ObjectName, quote_identifier};
 use alluvium_types::{DataType, TypeLookup};
 
 use crate::stored::Dependency;

@@ -19,9 +19,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::qualifiers::NameKind;
 use alluvium_base::store::{CatalogVersions, Direction, KeyRange, Statement};
 use alluvium_storage::TreeId;
-use alluvium_types::text::{NameKind, ObjectName, quote_identifier};
+use alluvium_types::text::{ObjectName, quote_identifier};
 use alluvium_types::text_search::objects::TextSearchObject;
 
 use self::shared_map::SharedMap;

@@ -4,8 +4,9 @@ use std::any::Any;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::qualifiers::NameKind;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::text::{NameKind, ObjectName};
+use alluvium_types::text::ObjectName;
 use alluvium_types::text_search::objects::{TextSearchKind, TextSearchObject};
 use alluvium_types::{DataType, EnumLabel, PartitionEntry, RangeTypes, RowType, TypeLookup};
 

@@ -3,10 +3,11 @@
 use std::num::{IntErrorKind, ParseIntError};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::qualifiers::NameKind;
 use alluvium_syntax::Print;
 use alluvium_syntax::ast::{Expr, Literal, TypeName};
 use alluvium_types::functions::extensions::extension_of_type;
-use alluvium_types::text::{NameKind, ObjectName};
+use alluvium_types::text::ObjectName;
 use alluvium_types::{BaseType, DataType, IntervalFields, TYPES, TypeLookup};
 
 use crate::Catalog;

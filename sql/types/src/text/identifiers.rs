@@ -6,8 +6,7 @@
 use std::fmt;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-pub use alluvium_base::qualifiers::NameKind;
-use alluvium_base::qualifiers::schema_among;
+use alluvium_base::qualifiers::{NameKind, schema_among};
 
 use super::{is_blank, truncate_name};
 use crate::TypeLookup;

@@ -27,7 +27,7 @@ pub use bytea::{format_hex, parse_bytea};
 pub use digits::put_integer;
 pub use floats::{format_float4, format_float8};
 pub(crate) use identifiers::split_outside_quotes;
-pub use identifiers::{NameKind, ObjectName, quoted_identifier, split_identifiers, split_qualified_name};
+pub use identifiers::{ObjectName, quoted_identifier, split_identifiers, split_qualified_name};
 pub use names::{find_object, find_type, format_type_oid, quote_identifier, type_by_name, type_of_oid};
 pub use numbers::{parse_float4, parse_float8, parse_integer};
 pub(crate) use numbers::{parse_oid, parse_unsigned};

@@ -3,8 +3,9 @@
 use std::fmt::Write;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::qualifiers::NameKind;
 
-use super::identifiers::{NameKind, ObjectName, split_qualified_name, split_signature, unqualified_name};
+use super::identifiers::{ObjectName, split_qualified_name, split_signature, unqualified_name};
 use super::is_blank;
 use super::keywords::{KeywordKind, keyword_kind};
 use super::numbers::parse_oid;

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::qualifiers::NameKind;
 use serde::{Deserialize, Serialize};
 
 use super::dictionary::{Dictionary, LANGUAGES, Template, stop_words};
 use super::parser::{TOKEN_TYPES, TokenType as T};
 use crate::functions::system::information::BOOTSTRAP_ROLE_OID;
 use crate::functions::{ValueContext, ValueSetting};
-use crate::text::{NameKind, ObjectName, quote_identifier, split_qualified_name};
+use crate::text::{ObjectName, quote_identifier, split_qualified_name};
 
 /// `pg_ts_parser.oid` of `default`, the only parser.
 pub const PARSER_OID: u32 = 3722;

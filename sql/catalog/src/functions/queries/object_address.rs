@@ -1,9 +1,10 @@
 //! `pg_get_object_address` and `pg_get_acl`: the address of a named object, and the privileges at an address.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::qualifiers::NameKind;
 use alluvium_types::functions::FunctionRows;
 use alluvium_types::functions::framework::define::{array, int4, oid, string};
-use alluvium_types::text::{NameKind, ObjectName, parse, quote_identifier};
+use alluvium_types::text::{ObjectName, parse, quote_identifier};
 use alluvium_types::{BaseType, DataType as T, Datum, Row};
 
 use super::view_query::{lookup, select};
