@@ -181,6 +181,7 @@ SLOW_FUZZ_TARGETS = "test(/^fuzz::(copy|wire|xml|pgp|parquet)$/)"
 SUITES = {
     "sim-storage": combined(
         simulation(400),
+        simulation(1000, "--failed-syncs"),
         simulation(300, "--restore"),
         simulation(20, "--ageing"),
         simulation(60, "--zones"),

@@ -102,8 +102,7 @@ fn branch_computes_start_take_over_and_stop() {
 /// A process that is restarted after a failed sync can read bytes that are not durable.
 #[test]
 fn failed_syncs_lose_nothing() {
-    let seeds = size(20, 1_000).to_string();
-    let (holds, report, failures) = simulate(&["--failed-syncs", "--seeds", &seeds, "--jobs", "2"]);
+    let (holds, report, failures) = simulate(&["--failed-syncs", "--seeds", "20", "--jobs", "2"]);
     assert!(holds, "{report}\n{failures}");
 }
 
