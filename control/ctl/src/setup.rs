@@ -53,7 +53,7 @@ pub struct PrepareArguments {
     #[arg(long)]
     accounts: Option<PathBuf>,
 
-    /// With --accounts or --policy: the backup store, which page servers may read.
+    /// With --accounts or --policy: the backup store, which `control` may write and page servers may read.
     #[arg(long, env = "ALLUVIUM_BACKUP_TO")]
     backup_to: Option<String>,
 

@@ -76,11 +76,28 @@ fn resources(url: &str) -> Option<(String, String)> {
     Some((format!("arn:aws:s3:::{}", path.split('/').next()?), format!("arn:aws:s3:::{path}/")))
 }
 
-/// The IAM policy of a tier for the database at `store`, whose backups are at `backups`.
+const WRITE: [&str; 4] = ["s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload"];
+
+fn allow(actions: &[&str], resources: Vec<String>) -> Value {
+    json!({ "Effect": "Allow", "Action": actions, "Resource": resources })
+}
+
+fn document(statements: Vec<Value>) -> Value {
+    json!({ "Version": "2012-10-17", "Statement": statements })
+}
+
+/// The policy of `control`, whose backups and restores read and write whole stores. Each is given as by [`resources`].
+fn control_policy(stores: impl Iterator<Item = (String, String)>) -> Value {
+    let (buckets, objects) = stores.map(|(bucket, prefix)| (bucket, format!("{prefix}*"))).unzip();
+    document(vec![allow(&["s3:ListBucket", "s3:CreateBucket"], buckets), allow(&WRITE, objects)])
+}
+
+/// The IAM policy of a tier for the database at `store`, whose backups are at `backups`. It names no other store.
 pub fn policy(tier: &str, store: &str, backups: Option<&str>) -> Result<Value, CommandError> {
-    let allow = |actions: &[&str], resources: Vec<String>| json!({ "Effect": "Allow", "Action": actions, "Resource": resources });
-    let document = |statements: Vec<Value>| json!({ "Version": "2012-10-17", "Statement": statements });
-    const WRITE: [&str; 4] = ["s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload"];
+    // In a policy, these characters would stand for the names of other buckets.
+    if let Some(url) = backups.into_iter().chain([store]).find(|url| url.contains(['*', '?', '$'])) {
+        return Err(command_error!("{url} cannot be named in a policy, because it contains *, ? or $"));
+    }
     let (bucket, prefix) = resources(store).with_context(|| format!("{store} is not an s3:// URL"))?;
     let (read, written) = match tier {
         "log" => ("keys/* identity/*", "probe/* log/*"),
@@ -89,11 +106,7 @@ pub fn policy(tier: &str, store: &str, backups: Option<&str>) -> Result<Value, C
             "keys/* identity/*",
             "probe/* branches/*/columns/* branches/*/columns-* branches/*/pages-in-use/* exports/*",
         ),
-        // Backups and restores go to any bucket that the operator names.
-        _ => {
-            let actions = [&WRITE[..], &["s3:ListBucket", "s3:CreateBucket"]].concat();
-            return Ok(document(vec![allow(&actions, vec!["arn:aws:s3:::*".to_owned()])]));
-        }
+        _ => return Ok(control_policy([(bucket, prefix)].into_iter().chain(backups.and_then(resources)))),
     };
     let objects = |patterns: &str| patterns.split(' ').map(|pattern| format!("{prefix}{pattern}")).collect::<Vec<_>>();
     let mut buckets = vec![bucket];
@@ -120,7 +133,11 @@ pub async fn create(store: &StoreArguments, directory: &Path, backups: Option<&s
         let admin = StoreAdmin::new(store)?;
         let name = account_name(tier);
         let user = json!({ "secretKey": secret, "status": "enabled" }).to_string();
-        let policy = policy(tier, &store.store, backups)?.to_string();
+        let policy = match tier {
+            // Generated accounts exist only in the bundled store, all of whose buckets are the cluster's.
+            "control" => control_policy(resources("s3://*").into_iter()).to_string(),
+            _ => policy(tier, &store.store, backups)?.to_string(),
+        };
         admin.put("add-canned-policy", &format!("name={name}"), policy.into_bytes()).await?;
         admin.put("add-user", &format!("accessKey={name}"), admin.sealed(user.as_bytes())).await?;
         let attachment = format!("isGroup=false&policyName={name}&userOrGroup={name}");
@@ -259,7 +276,8 @@ mod tests {
             ("bucket/database/branches/9/pages-in-use/primary", "pages compute control", "pages compute control"),
             ("bucket/database/log/recovery", "log pages control", "log control"),
             ("bucket/database/keys/ring", "log pages compute control", "control"),
-            ("bucket/other/log/recovery", "control", "control"),
+            ("bucket/database2/log/recovery", "", ""),
+            ("payroll/2026.csv", "", ""),
             ("backups/backup/catalog", "pages control", "control"),
         ] {
             assert_eq!(allowed("s3:GetObject", object), readers, "{object}");
