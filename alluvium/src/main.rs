@@ -80,6 +80,15 @@ fn print_completions(shell: clap_complete::Shell) -> Result<(), CommandError> {
     std::io::stdout().write_all(&script).context("cannot write the shell completion script")
 }
 
+/// Whether a subcommand may write data or secrets. The others run a user's command, which must get the user's umask, or write
+/// only reports.
+fn writes_private_files(matches: &clap::ArgMatches) -> bool {
+    match matches.subcommand() {
+        Some(("ctl", ctl)) => !matches!(ctl.subcommand_name(), Some("import" | "export")),
+        other => !matches!(other, Some(("run" | "bench", _))),
+    }
+}
+
 fn main() -> ExitCode {
     let is_temporary = temporary_options::is_requested();
     if is_temporary {
@@ -88,6 +97,9 @@ fn main() -> ExitCode {
     }
     let matches = command().get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if writes_private_files(&matches) {
+        alluvium_process::privacy::keep_files_private();
+    }
     // A temporary server shares the terminal with the tests, so it logs as little as a client does.
     let is_server =
         !is_temporary && !matches!(arguments.command, Command::Run(_) | Command::Ctl(_) | Command::Completions { .. });

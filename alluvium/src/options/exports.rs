@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use alluvium_process::directory::create_private;
 use alluvium_process::{CommandError, Context, command_error};
 use clap::{ArgMatches, Args};
 
@@ -9,7 +10,7 @@ use clap::{ArgMatches, Args};
 #[derive(Args)]
 pub struct ExportArguments {
     /// Directory in which COPY TO may write files; without it, SQL writes no file on this machine. It must be apart from all other
-    /// files and directories of the process.
+    /// files and directories of the process, and is closed to other users.
     #[arg(long, env = "ALLUVIUM_EXPORT_DIR")]
     export_dir: Option<PathBuf>,
 }
@@ -17,9 +18,10 @@ pub struct ExportArguments {
 const OWN_ID: &str = "export_dir";
 
 impl ExportArguments {
-    /// The directory as an absolute path.
+    /// Closes the directory to other users, and returns it as an absolute path.
     pub fn directory(&self) -> Result<Option<PathBuf>, CommandError> {
-        self.export_dir.as_ref().map(std::path::absolute).transpose().context("--export-dir")
+        let open = |path: &Path| create_private(path).and_then(|()| std::path::absolute(path));
+        self.export_dir.as_deref().map(open).transpose().context("--export-dir")
     }
 }
 

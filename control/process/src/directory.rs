@@ -1,4 +1,4 @@
-//! The data directory: made when missing, owned by one process at a time.
+//! The data directory: made when missing, private to its user, and owned by one process at a time.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::Write;
@@ -16,7 +16,7 @@ impl DataDirectory {
     /// Creates the directory if need be and locks it.
     pub fn open(path: &Path) -> Result<Self, CommandError> {
         let shown = path.display();
-        std::fs::create_dir_all(path).with_context(|| format!("cannot create data directory {shown}"))?;
+        create_private(path).with_context(|| format!("cannot create data directory {shown}"))?;
         let lock_path = path.join("LOCK");
         let mut lock = OpenOptions::new()
             .create(true)
@@ -50,7 +50,7 @@ impl DataDirectory {
     /// Returns a subdirectory, which is created if it is missing.
     pub fn sub(&self, name: &str) -> Result<PathBuf, CommandError> {
         let path = self.path.join(name);
-        std::fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
+        create_private(&path).with_context(|| format!("cannot create {}", path.display()))?;
         std::path::absolute(&path).with_context(|| format!("cannot resolve {}", path.display()))
     }
 
@@ -66,4 +66,11 @@ impl DataDirectory {
         }
         Ok(path)
     }
+}
+
+/// Creates a directory if it is missing, and closes it to other users. The root of a volume may have to stay open, which is why
+/// each subdirectory is closed too.
+pub fn create_private(path: &Path) -> std::io::Result<()> {
+    std::fs::create_dir_all(path)?;
+    alluvium_objects::make_private(path).map(drop)
 }

@@ -12,6 +12,7 @@ pub mod http;
 pub mod load;
 pub mod local_pages;
 pub mod memory;
+pub mod privacy;
 pub mod reload;
 pub mod server_log;
 pub mod shell;

@@ -251,6 +251,10 @@ impl Drop for Staged {
 fn recover(directory: &FsPath, syncs: &Syncs) -> std::io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
+        // At the root of a volume, this directory is the file system's, and only root may read it.
+        if entry.file_name() == "lost+found" {
+            continue;
+        }
         if entry.file_type()?.is_dir() {
             match recover(&entry.path(), syncs) {
                 // Another process has just removed the directories of a deleted branch.
@@ -299,6 +303,7 @@ impl DurableLocal {
     pub(super) fn open_with(root: &FsPath, sync: Sync) -> Result<DurableLocal> {
         let syncs = Arc::new(Syncs { sync, failed: OnceLock::new() });
         create_directories(root, &syncs).map_err(failed)?;
+        crate::private_directory::make_store_private(root).map_err(failed)?;
         let root = Root::open(root.canonicalize().map_err(failed)?).map_err(failed)?;
         recover(&root.path, &syncs).map_err(failed)?;
         let files = Arc::new(LocalFileSystem::new_with_prefix(&root.path)?);

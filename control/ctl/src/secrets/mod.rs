@@ -205,6 +205,12 @@ impl Files {
         let copy = |audience: &str, copy: &str, name: &str| {
             let path = root.join(audience).join(copy);
             let failed = |error| command_error!("{}: {error}", path.display());
+            let directory = root.join(audience);
+            if !directory.exists() {
+                std::fs::create_dir_all(&directory).map_err(failed)?;
+                // A container of another user may mount it. Each file has its own mode.
+                std::fs::set_permissions(&directory, std::fs::Permissions::from_mode(0o755)).map_err(failed)?;
+            }
             std::fs::create_dir_all(path.parent().expect("it is below the root")).map_err(failed)?;
             replace(&path, &self.read(name)?)?;
             // Containers of other users verify certificates too.
