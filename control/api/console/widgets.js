@@ -103,33 +103,53 @@ export function toast(text) {
 
 /**
  * A modal dialog. `run` is called when it is confirmed; an error keeps it open, and a text that it returns is shown.
+ * The server may carry a request out although its sender has left, so the dialog cannot be cancelled while `run` runs.
  * A dialog with `danger` has the focus on Cancel. With `typeToConfirm` that text must be typed first.
  */
 export function ask({ title, text, fields = [], confirm, danger, typeToConfirm, run }) {
   const problem = h("p.problem", { role: "alert" });
   const submit = confirm && h(danger ? "button.danger" : "button.primary", { disabled: Boolean(typeToConfirm) }, confirm);
-  const typed = typeToConfirm && h("input", { name: "confirm", autocomplete: "off", oninput: () => (submit.disabled = typed.value !== typeToConfirm) });
+  const typed = typeToConfirm && h("input", { name: "confirm", autocomplete: "off", oninput: () => setRunning(isRunning) });
   const cancel = h("button", { type: "button", autofocus: danger && !typed, onclick: () => dialog.close() }, confirm ? "Cancel" : "Close");
+  let isRunning = false;
+  const setRunning = (/** @type {boolean} */ value) => {
+    isRunning = value;
+    cancel.disabled = value;
+    submit.disabled = value || Boolean(typed && typed.value !== typeToConfirm);
+    dialog.setAttribute("closedby", value ? "none" : "closerequest");
+    dialog.ariaBusy = String(value);
+  };
   const onsubmit = async event => {
     event.preventDefault();
-    submit.disabled = true;
+    if (!submit || submit.disabled || !dialog.open) return;
+    setRunning(true);
     try {
       const done = await run();
+      setRunning(false);
       dialog.close();
       if (done) toast(done);
     } catch (error) {
       fill(problem, error.message);
-      submit.disabled = false;
+      setRunning(false);
     }
   };
+  // The browser's Back button can change the branch on which `run` would act.
+  const leave = () => isRunning || dialog.close();
+  addEventListener("hashchange", leave);
+  const oncancel = (/** @type {Event} */ event) => {
+    if (isRunning) event.preventDefault();
+  };
   const onclose = () => {
+    // A browser without `closedby` closes a dialog at the second Escape in any case.
+    if (isRunning) return dialog.showModal();
+    removeEventListener("hashchange", leave);
     dialog.remove();
     // The focus has returned to a button, where it would keep its table from being refreshed.
     document.activeElement?.blur();
     dispatchEvent(new Event("refresh"));
   };
   const body = [h("h2", title), text && h("p", text), fields, typed && field(`Type ${typeToConfirm} to confirm`, typed), problem];
-  const dialog = h("dialog", { onclose }, h("form", { onsubmit }, body, h("footer", cancel, submit)));
+  const dialog = h("dialog", { oncancel, onclose }, h("form", { onsubmit }, body, h("footer", cancel, submit)));
   document.body.append(dialog);
   dialog.showModal();
 }

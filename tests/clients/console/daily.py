@@ -85,7 +85,14 @@ def roles(browser):
     browser.click("Drop database", DIALOG)
     browser.until("the end of the database", lambda: MARKUP not in browser.text("main table a"))
     browser.click("Drop", row)
+    # The request waits until the test lets it go. Meanwhile, nothing may close the dialog.
+    browser.evaluate("void (window.send = fetch, window.fetch = (url, options) => url.endsWith(':drop') ? "
+                     "new Promise(go => (window.go = go)).then(() => send(url, options)) : send(url, options))")
     browser.click("Drop role", DIALOG)
+    escape = [{"type": kind, "value": "\ue00c"} for kind in ("keyDown", "keyUp")]
+    browser.command("/actions", {"actions": [{"type": "key", "id": "keyboard", "actions": escape * 2}]})
+    assert browser.evaluate("[...document.querySelectorAll('dialog[open] footer button')].map(one => one.disabled)") == [True, True]
+    browser.evaluate("void (window.fetch = send, go())")
     browser.until("the end of the role", lambda: name not in browser.text("main table"))
 
 
