@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use tokio_postgres::Client;
 
 use crate::harness::raw::{Raw, frame, startup};
-use crate::harness::tools::{peak_bytes, resident_bytes, setting};
-use crate::harness::{Program, connect, state};
+use crate::harness::tools::{peak_bytes, psql_text, resident_bytes, setting};
+use crate::harness::{Program, connect, state, wait_for};
 
 /// Waits until a lock on the table can be had at once; asserts that it takes no longer than the limit.
 async fn lock_is_free_within(client: &Client, limit: Duration, what: &str) {
@@ -57,6 +57,61 @@ async fn a_client_that_vanishes_is_noticed_within_a_second() {
     assert_eq!(row.get::<_, &str>(0), "x", "what was not committed is gone");
     assert_eq!(program.check(), "");
     program.stop();
+}
+
+#[test]
+fn a_client_that_leaves_loses_no_write_that_could_commit() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let ask = |sql: &str| psql_text(program.address, &["-Atq", "-c", sql], "").trim().to_owned();
+    ask("CREATE TABLE t (n int); CREATE FUNCTION put(n int) RETURNS void LANGUAGE sql AS 'INSERT INTO t VALUES (n)'");
+    let holder = {
+        let mut raw = Raw::ready(&program);
+        raw.message(b'Q', b"SELECT pg_advisory_lock(1)\0");
+        raw.read_until(b'Z');
+        raw
+    };
+    const WAIT: &str = "pg_advisory_xact_lock_shared(1)";
+    let query = |text: String| frame(b'Q', format!("{text}\0").as_bytes());
+    let insert = |n: u32| format!("INSERT INTO t SELECT {n} FROM {WAIT}");
+    let execute = |n: u32| {
+        [frame(b'P', format!("\0{}\0\0\0", insert(n)).as_bytes()), frame(b'B', &[0; 8]), frame(b'E', &[0; 5])].concat()
+    };
+    let waiting = |count: usize| {
+        let sessions = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
+        wait_for("the sessions that wait", || ask(sessions) == count.to_string());
+    };
+    let terminate = frame(b'X', b"");
+    let large = query("SELECT repeat('x', 100) FROM generate_series(1, 20000)".to_owned());
+    // Each client sends its second part while the first one waits. The last four are cancelled.
+    let clients = [
+        (query(insert(1)), terminate.clone()),
+        (query(insert(2)), Vec::new()),
+        (execute(3), frame(b'S', b"")),
+        (query(format!("BEGIN; {}", insert(4))), query("COMMIT".to_owned())),
+        (query(format!("BEGIN; {}; COMMIT", insert(5))), Vec::new()),
+        (query(format!("SELECT put(6) FROM {WAIT}")), Vec::new()),
+        (query(format!("SELECT put(7); SELECT {WAIT}")), Vec::new()),
+        (query(format!("SELECT {WAIT}")), [large, query(insert(8)), terminate.clone()].concat()),
+        (query(format!("SELECT {WAIT}")), terminate),
+        (query(format!("SELECT {WAIT}")), Vec::new()),
+        (query(format!("BEGIN; {}", insert(0))), Vec::new()),
+        (execute(0), frame(b'H', b"")),
+        (query(format!("SET client_connection_check_interval = 100; {}", insert(0))), Vec::new()),
+    ];
+    let count = clients.len();
+    let clients = clients.map(|(first, second)| {
+        let mut raw = Raw::ready(&program);
+        raw.send(&first);
+        (raw, second)
+    });
+    waiting(count);
+    for (mut raw, second) in clients {
+        raw.send(&second);
+    }
+    waiting(count - 4);
+    drop(holder);
+    wait_for("the writes", || ask("SELECT array_agg(n ORDER BY n) FROM t") == "{1,2,3,4,5,6,7,8}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

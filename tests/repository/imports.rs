@@ -45,6 +45,7 @@ const MODULE_ORDERS: &[(&str, &[&str])] = &[
             "backend",
             "rows",
             "logins",
+            "departure",
             "client_gone",
             "watchdog",
             "placement",

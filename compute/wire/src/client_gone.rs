@@ -5,11 +5,11 @@
 //! are running something, four times a second. One system call examines all of them, and
 //! unread input before the end of the stream does not hide it.
 //!
-//! A client that closes only its sending side while it awaits an answer counts as gone, as with Postgres'
-//! `client_connection_check_interval`.
+//! A client that closes only its sending side while it awaits an answer counts as gone. `departure.rs` decides whether the
+//! statement of such a client is cancelled.
 
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use alluvium_base::interrupt::Wait;
@@ -32,6 +32,8 @@ pub(super) fn pause(usual: Duration, sessions: usize) -> Duration {
 pub(super) struct Watched {
     pub(super) link: Link,
     pub(super) interrupt: Arc<Interrupt>,
+    /// Tells whether the statement is to be cancelled now that its client has gone. The connection sets it.
+    pub(super) is_abandoned: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     /// [`IDLE`], or the kind of thread on which the session is running work. A running session does not read its
     /// socket.
     state: AtomicU8,
@@ -87,7 +89,7 @@ pub(super) struct Watchers {
 impl Watchers {
     /// Watches a session until the returned value is dropped.
     pub(super) fn add(&self, link: Link, interrupt: Arc<Interrupt>) -> Arc<Watched> {
-        let watched = Arc::new(Watched { link, interrupt, state: AtomicU8::new(IDLE) });
+        let watched = Arc::new(Watched { link, interrupt, is_abandoned: OnceLock::new(), state: AtomicU8::new(IDLE) });
         self.sessions.lock().push(Arc::downgrade(&watched));
         watched
     }
@@ -107,7 +109,9 @@ impl Watchers {
             running.retain(|session| session.is_running());
             let are_closed = Socket::are_closed(running.iter().map(|session| session.link.socket()));
             for (session, is_closed) in running.iter().zip(are_closed) {
-                if is_closed || session.link.is_given_up() {
+                if (is_closed || session.link.is_given_up())
+                    && session.is_abandoned.get().is_some_and(|decide| decide())
+                {
                     session.interrupt.raise(InterruptReason::ClientGone);
                 }
             }

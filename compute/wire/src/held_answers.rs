@@ -16,12 +16,13 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use alluvium_base::error::SqlError;
-use alluvium_session::SessionContext;
+use alluvium_session::{CommitProspect, SessionContext};
 use alluvium_types::text::encoding::Encoding;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::backend;
+use super::departure::{Departure, Sequel};
 use super::gateway::journal::OutputSource;
 use super::gateway::transcript::Transcript;
 use super::limits::OUTPUT_FLUSH_BYTES;
@@ -46,7 +47,7 @@ struct State<S> {
     is_holding: bool,
     /// Whether a task is retrying to send the buffered responses.
     is_retrying: bool,
-    /// The waker of the connection's last write that had to wait. The stream keeps only one, so a release polls with this one.
+    /// The waker of the connection's last read or write that had to wait. The stream keeps only one, so a release polls with this one.
     waker: Waker,
     /// The client's encoding, while the connection has lent its output.
     running: Option<Encoding>,
@@ -55,6 +56,9 @@ struct State<S> {
     lent: Vec<u8>,
     /// The recent output, if the peer is a gateway. It records bytes when this stream takes them.
     transcript: Option<Transcript>,
+    departure: Departure,
+    /// The kind of the error with which the stream has refused output, because its client has gone.
+    refused: Option<io::ErrorKind>,
 }
 
 fn record(transcript: &mut Option<Transcript>, bytes: &[u8]) {
@@ -63,15 +67,42 @@ fn record(transcript: &mut Option<Transcript>, bytes: &[u8]) {
     }
 }
 
-impl<S: AsyncWrite + Unpin> State<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> State<S> {
+    /// Runs an operation that sends output. If the client has gone, and a write may still commit, the output is dropped and the
+    /// result is `dropped`.
+    #[inline]
+    fn poll_send<T>(
+        &mut self,
+        task: &mut Context<'_>,
+        dropped: T,
+        send: impl FnOnce(&mut Self, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, TimedOut};
+        let refused = match self.refused {
+            Some(refused) => refused,
+            None => match ready!(send(self, task)) {
+                Err(error) if matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | TimedOut) => {
+                    *self.refused.insert(error.kind())
+                }
+                outcome => return Poll::Ready(outcome),
+            },
+        };
+        let sequel = ready!(self.departure.poll_sequel(&mut self.stream, task));
+        Poll::Ready(if sequel.may_commit(self.session.commit_prospect()) { Ok(dropped) } else { Err(refused.into()) })
+    }
+
     fn poll_flush(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.written_bytes < self.held.len() {
-            match ready!(Pin::new(&mut self.stream).poll_write(task, &self.held[self.written_bytes..]))? {
+            let left_bytes = self.held.len() - self.written_bytes;
+            let written = self.poll_send(task, left_bytes, |state, task| {
+                Pin::new(&mut state.stream).poll_write(task, &state.held[state.written_bytes..])
+            });
+            match ready!(written)? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => self.written_bytes += written,
             }
         }
-        ready!(Pin::new(&mut self.stream).poll_flush(task))?;
+        ready!(self.poll_send(task, (), |state, task| Pin::new(&mut state.stream).poll_flush(task)))?;
         self.held = Vec::new();
         self.written_bytes = 0;
         self.is_holding = false;
@@ -124,7 +155,7 @@ impl<S: AsyncWrite + Unpin> State<S> {
         true
     }
 
-    /// Forwards the result of a write that the connection itself has polled.
+    /// Forwards the result of a read or a write that the connection itself has polled.
     fn polled<T>(&mut self, outcome: Poll<T>, task: &Context<'_>) -> Poll<T> {
         if outcome.is_pending() {
             self.waker.clone_from(task.waker());
@@ -133,7 +164,7 @@ impl<S: AsyncWrite + Unpin> State<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
     /// Takes over the stream to the client of a session.
     pub fn new(stream: S, session: Arc<SessionContext>) -> Self {
         let state = State {
@@ -148,6 +179,8 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
             running: None,
             lent: Vec::new(),
             transcript: None,
+            departure: Departure::default(),
+            refused: None,
         };
         Self(Arc::new(Mutex::new(state)))
     }
@@ -227,6 +260,49 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
         self.0.lock().transcript.as_ref().map(Transcript::end)
     }
 
+    /// Notes that a message begins, which is followed by `buffered` in the connection's input.
+    #[inline]
+    pub(crate) fn begin_message(&self, buffered: Sequel, prospect: CommitProspect) {
+        let mut state = self.0.lock();
+        state.session.set_commit_prospect(prospect);
+        state.departure.buffered = buffered;
+        state.departure.has_script = false;
+    }
+
+    /// Notes that a statement of a Query message begins.
+    pub(crate) fn begin_scripted(&self, is_last: bool) {
+        let mut state = self.0.lock();
+        state.session.set_commit_prospect(CommitProspect::AtAnyTime);
+        state.departure.buffered.has_sync = true;
+        state.departure.has_script = !is_last;
+    }
+
+    /// Whether the client is known to have gone, so that it may not have read the output.
+    pub(crate) fn has_client_left(&self) -> bool {
+        self.0.lock().departure.has_left
+    }
+
+    /// A function that tells whether the running statement is to be cancelled, once its client has gone. `may_stay_open` says that
+    /// the stream need not end then, as that of an HTTP server.
+    pub(crate) fn abandonment(&self, may_stay_open: bool) -> Box<dyn Fn() -> bool + Send + Sync> {
+        let shared = Arc::downgrade(&self.0);
+        Box::new(move || {
+            let Some(stream) = shared.upgrade() else { return false };
+            // The session may lock the stream while it has locked its settings, so the opposite order could deadlock.
+            let session = stream.lock().session.clone();
+            if session.settings().raw("client_connection_check_interval") != "0" {
+                return true;
+            }
+            let state = &mut *stream.lock();
+            let waker = state.waker.clone();
+            let sequel = match state.departure.poll_sequel(&mut state.stream, &mut Context::from_waker(&waker)) {
+                Poll::Ready(sequel) => Some(sequel),
+                Poll::Pending => state.departure.stalled_sequel().filter(|_| may_stay_open),
+            };
+            sequel.is_some_and(|sequel| !sequel.has_terminate && !sequel.may_commit(session.commit_prospect()))
+        })
+    }
+
     /// Whether answers wait for a flush or a release.
     pub fn is_holding(&self) -> bool {
         self.0.lock().is_holding
@@ -260,13 +336,15 @@ impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for BufferedResponses<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for BufferedResponses<S> {
     fn poll_read(self: Pin<&mut Self>, task: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0.lock().stream).poll_read(task, buffer)
+        let state = &mut *self.0.lock();
+        let read = state.departure.poll_read(&mut state.stream, task, buffer);
+        state.polled(read, task)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for BufferedResponses<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for BufferedResponses<S> {
     fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let state = &mut *self.0.lock();
         let may_answer = state.poll_may_answer(task);
@@ -281,7 +359,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for BufferedResponses<S> {
             let flushed = state.poll_flush(task);
             ready!(state.polled(flushed, task))?;
         }
-        let written = Pin::new(&mut state.stream).poll_write(task, bytes);
+        let written =
+            state.poll_send(task, bytes.len(), |state, task| Pin::new(&mut state.stream).poll_write(task, bytes));
         if let Poll::Ready(Ok(taken)) = written {
             record(&mut state.transcript, &bytes[..taken]);
         }

@@ -34,6 +34,7 @@ mod branches;
 mod client_gone;
 mod config;
 mod connection;
+mod departure;
 mod frontend;
 pub mod gateway;
 mod held_answers;

@@ -102,6 +102,7 @@ pub use context::host::{AccessFile, NamedStores, PoolCall, PrimaryLink, ReadPool
 pub use context::lifecycle::Savepoint;
 pub use context::mobility::effects::Effect;
 pub use context::mobility::{CommitKind, MAX_STATE_BYTES, ReceiptWriter, Repetition, StateChanges};
+pub use context::prospect::CommitProspect;
 pub use context::server::Server;
 pub use context::service::{
     DdlCall, EarlyExecution, Registry, Service, ServiceCall, ServiceWorker, SessionExtension, TransactionExtension,

@@ -32,7 +32,6 @@ pub const ACCEPTED: &[Definition] = &[
     of_server(accepted("checkpoint_flush_after", integer(0, 256, Unit::Pages), "32")),
     of_server(accepted("checkpoint_timeout", integer(30, 86_400, Unit::Seconds), "300")),
     of_server(accepted("checkpoint_warning", integer(0, MAX_INTEGER, Unit::Seconds), "30")),
-    accepted("client_connection_check_interval", integer(0, MAX_INTEGER, Unit::Milliseconds), "0"),
     superuser(accepted("commit_delay", integer(0, 100_000, Unit::None), "0")),
     accepted("commit_siblings", integer(0, 1_000, Unit::None), "5"),
     accepted("constraint_exclusion", Kind::Enum(&["partition", "on", "off"]), "partition"),

@@ -238,6 +238,10 @@ const OWN: &[Definition] = &[
     )),
     user("bytea_output", Kind::Enum(&["escape", "hex"]), "hex", "Output format of bytea."),
     user("check_function_bodies", Kind::Bool, "on", "Whether the body of a routine is checked when it is created."),
+    timeout(
+        "client_connection_check_interval",
+        "With any value but 0, a statement whose client has left is cancelled even if it could commit. The interval is fixed.",
+    ),
     reported(user("client_encoding", Kind::Encoding, "UTF8", "Encoding of the client.")),
     user(
         "client_min_messages",
@@ -481,6 +485,7 @@ const UNREAD_BY_PLANNING: &[&str] = &[
     "alluvium.replica_reads",
     TRUSTED_EXTENSIONS,
     "application_name",
+    "client_connection_check_interval",
     "client_min_messages",
     "deadlock_timeout",
     "default_transaction_deferrable",

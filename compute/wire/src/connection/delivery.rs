@@ -37,7 +37,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     }
 
     fn is_delivered(&self) -> bool {
-        let is_written = self.output.is_empty() && !self.stream.is_holding();
+        let is_written = self.output.is_empty() && !self.stream.is_holding() && !self.stream.has_client_left();
         is_written && self.stream.transcript_end().is_none_or(|end| end <= self.delivery.acknowledged)
     }
 

@@ -37,7 +37,7 @@ use alluvium_monitoring::activity::ActivityState;
 use alluvium_protocol::frame::Malformed;
 use alluvium_protocol::gateway::Report;
 use alluvium_protocol::keepalive::Keepalive;
-use alluvium_session::{Fetched, Request, SchedulingClass, Session, Severity, TransactionStatus};
+use alluvium_session::{CommitProspect, Fetched, Request, SchedulingClass, Session, Severity, TransactionStatus};
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::MAX_ROW_BYTES;
 use alluvium_types::text::encoding::Encoding;
@@ -50,6 +50,7 @@ use self::attached::Attachment;
 use self::delivery::Delivery;
 use self::timeouts::Timer;
 use super::client_gone::Watched;
+use super::departure::Sequel;
 use super::frontend::{self, Bind, Frontend, Target};
 use super::gateway::journal::LastCommit;
 use super::held_answers::BufferedResponses;
@@ -127,6 +128,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         interrupt.set_idle_waker(Box::new(move || notify.notify_one()));
         Timer::provide_for_transactions(session.context());
         let stream = BufferedResponses::new(stream, session.context().clone());
+        if let Some(watched) = &watched {
+            watched.is_abandoned.get_or_init(|| stream.abandonment(watched.link.own_socket().is_none()));
+        }
         let mode = Mode::Ready;
         let script = VecDeque::new();
         let unyielding = 0;
@@ -219,6 +223,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Answers the message at the start of the input.
     async fn serve_frame(&mut self, message_type: u8, body_bytes: usize) -> Result<(), End> {
+        let mut sequel = Sequel::of(&self.input[5 + body_bytes..]);
+        sequel.has_sync |= message_type == b'Q';
+        // A command of replication may run for ever, so it must end with its client. SQL sets its own prospect.
+        let prospect = if self.is_replication { CommitProspect::Later } else { CommitProspect::AtAnyTime };
+        self.stream.begin_message(sequel, prospect);
         if message_type == b'd'
             && let Mode::CopyIn { simple, .. } = self.mode
         {
@@ -566,6 +575,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Runs what is left of the script; it pauses when a COPY FROM STDIN begins.
     async fn run_script(&mut self) -> Result<(), End> {
         while let Some(statement) = self.script.pop_front() {
+            self.stream.begin_scripted(self.script.is_empty());
             self.hooks.interrupt.budget.note(Event::StatementBegins);
             let done = self.run_scripted(Some(statement)).await;
             if !matches!(done, Ok(true)) || self.script.is_empty() {

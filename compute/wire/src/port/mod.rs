@@ -90,8 +90,9 @@ async fn accept(listener: TcpListener, mut arrivals: mpsc::Receiver<Arrival>, fr
     }
     let watching = {
         let front = front.clone();
+        // The runtime's budget would make the streams of many departed clients seem empty.
         // UNSUPERVISED: the task watches all sessions.
-        tokio::spawn(async move { front.watchers.watch().await })
+        tokio::spawn(tokio::task::coop::unconstrained(async move { front.watchers.watch().await }))
     };
     let tending = {
         let front = front.clone();

@@ -243,7 +243,8 @@ async fn log_in(
         config.password(password);
     }
     // The option is also sent for the port's own branch, so that a user name cannot select another one.
-    config.options(branch_option(&target.branch));
+    // The other setting cancels even a write when the request is dropped or has timed out.
+    config.options(format!("{} -c client_connection_check_interval=250", branch_option(&target.branch)));
     let login = async {
         let stream = backend.connect(target, MAX_READ_BYTES).await;
         let stream =

@@ -478,6 +478,7 @@ impl Session {
     /// Commits the implicit transaction, if there is one. Call this at Sync and at the end of a Query message.
     pub fn end_statement_group(&mut self) -> Result<()> {
         self.has_open_work = false;
+        self.fetches_in_group = 0;
         self.commit_implicit(CommitKind::Group)
     }
 
@@ -504,6 +505,7 @@ impl Session {
     /// transaction block is marked as failed.
     pub fn statement_failed(&mut self) {
         self.has_open_work = false;
+        self.fetches_in_group = 0;
         let is_lost = self.loss.is_some() || self.refuses_statements;
         let loss = if self.loss == Some(Loss::AfterError) { Loss::AfterError } else { Loss::Told };
         self.loss = (is_lost && self.block.status() != TransactionStatus::Idle).then_some(loss);

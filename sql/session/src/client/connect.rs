@@ -239,6 +239,7 @@ impl Server {
             has_login_triggers: false,
             unplanned_unnamed: None,
             has_open_work: false,
+            fetches_in_group: 0,
             loss: None,
             refuses_statements: false,
             failed_files: Default::default(),

@@ -16,6 +16,7 @@ mod movable;
 pub(crate) mod portal;
 mod portal_map;
 mod prepared;
+mod prospect;
 pub(crate) mod resume;
 pub(crate) mod simple;
 pub(crate) mod statement_log;
@@ -71,6 +72,8 @@ pub struct Session {
     has_login_triggers: bool,
     /// Whether a portal has been made or run since the last Sync, COMMIT, ROLLBACK or error.
     has_open_work: bool,
+    /// The number of fetches since the last Sync, end of a Query message, or error.
+    fetches_in_group: u32,
     /// The client's knowledge of the failed block, if that was lost with another compute.
     loss: Option<Loss>,
     /// Whether statements fail because they belong to a request that cannot be repeated.

@@ -47,6 +47,7 @@ impl Session {
         let Self {
             block,
             has_open_work,
+            fetches_in_group: _,
             // These belong to a block or to open work.
             portals: _,
             copy_in: _,

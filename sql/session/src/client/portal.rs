@@ -22,6 +22,7 @@ use super::block::Block;
 use super::copy::export::Export;
 use super::timing::record_plan;
 use super::utility::{Utility, done};
+use crate::context::prospect::CommitProspect;
 use crate::context::{EarlierEval, SessionContext};
 use crate::features::cursors::{cannot_run, missing_portal};
 use crate::format::Format;
@@ -454,6 +455,7 @@ impl Session {
     pub fn fetch(&mut self, name: &str, limit: &mut u64, sink: &mut dyn RowSink) -> Result<Fetched> {
         self.count_without_commit();
         self.has_open_work = true;
+        self.fetches_in_group = self.fetches_in_group.saturating_add(1);
         // COMMIT takes its portal with it.
         let prepared = self.portals.get_mut(name).map(|portal| {
             portal.awaits_execute = false;
@@ -541,6 +543,10 @@ impl Session {
             return fetched;
         }
         let Some(parsed) = &portal.prepared.parsed else { return Ok(Fetched::Empty) };
+        // A paused statement keeps the prospect that its plan has given it.
+        if matches!(portal.state, State::New) || self.context.commit_prospect() != CommitProspect::Later {
+            self.foresee_statement(&parsed.ast);
+        }
         if matches!(portal.state, State::New) {
             let prepared = portal.prepared.clone();
             let parameters = portal.parameters.clone();
@@ -741,6 +747,7 @@ impl Session {
         parameters: Arc<[Datum]>,
         earlier: Option<EarlierEval>,
     ) -> Result<Execution> {
+        self.foresee_plan(plan);
         if plan.lists_portals {
             self.list_portals();
         }

@@ -25,6 +25,7 @@ impl Session {
     /// Starts one statement of a simple query. Rows come from [`Session::fetch_simple`].
     pub fn run_statement(&mut self, parsed: ParsedStatement) -> Result<Columns> {
         self.log_statement(&parsed.ast, &parsed.text);
+        self.foresee_statement(&parsed.ast);
         self.check_acceptable(Some(&parsed.ast))?;
         // Part of a message, in a dump for example; a whole message has been looked up already.
         if alluvium_syntax::without_semicolon(&parsed.source).trim_start() != parsed.text
@@ -74,6 +75,7 @@ impl Session {
     /// Creates the portal of a statement that a template serves, and locks its tables. Returns `None` if the template's
     /// plan turns out to be invalid, or if the statement has parameters and therefore no plan.
     fn start_instance(&mut self, instance: Arc<Instance>) -> Result<Option<Columns>> {
+        instance.template.prepared.parsed.iter().for_each(|parsed| self.foresee_statement(&parsed.ast));
         if !self.runner()?.lock_instance(&instance)? {
             return Ok(None);
         }
@@ -89,6 +91,7 @@ impl Session {
     /// Creates the portal of a statement, chooses its plan and locks its tables. Returns `None` if the statement's
     /// result columns changed during the wait for the locks.
     fn start_simple(&mut self, prepared: &Arc<Prepared>) -> Result<Option<Columns>> {
+        prepared.parsed.iter().for_each(|parsed| self.foresee_statement(&parsed.ast));
         // A simple query cannot ask for formats, so FETCH uses those that the cursor was declared with.
         let is_binary = match prepared.parsed.as_ref().map(|parsed| &parsed.ast) {
             Some(Statement::Fetch(fetch)) => {

@@ -24,6 +24,7 @@ pub(crate) mod identity;
 pub(crate) mod lifecycle;
 pub(crate) mod mobility;
 mod nonconforming;
+pub(crate) mod prospect;
 mod recovery;
 mod roster;
 pub(crate) mod server;
@@ -33,7 +34,7 @@ mod timeouts;
 mod transaction;
 mod transaction_reports;
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use alluvium_base::budget::Event;
@@ -85,6 +86,8 @@ pub struct SessionContext {
     /// The source of timers for `transaction_timeout`. Only the session of a connection has one.
     transaction_timers: OnceLock<TimerSource>,
     pub(crate) statement: StatementState,
+    /// The [`prospect::CommitProspect`] of the client's statement.
+    commit_prospect: AtomicU8,
     /// This context, for methods that need an [`EvalContext`] and have only a reference.
     pub(crate) own: Weak<SessionContext>,
 }
@@ -113,6 +116,7 @@ impl SessionContext {
             transaction: Mutex::default(),
             transaction_timers: OnceLock::new(),
             statement: StatementState::default(),
+            commit_prospect: AtomicU8::default(),
             interrupt: activity.interrupt.clone(),
             database: database.oid,
             lock_space: database.lock_space(),

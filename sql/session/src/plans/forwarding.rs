@@ -2,7 +2,7 @@
 
 use alluvium_catalog::Oid;
 use alluvium_planner::plan::{BULK_COST, Expr, Node, Plan, ProjectSetItem};
-use alluvium_types::functions::{Builtin, FunctionRef};
+use alluvium_types::functions::{Builtin, FunctionRef, Reach};
 
 use super::prepared::CachedPlan;
 
@@ -17,6 +17,8 @@ pub(crate) struct Forwardability {
     pub cost: f64,
     /// The table whose scan costs most, or 0 if there is none.
     pub largest_table: Oid,
+    /// Whether the plan calls a function that may write.
+    pub may_call_writer: bool,
 }
 
 impl CachedPlan {
@@ -28,7 +30,8 @@ impl CachedPlan {
 
 impl Forwardability {
     fn of(plan: &CachedPlan) -> Self {
-        let mut found = Self { obstacle: None, cost: plan.cost(), largest_table: 0 };
+        let may_call_writer = plan.compiled.calls_routines();
+        let mut found = Self { obstacle: None, cost: plan.cost(), largest_table: 0, may_call_writer };
         if plan.planned.writes || plan.locks_rows {
             found.obstacle = Some("the statement writes or locks rows".to_owned());
         } else if !plan.dependencies.may_be_shared() {
@@ -78,6 +81,10 @@ impl Forwardability {
 
     fn add_call<B: Builtin>(&mut self, function: &FunctionRef<B>) {
         if !function.may_be_forwarded() {
+            // The functions that only wait are those for which a client is most likely to leave.
+            let only_waits = function.is_builtin()
+                && ["pg_sleep", "pg_advisory_"].iter().any(|name| function.name().starts_with(name));
+            self.may_call_writer |= function.reach() == Reach::Session && !only_waits;
             self.obstacle.get_or_insert_with(|| format!("the query calls {}()", function.name()));
         }
     }

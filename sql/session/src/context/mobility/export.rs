@@ -152,6 +152,7 @@ impl SessionContext {
             // Only the session of a verification has these, and it never moves.
             verified_trees: _,
             transaction_timers: _,
+            commit_prospect: _,
         } = self;
         Identity { role: login_role.oid, database: *database, started_us: activity.started_us }
     }
