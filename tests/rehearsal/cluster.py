@@ -21,8 +21,6 @@ from processes import Process
 
 MINIO = "/opt/alluvium-tests/minio-server/bin/minio"
 BACKUPS = "s3://backups/database"
-# `alluvium bench` has no TLS.
-RULE_FOR_TPCC = "host tpcc tpcc all scram-sha-256\n"
 ADMIN_PORT = 8432
 
 
@@ -45,7 +43,7 @@ class Cluster(Clients):
         self.ports = {"write": self.free_ports[5432], "read": self.free_ports[5433], "control": self.free_ports[8430]}
         self.authority = self.volume("secrets") / "clients-authority.pem"
         self.running = {}
-        self.volume("access").joinpath("pg_hba.conf").write_text((COMPOSE_FILE.parent / "access/pg_hba.conf").read_text() + RULE_FOR_TPCC)
+        self.volume("access").joinpath("pg_hba.conf").write_text((COMPOSE_FILE.parent / "access/pg_hba.conf").read_text())
 
     def unused_port(self):
         return next(port for port in iter(harness.free_port, None) if port not in self.free_ports.values())

@@ -8,7 +8,8 @@ use futures::future::LocalBoxFuture;
 use tokio_postgres::Client;
 
 use crate::ch::{self, Mixed};
-use crate::driver::{self, Outcome, Workload, connect};
+use crate::connection::connect;
+use crate::driver::{self, Outcome, Workload};
 use crate::queries::{ask, mean_ms};
 use crate::report::Report;
 use crate::tpcb::{self, TpcB};

@@ -9,16 +9,9 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
-use tokio_postgres::{Client, Error, NoTls};
+use tokio_postgres::Error;
 
 use crate::latency::{Latencies, Percentiles};
-
-/// Connects to a server.
-pub async fn connect(url: &str) -> Result<Client, Error> {
-    let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
-    tokio::spawn(connection);
-    Ok(client)
-}
 
 /// A piece of work that is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 pub mod benchmark;
 pub mod ch;
+pub mod connection;
 pub mod driver;
 pub mod latency;
 pub mod queries;

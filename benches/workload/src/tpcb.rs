@@ -6,7 +6,8 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio_postgres::{Client, Error, Statement};
 
-use crate::driver::{Done, Workload, connect};
+use crate::connection::connect;
+use crate::driver::{Done, Workload};
 
 /// Accounts and tellers of a branch.
 const ACCOUNTS: i32 = 100_000;

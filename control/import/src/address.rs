@@ -3,8 +3,6 @@
 use alluvium_base::error::Result;
 use alluvium_protocol::client::ConnectionString;
 
-use crate::failure;
-
 /// The connection string for a database and a role. Certificates and keys are given as file names, as for libpq.
 #[derive(Clone)]
 pub struct Address(ConnectionString);
@@ -76,14 +74,7 @@ impl Address {
     /// Returns the connection string for Alluvium's own client, with the contents of certificate and key files in place
     /// of their names.
     pub(crate) fn for_client(&self) -> Result<ConnectionString> {
-        let mut string = self.0.clone();
-        for keyword in ["sslrootcert", "sslcert", "sslkey"] {
-            if let Some(path) = self.get(keyword).filter(|path| *path != "system") {
-                let unreadable = |error| failure(format!("cannot read the file that {keyword} names: {error}"));
-                string.set(keyword, &std::fs::read_to_string(path).map_err(unreadable)?);
-            }
-        }
-        Ok(string)
+        self.0.clone().with_local_files()
     }
 }
 

@@ -7,6 +7,7 @@
 mod backend;
 mod connection_string;
 mod hosts;
+mod local_files;
 mod network;
 mod options;
 mod startup;
@@ -27,6 +28,7 @@ use self::backend::{Frame, too_large, unexpected};
 pub use self::backend::{Row, copy_data, violation};
 pub use self::connection_string::ConnectionString;
 pub use self::network::{Network, Tcp};
+pub use self::tls::ClientTls;
 pub use self::transport::Transport;
 use self::transport::{POLL_INTERVAL, WaitLimit, failure};
 
@@ -52,6 +54,8 @@ pub struct Client {
     received_bytes: u64,
     notices: Vec<SqlError>,
     notice_bytes: usize,
+    /// Whether the server has answered a step of the authentication with an error.
+    was_refused: bool,
 }
 
 impl Client {
@@ -67,6 +71,7 @@ impl Client {
             received_bytes: 0,
             notices: Vec::new(),
             notice_bytes: 0,
+            was_refused: false,
         }
     }
 

@@ -8,11 +8,11 @@ use socket2::TcpKeepalive;
 use super::connection_string::{ConnectionString, invalid};
 
 const SUPPORTED: &str = "host hostaddr port user password dbname options application_name fallback_application_name \
-    connect_timeout keepalives keepalives_idle keepalives_interval sslmode sslrootcert sslcert sslkey channel_binding \
+    connect_timeout keepalives keepalives_idle keepalives_interval sslmode sslrootcert sslcrl sslcert sslkey channel_binding \
     target_session_attrs require_auth";
 /// The libpq keywords that this client does not support.
 const UNSUPPORTED: &str = "passfile service client_encoding replication keepalives_count tcp_user_timeout \
-    requiressl requirepeer sslnegotiation sslcompression sslpassword sslcertmode sslcrl sslcrldir sslsni \
+    requiressl requirepeer sslnegotiation sslcompression sslpassword sslcertmode sslcrldir sslsni \
     ssl_min_protocol_version ssl_max_protocol_version gssencmode gsslib gssdelegation krbsrvname load_balance_hosts";
 
 /// `sslmode`, weakest first.
@@ -49,6 +49,8 @@ pub(super) struct Options<'a> {
     pub ssl_mode: SslMode,
     /// The trusted certificates as PEM; `None` for those of the system.
     pub roots: Option<&'a str>,
+    /// The revocation lists as PEM.
+    pub revocations: Option<&'a str>,
     /// The client's certificate and key as PEM.
     pub identity: Option<(&'a str, &'a str)>,
     pub binding: Binding,
@@ -88,6 +90,7 @@ impl<'a> Options<'a> {
             keepalive: (number("keepalives", 1)? != 0).then_some(keepalive),
             ssl_mode: ssl_mode(string.get("sslmode"), trusts_system, roots.is_some())?,
             roots,
+            revocations: pem(string, "sslcrl")?,
             identity: certificate.zip(key),
             requires_password: match string.get("require_auth") {
                 None => false,

@@ -12,7 +12,7 @@ use postgres_protocol::message::frontend;
 use super::backend::{self, unexpected, violation};
 use super::now;
 use super::options::{Binding, Options, SslMode};
-use super::transport::{self, Transport, WaitLimit, failure};
+use super::transport::{self, Failed, Transport, WaitLimit, failure};
 use super::{Client, ConnectionString};
 
 /// The longest message before authentication has ended.
@@ -34,21 +34,23 @@ impl Client {
         interrupt: &Arc<Interrupt>,
     ) -> Result<Self> {
         let options = Options::of(string)?;
-        // The inner result is that of a server that could be reached; the flag tells whether TLS was used.
-        let attempt = |wants_tls: bool| -> Result<(Result<Self>, bool)> {
+        let attempt = |wants_tls: bool| -> Result<Self, Failed> {
             let limit = connect_limit(&options, interrupt);
             let mut socket = transport::open(&options, &limit)?;
-            let uses_tls = wants_tls && transport::request_tls(&mut socket, &options, &limit)?;
-            let stream: Result<Box<dyn Transport>> =
-                if uses_tls { transport::encrypt(socket, &options, &limit) } else { Ok(Box::new(socket)) };
-            Ok((stream.and_then(|stream| Self::start(stream, &options, parameters, limit)), uses_tls))
+            if wants_tls && transport::request_tls(&mut socket, &options, &limit)? {
+                return Self::start(transport::encrypt(socket, &options, &limit)?, &options, parameters, limit);
+            }
+            // A server that has declined TLS leaves no other kind of connection to try.
+            Self::start(Box::new(socket), &options, parameters, limit)
+                .map_err(|failed| Failed { allows_other_kind: failed.allows_other_kind && !wants_tls, ..failed })
         };
-        let (outcome, used_tls) = attempt(options.ssl_mode >= SslMode::Prefer)?;
-        match (outcome, options.ssl_mode, used_tls) {
-            (Err(first), SslMode::Allow, false) | (Err(first), SslMode::Prefer, true) => attempt(!used_tls)?
-                .0
-                .map_err(|second| first.with_detail(format!("The second attempt failed too: {}.", second.message()))),
-            (outcome, ..) => outcome,
+        let wants_tls = options.ssl_mode >= SslMode::Prefer;
+        match (attempt(wants_tls), options.ssl_mode) {
+            (Err(Failed { error, allows_other_kind: true }), SslMode::Allow | SslMode::Prefer) => attempt(!wants_tls)
+                .map_err(|second| {
+                    error.with_detail(format!("The second attempt failed too: {}.", second.error.message()))
+                }),
+            (outcome, _) => outcome.map_err(|failed| failed.error),
         }
     }
 
@@ -60,7 +62,7 @@ impl Client {
         interrupt: &Arc<Interrupt>,
     ) -> Result<Self> {
         let options = Options::of(string)?;
-        Self::start(stream, &options, parameters, connect_limit(&options, interrupt))
+        Self::start(stream, &options, parameters, connect_limit(&options, interrupt)).map_err(|failed| failed.error)
     }
 
     fn start(
@@ -68,7 +70,7 @@ impl Client {
         options: &Options<'_>,
         parameters: &[(&str, &str)],
         limit: WaitLimit,
-    ) -> Result<Self> {
+    ) -> Result<Self, Failed> {
         let mut client = Self::new(stream, limit, MAX_STARTUP_BYTES);
         let string = options.string;
         let database = string.get("dbname").unwrap_or(options.user);
@@ -78,13 +80,16 @@ impl Client {
         packet.extend(string.get("options").map(|switches| ("options", switches)));
         packet.extend_from_slice(parameters);
         client.send(|out| frontend::startup_message(packet, out))?;
-        client.authenticate(options)?;
+        client.authenticate(options).map_err(|error| {
+            let allows_other_kind = client.was_refused && error.state() != SqlState::CANNOT_CONNECT_NOW;
+            Failed { error, allows_other_kind }
+        })?;
         loop {
             match client.receive()? {
                 (b'K', _) => {}
                 (b'Z', _) => break,
-                (b'E', body) => return Err(backend::error(&body)),
-                (tag, _) => return Err(unexpected(tag)),
+                (b'E', body) => return Err(backend::error(&body).into()),
+                (tag, _) => return Err(unexpected(tag).into()),
             }
         }
         client.limit.deadline = None;
@@ -145,7 +150,10 @@ impl Client {
     fn authentication_request(&mut self) -> Result<(u32, Bytes)> {
         match self.receive()? {
             (b'R', mut body) => Ok((body.try_get_u32().map_err(violation)?, body)),
-            (b'E', body) => Err(backend::error(&body)),
+            (b'E', body) => {
+                self.was_refused = true;
+                Err(backend::error(&body))
+            }
             (tag, _) => Err(unexpected(tag)),
         }
     }

@@ -1,99 +1,96 @@
 //! TLS with the checks of libpq's `sslmode`.
 
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
+use super::ConnectionString;
+use super::connection_string::invalid;
 use super::options::{Options, SslMode, bad_value};
-use super::transport::failure;
+use crate::tls::chain::{Peer, Trust};
+use crate::tls::servers::Expected;
+use crate::tls::x509::Certificate;
+use crate::tls::{ALPN_PROTOCOL, keys};
 
-/// The client's side of a TLS session that has not begun.
-pub(super) fn session(options: &Options<'_>) -> Result<ClientConnection> {
-    let provider = crate::tls::crypto_provider();
+/// The TLS settings for a connection to one host.
+pub struct ClientTls {
+    pub(super) config: Arc<ClientConfig>,
+    pub(super) name: ServerName<'static>,
+}
+
+impl ClientTls {
+    /// Reads the settings of a connection string with one host, for a client that speaks the rest of the protocol itself.
+    pub fn new(string: &ConnectionString) -> Result<ClientTls> {
+        ClientTls::of(&Options::of(string)?)
+    }
+
+    pub(super) fn of(options: &Options<'_>) -> Result<ClientTls> {
+        let builder = expected(options)?.client();
+        let mut config = match options.identity {
+            Some((chain, key)) => {
+                let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| bad_value("sslkey"))?;
+                let identity = keys::identity(certificates(chain, "sslcert")?, &key);
+                builder.with_client_cert_resolver(identity.map_err(|_| bad_value("sslkey"))?)
+            }
+            None => builder.with_no_client_auth(),
+        };
+        config.alpn_protocols = vec![ALPN_PROTOCOL.to_vec()];
+        // The name serves only for SNI, which is not sent for an address.
+        let unnamed = || ServerName::from(IpAddr::from(Ipv4Addr::UNSPECIFIED));
+        let name = ServerName::try_from(options.host.to_owned()).unwrap_or_else(|_| unnamed());
+        Ok(ClientTls { config: Arc::new(config), name })
+    }
+
+    /// Runs the handshake with a server that has agreed to TLS. Also returns the data for channel binding, if there are any.
+    pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
+        self,
+        stream: S,
+    ) -> io::Result<(TlsStream<S>, Option<Vec<u8>>)> {
+        let stream = TlsConnector::from(self.config).connect(self.name, stream).await?;
+        let binding =
+            stream.get_ref().1.peer_certificates().and_then(|chain| alluvium_base::scram::end_point(chain.first()?));
+        Ok((stream, binding))
+    }
+
+    /// Whether a handshake has failed for a certificate that libpq refuses too. Only then may `sslmode=prefer` go on in plain text.
+    /// After any other failure, libpq might have encrypted the connection.
+    pub fn is_rejection(error: &io::Error) -> bool {
+        let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+        matches!(cause, Some(rustls::Error::InvalidCertificate(_)))
+    }
+}
+
+/// As in libpq, root certificates are used in every mode.
+fn expected(options: &Options<'_>) -> Result<Expected> {
     let checks_name = options.ssl_mode == SslMode::VerifyFull;
+    if checks_name && options.string.get("host").is_none() && options.string.get("hostaddr").is_some() {
+        return Err(invalid("sslmode=verify-full needs \"host\" besides \"hostaddr\""));
+    }
     let trusted = match options.roots {
-        Some(pem) => Some(certificates(pem, "sslrootcert")?),
-        None => checks_name.then(|| rustls_native_certs::load_native_certs().certs),
-    };
-    let verifier = Verifier { trusted, checks_name, algorithms: provider.signature_verification_algorithms };
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(failure)?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier));
-    let config = match options.identity {
-        Some((chain, key)) => {
-            let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| bad_value("sslkey"))?;
-            builder.with_client_auth_cert(certificates(chain, "sslcert")?, key).map_err(|_| bad_value("sslkey"))?
+        Some(pem) => {
+            let parsed = certificates(pem, "sslrootcert")?.into_iter().map(|root| Certificate::parse(&root));
+            parsed.collect::<Result<_, _>>().map_err(|_| bad_value("sslrootcert"))?
         }
-        None => builder.with_no_client_auth(),
+        None if checks_name => {
+            let of_system = rustls_native_certs::load_native_certs().certs;
+            of_system.iter().filter_map(|root| Certificate::parse(root).ok()).collect()
+        }
+        None => return Ok(Expected::Any),
     };
-    let name = ServerName::try_from(options.host.to_owned()).map_err(|_| bad_value("host"))?;
-    ClientConnection::new(Arc::new(config), name).map_err(failure)
+    let trust = Trust::new(Peer::Server, trusted, options.revocations.map(str::as_bytes));
+    let trust = trust.map_err(|error| bad_value("sslcrl").with_detail(error.to_string()))?;
+    Ok(Expected::Trusted { trust, host: checks_name.then(|| options.host.to_owned()) })
 }
 
 fn certificates(pem: &str, keyword: &str) -> Result<Vec<CertificateDer<'static>>> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     all.ok().filter(|all| !all.is_empty()).ok_or_else(|| bad_value(keyword))
-}
-
-#[derive(Debug)]
-struct Verifier {
-    /// The trusted certificates. With `None`, any certificate is accepted.
-    trusted: Option<Vec<CertificateDer<'static>>>,
-    checks_name: bool,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let Some(trusted) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
-        let parsed = ParsedCertificate::try_from(certificate)?;
-        // A self-signed certificate is usually marked as an authority, and no chain may end in one of those.
-        if !trusted.iter().any(|root| root[..] == certificate[..]) {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(trusted.iter().cloned());
-            verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, self.algorithms.all)?;
-        }
-        if self.checks_name {
-            verify_server_name(&parsed, name)?;
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
 }

@@ -11,8 +11,8 @@ use alluvium_base::interrupt::Interrupt;
 use bytes::BytesMut;
 use rustls::{ClientConnection, StreamOwned};
 
-use super::now;
 use super::options::{Options, SslMode};
+use super::{ClientTls, now};
 
 /// The time between two polls of the interrupt.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -125,11 +125,32 @@ pub(super) fn request_tls(socket: &mut TcpStream, options: &Options<'_>, limit: 
     }
 }
 
+/// A failed attempt to connect.
+pub(super) struct Failed {
+    pub error: SqlError,
+    /// Whether libpq would fail in the same way, and then try the other kind of connection that `sslmode` allows.
+    pub allows_other_kind: bool,
+}
+
+impl From<SqlError> for Failed {
+    fn from(error: SqlError) -> Failed {
+        Failed { error, allows_other_kind: false }
+    }
+}
+
 /// Runs the handshake of TLS.
-pub(super) fn encrypt(mut socket: TcpStream, options: &Options<'_>, limit: &WaitLimit) -> Result<Box<dyn Transport>> {
-    let mut session = super::tls::session(options)?;
+pub(super) fn encrypt(
+    mut socket: TcpStream,
+    options: &Options<'_>,
+    limit: &WaitLimit,
+) -> Result<Box<dyn Transport>, Failed> {
+    let ClientTls { config, name } = ClientTls::of(options)?;
+    let mut session = ClientConnection::new(config, name).map_err(failure)?;
     while session.is_handshaking() {
-        limit.attempt(|| session.complete_io(&mut socket))?;
+        let mut is_rejected = false;
+        let step =
+            || session.complete_io(&mut socket).inspect_err(|error| is_rejected = ClientTls::is_rejection(error));
+        limit.attempt(step).map_err(|error| Failed { error, allows_other_kind: is_rejected })?;
     }
     Ok(Box::new(StreamOwned::new(session, socket)))
 }

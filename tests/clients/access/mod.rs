@@ -3,6 +3,7 @@
 mod audit;
 mod certificates;
 mod files;
+mod libpq;
 mod rules;
 
 use std::net::SocketAddr;

@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use tokio_postgres::{Client, Error};
 
-use crate::driver::{Done, Workload, connect};
+use crate::connection::connect;
+use crate::driver::{Done, Workload};
 use crate::tpcc;
 
 const QUERIES: &str = include_str!("queries.sql");

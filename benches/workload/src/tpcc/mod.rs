@@ -11,7 +11,8 @@ mod transactions;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::Error;
 
-use crate::driver::{Done, Workload, connect};
+use crate::connection::connect;
+use crate::driver::{Done, Workload};
 pub use conditions::check;
 pub use population::load;
 use random::Random;

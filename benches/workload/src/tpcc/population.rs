@@ -9,7 +9,7 @@ use tokio_postgres::{Client, Error};
 
 use super::random::{Random, last_name};
 use super::{DISTRICTS, Size};
-use crate::driver::connect;
+use crate::connection::connect;
 
 const SCHEMA: &str = include_str!("schema.sql");
 const INDEXES: &str = "CREATE INDEX customer_name ON customer (c_w_id, c_d_id, c_last, c_first);

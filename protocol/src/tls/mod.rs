@@ -1,23 +1,34 @@
 //! TLS for the PostgreSQL port: a replaceable certificate, and its channel binding data (RFC 5929, section 4).
+//!
+//! rustls runs the handshakes. The submodules check keys and certificates, so that those which work with PostgreSQL work here too.
+
+pub(crate) mod chain;
+mod clients;
+pub(crate) mod keys;
+mod names;
+mod revocations;
+pub(crate) mod servers;
+mod signatures;
+pub(crate) mod x509;
 
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use sha2::{Digest, Sha256};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+pub use self::clients::ClientAuthority;
+use self::servers::Expected;
 
 /// The name of PostgreSQL's protocol in ALPN (RFC 7301).
 pub(crate) const ALPN_PROTOCOL: &[u8] = b"postgresql";
 
 /// Returns the cryptographic algorithms of both sides of a connection.
 #[expect(deprecated, reason = "the provider with post-quantum key exchange would add a second cryptographic library")]
-pub(crate) fn crypto_provider() -> Arc<CryptoProvider> {
+fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
@@ -31,33 +42,6 @@ pub struct Tls {
     /// The hash of the certificate for channel binding, if the standard defines the hash function to use.
     pub(crate) binding: Option<Vec<u8>>,
     verifies_clients: bool,
-}
-
-/// The authorities whose client certificates are valid, as PEM.
-#[derive(Clone, Copy)]
-pub struct ClientAuthority<'a> {
-    /// The certificates of the authorities.
-    pub certificates: &'a [u8],
-    /// The revocation lists of the authorities. If they are given, every issuer in a client's chain needs a list.
-    pub revocations: Option<&'a [u8]>,
-}
-
-impl ClientAuthority<'_> {
-    /// Builds the verifier for client certificates. A certificate is optional, but must be valid if it is presented.
-    fn verifier(self) -> Result<Arc<dyn ClientCertVerifier>, Box<dyn std::error::Error + Send + Sync>> {
-        let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(self.certificates) {
-            roots.add(certificate?)?;
-        }
-        let lists = CertificateRevocationListDer::pem_slice_iter(self.revocations.unwrap_or_default());
-        let lists = lists.collect::<Result<Vec<_>, _>>()?;
-        if self.revocations.is_some() && lists.is_empty() {
-            return Err("there is no revocation list in the CRL file".into());
-        }
-        let provider = crypto_provider();
-        let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-        Ok(builder.with_crls(lists).allow_unauthenticated().build()?)
-    }
 }
 
 impl Tls {
@@ -78,9 +62,8 @@ impl Tls {
         let provider = crypto_provider();
         let fingerprint = fingerprint(first);
 
-        let config = rustls::ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .and_then(|builder| builder.with_client_cert_verifier(verifier).with_single_cert(chain, key))?;
+        let builder = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+        let config = builder.with_client_cert_verifier(verifier).with_cert_resolver(keys::identity(chain, &key)?);
         let mut postgres = config.clone();
         postgres.alpn_protocols = vec![ALPN_PROTOCOL.to_vec()];
         Ok(Tls {
@@ -114,54 +97,7 @@ fn fingerprint(certificate: &[u8]) -> String {
 
 /// Connects only to a server whose certificate has this [`Tls::fingerprint`], whatever its names and its authority are.
 pub fn pinned_connector(fingerprint: &str) -> TlsConnector {
-    let provider = crypto_provider();
-    let pinned = Arc::new(Pinned(fingerprint.to_owned(), provider.signature_verification_algorithms));
-    let client = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let client =
-        client.expect("ring supports the default versions").dangerous().with_custom_certificate_verifier(pinned);
-    Arc::new(client.with_no_client_auth()).into()
-}
-
-/// Accepts one certificate, by its fingerprint.
-#[derive(Debug)]
-struct Pinned(String, WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for Pinned {
-    fn verify_server_cert(
-        &self,
-        shown: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        match fingerprint(shown) == self.0 {
-            true => Ok(ServerCertVerified::assertion()),
-            false => Err(rustls::Error::General("it has another --tls-certificate than expected".to_owned())),
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signed, &self.1)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signed, &self.1)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.1.supported_schemes()
-    }
+    Arc::new(Expected::Fingerprint(fingerprint.to_owned()).client().with_no_client_auth()).into()
 }
 
 /// A fault in the files of a [`Tls`]. The operator must replace them.
