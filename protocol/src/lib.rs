@@ -28,6 +28,7 @@ pub mod keepalive;
 pub mod limits;
 pub mod login;
 pub mod openings;
+pub mod peer_user;
 pub mod proxy;
 pub mod random;
 pub mod scram;

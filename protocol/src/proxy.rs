@@ -11,6 +11,7 @@ use bytes::{Buf, BytesMut};
 use ppp::v2::{Addresses, Builder, Command, Header, ParseError, Protocol, TypeLengthValues, Version};
 use tokio::io::AsyncRead;
 
+use super::peer_user::Ends;
 use super::startup::{OpeningError, fill};
 
 /// The maximum length of the variable part of a PROXY header, which holds the addresses and the optional fields.
@@ -33,6 +34,8 @@ pub struct Origin {
     pub branch: Option<String>,
     /// The way by which the client has come.
     pub channel: Channel,
+    /// The client's connection to a proxy. A [`proxy_header`] names none, because its sender has examined the client itself.
+    pub proxied: Option<Ends>,
 }
 
 /// The way by which a client has come, with the facts that its authentication may rely on.
@@ -87,7 +90,7 @@ pub struct Policy {
 /// loopback is trusted.
 pub fn proxy_header(client: SocketAddr, branch: &str, is_local: bool) -> Vec<u8> {
     let client = SocketAddr::new(client.ip().to_canonical(), client.port());
-    // The destination is not used.
+    // No real connection has two equal addresses, so they mark the header as ours.
     Builder::with_addresses(Version::Two | Command::Proxy, Protocol::Stream, (client, client))
         .write_tlv(UNIQUE_ID, &[BRANCH_PREFIX, branch.as_bytes()].concat())
         .and_then(|header| if is_local { Ok(header) } else { header.write_tlv(NEEDS_PASSWORD, &[]) })
@@ -121,8 +124,8 @@ pub async fn origin<S: AsyncRead + Unpin>(
             Err(ParseError::Incomplete(_) | ParseError::Partial(_, ..=MAX_REST_BYTES)) => {}
             Ok(_) | Err(ParseError::Partial(..)) => return Err(violation("the PROXY header is too long")),
             Err(ParseError::Prefix) if !is_required => {
-                let channel = Channel::Native { is_local: peer.ip().is_loopback(), may_be_trusted: true };
-                return Ok(Some(Origin { client: peer, branch: None, channel }));
+                let channel = Channel::Native { is_local: is_loopback(peer), may_be_trusted: true };
+                return Ok(Some(Origin { client: peer, branch: None, channel, proxied: None }));
             }
             Err(_) => return Err(unknown()),
         }
@@ -143,6 +146,13 @@ pub async fn origin<S: AsyncRead + Unpin>(
         (Command::Local, ..) => (peer, &[]),
         _ => return Err(violation("unsupported address family in the PROXY header")),
     };
+    let dialed: Option<SocketAddr> = match header.addresses {
+        Addresses::IPv4(ends) => Some((ends.destination_address, ends.destination_port).into()),
+        Addresses::IPv6(ends) => Some((ends.destination_address, ends.destination_port).into()),
+        _ => None,
+    };
+    // A header without addresses hides its client. The result then describes no socket, and so no user.
+    let proxied = (dialed != Some(client)).then(|| Ends { client, server: dialed.unwrap_or(client) });
     let mut branch = None;
     let mut needs_password = false;
     for field in TypeLengthValues::from(fields) {
@@ -158,8 +168,8 @@ pub async fn origin<S: AsyncRead + Unpin>(
     let may_be_trusted =
         !needs_password && if is_loopback(client) { is_loopback(peer) } else { is_trusted && client != peer };
     let client = if is_trusted { client } else { peer };
-    let is_local = peer.ip().is_loopback() && client.ip().is_loopback() && !needs_password;
-    Ok(Some(Origin { client, branch, channel: Channel::Native { is_local, may_be_trusted } }))
+    let is_local = is_loopback(peer) && is_loopback(client) && !needs_password;
+    Ok(Some(Origin { client, branch, channel: Channel::Native { is_local, may_be_trusted }, proxied }))
 }
 
 #[cfg(test)]

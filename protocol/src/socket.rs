@@ -17,6 +17,7 @@ use socket2::SockRef;
 use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::peer_user::Ends;
 use crate::system::PEER_CLOSED;
 
 /// A client's non-blocking TCP socket, for which either the runtime or the connection's own thread waits.
@@ -61,6 +62,11 @@ impl Socket {
     pub fn detach(&self) -> Detached<'_> {
         *self.waiter.lock() = Waiter::Thread { may_have_input: true, awaited: 0 };
         Detached(self)
+    }
+
+    /// The addresses of the connection, unless it has been reset.
+    pub(crate) fn ends(&self) -> Option<Ends> {
+        Some(Ends { client: self.stream.peer_addr().ok()?, server: self.stream.local_addr().ok()? })
     }
 
     /// Whether the socket is detached, and a read or a write has returned `Pending` since the last wait.

@@ -10,6 +10,8 @@ use rustls::ProtocolVersion;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
+use crate::peer_user::Ends;
+use crate::proxy::Origin;
 use crate::socket::{ClientStream, Socket};
 use crate::tls::{ALPN_PROTOCOL, Tls};
 use crate::web::WebStream;
@@ -90,6 +92,29 @@ impl Stream {
         let bits = if cipher.contains("AES_128") { 128 } else { 256 };
         let certificate = session.peer_certificates().and_then(|chain| crate::certificate::names(chain.first()?));
         Some(Encryption { version, cipher: cipher.replace("TLS13_", "TLS_"), bits, certificate })
+    }
+
+    /// Whether the user of this process, or root, has opened every connection between the client and this stream. A proxy or a
+    /// gateway of that user thus lends its identity to no other user.
+    pub async fn is_from_owner(&self, origin: &Origin) -> bool {
+        let (own, to_gateway) = match self {
+            Stream::Gateway(own, client) => {
+                (&**own, Some(client.reached.parse().ok().map(|server| Ends { client: client.address, server })))
+            }
+            own => (own, None),
+        };
+        let direct = match own.link() {
+            Some(Link::Own(socket)) => socket.ends(),
+            // Only this process can open a connection in memory.
+            _ => return matches!(own, Stream::Memory(_)),
+        };
+        for ends in [Some(direct), origin.proxied.map(Some), to_gateway].into_iter().flatten() {
+            match ends {
+                Some(ends) if ends.is_from_owner().await => {}
+                _ => return false,
+            }
+        }
+        true
     }
 
     /// Returns the means to find out whether the client has left.

@@ -21,7 +21,8 @@ use crate::options::exports::ExportArguments;
 /// Options of whatever serves Postgres clients.
 #[derive(Args)]
 pub struct FrontArguments {
-    /// Address for PostgreSQL clients. Without --hba-file they authenticate with SCRAM-SHA-256, except for loopback clients of `alluvium dev`.
+    /// Address for PostgreSQL clients. Without --hba-file they authenticate with SCRAM-SHA-256, except that
+    /// `alluvium dev` trusts its own operating system user and root on loopback.
     #[arg(long, env = "ALLUVIUM_LISTEN", default_value = "127.0.0.1:5432")]
     pub listen: SocketAddr,
 

@@ -152,7 +152,7 @@ async function start() {
     sessionStorage.setItem(REMEMBERED, JSON.stringify(context.cluster));
     await call("endpoints");
   } catch (error) {
-    if (error.status === 401) return signIn(token.get() && "This token is not known.");
+    if (error.status === 401) return signIn(error.message.includes("--tokens") ? error.message : token.get() && "This token is not known.");
     // The admin port of a single tier, or a cluster that cannot be read.
     fill(document.body, h("div.alone", logo(), main));
     return show("This process", processStatus(error.status === 404 ? null : error));

@@ -11,6 +11,8 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use alluvium_control::admin::as_owner;
+use alluvium_protocol::peer_user::Ends;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::connect_info::Connected;
@@ -22,6 +24,7 @@ use futures::StreamExt;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 
 /// The bounds of one listener.
@@ -46,6 +49,10 @@ pub(super) fn spawn(listener: impl Listener<Addr = SocketAddr>, router: Router, 
 /// The state of a connection.
 struct State {
     peer: SocketAddr,
+    /// The address of the listener, if it knows one.
+    listener: Option<SocketAddr>,
+    /// Whether the peer is the user of this process, or root.
+    is_owner: OnceCell<bool>,
     /// The time of the connection's last response, or of its start.
     answered: Mutex<Instant>,
     is_busy: AtomicBool,
@@ -55,6 +62,11 @@ struct State {
 }
 
 impl State {
+    async fn is_owner(&self) -> bool {
+        let Some(server) = self.listener else { return false };
+        *self.is_owner.get_or_init(|| Ends { client: self.peer, server }.is_from_owner()).await
+    }
+
     fn idle_since(&self) -> Option<Instant> {
         (!self.is_busy.load(Ordering::Acquire)).then(|| *self.answered.lock())
     }
@@ -87,7 +99,7 @@ async fn track(ConnectInfo(Caller(state)): ConnectInfo<Caller>, request: Request
         }))
     });
     request.extensions_mut().insert(ConnectInfo(state.peer));
-    let response = next.run(request).await;
+    let response = if state.is_owner().await { as_owner(next.run(request)).await } else { next.run(request).await };
     *state.answered.lock() = Instant::now();
     state.is_busy.store(false, Ordering::Release);
     response
@@ -139,7 +151,16 @@ impl<L: Listener<Addr = SocketAddr>> Listener for Bounded<L> {
             {
                 let answered = Mutex::new(Instant::now());
                 let task = AtomicWaker::new();
-                let state = Arc::new(State { peer, answered, is_busy: false.into(), is_closed: false.into(), task });
+                let listener = self.listener.local_addr().ok();
+                let state = Arc::new(State {
+                    peer,
+                    listener,
+                    is_owner: OnceCell::new(),
+                    answered,
+                    is_busy: false.into(),
+                    is_closed: false.into(),
+                    task,
+                });
                 self.open.push(Arc::downgrade(&state));
                 return (Closable { stream, state }, peer);
             }

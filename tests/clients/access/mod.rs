@@ -4,6 +4,7 @@ mod audit;
 mod certificates;
 mod files;
 mod libpq;
+mod other_users;
 mod rules;
 
 use std::net::SocketAddr;

@@ -43,7 +43,7 @@ static LISTENER: LazyLock<std::net::TcpListener> = LazyLock::new(|| {
 /// Sends the messages, closes the sending side and reads all answers. Calls must not overlap.
 pub fn wire(input: &[u8]) -> bool {
     let Some((start, messages)) = header_and_body(input) else { return false };
-    let authentication = if start == "scram" { Authentication::ScramSha256 } else { Authentication::TrustLoopback };
+    let authentication = if start == "scram" { Authentication::ScramSha256 } else { Authentication::TrustOwner };
     let config = WireConfig { authentication, proxy_protocol: start == "proxy", ..WireConfig::default() };
     let startup = (start == "ready").then_some(&b"^\0\x03\0\0user\0postgres\0database\0postgres\0\0"[..]);
     let sent: Vec<u8> = startup.into_iter().chain(messages.split(|byte| *byte == SEPARATOR)).flat_map(framed).collect();

@@ -68,15 +68,15 @@ pub struct DevArguments {
     #[command(flatten)]
     gateways: GatewayOptions,
 
-    /// Require a password from every client, including those on loopback.
+    /// Require a password from every SQL client. Without it, the server's own operating system user and root need none on loopback.
     #[arg(long)]
     require_password: bool,
 
     #[command(flatten)]
     backpressure: BackpressureArguments,
 
-    /// Address of the console, the admin API, the health checks and the metrics. On a non-loopback address, the console and the
-    /// API require --tokens.
+    /// Address of the console, the admin API, the health checks and the metrics. Without --tokens, the console and the API admit
+    /// only the server's own operating system user and root, and only if this is a loopback address.
     #[arg(long, env = "ALLUVIUM_ADMIN_LISTEN", default_value = "127.0.0.1:8432")]
     admin_listen: SocketAddr,
 
@@ -111,7 +111,7 @@ pub struct DevArguments {
 
 impl DevArguments {
     fn authentication(&self) -> Authentication {
-        if self.require_password { Authentication::ScramSha256 } else { Authentication::TrustLoopback }
+        if self.require_password { Authentication::ScramSha256 } else { Authentication::TrustOwner }
     }
 }
 
@@ -149,7 +149,7 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
     let access = match (credentials, &arguments.tokens) {
         (Some(credentials), _) => credentials.access(),
         (None, Some(path)) => alluvium_admin::read_tokens(path)?,
-        (None, None) if admin_address.ip().is_loopback() => Access::Open,
+        (None, None) if admin_address.ip().is_loopback() => Access::Owner,
         (None, None) => {
             tracing::warn!("--admin-listen is not a loopback address: the console and the admin API need --tokens");
             Access::Tokens(Vec::new())

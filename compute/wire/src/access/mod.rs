@@ -35,8 +35,9 @@ use tokio::sync::watch;
 /// The policy of a listener without access rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Authentication {
-    /// Clients on loopback may log in as any role without a password. Other clients must use SCRAM-SHA-256.
-    TrustLoopback,
+    /// The server's own user of the operating system, and root, may log in on loopback as any role without a password. Other clients
+    /// must use SCRAM-SHA-256.
+    TrustOwner,
     /// SCRAM-SHA-256 for all.
     ScramSha256,
 }
@@ -81,9 +82,11 @@ pub(crate) struct Demand {
     address: IpAddr,
     /// Whether the client's user name differs from the name of its role, because it selects a branch.
     has_branch_in_user: bool,
-    /// Whether the client may log in as any role of any branch. This holds for a loopback client if loopback is trusted
-    /// and there are no rules.
+    /// Whether the client may log in as any role of any branch. This holds for a client that
+    /// [`Authentication::TrustOwner`] trusts.
     pub(crate) is_unrestricted: bool,
+    /// Whether the client is on loopback, and needs a password only because of its user of the operating system.
+    is_other_user: bool,
 }
 
 /// Two descriptions of what a client must prove. A session may resume as long as the one that binds it stays the same.
@@ -93,6 +96,18 @@ pub(crate) struct Credential {
     pub with_password: String,
     /// The method, and the identity of the role if that has a usable password.
     pub without_password: String,
+}
+
+impl Credential {
+    fn new(method: &str, has_foreign_certificate: bool, verifier: &str, role: u32) -> Credential {
+        let method = format!("{method} {has_foreign_certificate}");
+        Credential { with_password: format!("{method} {verifier}"), without_password: format!("{method} role {role}") }
+    }
+
+    /// The credential of a client that has had to prove nothing.
+    pub(crate) fn of_trust() -> Credential {
+        Credential::new(Method::Trust.name(), false, "", 0)
+    }
 }
 
 impl Demand {
@@ -117,11 +132,7 @@ impl Demand {
         // The server may be that of another branch than the session's, so the session's own state cannot show a replaced role.
         let catalog = server.catalogs.committed(alluvium_catalog::POSTGRES_DATABASE_OID)?;
         let role = verifier.as_ref().and_then(|_| catalog.role_by_name(user)).map_or(0, |role| role.oid);
-        let method = format!("{} {}", self.method(), self.has_foreign_certificate);
-        Ok(Credential {
-            with_password: format!("{method} {}", verifier.unwrap_or_default()),
-            without_password: format!("{method} role {role}"),
-        })
+        Ok(Credential::new(self.method(), self.has_foreign_certificate, &verifier.unwrap_or_default(), role))
     }
 
     /// The value of `system_user` for a client that has met the requirements.
@@ -133,6 +144,17 @@ impl Demand {
         };
         Some(format!("{}:{identity}", self.method()))
     }
+}
+
+/// The error for a wrong password, which says what to do if the client might have expected to be trusted.
+fn wrong_password(user: &str, demand: &Demand) -> SqlError {
+    let error =
+        SqlError::new(SqlState::INVALID_PASSWORD, format!("password authentication failed for user \"{user}\""));
+    if !demand.is_other_user {
+        return error;
+    }
+    error.with_detail("A password is needed unless the connection is known to come from the server's operating system user or from root.")
+        .with_hint("Connect as that user and run ALTER ROLE ... PASSWORD, or start the server with --initial-password-file.")
 }
 
 fn refusal(message: impl Into<String>) -> SqlError {
@@ -152,8 +174,20 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    /// Applies the rules. 28000 if none admits the client, or it lacks a certificate that its rule requires.
-    pub(crate) fn demand(&self, stream: &Stream, origin: &Origin, startup: &Startup) -> Result<Demand, SqlError> {
+    /// Whether it matters which user of the operating system a client is.
+    pub(crate) fn trusts_owner(&self) -> bool {
+        self.rules.is_none() && self.authentication == Authentication::TrustOwner
+    }
+
+    /// Applies the rules. 28000 if none admits the client, or it lacks a certificate that its rule requires. `is_owner` is the
+    /// result of [`Stream::is_from_owner`].
+    pub(crate) fn demand(
+        &self,
+        stream: &Stream,
+        origin: &Origin,
+        startup: &Startup,
+        is_owner: bool,
+    ) -> Result<Demand, SqlError> {
         let user = &*startup.user;
         let database = &*startup.database;
         let address = origin.client.ip().to_canonical();
@@ -163,14 +197,22 @@ impl Gate {
             return Err(SqlError::unsupported("replication over HTTP or WebSocket"));
         }
         let Some(file) = &self.rules else {
-            let trusts_loopback = self.authentication == Authentication::TrustLoopback;
+            let may_be_owner = self.trusts_owner() && matches!(origin.channel, Channel::Native { is_local: true, .. });
             let proof = match origin.channel {
-                Channel::Native { is_local: true, .. } if trusts_loopback => Proof::Nothing,
+                Channel::Native { .. } if may_be_owner && is_owner => Proof::Nothing,
                 Channel::Native { .. } => Proof::Scram,
                 Channel::Web { .. } => Proof::ClearPassword { accepts_md5: false },
             };
             let is_unrestricted = proof == Proof::Nothing;
-            return Ok(Demand { proof, has_foreign_certificate: false, address, has_branch_in_user, is_unrestricted });
+            let is_other_user = may_be_owner && !is_owner;
+            return Ok(Demand {
+                proof,
+                has_foreign_certificate: false,
+                address,
+                has_branch_in_user,
+                is_unrestricted,
+                is_other_user,
+            });
         };
         let rules = file.in_force();
         let is_encrypted = stream.is_encrypted();
@@ -193,7 +235,14 @@ impl Gate {
             let certificate = certificate.ok_or_else(|| refusal("connection requires a valid client certificate"))?;
             has_foreign_certificate = check == ClientCheck::Full && certificate.common_name.as_deref() != Some(user);
         }
-        Ok(Demand { proof, has_foreign_certificate, address, has_branch_in_user, is_unrestricted: false })
+        Ok(Demand {
+            proof,
+            has_foreign_certificate,
+            address,
+            has_branch_in_user,
+            is_unrestricted: false,
+            is_other_user: false,
+        })
     }
 
     /// Authenticates the client against the roles of `server`. A role that is unknown, or has no usable password, fails like
@@ -216,6 +265,10 @@ impl Gate {
         }
         let refuses_md5 = demand.proof == Proof::ClearPassword { accepts_md5: false };
         let stored = server.verifier(user)?.filter(|stored| !(refuses_md5 && is_md5_hash(stored)));
+        // A client without a password leaves when it is asked for one, and would never see the hint. This role's name is no secret.
+        if demand.is_other_user && stored.is_none() && user == "postgres" {
+            return Err(wrong_password(user, demand).into());
+        }
         let challenge = passwords::Challenge { user, stored: stored.as_deref(), secret: &(self.secret)() };
         let confirmation = match demand.proof {
             Proof::Nothing | Proof::Certificate => unreachable!("these need no password"),
@@ -236,8 +289,7 @@ impl Gate {
         if let Some(limit) = &self.login_limit {
             limit.wait_for_turn(demand.address, user, confirmation.is_none()).await;
         }
-        let message = format!("password authentication failed for user \"{user}\"");
-        let confirmation = confirmation.ok_or_else(|| SqlError::new(SqlState::INVALID_PASSWORD, message))?;
+        let confirmation = confirmation.ok_or_else(|| wrong_password(user, demand))?;
         Ok(passwords::send(stream, &confirmation).await?)
     }
 }

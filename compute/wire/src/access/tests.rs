@@ -203,7 +203,7 @@ async fn a_web_client_on_another_machine_needs_tls() {
         let peer = peer.parse().unwrap();
         let mut origin = proxy::origin(&mut &header[..], &mut BytesMut::new(), peer, policy).await.unwrap().unwrap();
         origin.channel = Channel::web(peer);
-        let demand = front.gate.demand(&plain, &origin, &Startup::default());
+        let demand = front.gate.demand(&plain, &origin, &Startup::default(), true);
         assert_eq!(demand.as_ref().map(|demand| demand.method()).map_err(|error| error.code()), expected, "{peer}");
     }
 }

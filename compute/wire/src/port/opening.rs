@@ -18,6 +18,7 @@ use tokio::io::AsyncWriteExt;
 use super::Front;
 use super::admission::{self, Visit};
 use super::slots::Slots;
+use crate::access::Credential;
 use crate::backend;
 use crate::branches::{self, Authority, Hosted, Logins, OtherBranches};
 use crate::gateway::attached::Attached;
@@ -112,7 +113,12 @@ impl Front {
         attempt.branch = selector::take_branch(&mut startup, routed)?;
         attempt.names = Some((startup.user.clone(), startup.database.clone()));
         let branch = attempt.branch.clone().unwrap_or_else(|| self.config.branch.clone());
-        let demand = self.gate.demand(stream, &origin, &startup)?;
+        let is_owner = match &visit {
+            // The client may have closed its socket after its last requests, so the seal of its login decides.
+            Some(visit) if is_resume => visit.check_credential(&Credential::of_trust()).is_ok(),
+            _ => self.gate.trusts_owner() && stream.is_from_owner(&origin).await,
+        };
+        let demand = self.gate.demand(stream, &origin, &startup, is_owner)?;
         let ordinary_limit = self.config.max_connections - self.config.reserved_connections;
         let others = self.other_branches(&branch)?;
         if let Some(others) = others

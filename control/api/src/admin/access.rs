@@ -44,14 +44,25 @@ impl Token {
 /// The tokens that are known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Full access without a token, for a single-user machine.
+    /// Full access without a token, for an API that has no port.
     Open,
+    /// Full access without a token for the requests that run in [`as_owner`], and none for others.
+    Owner,
     /// Read-only access without a token.
     Look,
     /// Only holders of these tokens.
     Tokens(Vec<Token>),
     /// Tokens that change while the process runs.
     Current(CurrentAccess),
+}
+
+tokio::task_local! {
+    static IS_OWNER: ();
+}
+
+/// Runs a request whose socket belongs to the server's user of the operating system, or to root.
+pub async fn as_owner<T>(request: impl Future<Output = T>) -> T {
+    IS_OWNER.scope((), request).await
 }
 
 /// A function that returns the currently valid tokens. It is called for each request.
@@ -113,7 +124,7 @@ impl Access {
         let token = match self {
             Access::Current(current) => return (current.0)().actor(headers, peer),
             Access::Tokens(tokens) => shown_token(tokens, headers),
-            Access::Open | Access::Look => None,
+            Access::Open | Access::Owner | Access::Look => None,
         };
         let peer = peer.to_canonical();
         // The address comes first, so that a long name cannot displace it.
@@ -134,7 +145,12 @@ impl Access {
                 let message = "this port is read-only: send changes to alluvium control";
                 return Err(ErrorBody::new(StatusCode::FORBIDDEN, "PERMISSION_DENIED", message));
             }
-            Access::Open | Access::Look => return check_sender(headers),
+            Access::Owner if IS_OWNER.try_get().is_err() => {
+                let message = "without a token, only the server's operating system user and root are admitted: \
+                    use one of them, or start the server with --tokens";
+                return Err(ErrorBody::new(StatusCode::UNAUTHORIZED, "UNAUTHENTICATED", message));
+            }
+            Access::Open | Access::Owner | Access::Look => return check_sender(headers),
         };
         match shown_token(tokens, headers).map(|token| token.scope) {
             Some(scope) if scope >= needed => Ok(()),

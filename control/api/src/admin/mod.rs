@@ -28,7 +28,7 @@ mod write_stop;
 use std::sync::Arc;
 
 pub(crate) use access::as_caller;
-pub use access::{Access, CurrentAccess, InvalidTokens, Scope, Token};
+pub use access::{Access, CurrentAccess, InvalidTokens, Scope, Token, as_owner};
 use alluvium_cluster::{AutoScaling, Computes, Instance, InstanceType, Operation, Progress, Request, Storage, Verb};
 use axum::Router;
 use axum::body::Bytes;

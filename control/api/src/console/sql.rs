@@ -39,7 +39,8 @@ impl Console {
         };
         let permit = self.sql_requests.try_acquire().map_err(busy)?;
         let client = peer.map_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), |Extension(ConnectInfo(peer))| peer);
-        let is_local = matches!(self.access, Access::Open) && client.ip().is_loopback();
+        // Each caller has passed the check of the access, which for this kind admits only the owner.
+        let is_local = self.access == Access::Owner && client.ip().is_loopback();
         Ok((permit, self.sql_target(branch, client, is_local).await?))
     }
 

@@ -206,7 +206,7 @@ impl Host for SqlHost {
         let on_thread = move |task: BoxFuture<'static, ()>| spawn_plain(&process, "wire", Box::new(|| block_on(task)));
         let listener = MemoryListener { streams: accepted, run_on_thread: Box::new(on_thread.clone()) };
         let config = WireConfig {
-            authentication: Authentication::TrustLoopback,
+            authentication: Authentication::TrustOwner,
             branch: found.name.clone(),
             gateways: self.run.gateways.clone(),
             ..WireConfig::default()

@@ -1,9 +1,15 @@
 //! The options and events of sockets that differ between operating systems.
 
+#[cfg(target_os = "linux")]
+mod socket_user;
+
 use std::io;
 use std::time::Duration;
 
 use socket2::Socket;
+
+#[cfg(target_os = "linux")]
+pub(crate) use self::socket_user::socket_user;
 
 /// The event of `poll(2)` for a peer that has closed its sending side. Other systems report that as `POLLHUP`.
 #[cfg(target_os = "linux")]
@@ -16,4 +22,10 @@ pub(crate) fn set_user_timeout(_socket: &Socket, _timeout: Duration) -> io::Resu
     #[cfg(target_os = "linux")]
     _socket.set_tcp_user_timeout(Some(_timeout))?;
     Ok(())
+}
+
+/// Returns the user of a TCP socket, which only Linux reports.
+#[cfg(not(target_os = "linux"))]
+pub(crate) async fn socket_user(_local: std::net::SocketAddr, _remote: std::net::SocketAddr) -> Option<u32> {
+    None
 }
