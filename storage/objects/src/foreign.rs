@@ -1,12 +1,15 @@
 //! Reads of objects that other programs write, and may replace at any time.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::io::ErrorKind;
 use std::ops::Range;
+use std::sync::Arc;
 
 use alluvium_storage::object::{ForeignObject, ObjectError};
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::{Either, ready};
 use futures::stream::BoxStream;
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectStoreExt};
@@ -29,8 +32,22 @@ fn lookup_failed(
 }
 
 impl ObjectStore {
+    /// Lays this store over `lower`. The methods of this file then find the objects of both, and an object of this store hides the
+    /// one with the same key in `lower`. Nothing is written to `lower`.
+    pub fn over(self, lower: ObjectStore) -> ObjectStore {
+        assert!(lower.lower.is_none(), "stores have at most two levels");
+        ObjectStore { lower: Some(Arc::new(lower)), ..self }
+    }
+
     /// The object with this key.
     pub async fn find(&self, key: &str) -> Result<ForeignObject, ObjectError> {
+        match (self.find_here(key).await, &self.lower) {
+            (Err(ObjectError::NotFound { .. }), Some(lower)) => lower.find_here(key).await,
+            (found, _) => found,
+        }
+    }
+
+    async fn find_here(&self, key: &str) -> Result<ForeignObject, ObjectError> {
         let path = self.path(key)?;
         let found =
             self.retry.run(|| async { self.inner.head(&path).await.map_err(|e| lookup_failed(key, e, read_error)) });
@@ -43,6 +60,22 @@ impl ObjectStore {
         &self,
         below: &str,
     ) -> Result<BoxStream<'static, Result<ForeignObject, ObjectError>>, ObjectError> {
+        let own = self.list_here(below)?;
+        let Some(lower) = &self.lower else { return Ok(own) };
+        let mut hidden = BTreeSet::new();
+        let both = own.map(Either::Left).chain(lower.list_here(below)?.map(Either::Right));
+        let shown = both.filter(move |found| {
+            ready(match found {
+                Either::Left(Ok(object)) => hidden.insert(object.key().to_owned()),
+                Either::Right(Ok(object)) => !hidden.contains(object.key()),
+                // A prefix that only one level has must not end the listing.
+                Either::Left(Err(error)) | Either::Right(Err(error)) => !matches!(error, ObjectError::NotFound { .. }),
+            })
+        });
+        Ok(shown.map(Either::into_inner).boxed())
+    }
+
+    fn list_here(&self, below: &str) -> Result<BoxStream<'static, Result<ForeignObject, ObjectError>>, ObjectError> {
         let path = self.path(below)?;
         let skip = self.prefix.parts().count();
         let below = below.to_owned();
@@ -80,11 +113,18 @@ impl ObjectStore {
 
     /// Reads exactly `range`, which is not empty. None if the object has been replaced.
     pub async fn read(&self, object: &ForeignObject, range: Range<u64>) -> Result<Option<Bytes>, ObjectError> {
+        match (self.read_here(object, range.clone()).await, &self.lower) {
+            (Err(ObjectError::NotFound { .. }), Some(lower)) => lower.read_here(object, range).await,
+            (read, _) => read,
+        }
+    }
+
+    async fn read_here(&self, object: &ForeignObject, range: Range<u64>) -> Result<Option<Bytes>, ObjectError> {
         let key = object.key();
         let path = self.path(key)?;
         let get = || async {
             let options = GetOptions { range: Some(GetRange::Bounded(range.clone())), ..Default::default() };
-            let found = self.inner.get_opts(&path, options).await.map_err(|e| read_error(key, e))?;
+            let found = self.inner.get_opts(&path, options).await.map_err(|e| lookup_failed(key, e, read_error))?;
             if !object.is_same_version(found.meta.size, &found.meta.e_tag) || found.range != range {
                 return Ok(None);
             }

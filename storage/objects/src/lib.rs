@@ -37,6 +37,7 @@ mod probe;
 mod retry;
 mod s3;
 mod scratch;
+mod signature;
 mod transfers;
 mod upload;
 
@@ -82,6 +83,10 @@ pub struct ObjectStore {
     bare_e_tags: Arc<AtomicBool>,
     /// A read-only store that serves range reads of objects that this store lacks.
     fallback: Option<Arc<ObjectStore>>,
+    /// The store whose foreign objects show through this one: see [`ObjectStore::over`].
+    lower: Option<Arc<ObjectStore>>,
+    /// The signature of uploads: see [`ObjectStore::signed_by`].
+    signature: Option<Arc<str>>,
     /// The receiver of reports about damaged objects.
     sink: Option<FindingSink>,
     /// The encryption mode of the store's objects.
@@ -105,6 +110,8 @@ impl ObjectStore {
             part_bytes: upload::PART_BYTES,
             bare_e_tags: Arc::default(),
             fallback: None,
+            lower: None,
+            signature: None,
             sink: None,
             protection: encrypted::Protection::None,
             local: None,

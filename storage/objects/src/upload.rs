@@ -2,7 +2,7 @@
 
 use alluvium_storage::object::ObjectError;
 use bytes::{Bytes, BytesMut};
-use object_store::{MultipartUpload, ObjectStoreExt, PutPayloadMut};
+use object_store::{MultipartUpload, PutMultipartOptions, PutPayloadMut};
 
 use super::encrypted::frames::{FRAME_BYTES, Sealer};
 use super::{ObjectStore, Transfers};
@@ -77,7 +77,9 @@ impl Upload {
         if self.parts.is_none() {
             let path = self.store.path(&self.key)?;
             self.sealer = self.store.keys_to_write().await?.map(|keys| Box::new(Sealer::new(keys, &self.key)));
-            let upload = self.store.inner.put_multipart(&path).await.map_err(|e| write_error(&self.key, e))?;
+            let options = PutMultipartOptions { attributes: self.store.attributes(), ..Default::default() };
+            let upload = self.store.inner.put_multipart_opts(&path, options).await;
+            let upload = upload.map_err(|e| write_error(&self.key, e))?;
             self.parts = Some(Parts {
                 key: self.key.clone(),
                 upload,
@@ -106,6 +108,7 @@ impl Upload {
         let Upload { store, key, pending, parts, sealer, .. } = self;
         let rest: Bytes = pending.freeze();
         match parts {
+            None if store.signature.is_some() => store.put_signed(&key, rest).await,
             None => store.put(&key, rest).await,
             Some(mut parts) => {
                 let stored = match sealer {

@@ -30,10 +30,15 @@ const LIST_PAGE: usize = 3;
 /// LIST can lag behind by so many changes.
 const REMEMBERED_LISTS: usize = 64;
 
+/// The only entry of metadata that is kept.
+const SIGNATURE: &str = "x-amz-meta-alluviumbranch";
+
 #[derive(Clone)]
 struct Object {
     bytes: Bytes,
     e_tag: String,
+    /// The value of [`SIGNATURE`] in the PUT.
+    signature: Option<String>,
 }
 
 #[derive(Default)]
@@ -62,7 +67,7 @@ impl Inner {
 
     fn put(&mut self, key: &str, bytes: Bytes) -> String {
         let e_tag = format!("\"{:032x}\"", self.number());
-        self.objects.insert(key.to_owned(), Object { bytes, e_tag: e_tag.clone() });
+        self.objects.insert(key.to_owned(), Object { bytes, e_tag: e_tag.clone(), signature: None });
         self.changed();
         e_tag
     }
@@ -201,6 +206,7 @@ async fn put(contents: &Contents, request: &Request) -> Answer {
         return refused;
     }
     let e_tag = inner.put(&request.path, request.body.clone());
+    inner.objects.get_mut(&request.path).expect("it was just put").signature = request.headers.get(SIGNATURE).cloned();
     versioned(200, e_tag)
 }
 
@@ -208,7 +214,8 @@ fn get(contents: &Contents, request: &Request) -> Answer {
     let inner = contents.inner.lock();
     let Some(object) = inner.objects.get(&request.path) else { return Answer::error(404, "NoSuchKey") };
     let described = |status| {
-        let answer = versioned(status, object.e_tag.clone());
+        let mut answer = versioned(status, object.e_tag.clone());
+        answer.headers.extend(object.signature.clone().map(|signature| (SIGNATURE, signature)));
         answer.header("Last-Modified", "Fri, 01 Jan 2027 00:00:00 GMT")
     };
     let total = object.bytes.len();
