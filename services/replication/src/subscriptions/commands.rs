@@ -106,12 +106,11 @@ fn check_connection(runner: &Runner, subscription: &Subscription) -> Result<()> 
     host.map_or(Ok(()), |host| host.check_connection(&subscription.connection.0))
 }
 
-/// Assigns a subscription to this branch, as ENABLE does after a restore. Fails in another branch of the same store,
-/// which would take the slot from a running subscription.
+/// Assigns a subscription to this branch, as ENABLE does after a disaster recovery. Fails in another branch than its
+/// own, which would take the slot from a running subscription. A recovery keeps the numbers of branches.
 fn adopt_subscription(runner: &Runner, subscription: &mut Subscription) -> Result<()> {
     let here = subscription_home(&runner.context.server)?;
     if let (Some(here), Some(home)) = (&here, &subscription.home)
-        && here.store == home.store
         && here.branch != home.branch
     {
         return Err(detached(subscription));
