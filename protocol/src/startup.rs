@@ -201,7 +201,7 @@ pub fn parse(version: u32, packet: &[u8]) -> Result<Startup, SqlError> {
     Ok(startup)
 }
 
-/// `-c name=value` and `--name=value`, words separated by blanks, blanks escaped by backslash.
+/// `-c name=value`, `--name=value` and `pg_branch.BRANCH`, words separated by blanks, blanks escaped by backslash.
 fn parse_options(options: &str) -> Result<Vec<(String, String)>, SqlError> {
     let mut words = vec![String::new()];
     let mut characters = options.chars();
@@ -217,6 +217,10 @@ fn parse_options(options: &str) -> Result<Vec<(String, String)>, SqlError> {
     let mut settings = Vec::new();
     let mut words = words.into_iter();
     while let Some(word) = words.next() {
+        if let Some(branch) = crate::selector::branch_of_option(&word) {
+            settings.push((crate::selector::BRANCH_SETTING.to_owned(), branch));
+            continue;
+        }
         let assignment = match word.as_str() {
             "-c" => words.next(),
             _ => word.strip_prefix("--").or_else(|| word.strip_prefix("-c")).map(str::to_owned),

@@ -1,14 +1,15 @@
 //! The choice of a connection's branch from its *selectors*: the user name, a start-up option, and the server name of TLS.
 //!
-//! The user name `pg_branch.BRANCH.ROLE` is the only selector that connection strings use. Every client must send a user name, and
-//! tools keep it when they drop the parameters of a URL or connect again to another database. Its form has these reasons:
+//! A connection string has two selectors, because clients lose either one. A tool that drops the parameters of a URL keeps the user
+//! name `pg_branch.BRANCH.ROLE`. One that replaces the role keeps the start-up option `pg_branch.BRANCH`, which is short for
+//! `-c alluvium.branch=BRANCH`. These forms have the following reasons:
 //!
 //! - No role has a name that begins with `pg_` and may log in. So the form never collides with a role, and can be recognized
 //!   without a catalog. A server that does not know the form finds no role.
 //! - The branch comes first, and ends at a dot. A user name that has been cut short therefore selects the same branch, or is invalid.
 //!   The limit of 63 bytes applies to the role alone.
 //! - In BRANCH, `~` and two hexadecimal digits stand for a byte. So any branch can be named with characters that need no escaping in
-//!   a URL. `control/api/src/admin/connection_string.rs` writes this form.
+//!   a URL. `control/api/src/admin/connection_string.rs` writes these forms.
 
 #[cfg(test)]
 mod tests;
@@ -80,6 +81,11 @@ pub fn take_branch(startup: &mut Startup, outer: impl IntoIterator<Item = Select
     }
 }
 
+/// Returns the branch of the start-up option `pg_branch.BRANCH`, or `None` for any other word.
+pub(crate) fn branch_of_option(word: &str) -> Option<String> {
+    unescaped(word.strip_prefix(USER_PREFIX).filter(|branch| !branch.contains('.'))?)
+}
+
 fn take_from_user(startup: &mut Startup) -> Result<Option<Selector>> {
     let Some(rest) = startup.user.strip_prefix(USER_PREFIX) else { return Ok(None) };
     let parts = rest.split_once('.').filter(|(_, role)| !role.is_empty() && !role.starts_with(USER_PREFIX));
@@ -97,7 +103,7 @@ fn take_from_user(startup: &mut Startup) -> Result<Option<Selector>> {
     Ok(Some(Selector::UserName(branch)))
 }
 
-/// Decodes the branch of a user name. Returns `None` if the result is empty, or is not printable text.
+/// Decodes the branch of a user name or an option. Returns `None` if the result is empty, or is not printable text.
 fn unescaped(text: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.bytes();

@@ -63,6 +63,8 @@ fn all_selectors_must_agree() {
         ("user\0pg_branch.trial.app\0options\0-c alluvium.branch=trial", server_name("trial"), "trial|app|app"),
         ("user\0app\0options\0-c alluvium.branch=trial", gateway("trial"), "trial|app|app"),
         ("user\0app", server_name("trial"), "trial|app|app"),
+        ("user\0app\0options\0pg_branch.v1~2E2", None, "v1.2|app|app"),
+        ("user\0pg_branch.trial.app\0options\0pg_branch.other", None, "08004"),
         ("user\0pg_branch.trial.app\0options\0-c alluvium.branch=main", None, "08004"),
         ("user\0pg_branch.main.app\0Alluvium.Branch\0trial", None, "08004"),
         ("user\0app\0options\0-c alluvium.branch=trial -c alluvium.branch=main", None, "08004"),
