@@ -89,14 +89,22 @@ fn writes_private_files(matches: &clap::ArgMatches) -> bool {
     }
 }
 
+/// Prints the help or a usage error, and ends the process.
+fn exit_for_usage(error: &clap::Error) -> ! {
+    if error.use_stderr() {
+        alluvium_ctl::answer_failed_command(std::env::args_os().skip(1));
+    }
+    error.exit()
+}
+
 fn main() -> ExitCode {
     let is_temporary = temporary_options::is_requested();
     if is_temporary {
         // SAFETY: the program has started no thread yet, and those of the allocator do not read the environment.
         unsafe { temporary_options::forget_environment() };
     }
-    let matches = command().get_matches();
-    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let matches = command().try_get_matches().unwrap_or_else(|error| exit_for_usage(&error));
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| exit_for_usage(&error));
     if writes_private_files(&matches) {
         alluvium_process::privacy::keep_files_private();
     }
@@ -125,6 +133,7 @@ fn main() -> ExitCode {
         Ok(()) => status,
         Err(error) => {
             server_log::fatal(&error);
+            alluvium_ctl::answer_failed_command(std::env::args_os().skip(1));
             ExitCode::FAILURE
         }
     };

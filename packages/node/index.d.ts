@@ -65,7 +65,7 @@ export interface Server extends AsyncDisposable {
 
 /** A private copy of a template, which hooks create and drop. */
 export interface TestDatabase {
-  /** The URL for a driver. Its user name selects the copy. */
+  /** The URL for a driver. Both its user name and its parameter `options` select the copy. */
   readonly url: string;
   /** The name of the branch that holds the copy. */
   readonly branch: string;

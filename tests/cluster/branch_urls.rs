@@ -20,9 +20,11 @@ impl Parts {
     #[track_caller]
     fn of(url: &str) -> Parts {
         let (user, rest) = url.strip_prefix("postgresql://").and_then(|rest| rest.split_once('@')).expect("a URL");
+        assert!(!url.contains('%'), "{url} has a percent sign");
+        let rest = rest.split_once('?').map_or(rest, |(rest, _)| rest);
         let (address, database) = rest.split_once('/').expect("a database");
         let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-        assert!(user.bytes().chain(database.bytes()).all(is_unreserved), "{url} needs escapes, or has parameters");
+        assert!(user.bytes().chain(database.bytes()).all(is_unreserved), "{url} needs escapes");
         Parts { user: user.to_owned(), address: address.parse().expect("an address"), database: database.to_owned() }
     }
 
@@ -63,6 +65,7 @@ fn a_printed_url_never_reaches_main() {
         ] {
             assert_eq!(at(&parts.with(replaced), WHERE), format!("{name}|postgres|{database}"), "{replaced}");
         }
+        assert_eq!(at(&format!("{url}&user=postgres"), WHERE), format!("{name}|postgres|postgres"));
         refused(&parts.with("options=-calluvium.branch=main"), "but alluvium.branch selects branch \"main\"");
         if let Some(cut) = parts.user.get(..63) {
             refused(&parts.with(&format!("user={cut}")), "invalid user name");
@@ -72,6 +75,28 @@ fn a_printed_url_never_reaches_main() {
     }
     // The number of `main` is no name.
     refused(&Parts::of(&main).with("user=pg_branch.1.postgres"), "branch \"1\" does not exist");
+}
+
+#[test]
+fn a_failed_command_prints_a_url_that_cannot_connect() {
+    let directory = tempfile::tempdir().unwrap();
+    let program = Program::start(directory.path());
+    let ctl = Ctl::of_dev(&program);
+    ctl.run("branch create trial");
+    for line in [
+        "branch create trial",
+        "branch create other --expires-in soon",
+        "branch create other --user missing",
+        "branch create other --token-file /missing",
+        "branch connection-string other",
+    ] {
+        let output = ctl.output(line, None);
+        assert!(!output.status.success(), "{line}");
+        let url = String::from_utf8(output.stdout).unwrap();
+        let psql = client_program("psql", program.address).args(["-Xc", WHERE, url.trim()]).output().unwrap();
+        assert!(String::from_utf8_lossy(&psql.stderr).contains("invalid port number"), "{line}: {psql:?}");
+    }
+    assert_eq!(ctl.output("branch create trial --json", None).stdout, b"");
 }
 
 #[test]

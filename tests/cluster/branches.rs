@@ -21,7 +21,7 @@ impl Ctl {
     }
 
     /// The words of `line` are separated by spaces, but for `last`.
-    fn output(&self, line: &str, last: Option<&str>) -> Output {
+    pub(super) fn output(&self, line: &str, last: Option<&str>) -> Output {
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
         let mut ctl = Command::new(binary());
         ctl.args(["ctl", command]).args(&self.0).args(rest.split_whitespace()).args(last).output().expect("it starts")
@@ -108,7 +108,7 @@ async fn dev_has_branches_at_its_one_address() {
     let rescue = bring_back_a_table(&ctl, program.address);
     assert_eq!(at(&rescue, shapes::SEARCH), "t");
     cancels(&rescue).await;
-    // All branches share the objects of COPY.
+    // A branch reads the exports of main.
     query(program.address, "COPY orders TO 'store://orders'");
     at(&rescue, "CREATE TABLE loaded (id int); COPY loaded FROM 'store://orders'");
     assert_eq!(at(&rescue, "SELECT count(*) FROM loaded"), "1000");
@@ -193,7 +193,7 @@ async fn a_branch_is_opened_only_with_the_present_passwords_of_main() {
     for role in ["rotated", "dropped", "locked", "demoted SUPERUSER", "revoked IN ROLE postgres"] {
         query(main, &format!("CREATE ROLE {role} LOGIN PASSWORD 'old'"));
     }
-    let trial = ctl.run("branch create trial");
+    let trial = ctl.run("branch create trial --all-roles");
     let unused = "/v1/clusters/dev/branches/unused/tables";
     ctl.run("branch create unused");
     query(main, "ALTER ROLE rotated PASSWORD 'new'; DROP ROLE dropped; ALTER ROLE locked NOLOGIN");

@@ -154,6 +154,8 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
         "branch retention trial --bytes 1GB --time 1h --yes",
         "branch restore trial --from main --save-as former --yes",
         "branch limit trial --connections 20",
+        "branch allow trial --all-roles",
+        "branch disallow trial --all-roles",
         "branch protect trial",
         "branch unprotect trial",
         "branch delete trial",

@@ -3,6 +3,7 @@
 pub(crate) mod admin_ports;
 pub(crate) mod advisor;
 pub(crate) mod backpressure;
+pub(crate) mod branch_effects;
 pub(crate) mod branch_limits;
 pub(crate) mod branch_urls;
 pub(crate) mod branches;

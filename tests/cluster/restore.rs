@@ -101,6 +101,10 @@ async fn the_bucket_is_enough_and_the_old_log_is_fenced() {
     cluster.start_compute();
     cluster.query("CREATE TABLE kept AS SELECT generate_series(1, 1000) AS n");
     cluster.ctl(&["branch", "create", "trial"]);
+    let keys = directory.path().join("keys").display().to_string();
+    std::fs::write(&keys, "[default]\naws_access_key_id = test\naws_secret_access_key = test\n").expect("a file");
+    let add_store = ["store", "add", "lake", "s3://lake", "--endpoint", "http://127.0.0.1:1", "--credentials", &keys];
+    cluster.ctl(&add_store);
     let acknowledged = insert_on(cluster.address()).await;
     let log = cluster.log.address(1);
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -141,6 +145,11 @@ async fn the_bucket_is_enough_and_the_old_log_is_fenced() {
     cluster.query(&format!("INSERT INTO written SELECT generate_series({}, {})", rows + 1, rows + 500));
     let branch = cluster.compute_of("trial", "127.0.0.1:0", "trial");
     assert_eq!(query(branch.address("psql"), "SELECT count(*) FROM kept"), "1000");
+    // The recovered cluster may be a copy, so it does not write to the stores of its original.
+    let refused = crate::replication::error_of(cluster.address(), "COPY kept TO 'store://lake/kept'");
+    assert!(refused.contains("is read-only"), "{refused}");
+    cluster.ctl(&add_store);
+    assert!(!cluster.ctl(&["store", "list"]).contains("read-only"));
 
     let mut old = LogNodes::new(directory.path(), 1);
     old.options = cluster.log.options.clone();

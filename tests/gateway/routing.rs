@@ -59,7 +59,7 @@ fn tls_binds_the_channel_and_names_the_branch() {
     let site = Site::start(1, "--park-after 0");
     let root = site.directory.path().display();
     site.connect().text("CREATE ROLE guarded LOGIN PASSWORD 'right'");
-    site.ctl("branch create trial");
+    site.ctl("branch create trial --user guarded");
     site.ctl(&format!("certificates {root}/tls main.db.test trial.db.test"));
     let (_gateway, address) = site.another_gateway(&format!(
         "--gateway-token-file {root}/token --domain db.test

@@ -101,7 +101,8 @@ pub struct Limits {
 pub struct Columnar {
     tables: Arc<Tables>,
     workers: Arc<execution::part::Workers>,
-    objects: Option<ObjectStore>,
+    /// The part of the server's own store that COPY uses.
+    exports: Option<ObjectStore>,
 }
 
 impl Columnar {
@@ -117,13 +118,20 @@ impl Columnar {
             objects.clone().map(|(objects, prefix)| Storing::new(objects, prefix, copies_bytes, workers.pool.clone()));
         let tables = Arc::new(Tables::new(cache, copies_bytes, storing));
         workers.keep_up(Arc::downgrade(&tables));
-        Ok(Columnar { tables, workers, objects: objects.map(|(objects, _)| objects) })
+        Ok(Columnar { tables, workers, exports: objects.map(|(objects, _)| objects.below(files::export::DIRECTORY)) })
+    }
+
+    /// Makes COPY write to a `directory` below the exports of the server's own store. It still reads the exports outside of it.
+    pub fn with_separate_exports(self, directory: &str) -> Columnar {
+        let separate = |shared: ObjectStore| {
+            directory.split('/').fold(shared.clone(), |store, part| store.below(part)).over(shared)
+        };
+        Columnar { exports: self.exports.map(separate), ..self }
     }
 
     /// Returns the object store of a path. If there is none, fails with 0A000, naming `command`.
     fn objects_for(&self, command: &str, path: StorePath<'_>) -> alluvium_base::error::Result<ObjectStore> {
-        let own = || self.objects.as_ref().map(|objects| objects.below(files::export::DIRECTORY));
-        path.store.map(ObjectStore::from_handle).or_else(own).ok_or_else(|| {
+        path.store.map(ObjectStore::from_handle).or_else(|| self.exports.clone()).ok_or_else(|| {
             SqlError::unsupported(format!("{command} the object store on a compute without one"))
                 .with_hint("Start it with --store.")
         })

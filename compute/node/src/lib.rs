@@ -33,12 +33,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::Storage;
+use alluvium_cluster::branches::effects::{Fate, OuterEffect, Standing, separate_directory};
 use alluvium_compute::Compute;
 use alluvium_compute::blocking::blocking;
-use alluvium_directory::terms::BranchKind;
 use alluvium_failover::{Branch, Clients, HostError};
 use alluvium_maintenance::AutoAnalyzeSettings;
-use alluvium_session::Server;
+use alluvium_session::{History, Server};
 
 pub use self::assembly::{ServiceOptions, with_services};
 use self::confined::{Confined, ConfinedHistory};
@@ -88,16 +88,23 @@ impl Node {
         let server = blocking(|| Server::open(compute, temporary, self.environment.clock()))
             .map_err(HostError::context("cannot open the catalog"))?;
         let history = history::BranchHistory::new(self, branch.id);
-        let is_trusted = branch.kind == BranchKind::Ordinary;
-        let server = if is_trusted {
-            server
-                .with_history(Arc::new(history))
-                .with_stores(Arc::new(stores::ClusterStores::new(self)))
-                .with_export_directory(self.settings.export_directory.clone())
-        } else {
-            server.with_history(Arc::new(ConfinedHistory(history))).with_stores(Arc::new(Confined))
+        let standing = self.standing(branch);
+        let history: Arc<dyn History> = match standing.keeps(OuterEffect::RestorePoints) {
+            true => Arc::new(history),
+            false => Arc::new(ConfinedHistory(history)),
         };
-        let network = if is_trusted { self.environment.network() } else { Arc::new(Confined) };
+        let shared = self.settings.export_directory.clone();
+        let export_directory = match standing.fate(OuterEffect::ExportFiles) {
+            Fate::Kept => shared,
+            Fate::Separate => shared.map(|shared| shared.join(separate_directory(branch.id))),
+            Fate::OnRequest | Fate::Refused => None,
+        };
+        let server = server
+            .with_history(history)
+            .with_stores(Arc::new(stores::ClusterStores::new(self, branch)))
+            .with_export_directory(export_directory);
+        let network =
+            if standing.keeps(OuterEffect::Connections) { self.environment.network() } else { Arc::new(Confined) };
         let options = ServiceOptions {
             slots: Some(slots.map_err(HostError::context("cannot open the replication slots"))?),
             subscription_host: Some(Arc::new(subscriptions::BranchSubscriptions::new(self, branch.id, network))),
@@ -119,8 +126,13 @@ impl Node {
         })
     }
 
+    /// Returns the standing of a branch, which decides the effects that its server has beyond the database.
+    pub fn standing(&self, branch: &Branch) -> Standing {
+        Standing::of(branch.id, &branch.name, branch.kind, self.timeline.lineage())
+    }
+
     /// Returns a client of the cluster's branches and named stores that uses the node's clock.
-    fn storage(&self) -> Storage {
+    pub fn storage(&self) -> Storage {
         let Clients { log, metadata, pages } = self.clients.clone();
         let clock = self.environment.clock();
         Storage::new(log, metadata, pages, move || since_1970(clock()))

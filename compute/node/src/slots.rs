@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Interrupt, InterruptReason, Store};
+use alluvium_cluster::branches::effects::OuterEffect;
 use alluvium_cluster::branches::replication_slots::{heartbeat, key};
 use alluvium_cluster::origin::restore_of;
 use alluvium_compute::blocking::block_on;
@@ -41,6 +42,7 @@ pub struct SlotLimits {
 pub fn open(node: &Node, store: &dyn Store, branch: BranchId) -> Result<Arc<Slots>> {
     let inherited = node.timeline.inherited_origin().map(|origin| (origin.timeline, origin.restore));
     let (log_timeline, restored_us) = inherited.unwrap_or_else(|| restore_of(node.timeline.lineage()));
+    const { assert!(OuterEffect::Slots.is_never_inherited(), "slots belong to one branch of one timeline") };
     // A restore in place changes the branch, and a disaster recovery the log's timeline. Clients read 31 bits.
     let number = (log_timeline << 20).wrapping_add(branch.0 as u32) & 0x7FFF_FFFF;
     let config = SlotConfig {

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::SubscriptionHome;
+use alluvium_cluster::branches::effects::OuterEffect;
 use alluvium_compute::blocking::block_on;
 use alluvium_directory::Directory;
 use alluvium_protocol::client::{ConnectionString, Network};
@@ -50,6 +51,7 @@ impl SubscriptionHost for BranchSubscriptions {
         };
         let snapshot = block_on(&self.runtime, self.directory.load())?.map_err(|error| failed(&error.to_string()))?;
         let store = self.timeline.origin_of_store(snapshot.store.ok_or_else(|| failed("it has not been recorded"))?);
+        const { assert!(OuterEffect::JobsAndSubscriptions.is_never_inherited(), "every copy has another home") };
         Ok(self.home.get_or_init(|| SubscriptionHome { store, branch: self.branch.0 }).clone())
     }
 

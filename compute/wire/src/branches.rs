@@ -1,7 +1,8 @@
 //! Connections that ask for another branch than the port's own.
 //!
 //! A branch has the passwords of its time. So a client of a hosted branch authenticates against the port's own branch, before any
-//! compute starts: a password that was changed or a role that was dropped there opens no branch.
+//! compute starts: a password that was changed or a role that was dropped there opens no branch. The role must also be
+//! [allowed](crate::allowed_roles) in the branch.
 //!
 //! A masked branch is the exception. Its users must not have a password of `main`, so they authenticate against the branch itself.
 //!
@@ -14,6 +15,7 @@ use alluvium_base::error::{SqlError, SqlState};
 use alluvium_session::Server;
 use futures::future::BoxFuture;
 
+use crate::allowed_roles::AllowedRoles;
 use crate::session_counts::ConnectionLimit;
 
 /// The branches that can be reached through a port besides its own.
@@ -37,7 +39,7 @@ pub trait OtherBranches: Send + Sync {
 /// The roles that may log in to a hosted branch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Logins {
-    /// The roles of the port's own branch, with their passwords there.
+    /// The allowed roles of the port's own branch, with their passwords there.
     OfPort,
     /// Only the superusers of the port's own branch.
     SuperusersOfPort,
@@ -95,14 +97,21 @@ pub struct Hosted {
     /// The branch's sessions and catalogs.
     pub server: Arc<Server>,
     logins: Logins,
+    pub(crate) allowed_roles: Option<Arc<dyn AllowedRoles>>,
     pub(crate) connection_limit: Arc<ConnectionLimit>,
     is_closed: AtomicBool,
 }
 
 impl Hosted {
     /// A server that takes connections.
-    pub fn new(server: Arc<Server>, logins: Logins, connection_limit: Arc<ConnectionLimit>) -> Hosted {
-        Hosted { server, logins, connection_limit, is_closed: AtomicBool::new(false) }
+    pub fn new(
+        server: Arc<Server>,
+        logins: Logins,
+        allowed_roles: Option<Arc<dyn AllowedRoles>>,
+        connection_limit: Arc<ConnectionLimit>,
+    ) -> Hosted {
+        assert_eq!(allowed_roles.is_some(), logins == Logins::OfPort, "the roles of the port need an allowance");
+        Hosted { server, logins, allowed_roles, connection_limit, is_closed: AtomicBool::new(false) }
     }
 
     /// Terminates the server's sessions, and refuses those that are still being opened.

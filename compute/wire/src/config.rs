@@ -7,6 +7,7 @@ use alluvium_protocol::trusted_proxies::TrustedProxy;
 use tokio::sync::watch;
 
 use crate::access::{Authentication, LoginLimit, RulesFile};
+use crate::allowed_roles::AllowedRoles;
 use crate::branches::OtherBranches;
 use crate::gateway::GatewayConfig;
 use crate::session_counts::ConnectionLimit;
@@ -42,6 +43,8 @@ pub struct WireConfig {
     pub trusted_proxies: Vec<TrustedProxy>,
     /// Name of the branch that is served. A connection whose PROXY header names another one is refused.
     pub branch: String,
+    /// The roles that the served branch admits. It is `None` for `main` and a masked branch, which admit all of their own.
+    pub allowed_roles: Option<Arc<dyn AllowedRoles>>,
     /// The other branches that a client can ask for. With `None`, such requests are refused.
     pub other_branches: Option<Arc<dyn OtherBranches>>,
     /// The receiver of cancel requests in place of the port's own server. It is needed if several servers share a listener.
@@ -66,6 +69,7 @@ impl Default for WireConfig {
             proxy_protocol: false,
             trusted_proxies: Vec::new(),
             branch: String::new(),
+            allowed_roles: None,
             other_branches: None,
             cancel: None,
             gateways: None,

@@ -29,6 +29,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod access;
+mod allowed_roles;
 mod backend;
 mod branches;
 mod client_gone;
@@ -52,6 +53,7 @@ mod watchdog;
 mod tests;
 
 pub use access::{Authentication, LoginLimit, RulesFile};
+pub use allowed_roles::{AllowedRoles, Naming};
 pub use branches::{Hosted, Logins, OtherBranches};
 pub use config::{Cancel, WireConfig};
 pub use memory_listener::MemoryListener;

@@ -7,7 +7,7 @@ const quoted = text => `'${text.replaceAll("'", "'\\''")}'`;
 const FORMATS = {
   URL: url => url.href,
   psql: url => `psql ${quoted(url.href)}`,
-  JDBC: url => `jdbc:postgresql://${url.host}${url.pathname}?user=${url.username}`,
+  JDBC: url => `jdbc:postgresql://${url.host}${url.pathname}?user=${url.username}${url.search.replace("?", "&")}`,
   ".env": url => `DATABASE_URL=${quoted(url.href)}`,
 };
 

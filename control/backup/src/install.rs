@@ -154,6 +154,8 @@ async fn renewed_state(image: &Image, point: &RecoveryPoint, renewal: Renewal) -
     })?;
     let held = alluvium_cluster::hold_restored_history(&*metadata, &directory).await;
     held.map_err(|error| BackupError::Damaged(format!("cannot hold the history of restored branches: {error}")))?;
+    let detached = alluvium_cluster::detach_stores(&*metadata, &point.lineage).await;
+    detached.map_err(|error| BackupError::Damaged(format!("cannot make the named stores read-only: {error}")))?;
     let message = format!("the database was restored from its object store as timeline {}", point.lineage.timeline);
     events::record(&*metadata, renewal.now.to_unix_us(), Event::warning("cluster.restored", "cluster", message)).await;
     Ok(metadata.state())

@@ -62,7 +62,7 @@ pub use instances::role::{Role, RoleKind};
 pub use instances::view::{InstanceStatus, NodeStatus};
 pub use shards::ShardPlacement;
 pub use storage::{BranchStatus, Source, Storage};
-pub use stores::NamedStore;
+pub use stores::{NamedStore, detach_stores};
 pub use tier_client::{TierClient, check_address};
 
 #[cfg(test)]

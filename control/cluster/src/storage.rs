@@ -21,6 +21,7 @@ use alluvium_storage::{BranchId, Lsn};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::branches::allowance::Allowance;
 use crate::health::events::{Event, Severity};
 use crate::health::{PageServerStatus, Problem, ProblemKind, events};
 use crate::instances::operation::{Refusal, RefusalKind};
@@ -69,6 +70,13 @@ pub struct BranchStatus {
     pub limits: ResourceLimits,
 }
 
+impl BranchStatus {
+    /// The branch's number as an ID.
+    pub fn id(&self) -> BranchId {
+        BranchId(self.number)
+    }
+}
+
 /// The branches and page servers of a cluster.
 pub struct Storage {
     pub(crate) directory: Directory,
@@ -83,6 +91,8 @@ pub struct Storage {
     heard: Mutex<Vec<String>>,
     /// The page server runs in this process, and sends no heartbeats.
     pub(crate) is_one_process: bool,
+    /// The allowance with which a branch begins.
+    pub(crate) first_allowance: Allowance,
 }
 
 impl From<DirectoryError> for Refusal {
@@ -144,6 +154,7 @@ impl Storage {
             beats: Mutex::default(),
             heard: Mutex::default(),
             is_one_process: false,
+            first_allowance: Allowance::default(),
         }
     }
 
@@ -333,7 +344,9 @@ impl Storage {
         // The parent may itself be new.
         self.wait_until_served(live(&found, &parent)?.branch, Lsn::ZERO).await;
         let wanted = NewBranch { name, parent: &parent, point, now_us: self.now().to_unix_us() };
-        Ok(self.branches.create_with(&wanted, terms).await?)
+        let record = self.branches.create_with(&wanted, terms).await?;
+        self.begin_allowance(&record).await?;
+        Ok(record)
     }
 
     /// Takes a name from the deleted branches that still have it. Refused if a live branch has it.

@@ -2,13 +2,16 @@
 //!
 //! A removed store leaves its name behind. Otherwise `store://NAME/…` would silently come to mean a directory of the server's own store.
 
-use alluvium_logstore_api::client::SwapOutcome;
+use alluvium_logstore_api::archive::Lineage;
+use alluvium_logstore_api::client::{MetadataClient, SwapOutcome};
 use alluvium_objects::{Bucket, RetryPolicy};
 use serde::{Deserialize, Serialize};
 
+use crate::branches::effects::{OuterEffect, Standing};
 use crate::health::events::Event;
 use crate::instances::operation::{Refusal, RefusalKind};
 use crate::metadata::{change, decode, encode};
+use crate::origin::Origin;
 use crate::storage::Storage;
 
 const STORES: &str = "stores/";
@@ -29,6 +32,22 @@ pub struct NamedStore {
     pub created_us: u64,
     /// The store's bucket, or `None` if the store has been removed.
     pub bucket: Option<Bucket>,
+    /// Whether the record comes from the cluster of which this one is a restored copy. The store is then read-only until it is added again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_detached: bool,
+}
+
+/// Makes the named stores read-only in the state with which the timeline `next` begins. After a switchover they stay as they are,
+/// because the former cluster has ended for good.
+pub async fn detach_stores(metadata: &dyn MetadataClient, next: &Lineage) -> Result<(), Refusal> {
+    if Standing::Restored.keeps(OuterEffect::StoreWrites) || Origin::inherited(metadata, next).await?.is_some() {
+        return Ok(());
+    }
+    for (key, _) in metadata.list(STORES).await? {
+        let detached = |found: Option<NamedStore>| found.map(|store| NamedStore { is_detached: true, ..store });
+        change(metadata, &key, detached).await?;
+    }
+    Ok(())
 }
 
 fn is_valid_name(name: &str) -> bool {
@@ -85,7 +104,7 @@ impl Storage {
                 (self.now().to_unix_us(), "added")
             }
         };
-        let store = NamedStore { name: name.to_owned(), created_us, bucket: Some(bucket) };
+        let store = NamedStore { name: name.to_owned(), created_us, bucket: Some(bucket), is_detached: false };
         let swapped =
             self.metadata.compare_and_swap(&key, found.map(|found| found.version), Some(encode(&store))).await?;
         if let SwapOutcome::Conflict { .. } = swapped {

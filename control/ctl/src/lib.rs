@@ -39,6 +39,7 @@ use alluvium_process::{CommandError, Context, shell};
 use clap::{ArgMatches, Args, Command, Subcommand};
 
 use self::api::ApiArguments;
+pub use self::branch::connection_string::answer_failed_command;
 use self::branch::{restore_point, retention};
 use self::output::Output;
 use self::servers::Servers;

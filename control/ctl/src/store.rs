@@ -15,6 +15,8 @@ use crate::output::{Consent, row, table};
 #[derive(Subcommand)]
 pub enum StoreCommand {
     /// Adds a store, or replaces the credentials of one with the same name and address.
+    ///
+    /// After a disaster recovery or a promotion, a store is read-only until it is added again.
     Add {
         /// Name of the store, as in `store://NAME/file`.
         name: String,
@@ -62,7 +64,8 @@ pub async fn run(command: StoreCommand, api: &Api) -> Result<(), CommandError> {
 
 fn print(found: &Stores) {
     let row = |store: &Store| {
-        row![short_name(&store.name), store.url, store.endpoint, store.region, short_time(&store.create_time)]
+        let note = store.read_only.then_some("read-only until it is added again");
+        row![short_name(&store.name), store.url, store.endpoint, store.region, short_time(&store.create_time), note]
     };
-    table(&["name", "url", "endpoint", "region", "created"], found.stores.iter().map(row));
+    table(&["name", "url", "endpoint", "region", "created", "note"], found.stores.iter().map(row));
 }

@@ -26,6 +26,7 @@ let original = {};
  */
 function pointAt(url) {
   const parts = new URL(url);
+  const branch = parts.search.replace("?options=pg_branch.", "");
   const variables = {
     DATABASE_URL: url,
     PGHOST: parts.hostname,
@@ -34,6 +35,8 @@ function pointAt(url) {
     PGPASSWORD: parts.password,
     PGDATABASE: parts.pathname.slice(1),
     PGSSLMODE: "disable",
+    // A client that replaces the role must stay in the branch. Unlike the URL's form of the option, this one suits PostgreSQL too.
+    ...(branch === "main" ? {} : { PGOPTIONS: `-c alluvium.branch=${branch}` }),
   };
   if (overrides.size === 0) {
     original = Object.fromEntries(Object.entries(process.env).filter(([name]) => CONNECTION_VARIABLE.test(name)));

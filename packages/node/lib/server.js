@@ -16,12 +16,14 @@ async function start(options = []) {
 }
 
 /**
- * Returns the URL of a branch, whose name must need no escapes. The user name selects the branch.
+ * Returns the URL of a branch, whose name must need no escapes. Both the user name and the option select the branch.
+ * The URL of `main` has the option too, because the PGOPTIONS of a copy would otherwise apply to it.
  * @param {string} serverUrl
  * @param {string} branch
  */
 function branchUrl(serverUrl, branch) {
-  return branch === "main" ? serverUrl : serverUrl.replace("://", `://pg_branch.${branch}.`);
+  const url = branch === "main" ? serverUrl : serverUrl.replace("://", `://pg_branch.${branch}.`);
+  return `${url}?options=pg_branch.${branch}`;
 }
 
 class Server {

@@ -21,7 +21,7 @@ from ._server import Database, Server, Template
 # The keys of a database's OPTIONS that choose a server, or the way to log in to it.
 _CONNECTION_OPTION = re.compile(r"host|port|user|pass|dbname|service|ssl|gss|require|channel_binding|target_session_attrs")
 # A start-up option that selects a branch of the project's own server. It would contradict the user name of a copy.
-_BRANCH_OPTION = re.compile(r"(-c\s*|--)alluvium\.branch=\S+")
+_BRANCH_OPTION = re.compile(r"(-c\s*|--)alluvium\.branch=\S+|\bpg_branch\.\S+")
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -43,9 +43,8 @@ def _alluvium_django_settings(alluvium_server: Server, django_db_modify_db_setti
         settings["NAME"] = name_of_alias[settings["TEST"]["MIRROR"] or connection.alias]
         settings["TEST"] = {**settings["TEST"], "NAME": settings["NAME"]}
         settings["OPTIONS"] = {key: value for key, value in settings["OPTIONS"].items() if not _CONNECTION_OPTION.match(key)}
-        if "options" in settings["OPTIONS"]:
-            # The project's other start-up options, such as a search path, stay in force.
-            settings["OPTIONS"]["options"] = _BRANCH_OPTION.sub("", settings["OPTIONS"]["options"])
+        # The project's other start-up options, such as a search path, stay in force. An empty value keeps out the PGOPTIONS of a copy.
+        settings["OPTIONS"]["options"] = _BRANCH_OPTION.sub("", settings["OPTIONS"].get("options", ""))
 
 
 @pytest.fixture(scope="session")

@@ -25,7 +25,7 @@ _original: dict[str, str] = {}
 def variables_for(url: str) -> dict[str, str]:
     """Returns the variables that lead a client to the URL of a branch."""
     parts = urlsplit(url)
-    return {
+    variables = {
         "DATABASE_URL": url,
         "PGHOST": str(parts.hostname),
         "PGPORT": str(parts.port),
@@ -34,6 +34,9 @@ def variables_for(url: str) -> dict[str, str]:
         "PGDATABASE": parts.path.removeprefix("/"),
         "PGSSLMODE": "disable",
     }
+    # A client that replaces the role must stay in the branch. Unlike the URL's form of the option, this one suits PostgreSQL too.
+    branch = parts.query.removeprefix("options=pg_branch.")
+    return variables if branch == "main" else {**variables, "PGOPTIONS": f"-c alluvium.branch={branch}"}
 
 
 @contextmanager

@@ -107,8 +107,10 @@ class Server:
 
     def _url(self, branch: str, endpoint: str = "url") -> str:
         url: str = self._description[endpoint]
-        # The user name selects the branch. The names of our branches need no escapes.
-        return url if branch == "main" else url.replace("://", f"://pg_branch.{branch}.", 1)
+        # Both the user name and the option select the branch. The names of our branches need no escapes. The URL of `main` has the
+        # option too, because the PGOPTIONS of a copy would otherwise apply to it.
+        url = url if branch == "main" else url.replace("://", f"://pg_branch.{branch}.", 1)
+        return f"{url}?options=pg_branch.{branch}"
 
     def _replica(self, branch: str) -> str:
         self._admin.start_read_pool()
@@ -119,7 +121,7 @@ class Database:
     """A private copy of a template, from `Server.copy` or from the fixture `alluvium_database`."""
 
     url: str
-    """The URL for a driver. Its user name selects the copy."""
+    """The URL for a driver. Both its user name and its parameter `options` select the copy."""
     branch: str
     """The name of the branch that holds the copy."""
 

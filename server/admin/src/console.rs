@@ -68,7 +68,8 @@ impl ClusterTiers {
         let backups = api.backups.clone();
         let console = self.console(&api, read_address);
         tokio::spawn(console.clone().run());
-        let routes = console.router().merge(alluvium_control::admin::router(api));
+        let routes =
+            console.router().merge(alluvium_control::admin::router(Admin { roles: Some(console.clone()), ..api }));
         (Monitored { tiers, console, backups }, routes)
     }
 }

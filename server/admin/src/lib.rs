@@ -100,6 +100,7 @@ pub fn api(
         access,
         write_address: None,
         restarts: None,
+        roles: None,
     }
 }
 

@@ -50,6 +50,12 @@ pub fn roles(observed: &Observed) -> Result<Roles> {
     Ok(Roles { roles: roles.collect(), role_count: all.len() as u64, databases })
 }
 
+/// Returns the OIDs of those of the roles that exist.
+pub fn role_oids(observed: &Observed, names: &[String]) -> Result<std::collections::BTreeMap<String, u32>> {
+    let catalog = observed.server.catalogs.committed(POSTGRES_DATABASE_OID)?;
+    Ok(names.iter().filter_map(|name| Some((name.clone(), catalog.role_by_name(name)?.oid))).collect())
+}
+
 /// Returns the newest plans of a statement, given by its database and text. Without a statement, returns the newest
 /// plan changes of all statements, without the plan texts.
 pub fn plans(computes: &[Arc<Observed>], statement: Option<&(String, String)>) -> Result<Vec<Plan>> {

@@ -92,7 +92,10 @@ pub async fn answer(
 /// Starts the compute of a branch whose tables or roles are asked for, or whose session is to be signalled, if that is this process's
 /// task. It runs while the result is held.
 async fn host(observatory: &Observatory, question: &Question) -> Result<Option<Arc<Hosted>>, SqlError> {
-    let (Question::Tables { branch, .. } | Question::Roles { branch } | Question::Signal { branch, .. }) = question
+    let (Question::Tables { branch, .. }
+    | Question::Roles { branch }
+    | Question::RoleOids { branch, .. }
+    | Question::Signal { branch, .. }) = question
     else {
         return Ok(None);
     };
@@ -136,6 +139,10 @@ fn answer_now(observatory: &Observatory, question: &Question) -> Result<Value, S
         Question::Roles { branch } => {
             let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
             json!(newest.map(|observed| super::listings::roles(&observed)).transpose()?)
+        }
+        Question::RoleOids { branch, names } => {
+            let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
+            json!(newest.map(|observed| super::listings::role_oids(&observed, names)).transpose()?)
         }
         Question::Plans { branch, statement } => json!(super::listings::plans(&of(branch), statement.as_ref())?),
         Question::Scans { branch, database, relations } => {

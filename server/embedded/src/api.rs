@@ -20,7 +20,7 @@ pub fn router(cluster: Cluster, settings: ApiSettings) -> Result<Router, Command
     let served = follow_main(Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() });
     let tiers = Arc::new(Tiers { served, pages: Some(pages), ..Tiers::without_compute(log.clone()) });
     let reach = Reach::Remote { cluster, log_id };
-    let console =
-        ClusterTiers { tiers, metadata: log, reach, checked_address: None }.console(&api, read_address).router();
-    Ok(alluvium_control::admin::router(Admin { write_address, ..api }).merge(console))
+    let console = ClusterTiers { tiers, metadata: log, reach, checked_address: None }.console(&api, read_address);
+    Ok(alluvium_control::admin::router(Admin { write_address, roles: Some(console.clone()), ..api })
+        .merge(console.router()))
 }

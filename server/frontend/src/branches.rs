@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use alluvium_admin::Registration;
 use alluvium_base::error::{SqlError, SqlState};
+use alluvium_cluster::branches::effects::{Fate, OuterEffect, Standing};
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_control::console::advisor::TRIAL_PREFIX;
-use alluvium_directory::terms::BranchKind;
 use alluvium_failover::{Branch, BranchComputes, BranchHost, BranchLimits, HostError, OpenError};
 use alluvium_node::Services;
 use alluvium_pageserver_api::clock::WallClock;
@@ -21,6 +21,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::ColumnarLimits;
+use crate::allowed_roles::allowed_roles;
 use crate::limits::FollowedLimits;
 use crate::process::{ComputeProcess, ServerSettings};
 
@@ -114,12 +115,13 @@ impl BranchHost for SqlHost {
         let server = self.process.open_server(compute, &settings)?;
         let limits = FollowedLimits::start(&self.process.node.clients, branch, compute, &server);
         let connections = limits.connections.clone();
-        // On a staging branch, a job or an automatic ANALYZE could store old values after the script has removed them.
-        let has_services = branch.kind != BranchKind::Staging;
+        let standing = self.process.node.standing(branch);
+        // Automatic ANALYZE is background work too.
+        let has_services = standing.fate(OuterEffect::JobsAndSubscriptions) != Fate::Refused;
         let services = has_services.then(|| Services::start(&self.process.node, &server)).transpose()?;
         let observed = self.process.observatory.register(&branch.name, compute, &server, None);
         self.running.lock().insert(branch.id, Running { services, _limits: limits, observed });
-        Ok(Hosted::new(server, logins_of(branch.kind), connections))
+        Ok(Hosted::new(server, logins_of(standing), allowed_roles(&self.process.node, branch), connections))
     }
 
     fn end_sessions(&self, server: &Hosted) {
@@ -141,11 +143,11 @@ impl BranchHost for SqlHost {
     }
 }
 
-fn logins_of(kind: BranchKind) -> Logins {
-    match kind {
-        BranchKind::Ordinary => Logins::OfPort,
-        BranchKind::Staging => Logins::SuperusersOfPort,
-        BranchKind::Masked { .. } => Logins::Own,
+fn logins_of(standing: Standing) -> Logins {
+    match standing.fate(OuterEffect::Logins) {
+        Fate::OnRequest => Logins::OfPort,
+        Fate::Refused => Logins::SuperusersOfPort,
+        Fate::Kept | Fate::Separate => Logins::Own,
     }
 }
 
@@ -205,7 +207,7 @@ impl OtherBranches for Branches {
     fn logins<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Logins, SqlError>> {
         Box::pin(async move {
             let kind = self.computes.kind(name).await.map_err(|error| self.refusal(name, error))?;
-            Ok(kind.map_or(Logins::OfPort, logins_of))
+            Ok(kind.map_or(Logins::OfPort, |kind| logins_of(Standing::beside_main(kind))))
         })
     }
 

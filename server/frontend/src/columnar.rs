@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_cluster::Computes;
+use alluvium_cluster::branches::effects::{Fate, OuterEffect, separate_directory};
 use alluvium_columnar::{Columnar, Limits};
 use alluvium_failover::HostError;
 use alluvium_objects::stored_columns;
@@ -42,5 +43,12 @@ pub(crate) fn add_engine(
     let prefix = stored_columns::prefix(settings.branch.id, process.node.timeline.lineage().timeline);
     let stored = process.objects.clone().map(|objects| (objects.with_sink(computes.finding_sink()), prefix));
     let engine = Columnar::new(limits, stored).map_err(HostError::context("cannot start the columnar engine"))?;
+    let engine = match process.node.standing(settings.branch).fate(OuterEffect::OwnStore) {
+        Fate::Kept => engine,
+        // A statement without the right to the store is refused before it reaches the engine.
+        Fate::Separate | Fate::OnRequest | Fate::Refused => {
+            engine.with_separate_exports(&separate_directory(settings.branch.id))
+        }
+    };
     Ok(server.with_engine(Arc::new(engine)))
 }

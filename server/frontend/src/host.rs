@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use alluvium_admin::Registration;
 use alluvium_catalog::is_initialized;
+use alluvium_cluster::branches::effects::{Fate, OuterEffect};
 use alluvium_compute::Compute;
 use alluvium_directory::record::MAIN_NAME;
-use alluvium_directory::terms::BranchKind;
 use alluvium_failover::{Branch, ComputeNode, FrontEnd, Host, HostError, NodeError, Sessions};
 use alluvium_http::{Draining, HttpConfig};
 use alluvium_node::Services;
@@ -26,6 +26,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::allowed_roles::allowed_roles;
 use crate::branches::{BranchSettings, Branches};
 use crate::limits::FollowedLimits;
 use crate::process::{ComputeProcess, ServerSettings};
@@ -104,7 +105,8 @@ impl Host for PostgresHost {
     }
 
     fn open(&self, compute: &Arc<Compute>, branch: &Branch) -> Result<Front, HostError> {
-        if branch.kind == BranchKind::Staging {
+        let standing = self.process.node.standing(branch);
+        if standing.fate(OuterEffect::Logins) == Fate::Refused {
             return Err(HostError::other("a staging branch cannot have an instance"));
         }
         // One place for the primary of each branch: two would fence each other.
@@ -126,7 +128,7 @@ impl Host for PostgresHost {
         };
         let server = self.process.open_server(compute, &own)?;
         // The initial password is that of `main`, so its hash must not reach a masked branch.
-        let needs_password = !server.store.is_standby() && !branch.kind.is_masked();
+        let needs_password = !server.store.is_standby() && standing.keeps(OuterEffect::InitialPassword);
         let password = settings.initial_password().map_err(HostError::other)?;
         if let Some(password) = password.filter(|_| needs_password) {
             let is_set = tokio::task::block_in_place(|| server.set_first_password(&password));
@@ -159,6 +161,7 @@ impl Host for PostgresHost {
             trusted_proxies: settings.trusted_proxies.clone(),
             authentication: settings.authentication,
             branch: branch.name.clone(),
+            allowed_roles: allowed_roles(&self.process.node, branch),
             other_branches: branches.clone().map(|branches| branches as Arc<dyn OtherBranches>),
             gateways: settings.gateways.as_ref().map(|gateways| gateways.config(&self.process.secret)),
             ..WireConfig::default()

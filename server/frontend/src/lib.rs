@@ -7,6 +7,7 @@
 //!
 //! The one [`ComputeProcess`] owns all that these share. The feature `columnar` gives each SQL server a columnar engine.
 
+mod allowed_roles;
 pub mod audit_log;
 mod branches;
 #[cfg(feature = "columnar")]

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use alluvium_admin::Observatory;
 use alluvium_budgets::Scheduler;
 use alluvium_cluster::Computes;
+use alluvium_cluster::branches::effects::OuterEffect;
 use alluvium_compute::Compute;
-use alluvium_directory::terms::BranchKind;
 use alluvium_failover::{Branch, Clients, HostError};
 use alluvium_node::{JoinedTimeline, Node};
 use alluvium_objects::ObjectStore;
@@ -70,13 +70,14 @@ impl ComputeProcess {
         settings: &ServerSettings<'_>,
     ) -> Result<Arc<Server>, HostError> {
         let access = &self.settings.access;
-        // The users of a masked branch may neither read nor reload the rules of the whole process.
-        let rules = access.rules.clone().filter(|_| settings.branch.kind == BranchKind::Ordinary);
+        let standing = self.node.standing(settings.branch);
+        let rules = access.rules.clone().filter(|_| standing.keeps(OuterEffect::AccessRules));
+        let audit = access.audit.as_ref().filter(|_| standing.keeps(OuterEffect::Audit));
         let server = self
             .node
             .open(compute.clone(), settings.branch, settings.temporary.clone())?
             .with_access_file(rules.map(|rules| rules as Arc<dyn AccessFile>))
-            .with_audit_log(access.audit.as_ref().map(|files| files.of_branch(&settings.branch.name)))
+            .with_audit_log(audit.map(|files| files.of_branch(&settings.branch.name)))
             .with_free_bytes(free_bytes)
             .with_operator_memory(usize::try_from(settings.operator_memory_bytes).unwrap_or(usize::MAX));
         let paths = access.files.iter().cloned().chain([("data_directory", settings.temporary.clone())]);

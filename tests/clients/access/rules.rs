@@ -79,7 +79,7 @@ fn rules_choose_the_method_and_are_reloaded() {
     check(address, &[("user=renamed password=o", WRONG_PASSWORD)]);
 
     // A role that is locked in `main` opens no branch, even without a password.
-    files.ctl(&program, "branch create trial");
+    files.ctl(&program, "branch create trial --user guest");
     let in_branch = "user=guest options=-calluvium.branch=trial";
     check(address, &[(in_branch, ""), ("user=ann password=a options=-calluvium.branch=trial", rejected)]);
     admin(address, "ALTER ROLE guest NOLOGIN", "");
@@ -152,7 +152,7 @@ async fn rules_and_the_limit_go_by_the_address_that_a_trusted_proxy_names() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_gateway_leads_to_an_instance_with_tls_and_under_its_rules() {
     let files = Files::new();
-    files.set_rules("hostssl all +certified all trust clientcert=verify-ca\nhostssl all app,former all scram-sha-256");
+    files.set_rules("hostssl all +certified all trust clientcert=verify-ca\nhostssl all app,former,chief,demoted,unnamed all scram-sha-256");
     let tls = files.path("tls");
     let own = files.options();
     std::fs::write(files.path("token"), "the-token-of-the-gateway").unwrap();
@@ -181,7 +181,10 @@ async fn a_gateway_leads_to_an_instance_with_tls_and_under_its_rules() {
     );
     // Otherwise the next compute becomes its standby.
     ctl("instance scale primary 1 --wait");
-    ctl("branch create trial");
+    admin(address, "CREATE USER unnamed PASSWORD 'right'", "");
+    admin(address, "CREATE USER chief SUPERUSER PASSWORD 'right'; CREATE USER demoted SUPERUSER PASSWORD 'right'", "");
+    ctl("branch create trial --user app --user ann --user former");
+    admin(address, "ALTER ROLE demoted NOSUPERUSER", "");
     let other = start(format!("compute --pool --temp-dir {root}b {options}"));
     ctl("instance create trial --type primary --branch trial --wait");
 
@@ -213,6 +216,10 @@ async fn a_gateway_leads_to_an_instance_with_tls_and_under_its_rules() {
                     &format!("{app} password=right sslmode=require options=-cuser=former"),
                     "unrecognized configuration parameter \"user\"",
                 ),
+                // An instance admits the same roles as the primary of `main` would.
+                ("user=pg_branch.trial.chief password=right sslmode=require", ""),
+                ("user=pg_branch.trial.demoted password=right sslmode=require", "is not allowed in branch"),
+                ("user=pg_branch.trial.unnamed password=right sslmode=require", "is not allowed in branch"),
                 (&certified("ann"), ""),
                 (&certified("former"), ""),
                 ("user=pg_branch.trial.former sslmode=require", "connection requires a valid client certificate"),

@@ -164,6 +164,8 @@ fn sessions_park_and_reach_branches_and_replicas() {
 
     site.ctl("instance scale primary 1 --wait");
     site.ctl("branch create trial");
+    assert_eq!(Client::connect(address).run(TRIAL, place), "400 28000");
+    site.ctl("branch allow trial --user app");
     assert_eq!(Client::connect(address).run(TRIAL, place), "trial false");
     let mut socket = Client::connect(address).upgrade("/v2");
     assert_eq!(log_in_and_run(&mut socket, TRIAL, "SELECT set_config('work_mem', '7MB', false)"), "7MB");
@@ -236,7 +238,7 @@ fn the_host_of_a_connection_string_selects_a_branch_below_the_domain() {
     site.ctl(&format!("certificates {root}/tls"));
     let tls = format!("--tls-certificate {root}/tls/certificate.pem --tls-key {root}/tls/key.pem");
     let (_gateway, address) = web_gateway(&site, &format!("{tls} --domain example.com"));
-    site.ctl("branch create db");
+    site.ctl("branch create db --user app");
     let secure = || Client::connect_tls(address, site.directory.path());
     let branch = "SHOW alluvium.branch";
     assert_eq!(secure().run(APP, branch), "db");

@@ -25,7 +25,7 @@ fn answers(compute: &Tier, sql: &str, expected: &str) -> bool {
 #[test]
 fn dev_serves_its_branches_and_goes_on_after_a_restore() {
     let server = Server::start("");
-    server.ctl("branch create trial");
+    server.ctl("branch create trial --user app");
     assert_eq!(server.client().run(TRIAL, "INSERT INTO t VALUES (1)"), "ok");
     assert_eq!(log_in_and_run(&mut server.client().upgrade("/v2"), TRIAL, "SELECT count(*) FROM t"), "1");
     assert_eq!(server.client().run(&TRIAL.replace("app:right", "postgres"), "SELECT 1"), "400 28P01");
@@ -74,7 +74,7 @@ async fn a_cluster_promotes_refuses_and_wakes() {
     wait_for("the promotion", || answers(&main, "SELECT pg_is_in_recovery()", "f"));
 
     ctl("instance scale primary 1 --wait");
-    ctl("branch create trial");
+    ctl("branch create trial --user app");
     let other = compute("c");
     ctl("instance create trial --type primary --branch trial --wait");
     let secure = || Client::connect_tls(other.address("http"), files.path());

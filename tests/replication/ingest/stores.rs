@@ -10,7 +10,7 @@ use crate::harness::tools::succeeded;
 use crate::replication::{error_of, run, wait_for_rows};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_needs_usage_and_confines_its_paths() {
+async fn a_store_needs_a_privilege_and_confines_its_paths() {
     let directory = tempfile::tempdir().expect("a directory");
     let server = S3Server::honest().await;
     let program = Program::start(&directory.path().join("data"));
@@ -49,6 +49,48 @@ async fn a_store_needs_usage_and_confines_its_paths() {
     add();
     fails(export, "42501");
     sql("DROP ROLE clerk");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reading_and_writing_are_separate_privileges_and_a_branch_replaces_only_its_own_objects() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let server = S3Server::honest().await;
+    let program = Program::start(&directory.path().join("data"));
+    let done = |line: &str| succeeded("ctl", ctl(&program, line));
+    let add = add_command("landing", &server, directory.path());
+    let sql = |script: &str| run(program.address, script);
+    let fails = |script: &str, part: &str| {
+        let error = error_of(program.address, script);
+        assert!(error.contains("42501") && error.contains(part), "{script}: {error}");
+    };
+    let export = |n: u32, name: &str| format!("COPY (SELECT {n}) TO 'store://landing/{name}'");
+    let sum = "CREATE TEMP TABLE t (n int); COPY t FROM 'store://landing/*'; SELECT sum(n) FROM t";
+    done(&add);
+    sql("CREATE ROLE reader; CREATE ROLE writer; GRANT USAGE ON STORE landing TO reader");
+    sql("REVOKE INSERT ON STORE landing FROM reader; GRANT INSERT ON STORE landing TO writer");
+    sql(&format!("SET ROLE writer; {}", export(1, "a")));
+    fails(&format!("SET ROLE writer; {sum}"), "permission denied for store");
+    fails(&format!("SET ROLE reader; {}", export(2, "a")), "permission denied for store");
+    assert_eq!(sql(&format!("SET ROLE reader; {sum}")), "1");
+
+    done("branch create trial");
+    let on_trial = |script: &str| format!("\\c -reuse-previous=on options=pg_branch.trial\n{script}");
+    assert_eq!(sql(&on_trial(sum)), "1");
+    fails(&on_trial(&export(10, "b")), "alluvium ctl branch allow trial --write-store landing");
+    done("branch allow trial --write-store landing");
+    sql(&on_trial(&format!("{}; {}", export(10, "b"), export(20, "b"))));
+    fails(&on_trial(&export(10, "a")), "which it has not written");
+    assert_eq!(sql(sum), "21");
+    sql(&export(2, "b"));
+    fails(&on_trial(&export(10, "b")), "which it has not written");
+
+    // A restored main still writes. A store that is added anew is another store.
+    done("branch restore main --from trial --yes");
+    sql(&export(4, "b"));
+    assert_eq!(sql(sum), "5");
+    done("store remove landing");
+    done(&add);
+    fails(&on_trial(&export(10, "c")), "is not allowed to write");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -328,6 +328,7 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
     };
     let api = alluvium_admin::api("dev", log.client(), log.metadata(), pages.clone(), access.clone());
     let storage = Storage::new(log.client(), log.metadata(), pages.clone(), shell::clock_since_1970);
+    let storage = if arguments.temporary { storage.admitting_all_roles() } else { storage };
     let (restarts, mut restart_queue) = mpsc::channel(1);
     let api = Admin {
         computes: Arc::new(computes().of_one_process(most_replicas)),

@@ -18,6 +18,8 @@ pub(crate) const DIRECTORY: &str = "exports";
 pub(crate) struct ExportedObject {
     /// The upload, or `None` once it is finished.
     upload: Option<Upload>,
+    objects: ObjectStore,
+    name: String,
     pool: Pool,
     interrupt: Arc<Interrupt>,
 }
@@ -33,7 +35,19 @@ impl ExportedObject {
             return Err(SqlError::new(SqlState::INVALID_NAME, format!("invalid object name \"{name}\""))
                 .with_hint("Use letters, digits and . _ - = between slashes. No part may begin with a dot."));
         }
-        Ok(ExportedObject { upload: Some(objects.upload(name)), pool, interrupt })
+        let upload = Some(objects.upload(name));
+        let begun = ExportedObject { upload, objects: objects.clone(), name: name.to_owned(), pool, interrupt };
+        begun.require_own_name()?;
+        Ok(begun)
+    }
+
+    /// Fails with 42501 if a branch would replace an object that another writer has stored.
+    fn require_own_name(&self) -> Result<()> {
+        if self.pool.wait(&self.interrupt, self.objects.may_write(&self.name))?.map_err(failed)? {
+            return Ok(());
+        }
+        let message = format!("a branch cannot replace object \"{}\", which it has not written", self.name);
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint("Give the object another name."))
     }
 }
 
@@ -55,6 +69,8 @@ impl ExportFile for ExportedObject {
     }
 
     fn finish(&mut self) -> Result<()> {
+        // The name may have been taken during the upload.
+        self.require_own_name()?;
         let upload = self.upload.take().expect("not finished yet");
         self.pool.wait(&self.interrupt, upload.finish())?.map_err(failed)
     }

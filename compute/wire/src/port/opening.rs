@@ -19,6 +19,7 @@ use super::Front;
 use super::admission::{self, Visit};
 use super::slots::Slots;
 use crate::access::Credential;
+use crate::allowed_roles::{Proved, require_allowed};
 use crate::backend;
 use crate::branches::{self, Authority, Hosted, Logins, OtherBranches};
 use crate::gateway::attached::Attached;
@@ -160,8 +161,16 @@ impl Front {
             Some(others) => Some(authority.host(others, &branch, &user).await?),
             None => None,
         };
-        let slots = self.take_slots(&branch, hosted.as_deref(), limit).await?;
         let target = hosted.as_ref().map_or(&self.server, |hosted| &hosted.server);
+        let (allowed_roles, proved) = match &hosted {
+            Some(hosted) if is_checked_in_both => (&hosted.allowed_roles, Proved::OfMain(&self.server)),
+            Some(hosted) => (&hosted.allowed_roles, Proved::Either(&self.server)),
+            None => (&self.config.allowed_roles, Proved::Own),
+        };
+        if let Some(allowed_roles) = allowed_roles {
+            require_allowed(&**allowed_roles, target, &user, proved).await?;
+        }
+        let slots = self.take_slots(&branch, hosted.as_deref(), limit).await?;
         // The role may have been demoted since, or be a new one with the name of a dropped superuser.
         if is_checked_in_both && target.reaches_superuser(&user)? && !self.server.reaches_superuser(&user)? {
             let own = &self.config.branch;

@@ -13,7 +13,7 @@ use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use futures::future::join_all;
+use futures::future::try_join_all;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -22,7 +22,7 @@ use super::connection_string::connection_string;
 use super::error::ErrorBody;
 use super::query::Query;
 use super::resource::{Branch, time};
-use super::{Admin, Answer, Scope, json, openapi};
+use super::{Admin, Allowed, Answer, Scope, json, openapi};
 
 /// The branch through whose primary clients reach all other branches.
 pub(super) const MAIN: &str = "main";
@@ -177,22 +177,23 @@ impl Admin {
         }
     }
 
-    async fn show_branch(&self, found: &BranchStatus, addresses: &ClientAddresses) -> Branch {
+    async fn show_branch(&self, found: &BranchStatus, addresses: &ClientAddresses) -> Result<Branch, ErrorBody> {
         let shown = Branch::of(&self.cluster, found);
         if found.deleting {
-            return shown;
+            return Ok(shown);
         }
-        Branch {
+        Ok(Branch {
+            allowed: Allowed::of(self.storage.allowance(found.id()).await?),
             earliest_restore_time: self.storage.earliest_time_us(found).await.map(time),
             connection_string: addresses.of(&found.name).map(|address| connection_string(address, &found.name)),
             // The log has just answered with the branch. Without this field, clients expect less of a restore than it does.
             former_name: self.storage.former_name(found.number).await.ok().flatten().filter(|name| *name != found.name),
             ..shown
-        }
+        })
     }
 
     pub(super) async fn answer_branch(&self, found: &BranchStatus) -> Answer {
-        Ok(json(&self.show_branch(found, &self.client_addresses().await).await))
+        Ok(json(&self.show_branch(found, &self.client_addresses().await).await?))
     }
 }
 
@@ -207,7 +208,7 @@ pub(super) async fn list_branches(
     admin.check(&headers, Scope::Read, &cluster)?;
     let (branches, _) = admin.storage.load().await?;
     let addresses = admin.client_addresses().await;
-    let branches = join_all(branches.iter().map(|found| admin.show_branch(found, &addresses))).await;
+    let branches = try_join_all(branches.iter().map(|found| admin.show_branch(found, &addresses))).await?;
     Ok(json(&openapi::Branches { branches }))
 }
 
@@ -259,7 +260,19 @@ pub(super) async fn create_branch(
     let Creation { source, expiry, limits } = Creation::of(&given)?;
     let expires = admin.storage.time_of(expiry).await?;
     let terms = Terms { limits, ..Terms::default() };
-    admin.answer_branch(&admin.storage.create_with(&name, &source, expires, terms).await?).await
+    let made = admin.storage.create_with(&name, &source, expires, terms).await?;
+    let mut wanted = given.allowed.unwrap_or_default();
+    // The child of a masked branch admits all of its own roles anyway.
+    if made.kind.is_masked() {
+        wanted = Allowed { writable_stores: wanted.writable_stores, ..Allowed::default() };
+    }
+    if wanted.is_any()
+        && let Err(error) = admin.allow(&made, &wanted).await
+    {
+        admin.storage.delete_and_purge(Kind::Branch, &made.number.to_string()).await?;
+        return Err(error);
+    }
+    admin.answer_branch(&made).await
 }
 
 /// Sets the time at which a branch is deleted. Without `expireTime` and `ttl`, it never expires.
@@ -277,7 +290,7 @@ pub(super) async fn update_branch(
     Query::parse_immediate(query.as_deref(), &[])?;
     let given: Branch = body(&bytes)?;
     let origin = [&given.parent, &given.lsn, &given.time, &given.restore_point];
-    if origin.iter().any(|field| field.is_some()) || given.limits.is_some() {
+    if origin.iter().any(|field| field.is_some()) || given.limits.is_some() || given.allowed.is_some() {
         return Err(ErrorBody::invalid("only expireTime and ttl can be changed"));
     }
     let expires = admin.storage.time_of(expiry(given.expire_time.as_deref(), given.ttl.as_deref())?).await?;
@@ -320,8 +333,8 @@ pub(super) async fn restore_branch(
     let failed = |_| ErrorBody::new(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", "the restore has ended abnormally");
     let (branch, saved) = restoring.await.map_err(failed)??;
     let addresses = admin.client_addresses().await;
-    let branch = admin.show_branch(&branch, &addresses).await;
-    Ok(json(&Restored { branch, saved: admin.show_branch(&saved, &addresses).await }))
+    let branch = admin.show_branch(&branch, &addresses).await?;
+    Ok(json(&Restored { branch, saved: admin.show_branch(&saved, &addresses).await? }))
 }
 
 /// Deletes a branch and its restore points. They can be undeleted until they are purged. Its descendants keep the history that they

@@ -1,7 +1,7 @@
 //! The connection string of a branch.
 //!
-//! The branch is part of the user name, because clients drop or replace the parameters of a URL, and the database's name too.
-//! `protocol/src/selector/mod.rs` explains and reads the form.
+//! The branch is named twice: some clients drop the parameters of a URL, and others replace its user name.
+//! `protocol/src/selector/mod.rs` explains and reads both forms.
 
 use super::branches::MAIN;
 
@@ -16,5 +16,5 @@ pub(super) fn connection_string(address: &str, branch: &str) -> String {
         false => format!("~{byte:02X}"),
     };
     let branch: String = branch.bytes().map(escaped).collect();
-    format!("postgresql://pg_branch.{branch}.postgres@{address}/postgres")
+    format!("postgresql://pg_branch.{branch}.postgres@{address}/postgres?options=pg_branch.{branch}")
 }

@@ -4,6 +4,7 @@
 //! API can tell its state, and none has to stay alive for it.
 
 mod access;
+mod allowance;
 mod audit;
 mod backup_resources;
 mod backups;
@@ -29,6 +30,7 @@ use std::sync::Arc;
 
 pub(crate) use access::as_caller;
 pub use access::{Access, CurrentAccess, InvalidTokens, Scope, Token, as_owner};
+pub use allowance::{Allowed, RoleLookup};
 use alluvium_cluster::{AutoScaling, Computes, Instance, InstanceType, Operation, Progress, Request, Storage, Verb};
 use axum::Router;
 use axum::body::Bytes;
@@ -83,6 +85,8 @@ pub struct Admin {
     pub write_address: Option<String>,
     /// The queue of requests to restart a branch, if this process runs the computes of all branches.
     pub restarts: Option<tokio::sync::mpsc::Sender<Restart>>,
+    /// The way to the roles of branches, if this process has a console.
+    pub roles: Option<Arc<dyn RoleLookup>>,
 }
 
 type Shared = State<Arc<Admin>>;
@@ -110,6 +114,8 @@ pub fn router(admin: Admin) -> Router {
                 .post(branches::restore_branch),
         )
         .route("/v1/clusters/{cluster}/branches/{branch}/commits/{time}", get(branches::get_commit))
+        .route("/v1/clusters/{cluster}/branches/{branch}/allowed:add", post(allowance::add_allowed))
+        .route("/v1/clusters/{cluster}/branches/{branch}/allowed:remove", post(allowance::remove_allowed))
         .route("/v1/clusters/{cluster}/branches/{branch}/limits", put(limits::set_limits))
         .route("/v1/clusters/{cluster}/branches/{branch}/retention", put(retention::set_retention))
         .route(

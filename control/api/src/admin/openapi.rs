@@ -92,6 +92,8 @@ impl Modify for Bearer {
         super::branches::restore_branch,
         super::restart::restart_branch,
         super::branches::delete_branch,
+        super::allowance::add_allowed,
+        super::allowance::remove_allowed,
         super::limits::set_limits,
         super::branches::protect_branch,
         super::branches::unprotect_branch,

@@ -125,6 +125,9 @@ pub struct Branch {
     /// The limits; absent if all have their defaults.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<BranchLimits>,
+    /// The admitted roles and the writable stores; absent if there are none. They are not inherited from the parent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub allowed: Option<super::Allowed>,
     /// Output. A URI for libpq and other drivers, without the password. Absent while no address is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connection_string: Option<String>,

@@ -29,6 +29,9 @@ pub struct Store {
     pub region: Option<String>,
     /// The creation time.
     pub create_time: String,
+    /// Whether a disaster recovery or a promotion has made the store read-only. Adding it again ends that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_only: bool,
 }
 
 /// The definition of a named store.
@@ -56,7 +59,7 @@ impl Store {
     fn of(cluster: &str, found: NamedStore) -> Option<Store> {
         let Bucket { url, endpoint, region, .. } = found.bucket?;
         let name = format!("clusters/{cluster}/stores/{}", found.name);
-        Some(Store { name, url, endpoint, region, create_time: time(found.created_us) })
+        Some(Store { name, url, endpoint, region, create_time: time(found.created_us), read_only: found.is_detached })
     }
 }
 

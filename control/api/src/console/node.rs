@@ -1,9 +1,11 @@
 //! Requests to the compute processes of a cluster.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use alluvium_cluster::{NodeState, NodeStatus};
+use async_trait::async_trait;
 use axum::http::StatusCode;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
@@ -12,7 +14,7 @@ use tokio::time::timeout;
 
 use super::advisor::AdvisorQuestion;
 use super::{Console, Interval, Signal, SqlRequest, TableFilter, sql_client};
-use crate::admin::ErrorBody;
+use crate::admin::{ErrorBody, RoleLookup};
 
 /// The longest wait for the directory, and for an answer from a process's memory.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -40,6 +42,8 @@ pub enum Question {
     },
     /// Answered with [`super::Roles`], or null if the branch is not served there.
     Roles { branch: String },
+    /// Answered with the OIDs of those of the roles that exist, by name, or null if the branch is not served there.
+    RoleOids { branch: String, names: Vec<String> },
     /// Asks for the [`super::Plan`]s of one statement, given by its database and text. Without a statement, asks for
     /// the plan changes of all statements.
     Plans { branch: String, statement: Option<(String, String)> },
@@ -57,6 +61,13 @@ pub enum Question {
 
 pub(super) fn unavailable(message: String) -> ErrorBody {
     ErrorBody::new(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", message)
+}
+
+#[async_trait]
+impl RoleLookup for Console {
+    async fn role_oids(&self, branch: &str, names: &[String]) -> Result<BTreeMap<String, u32>, ErrorBody> {
+        self.ask_branch(branch, &Question::RoleOids { branch: branch.to_owned(), names: names.to_vec() }).await
+    }
 }
 
 impl Console {
@@ -82,11 +93,12 @@ impl Console {
         node: &NodeStatus,
         question: &Question,
     ) -> Result<T, ErrorBody> {
-        let patience = if matches!(question, Question::Tables { .. } | Question::Roles { .. }) {
-            TABLES_TIMEOUT
-        } else {
-            ANSWER_TIMEOUT
-        };
+        let patience =
+            if matches!(question, Question::Tables { .. } | Question::Roles { .. } | Question::RoleOids { .. }) {
+                TABLES_TIMEOUT
+            } else {
+                ANSWER_TIMEOUT
+            };
         let patience = if let Question::Advisor { asked, .. } = question { asked.timeout() } else { patience };
         let answer = timeout(patience, self.backend.ask(&node.node.admin_address, question)).await;
         let answer = answer.map_err(|_| unavailable(format!("compute {} does not answer", node.name)))??;

@@ -273,6 +273,7 @@ impl Storage {
         }
         self.forget_replication_slots(branch).await?;
         self.store_former_name(branch, None).await?;
+        self.store_allowance(branch, &Default::default()).await?;
         self.forget_expiry(branch).await
     }
 

@@ -1,6 +1,8 @@
 //! Branches: restores, retention, expiry, deletions that can be undone, and the space that they take.
 
+pub mod allowance;
 pub mod deleted;
+pub mod effects;
 pub(crate) mod expiry;
 pub(crate) mod in_doubt;
 pub(crate) mod leases;

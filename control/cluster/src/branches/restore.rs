@@ -60,6 +60,8 @@ impl Storage {
             Err(lost @ DirectoryError::Refused(_)) => return Err(give_up(lost.into()).await),
             replaced => replaced?,
         }
+        // The roles were named for the name, and not for the saved state.
+        self.store_allowance(old.branch, &self.first_allowance).await?;
         if returning.is_some() {
             // A consumer may have made a slot on the replaced branch until it was fenced.
             self.resume_replication_slots(old.branch, new.branch).await?;
@@ -119,6 +121,7 @@ impl Storage {
             return Err(Refusal::new(RefusalKind::Unavailable, "page servers do not serve the earlier state yet"));
         }
         self.store_expiry(new.branch, self.expiries().await?.get(&old.branch).copied()).await?;
+        self.copy_allowance(old.branch, new.branch).await?;
         let last_epoch = if is_returning {
             self.resume_replication_slots(old.branch, new.branch).await?;
             self.log.status(new.branch).await?.epoch

@@ -67,6 +67,7 @@ impl Storage {
             }
         };
         self.store_expiry(copy.branch, expiry).await?;
+        self.copy_allowance(saved.branch, copy.branch).await?;
         if saved.retention.is_some() {
             self.branches.retain(&copy.branch.to_string(), saved.retention).await?;
         }

@@ -1,5 +1,7 @@
 //! `alluvium ctl branch`: creates, lists, restores and deletes branches.
 
+mod allowance;
+pub mod connection_string;
 mod deleted;
 mod limits;
 mod masking;
@@ -9,7 +11,7 @@ pub mod retention;
 use std::time::Duration;
 
 use alluvium_control::admin::{
-    Branch, BranchLimits, Branches, Lease, Leases, RestoreRequest, Restored, percent_encoded,
+    Allowed, Branch, BranchLimits, Branches, Lease, Leases, RestoreRequest, Restored, percent_encoded,
 };
 use alluvium_control::console::{FlowKind, Flows};
 use alluvium_process::{CommandError, Context, size};
@@ -19,6 +21,8 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 
+use self::allowance::AllowArguments;
+use self::connection_string::{InDatabase, print_nowhere};
 use self::deleted::{DeleteArguments, DeletedCommand};
 use self::limits::LimitArguments;
 use self::masking::MaskArguments;
@@ -38,26 +42,6 @@ impl OfBranch {
     /// The path of a resource below the branch.
     pub fn path(&self, below: &str) -> String {
         format!("{}{below}", path(&self.branch))
-    }
-}
-
-/// The option `--database` of the commands that print a connection string.
-#[derive(Args)]
-pub struct InDatabase {
-    /// Database that the connection string names. Default: postgres.
-    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
-    database: Option<String>,
-}
-
-impl InDatabase {
-    /// Puts the database into the branch's connection string, whose last part is the name of a database.
-    fn applied_to(&self, mut branch: Branch) -> Branch {
-        if let Some(database) = &self.database
-            && let Some((server, _)) = branch.connection_string.as_deref().and_then(|uri| uri.rsplit_once('/'))
-        {
-            branch.connection_string = Some(format!("{server}/{}", percent_encoded(database)));
-        }
-        branch
     }
 }
 
@@ -98,6 +82,9 @@ pub fn ttl(time: Option<Duration>) -> Option<String> {
 #[derive(Subcommand)]
 pub enum BranchCommand {
     /// Creates a branch without copying data, and prints its connection string.
+    ///
+    /// The branch admits the superusers of main, and the roles of --user. The connection string names the first of those roles. With
+    /// --script, --user is instead the superuser of main that runs the scripts, by default PGUSER or postgres.
     Create {
         /// Branch name.
         name: String,
@@ -113,6 +100,8 @@ pub enum BranchCommand {
         #[arg(long, value_parser = size::parse_duration)]
         expires_in: Option<Duration>,
         #[command(flatten)]
+        allowed: Box<AllowArguments>,
+        #[command(flatten)]
         masking: Box<MaskArguments>,
         #[command(flatten)]
         limits: Box<LimitArguments>,
@@ -125,8 +114,25 @@ pub enum BranchCommand {
     ConnectionString {
         /// Branch name or number.
         name: String,
+        /// Role that the connection string names. Default: postgres.
+        #[arg(long, value_name = "ROLE", value_parser = NonEmptyStringValueParser::new())]
+        user: Option<String>,
         #[command(flatten)]
         database: InDatabase,
+    },
+    /// Admits roles to a branch, or lets it write to named stores. Shows all that is allowed.
+    Allow {
+        /// Branch name or number.
+        name: String,
+        #[command(flatten)]
+        allowed: AllowArguments,
+    },
+    /// Takes back what `allow` or `create` has allowed. Open sessions go on.
+    Disallow {
+        /// Branch name or number.
+        name: String,
+        #[command(flatten)]
+        allowed: AllowArguments,
     },
     /// Restores a branch in place. It keeps its address, its sessions end, and its former state is saved as another branch.
     Restore {
@@ -261,25 +267,43 @@ async fn create(name: &str, body: &Branch, masking: MaskArguments, api: &Api) ->
 pub async fn run(command: BranchCommand, api: &Api) -> Result<(), CommandError> {
     let lease_path = |of: &OfBranch, name: &str| of.path(&format!("/leases/{}", percent_encoded(name)));
     match command {
-        BranchCommand::Create { name, parent, point, restore_point, expires_in, masking, limits, database } => {
+        BranchCommand::Create {
+            name,
+            parent,
+            point,
+            restore_point,
+            expires_in,
+            allowed,
+            masking,
+            limits,
+            database,
+        } => {
+            let allowed = Allowed::from(*allowed);
+            let role = allowed.roles.first().filter(|_| !masking.has_script()).cloned();
             let body = Branch {
                 parent,
                 lsn: point.lsn(),
                 time: point.time()?,
                 restore_point,
                 ttl: ttl(expires_in),
+                allowed: Some(allowed).filter(Allowed::is_any),
                 limits: Some(limits.applied_to(BranchLimits::default())).filter(|all| *all != BranchLimits::default()),
                 ..Branch::default()
             };
-            let made = database.applied_to(create(&name, &body, *masking, api).await?);
+            let made = database.applied_to(role.as_deref(), create(&name, &body, *masking, api).await?);
             api.output.show(&made, |made| match made.connection_string.as_deref() {
                 Some(uri) => println!("{uri}"),
-                None => eprintln!("main has no primary instance: open the branch with `alluvium compute --branch`"),
+                None => {
+                    eprintln!("main has no primary instance: open the branch with `alluvium compute --branch`");
+                    print_nowhere();
+                }
             });
         }
         BranchCommand::List => return api.show("branches", print_branches).await,
-        BranchCommand::ConnectionString { name, database } => {
-            let found = database.applied_to(api.get(&path(&name)).await?);
+        BranchCommand::Allow { name, allowed } => return allowance::allow(&name, &allowed.into(), api).await,
+        BranchCommand::Disallow { name, allowed } => return allowance::disallow(&name, &allowed.into(), api).await,
+        BranchCommand::ConnectionString { name, user, database } => {
+            let found = database.applied_to(user.as_deref(), api.get(&path(&name)).await?);
             let unknown = "no address is known: the branch is being deleted, or main has no primary and --write-address is not set";
             let uri = found.connection_string.as_deref().context(unknown)?;
             api.output.show(&found, |_| println!("{uri}"));

@@ -113,7 +113,8 @@ impl Securable {
             Self::Function => Privileges::of(&[Execute]),
             Self::LargeObject => Privileges::of(&[Select, Update]),
             Self::Parameter => Privileges::of(&[Set, AlterSystem]),
-            Self::Type | Self::Store | Self::Language => Privileges::of(&[Usage]),
+            Self::Store => Privileges::of(&[Select, Insert]),
+            Self::Type | Self::Language => Privileges::of(&[Usage]),
         }
     }
 

@@ -273,6 +273,9 @@ impl Change {
         let Some(word) = word else { return Ok(kind.all()) };
         let privilege = Privilege::from_word(word)
             .ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized privilege type \"{word}\"")))?;
+        if kind == Securable::Store && privilege == Privilege::Usage {
+            return Ok(kind.all());
+        }
         let wanted = Privileges::of(&[privilege]);
         if kind.all().contains(wanted) {
             return Ok(wanted);

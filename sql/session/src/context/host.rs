@@ -61,8 +61,11 @@ pub trait History: Send + Sync {
 pub trait NamedStores: Send + Sync {
     /// Returns all named stores, ordered by name.
     fn list(&self) -> Result<Vec<StoreEntry>>;
-    /// Looks up a named store, and opens its object store. Fails with 42704 if it has been removed.
-    fn open(&self, name: &str) -> Result<Option<(StoreEntry, StoreHandle)>>;
+    /// Looks up a named store, and opens its object store. `None` means the server's own store. Fails with 42704 if the store has been
+    /// removed, and with 42501 if the server's branch may not use it in this way.
+    fn open(&self, name: &str, is_export: bool) -> Result<Option<(StoreEntry, StoreHandle)>>;
+    /// Returns the directory below `exports/` in the server's own store to which the branch writes, unless that is `exports/` itself.
+    fn separate_exports(&self) -> Option<String>;
 }
 
 /// The file with the rules by which a listener admits clients.

@@ -197,6 +197,9 @@ pub(super) async fn create_masked_branch(
     if wanted.user.is_empty() || wanted.scripts.is_empty() {
         return Err(invalid("a masked branch needs a user and a script"));
     }
+    if wanted.branch.allowed.is_some() {
+        return Err(invalid("a masked branch admits only its own roles, and cannot use stores"));
+    }
     // The creation checks the name again, but the scripts may take hours.
     check_name(&name).map_err(Refusal::from)?;
     if console.storage.branch(&name).await.is_ok_and(|found| !found.deleting) {

@@ -1,4 +1,4 @@
-//! The view of the named stores that the current role may use.
+//! The view of the named stores that the current role may read or write.
 
 use alluvium_base::error::Result;
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
@@ -14,7 +14,10 @@ system_views! {
 fn alluvium_stores(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     let catalog = context.catalog;
     let role = context.information().current_role();
-    for store in context.information().named_stores()?.iter().filter(|store| catalog.may_use_store(role, store)) {
+    for store in &context.information().named_stores()? {
+        if !Securable::Store.all().iter().any(|privilege| catalog.may_use_store(role, store, privilege)) {
+            continue;
+        }
         let acl = catalog.acl_items(Securable::Store, BOOTSTRAP_ROLE_OID, catalog.store_privileges(store), None);
         row!(rows, name: &store.name, url: &store.url, acl: acl_items(acl));
     }

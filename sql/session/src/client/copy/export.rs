@@ -76,7 +76,13 @@ impl Session {
             };
             return Err(error.with_hint("Give an absolute path, or store://name for the server's object store."));
         }
-        let path = permitted(self.context.server.host.export_directory.as_deref(), name)?;
+        let directory = self.context.server.host.export_directory.as_deref();
+        let path = permitted(directory, name)?;
+        // A branch has a directory of its own, which its first export creates.
+        if let Some(directory) = directory.filter(|directory| path.starts_with(directory)) {
+            std::fs::create_dir_all(directory)
+                .map_err(|error| failed("could not create the export directory", &error))?;
+        }
         // A link could lead out of the directory.
         let file = OpenOptions::new().write(true).create(true).truncate(true).custom_flags(libc::O_NOFOLLOW).open(path);
         Ok(Box::new(ServerFile(

@@ -2,11 +2,12 @@
 //! store. Otherwise all of it is a path in the server's own.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::{READ_SERVER_FILES_OID, denied};
+use alluvium_catalog::{Privilege, READ_SERVER_FILES_OID, denied};
 use alluvium_executor::engine::StorePath;
 use alluvium_storage::object::StoreHandle;
 
 use crate::client::Session;
+use crate::format::Severity;
 
 /// The prefix of names in object stores.
 pub(super) const STORE_SCHEME: &str = "store://";
@@ -30,17 +31,23 @@ impl Session {
     pub(super) fn store_url<'a>(&self, url: &'a str, is_export: bool) -> Result<StoreUrl<'a>> {
         let rest = &url[STORE_SCHEME.len()..];
         let (name, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let named = self.context.server.host.stores.as_ref().map_or(Ok(None), |stores| stores.open(name))?;
+        let stores = self.context.server.host.stores.as_ref();
+        let named = stores.map_or(Ok(None), |stores| stores.open(name, is_export))?;
         let catalog = self.context.catalog()?;
         let role = self.context.role();
         if let Some((entry, store)) = named {
-            if !catalog.may_use_store(role, &entry) {
+            let needed = if is_export { Privilege::Insert } else { Privilege::Select };
+            if !catalog.may_use_store(role, &entry, needed) {
                 return Err(denied("store", name));
             }
             return Ok(StoreUrl { store: Some(store), root: &url[..url.len() - path.len()], path });
         }
         if is_export {
             self.require_export_privilege()?;
+            if let Some(directory) = stores.and_then(|stores| stores.separate_exports()) {
+                let message = format!("this branch writes below exports/{directory}/, which no other branch reads");
+                self.context.notify(Severity::Notice, SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+            }
         } else if !catalog.acts_as(role, READ_SERVER_FILES_OID) {
             let message = "must be superuser or have privileges of the pg_read_server_files role to COPY from a file";
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
