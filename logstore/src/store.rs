@@ -429,6 +429,7 @@ impl LogStore {
             archive: Arc::default(),
             archive_within: Arc::default(),
             archived_end: Arc::default(),
+            held_time_us: Arc::default(),
             peer_cuts: Arc::default(),
             participants: Arc::default(),
             leases: Arc::default(),
@@ -454,6 +455,12 @@ impl LogStore {
     /// The metadata map of this cluster.
     pub fn metadata(&self) -> Arc<dyn MetadataClient> {
         self.local_client()
+    }
+
+    /// Gives the clients in this process a second clock, which stands at a time in microseconds since 1970 UTC. Nothing that is due
+    /// later is then deleted for its age. `None` removes that clock.
+    pub fn hold_clock_at(&self, time_us: Option<u64>) {
+        *self.local_client().held_time_us.lock() = time_us;
     }
 
     pub(crate) fn is_encrypted(&self) -> bool {

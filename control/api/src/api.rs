@@ -153,7 +153,12 @@ async fn status(State(shared): State<Shared>, headers: HeaderMap) -> Response {
 }
 
 /// Every metric, in Prometheus' text format.
-async fn metrics(State(shared): State<Shared>) -> Response {
+async fn metrics(State(shared): State<Shared>, headers: HeaderMap) -> Response {
+    if shared.metrics.is_private
+        && let Err(refusal) = shared.access.check(&headers, Scope::Read)
+    {
+        return refusal.into_response();
+    }
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], shared.metrics.render()).into_response()
 }
 

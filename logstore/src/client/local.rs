@@ -46,6 +46,8 @@ pub(crate) struct LocalClient {
     pub(crate) archive_within: Arc<OnceLock<std::time::Duration>>,
     /// The end of the stored recovery point, until the log is known to have it.
     pub(crate) archived_end: Arc<parking_lot::Mutex<Option<ArchivedEnd>>>,
+    /// The time that [`MetadataClient::remote_time_us`] reports. See [`crate::LogStore::hold_clock_at`].
+    pub(crate) held_time_us: Arc<parking_lot::Mutex<Option<u64>>>,
     pub(crate) peer_cuts: Arc<PeerCuts>,
     pub(crate) participants: Arc<Participants>,
     pub(crate) leases: Arc<Leases>,
@@ -280,6 +282,10 @@ impl LogClient for LocalClient {
 
 #[async_trait]
 impl MetadataClient for LocalClient {
+    async fn remote_time_us(&self) -> Result<Option<u64>, LogError> {
+        Ok(*self.held_time_us.lock())
+    }
+
     async fn get(&self, key: &str) -> Result<Option<MetadataValue>, LogError> {
         self.read(|reply| Read::Get(key.to_owned(), reply)).await
     }

@@ -34,6 +34,7 @@ impl StepDriver {
             archive: Arc::default(),
             archive_within: Arc::default(),
             archived_end: Arc::default(),
+            held_time_us: Arc::default(),
             peer_cuts: Arc::new(PeerCuts::InProcess),
             participants: Arc::default(),
             leases: Arc::default(),

@@ -70,7 +70,11 @@ fn only_the_owner_is_trusted() {
     let api = |user: u32| connect_as(user, program.address_of("watch"));
     let query = r#"{"user": "postgres", "sql": "SELECT 6 * 7000"}"#;
     assert!(request(api(0), "POST /v1/clusters/dev/branches/main/sql", query).contains("42000"));
-    for (line, body) in [("POST /v1/clusters/dev/branches/main/sql", query), ("GET /v1/clusters/dev/branches", "")] {
+    for (line, body) in [
+        ("POST /v1/clusters/dev/branches/main/sql", query),
+        ("GET /v1/clusters/dev/branches", ""),
+        ("GET /metrics", ""),
+    ] {
         let answer = request(api(NOBODY), line, body);
         assert!(answer.starts_with("HTTP/1.1 401") && answer.contains("--tokens"), "{answer}");
     }

@@ -3,6 +3,7 @@
 
 mod temporary;
 pub mod temporary_options;
+mod trusted_time;
 pub mod wrapper;
 
 use std::net::SocketAddr;
@@ -75,7 +76,7 @@ pub struct DevArguments {
     #[command(flatten)]
     backpressure: BackpressureArguments,
 
-    /// Address of the console, the admin API, the health checks and the metrics. Without --tokens, the console and the API admit
+    /// Address of the console, the admin API, the health checks and the metrics. Without --tokens, all but the health checks admit
     /// only the server's own operating system user and root, and only if this is a loopback address.
     #[arg(long, env = "ALLUVIUM_ADMIN_LISTEN", default_value = "127.0.0.1:8432")]
     admin_listen: SocketAddr,
@@ -137,7 +138,7 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
     #[expect(clippy::disallowed_methods, reason = "how long the start took, for the log")]
     let started = Instant::now();
     let step = |what: &str| tracing::info!("{what} ({:.0} ms)", started.elapsed().as_secs_f64() * 1e3);
-    let metrics = alluvium_control::metrics::install()?;
+    let metrics = alluvium_control::metrics::install()?.private();
     let mut settings = arguments.front.open(arguments.authentication())?;
     settings.gateways = arguments.gateways.open()?;
     settings.is_log_synced = !arguments.temporary;
@@ -223,6 +224,7 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
     if arguments.temporary {
         Directory::new(log.metadata()).change_policy(|_| temporary::HISTORY).await?;
     }
+    trusted_time::follow(&arguments.data_dir, &log)?;
     step("log service open");
 
     let source = archive.as_ref().map(|archive| Stores { objects: objects.clone(), archive: archive.store().clone() });

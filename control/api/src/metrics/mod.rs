@@ -14,11 +14,19 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, 
 pub struct Metrics {
     prometheus: PrometheusHandle,
     of_branches: Arc<BranchSeries>,
+    /// Whether `/metrics` needs the scope `read`.
+    pub(crate) is_private: bool,
 }
 
 impl Metrics {
     pub(crate) fn of(prometheus: PrometheusHandle) -> Metrics {
-        Metrics { prometheus, of_branches: Arc::default() }
+        Metrics { prometheus, of_branches: Arc::default(), is_private: false }
+    }
+
+    /// Shows the metrics only to callers that may read the admin API. Their labels have the names of branches, roles and databases.
+    #[must_use]
+    pub fn private(self) -> Metrics {
+        Metrics { is_private: true, ..self }
     }
 
     /// All series, in Prometheus' text format.
