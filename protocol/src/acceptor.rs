@@ -160,10 +160,18 @@ impl Acceptor {
         // As on a compute, a balancer's address admits only the branch in its header, unless that is `main`.
         let proxied = origin.branch.filter(|proxied| proxied != DEFAULT_BRANCH);
         let named = branch_of_server_name(self.config.domain.as_deref(), stream.server_name());
+        let has_server_name = stream.server_name().is_some();
         // A web client connects to an endpoint of its own, and not to the host of its connection string. That host must count too.
         let host = if let Stream::Web(web) = stream { web.named_host.as_deref() } else { None };
+        let hides_host = self.config.domain.is_some() && !has_server_name && host.is_none();
         let host = branch_of_server_name(self.config.domain.as_deref(), host).map(Selector::ConnectionString);
         let branch = selector::take_branch(&mut startup, named.map(Selector::ServerName).into_iter().chain(host))?;
+        // The client may have connected to the host name of a branch.
+        if branch.is_none() && hides_host {
+            return Err(SqlError::new(REJECTED, "the client has sent no TLS server name, and names no branch")
+                .with_hint("Connect to a host name with SNI, or log in as pg_branch.BRANCH.ROLE, such as pg_branch.main.postgres.")
+                .into());
+        }
         let branch = branch.unwrap_or_else(|| DEFAULT_BRANCH.to_owned());
         if let Some(proxied) = proxied.filter(|proxied| *proxied != branch) {
             let message = format!("the PROXY header names branch {proxied:?}, but the client selects {branch:?}");

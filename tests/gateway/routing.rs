@@ -77,6 +77,8 @@ fn tls_binds_the_channel_and_names_the_branch() {
         ("host=localhost options=-calluvium.branch=trial", "trial|t\ntrial|t"),
         ("host=localhost user=pg_branch.trial.guarded", "trial|t\ntrial|t"),
         ("host=trial.db.test options=-calluvium.branch=main", "FATAL"),
+        ("host=trial.db.test sslsni=0", "no TLS server name"),
+        ("host=localhost sslsni=0 user=pg_branch.main.guarded", "main|t\nmain|t"),
         ("host=main.db.test user=pg_branch.trial.guarded", "but the server name selects branch \"main\""),
         ("host=missing.db.test sslmode=prefer sslrootcert=none channel_binding=prefer", "must connect with TLS"),
         ("host=localhost password=wrong", "password authentication failed"),
