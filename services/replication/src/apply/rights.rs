@@ -21,24 +21,25 @@ impl ApplyRights {
     /// owner or, under `run_as_owner`, has the `needed` privileges. The internal statements that write rows check nothing.
     pub fn writer(self, table: &Table, needed: &[Privilege], catalog: &Catalog) -> Result<Oid> {
         let name = |role: Oid| catalog.role(role).map_or("", |role| role.name.as_str());
-        if self.run_as_owner {
+        let writer = if self.run_as_owner {
             needed.iter().try_for_each(|privilege| catalog.require_privilege(self.owner, table.oid, *privilege))?;
-            // Replicated rows bypass the policies, which only the table's owner may decide.
-            if catalog.is_subject_to_policies(self.owner, table) {
-                let message = format!(
-                    "user \"{}\" cannot replicate into relation with row-level security enabled: \"{}\"",
-                    name(self.owner),
-                    table.name
-                );
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-            }
-            return Ok(self.owner);
-        }
-        if !catalog.can_set_role(self.owner, table.owner) {
+            self.owner
+        } else if catalog.can_set_role(self.owner, table.owner) {
+            table.owner
+        } else {
             let message = format!("role \"{}\" cannot SET ROLE to \"{}\"", name(self.owner), name(table.owner));
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        };
+        // Replicated rows bypass the policies, so one of the two roles must be exempt from them.
+        if catalog.is_subject_to_policies(writer, table) && catalog.is_subject_to_policies(self.owner, table) {
+            let message = format!(
+                "user \"{}\" cannot replicate into relation with row-level security enabled: \"{}\"",
+                name(writer),
+                table.name
+            );
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        Ok(table.owner)
+        Ok(writer)
     }
 
     /// Returns the execution frame for anything that may run the table owner's code: input functions, planning and

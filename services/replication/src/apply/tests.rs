@@ -254,6 +254,13 @@ fn an_ordinary_owner_writes_only_within_its_rights() {
         (false, "GRANT ALL ON t TO mover", truncate(), Some("42501")),
         (false, "GRANT keeper TO mover WITH INHERIT FALSE", insert(1, "1"), None),
         (false, "GRANT keeper TO mover WITH INHERIT FALSE", truncate(), None),
+        (false, "GRANT keeper TO mover; ALTER TABLE t ENABLE ROW LEVEL SECURITY", insert(1, "1"), None),
+        (
+            false,
+            "GRANT keeper TO mover; ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY",
+            insert(1, "1"),
+            Some("0A000"),
+        ),
         (true, "GRANT INSERT ON t TO mover", insert(1, "1"), None),
         (true, "GRANT SELECT ON t TO mover", insert(1, "1"), Some("42501")),
         (true, "GRANT SELECT, INSERT ON t TO mover", delete(), Some("42501")),
