@@ -125,29 +125,22 @@ fn a_row_that_a_slot_could_not_decode_is_refused() {
 }
 
 #[test]
-fn wal2json_divides_a_large_transaction() {
+fn wal2json_never_divides_a_transaction() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    // A document takes no further change beyond 11.2 million bytes.
+    // A document takes no further row beyond 33.5 million bytes, and each of these rows adds 4.2 million.
     let program = Program::start_within(directory.path(), "256MiB");
     let address = program.address;
-    run(
-        address,
-        "CREATE TABLE t (id int PRIMARY KEY, a text); SELECT pg_create_logical_replication_slot('s', 'wal2json');
-         BEGIN;
-         INSERT INTO t SELECT n, repeat(chr(1), 700000) FROM generate_series(1, 4) n;
-         SELECT pg_logical_emit_message(true, 'p', repeat('x', 1200000));
-         COMMIT;
-         CREATE UNLOGGED TABLE documents AS
-             SELECT number, lsn, nextlsn, partial, json_array_length(change) AS changes
-             FROM pg_logical_slot_peek_changes('s', NULL, NULL, 'include-lsn', '1') WITH ORDINALITY s (lsn, xid, data, number),
-                 json_to_record(data::json) AS (nextlsn pg_lsn, partial bool, change json)",
-    );
-    assert_eq!(run(address, "SELECT partial, changes FROM documents ORDER BY number"), "t|3\nt|1\n|1");
-
-    // No position of a partial document confirms the transaction.
-    run(address, "SELECT pg_replication_slot_advance('s', max(greatest(lsn, nextlsn))) FROM documents WHERE partial");
-    let again = "SELECT count(*) FROM pg_logical_slot_peek_changes('s', NULL, 1, 'format-version', '2', 'filter-tables', '*.t')";
-    assert_eq!(run(address, again), "3", "the beginning, the message and the commit");
+    let insert = |rows: u32| {
+        run(address, &format!("INSERT INTO t SELECT repeat(chr(1), 700000) FROM generate_series(1, {rows})"))
+    };
+    let count = |options: &str| format!("SELECT count(*) FROM pg_logical_slot_get_changes('s', NULL, NULL{options})");
+    run(address, "CREATE TABLE t (a text)");
+    run(address, "SELECT pg_create_logical_replication_slot('s', 'wal2json')");
+    insert(4);
+    assert_eq!(run(address, &count("")), "1");
+    insert(9);
+    assert!(error_of(address, &count("")).contains("54000"));
+    assert_eq!(run(address, &count(", 'write-in-chunks', '1'")), "11", "the beginning, the rows and the end");
 }
 
 fn branch(program: &Program, arguments: &[&str]) {

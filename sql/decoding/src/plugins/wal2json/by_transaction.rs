@@ -1,9 +1,9 @@
 //! Format 1 of `wal2json`: a document for each transaction. It does not show TRUNCATE.
 //!
-//! A slot cannot pass a document that exceeds the size of a value. A large transaction therefore gets several documents, and all but
-//! the last have `"partial":true`. Their positions are within the transaction, so a consumer that confirms one gets all of it again.
+//! As in PostgreSQL, a slot cannot pass a document that exceeds the size of a value. Dividing it would be wrong, because consumers take
+//! each document for a whole transaction.
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::memory;
 use alluvium_catalog::ReplicaIdentity;
 use alluvium_catalog::changes::{Change, ColumnDescription, RowAction, RowChange, TableDescription, Value};
@@ -15,8 +15,7 @@ use super::options::Options;
 use super::{Field, action_name, fields, identity, lacks_identity, put_default, put_message, put_type, put_value};
 use crate::plugins::{Context, Plugin};
 
-/// The divisor of the maximum value size that gives the size at which a document accepts no more changes. A row change
-/// is no larger than that fraction, and the text of a message is no larger than the remainder.
+/// The divisor of the maximum value size that gives the room which a document keeps for its next row change. No row change is larger.
 const VALUE_SHARE: usize = 4;
 /// The length of the longest escape of one byte in JSON.
 const ESCAPE_BYTES: usize = 6;
@@ -25,13 +24,11 @@ pub(super) struct ByTransaction {
     options: Options,
     /// The part of the document that has not been sent.
     json: Json,
-    /// The length of the document before its first change.
-    head_bytes: usize,
 }
 
 impl ByTransaction {
     pub fn new(options: Options) -> Self {
-        Self { json: Json::new(options.is_pretty), head_bytes: 0, options }
+        Self { json: Json::new(options.is_pretty), options }
     }
 
     fn send(&mut self, context: &mut Context<'_>) -> Result<()> {
@@ -43,7 +40,7 @@ impl ByTransaction {
     }
 
     /// Builds the start of a transaction's JSON document, up to its first change.
-    fn head(&self, is_partial: bool, context: &Context<'_>) -> Result<Json> {
+    fn head(&self, context: &Context<'_>) -> Result<Json> {
         let include = &self.options.include;
         let mut json = Json::new(self.options.is_pretty);
         json.open('{');
@@ -51,27 +48,22 @@ impl ByTransaction {
             json.key("xid").plain(context.commit.xid)?;
         }
         if include.lsn {
-            let next = if is_partial { context.commit.begin_lsn() } else { context.commit.end_lsn() };
-            json.key("nextlsn").string(&next.to_string())?;
+            json.key("nextlsn").string(&context.commit.end_lsn().to_string())?;
         }
         if include.timestamp {
             json.key("timestamp").string(&context.commit_time()?)?;
-        }
-        if is_partial {
-            json.key("partial").plain(true)?;
         }
         json.key("change").open('[');
         Ok(json)
     }
 
-    /// Starts writing a change. It begins a new JSON document if the current one has no room for `known_bytes` more.
-    fn open_change(&mut self, known_bytes: usize, context: &mut Context<'_>) -> Result<()> {
-        let bytes = self.json.text.len();
-        if bytes > self.head_bytes && bytes + known_bytes > memory::max_value_bytes() / VALUE_SHARE {
-            let head = self.head(true, context)?;
-            self.json.text.replace_range(..self.head_bytes, &head.text);
-            self.commit(context)?;
-            self.begin(context)?;
+    /// Starts writing a change. Fails with 54000 if the document has no room for `known_bytes` more.
+    fn open_change(&mut self, known_bytes: usize) -> Result<()> {
+        if self.json.text.len() + known_bytes > memory::max_value_bytes() {
+            let message = "the transaction is too large for one document of wal2json";
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message).with_hint(
+                "Read the slot with the option write-in-chunks or with format-version 2, or raise --memory.",
+            ));
         }
         self.json.open_change();
         Ok(())
@@ -87,7 +79,7 @@ impl ByTransaction {
             context.warn(format!("table \"{}\" without primary key or replica identity is nothing", table.name));
             return Ok(());
         }
-        self.open_change(0, context)?;
+        self.open_change(memory::max_value_bytes() / VALUE_SHARE)?;
         self.json.key("kind").string(action)?;
         if self.options.include.schemas {
             self.json.key("schema").string(&table.schema)?;
@@ -154,7 +146,7 @@ impl ByTransaction {
     fn message(&mut self, prefix: &str, content: &[u8], context: &mut Context<'_>) -> Result<()> {
         let is_transactional = context.commit.is_transactional;
         if is_transactional {
-            self.open_change(ESCAPE_BYTES * (prefix.len() + content.len()), context)?;
+            self.open_change(ESCAPE_BYTES * (prefix.len() + content.len()))?;
         } else {
             self.json.open('{');
             self.json.key("change").open('[');
@@ -182,8 +174,7 @@ fn put_type_name(json: &mut Json, column: &ColumnDescription, options: &Options)
 
 impl Plugin for ByTransaction {
     fn begin(&mut self, context: &mut Context<'_>) -> Result<()> {
-        self.json = self.head(false, context)?;
-        self.head_bytes = self.json.text.len();
+        self.json = self.head(context)?;
         self.end_chunk(context)
     }
 
