@@ -70,6 +70,10 @@ async fn reading_and_writing_are_separate_privileges_and_a_branch_replaces_only_
     sql("REVOKE INSERT ON STORE landing FROM reader; GRANT INSERT ON STORE landing TO writer");
     sql(&format!("SET ROLE writer; {}", export(1, "a")));
     fails(&format!("SET ROLE writer; {sum}"), "permission denied for store");
+    fails(
+        &format!("SET ROLE reader; {}", sum.replace("landing", "landin")),
+        "No store is named \"landin\". You may use: landing.",
+    );
     fails(&format!("SET ROLE reader; {}", export(2, "a")), "permission denied for store");
     assert_eq!(sql(&format!("SET ROLE reader; {sum}")), "1");
 
@@ -99,9 +103,10 @@ async fn a_missing_bucket_is_not_an_empty_listing() {
     let server = S3Server::honest().await;
     let program = Program::start(&directory.path().join("data"));
     succeeded("ctl", ctl(&program, &add_command("landing", &server, directory.path())));
-    run(program.address, &format!("CREATE TABLE t (n int); {LOAD}"));
+    let one = "COPY t FROM 'store://landing/a.csv' (NEW_FILES)";
+    run(program.address, &format!("CREATE TABLE t (n int); {LOAD}; {one}"));
     server.remove_bucket();
-    for load in [LOAD, "COPY t FROM 'store://landing/*.csv'"] {
+    for load in [LOAD, one, "COPY t FROM 'store://landing/*.csv'"] {
         let error = error_of(program.address, load);
         assert!(error.contains("58030"), "{load}: {error}");
     }

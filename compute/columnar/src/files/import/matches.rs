@@ -77,7 +77,14 @@ impl Matches {
     ) -> Result<Self> {
         let (listed, glob) = match compile(pattern)? {
             Some((below, glob)) => (store.find_below(below).map_err(failed)?.fuse().boxed(), Some(glob)),
-            None => (stream::iter([workers.pool.wait(&interrupt, store.find(pattern))?]).boxed(), None),
+            None => match workers.pool.wait(&interrupt, store.find(pattern))? {
+                // A lookup gets the same answer for a missing bucket as for a missing object. A listing fails for the bucket.
+                Err(ObjectError::NotFound { .. }) => {
+                    let first = store.find_below(pattern).map_err(failed)?.take(1);
+                    (first.filter(|listed| std::future::ready(listed.is_err())).fuse().boxed(), None)
+                }
+                found => (stream::iter([found]).boxed(), None),
+            },
         };
         Ok(Self { listed, glob, store, workers, interrupt })
     }

@@ -35,23 +35,33 @@ impl Session {
         let named = stores.map_or(Ok(None), |stores| stores.open(name, is_export))?;
         let catalog = self.context.catalog()?;
         let role = self.context.role();
+        let needed = if is_export { Privilege::Insert } else { Privilege::Select };
         if let Some((entry, store)) = named {
-            let needed = if is_export { Privilege::Insert } else { Privilege::Select };
             if !catalog.may_use_store(role, &entry, needed) {
                 return Err(denied("store", name));
             }
             return Ok(StoreUrl { store: Some(store), root: &url[..url.len() - path.len()], path });
         }
-        if is_export {
-            self.require_export_privilege()?;
-            if let Some(directory) = stores.and_then(|stores| stores.separate_exports()) {
-                let message = format!("this branch writes below exports/{directory}/, which no other branch reads");
-                self.context.notify(Severity::Notice, SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
-            }
-        } else if !catalog.acts_as(role, READ_SERVER_FILES_OID) {
+        let permitted = if is_export {
+            self.require_export_privilege()
+        } else if catalog.acts_as(role, READ_SERVER_FILES_OID) {
+            Ok(())
+        } else {
             let message = "must be superuser or have privileges of the pg_read_server_files role to COPY from a file";
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
-                .with_hint("COPY FROM STDIN and psql's \\copy need no such privilege."));
+            Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+                .with_hint("COPY FROM STDIN and psql's \\copy need no such privilege."))
+        };
+        if let Err(error) = permitted {
+            // A role that may use named stores has probably mistyped one.
+            let all = stores.map_or(Ok(Vec::new()), |stores| stores.list())?;
+            let usable = all.iter().filter(|entry| catalog.may_use_store(role, entry, needed));
+            let usable = usable.map(|entry| entry.name.as_str()).collect::<Vec<_>>().join(", ");
+            let hint = format!("No store is named \"{name}\". You may use: {usable}.");
+            return Err(if usable.is_empty() { error } else { error.with_hint(hint) });
+        }
+        if is_export && let Some(directory) = stores.and_then(|stores| stores.separate_exports()) {
+            let message = format!("this branch writes below exports/{directory}/, which no other branch reads");
+            self.context.notify(Severity::Notice, SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
         }
         Ok(StoreUrl { store: None, root: STORE_SCHEME, path: rest })
     }
