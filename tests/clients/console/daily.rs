@@ -53,21 +53,26 @@ fn two_branches_differ_in_every_kind_of_object() {
     let all = found["differences"].as_array().unwrap();
     let line =
         |one: &Value| ["change", "kind", "object", "part"].map(|name| one[name].as_str().unwrap_or("-")).join(" ");
-    let expected = r#"ADDED privileges DEFAULT PRIVILEGES FOR postgres IN SCHEMA shop ON TABLES clerk
+    let expected = r#"ADDED cast (shop.mood AS bigint) -
+        ADDED cast (shop.span AS shop.span_multirange) -
+        ADDED privileges DEFAULT PRIVILEGES FOR postgres IN SCHEMA shop ON TABLES clerk
         ADDED schema archive -
         ADDED extension citext -
+        ADDED operator shop.===(integer,integer) -
         ADDED column shop.customers "<b>it's ""x"""
         REMOVED column shop.customers fax
         CHANGED column shop.customers name
         ADDED table shop.events_1 -
         ADDED column shop.events_1 day
         CHANGED view shop.large -
+        ADDED collation shop.loose -
         CHANGED type shop.mood -
         CHANGED table shop.orders -
         ADDED constraint shop.orders orders_customer_fkey
         CHANGED index shop.orders by_customer
         CHANGED trigger shop.orders stamp
         CHANGED policy shop.orders own
+        ADDED statistics shop.orders together
         CHANGED privileges shop.orders clerk
         ADDED column shop.pair c
         REMOVED constraint shop.price positive
@@ -76,13 +81,16 @@ fn two_branches_differ_in_every_kind_of_object() {
         ADDED privileges shop.stamp() PUBLIC
         CHANGED sequence shop.tickets -
         ADDED aggregate shop.total(integer) -
-        ADDED materialized view shop.totals -"#;
+        ADDED materialized view shop.totals -
+        ADDED text search configuration shop.wording -
+        ADDED text search dictionary shop.words -
+        ADDED publication sold -"#;
     assert_eq!(
         all.iter().map(line).collect::<Vec<_>>(),
         expected.lines().map(str::trim).collect::<Vec<_>>(),
         "{found}"
     );
-    assert_eq!((&all[15]["before"], &all[15]["after"]), (&json!("SELECT"), &json!("MAINTAIN, SELECT, UPDATE (note)")));
+    assert_eq!((&all[20]["before"], &all[20]["after"]), (&json!("SELECT"), &json!("MAINTAIN, SELECT, UPDATE (note)")));
 
     // Definitions need a role. A token alone reads names, and no literal.
     let looking = Api { token: &reader, ..api };

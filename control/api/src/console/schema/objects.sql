@@ -117,6 +117,58 @@ FROM pg_policy p JOIN pg_class c ON c.oid = p.polrelid JOIN pg_namespace n ON n.
 WHERE n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'
     AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e');
 
+SELECT 'operator', o.oid::regoperator, NULL, concat_ws(', ', format('OWNER %I', pg_get_userbyid(o.oprowner)),
+    'FUNCTION ' || nullif(o.oprcode::oid, 0)::regprocedure,
+    'COMMUTATOR ' || nullif(o.oprcom, 0)::regoperator, 'NEGATOR ' || nullif(o.oprnegate, 0)::regoperator,
+    'RESTRICT ' || nullif(o.oprrest::oid, 0)::regproc, 'JOIN ' || nullif(o.oprjoin::oid, 0)::regproc,
+    CASE WHEN o.oprcanhash THEN 'HASHES' END, CASE WHEN o.oprcanmerge THEN 'MERGES' END)
+FROM pg_operator o JOIN pg_namespace n ON n.oid = o.oprnamespace
+WHERE n.nspname !~ '^pg_' AND o.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_operator'::regclass AND deptype = 'e');
+
+-- Built-in casts are the same on both sides.
+SELECT 'cast', format('(%s AS %s)', format_type(c.castsource, NULL), format_type(c.casttarget, NULL)), NULL, concat_ws(' ',
+    CASE c.castmethod WHEN 'f' THEN 'WITH FUNCTION ' || c.castfunc::regprocedure WHEN 'i' THEN 'WITH INOUT' ELSE 'WITHOUT FUNCTION' END,
+    CASE c.castcontext WHEN 'a' THEN 'AS ASSIGNMENT' WHEN 'i' THEN 'AS IMPLICIT' END)
+FROM pg_cast c
+WHERE c.oid >= 16384 AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_cast'::regclass AND deptype IN ('e', 'i'));
+
+SELECT 'collation', format('%I.%I', n.nspname, c.collname), NULL, concat_ws(', ', format('OWNER %I', pg_get_userbyid(c.collowner)),
+    'PROVIDER ' || CASE c.collprovider WHEN 'i' THEN 'icu' WHEN 'b' THEN 'builtin' ELSE 'libc' END,
+    'LOCALE ' || quote_literal(c.colllocale), 'LC_COLLATE ' || quote_literal(c.collcollate), 'LC_CTYPE ' || quote_literal(c.collctype),
+    'RULES ' || quote_literal(c.collicurules), CASE WHEN NOT c.collisdeterministic THEN 'NOT DETERMINISTIC' END)
+FROM pg_collation c JOIN pg_namespace n ON n.oid = c.collnamespace
+WHERE n.nspname !~ '^pg_' AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_collation'::regclass AND deptype = 'e');
+
+SELECT 'text search dictionary', d.oid::regdictionary, NULL,
+    concat_ws(', ', format('OWNER %I', pg_get_userbyid(d.dictowner)), 'TEMPLATE ' || t.tmplname, d.dictinitoption)
+FROM pg_ts_dict d JOIN pg_namespace n ON n.oid = d.dictnamespace JOIN pg_ts_template t ON t.oid = d.dicttemplate
+WHERE n.nspname !~ '^pg_' AND d.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_ts_dict'::regclass AND deptype = 'e');
+
+SELECT 'text search configuration', c.oid::regconfig, NULL, concat_ws(E'\n', format('OWNER %I', pg_get_userbyid(c.cfgowner)),
+    (SELECT string_agg(format('FOR %s WITH %s', t.alias, m.mapdict::regdictionary), E'\n' ORDER BY m.maptokentype, m.mapseqno)
+        FROM pg_ts_config_map m JOIN ts_token_type('default') t ON t.tokid = m.maptokentype WHERE m.mapcfg = c.oid))
+FROM pg_ts_config c JOIN pg_namespace n ON n.oid = c.cfgnamespace
+WHERE n.nspname !~ '^pg_' AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_ts_config'::regclass AND deptype = 'e');
+
+SELECT 'statistics', s.stxrelid::regclass, quote_ident(s.stxname),
+    format(E'OWNER %I\n%s', pg_get_userbyid(s.stxowner), pg_get_statisticsobjdef(s.oid))
+FROM pg_statistic_ext s JOIN pg_namespace n ON n.oid = s.stxnamespace WHERE n.nspname !~ '^pg_';
+
+SELECT 'publication', quote_ident(p.pubname), NULL, concat_ws(E'\n', format('OWNER %I', pg_get_userbyid(p.pubowner)),
+    'PUBLISH ' || concat_ws(', ', CASE WHEN p.pubinsert THEN 'insert' END, CASE WHEN p.pubupdate THEN 'update' END,
+        CASE WHEN p.pubdelete THEN 'delete' END, CASE WHEN p.pubtruncate THEN 'truncate' END),
+    CASE WHEN p.pubviaroot THEN 'VIA PARTITION ROOT' END, CASE WHEN p.pubgencols = 's' THEN 'WITH GENERATED COLUMNS' END,
+    CASE WHEN p.puballtables THEN 'ALL TABLES' END,
+    (SELECT string_agg(member, E'\n' ORDER BY member COLLATE "C") FROM (
+        SELECT 'TABLES IN SCHEMA ' || s.pnnspid::regnamespace AS member FROM pg_publication_namespace s WHERE s.pnpubid = p.oid
+        UNION ALL
+        SELECT concat_ws(' ', 'TABLE', r.prrelid::regclass,
+            (SELECT '(' || string_agg(quote_ident(a.attname), ', ' ORDER BY a.attname) || ')'
+                FROM pg_attribute a WHERE a.attrelid = r.prrelid AND a.attnum = ANY (r.prattrs)),
+            'WHERE ' || pg_get_expr(r.prqual, r.prrelid))
+        FROM pg_publication_rel r WHERE r.prpubid = p.oid) members))
+FROM pg_publication p;
+
 -- Privileges are listed where they differ from the default, so that a first GRANT does not seem to add those of the owner.
 WITH lists (object, columns, owner, granted, standard) AS (
     SELECT c.oid::regclass::text, '', c.relowner, c.relacl, acldefault(CASE c.relkind WHEN 'S' THEN 's' ELSE 'r' END::"char", c.relowner)
