@@ -1,13 +1,16 @@
 //! VACUUM FULL: packs the leaves of a table, of its long values and of its indexes.
 //!
 //! Unlike in PostgreSQL, the table stays readable and writable, and needs no second copy. The statement locks out only schema changes
-//! and other maintenance, and only for one table at a time.
+//! and other maintenance, and only for one table at a time. The exception is a table that still stores the values of a dropped column
+//! or primary key. Users run VACUUM FULL to erase those, so the table is rewritten.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlState};
-use alluvium_base::store::{TableLockMode, WaitPolicy};
-use alluvium_catalog::{Oid, Relation};
+use alluvium_base::store::{Direction, KeyRange, TableLockMode, WaitPolicy};
+use alluvium_catalog::{Oid, Relation, Table};
+use alluvium_executor::table::RowCodec;
+use alluvium_storage::row::Field;
 use alluvium_types::functions::system::progress::{Phase, SchemaChangeEntry};
 
 use crate::transaction::DdlTransaction;
@@ -58,6 +61,14 @@ fn pack_table(work: &mut DdlTransaction<'_>, table: Oid, options: PackOptions) -
     let Some(table) = work.catalog.table(table).filter(|table| !table.is_partitioned()).map(Arc::clone) else {
         return Ok(true);
     };
+    if options.processes_main && stores_dropped_values(work, &table)? {
+        let is_locked =
+            transaction.lock_table(work.catalog.lock_key(table.oid), TableLockMode::AccessExclusive, options.wait)?;
+        if is_locked {
+            work.reencode(table.oid)?;
+        }
+        return Ok(is_locked);
+    }
     let _progress = work.report_change("VACUUM FULL", SchemaChangeEntry::PACKING, std::slice::from_ref(&table), 0)?;
     work.report_phase(Phase::Scanning);
     if options.processes_main {
@@ -71,4 +82,25 @@ fn pack_table(work: &mut DdlTransaction<'_>, table: Oid, options: PackOptions) -
         work.report_steps(|steps| steps.indexes_done += 1);
     }
     Ok(true)
+}
+
+/// Returns whether a table's rows hold values of a dropped column, or are stored by a dropped primary key.
+fn stores_dropped_values(work: &DdlTransaction<'_>, table: &Table) -> Result<bool> {
+    let dropped: Vec<usize> = (0..table.columns.len()).filter(|at| table.columns[*at].dropped).collect();
+    if table.has_opaque_keys || dropped.is_empty() {
+        return Ok(table.has_opaque_keys);
+    }
+    work.next_step_at_newest()?;
+    let statement = work.statement();
+    let codec = RowCodec::new(table);
+    let mut cursor = statement.scan(table.tree, KeyRange::ALL, Direction::Forward)?;
+    while cursor.advance()? {
+        statement.interrupt().check()?;
+        let reader = codec.reader(cursor.value())?;
+        // A damaged field counts as a value, so the rewrite removes or reports it.
+        if dropped.iter().any(|at| !matches!(reader.field(*at), Ok(Field::Null | Field::Absent))) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -113,12 +113,7 @@ impl Follower {
         let partial = RowDecoder::new(source, self.read_columns.iter().copied());
         let shares_long_values = source.out_of_line == target.out_of_line;
         let mut row = vec![Datum::Null; source.columns.len()];
-        let mut rows = 0;
-        let mut cursor = statement.scan(source.tree, KeyRange::ALL, Direction::Forward)?;
-        while cursor.advance()? {
-            statement.interrupt().check()?;
-            work.report_row(&mut rows);
-            let stored = cursor.value();
+        let mut copy = |old_key: &[u8], stored: &[u8]| {
             // A row that points to long values must be encoded anew if the target stores them in another tree.
             let is_kept = may_keep && (shares_long_values || whole.codec.out_of_line(stored)?.is_empty());
             let decoder = if is_kept { &partial } else { &whole };
@@ -130,8 +125,27 @@ impl Follower {
             self.function.check(&self.pass, &row)?;
             row_id += 1;
             let new_key = row_id.to_be_bytes();
-            let key = if *reencodes { &new_key } else { cursor.key() };
-            visit(key, &row, is_kept.then_some(stored))?;
+            let key = if *reencodes { &new_key } else { old_key };
+            visit(key, &row, is_kept.then_some(stored))
+        };
+        // Row ids that followed a dropped primary key would reveal the order of its values.
+        let mut shuffled = (*reencodes && source.has_opaque_keys).then(|| work.sorter());
+        let secret = source.key_secret.derive("shuffle");
+        let mut rows = 0;
+        let mut cursor = statement.scan(source.tree, KeyRange::ALL, Direction::Forward)?;
+        while cursor.advance()? {
+            statement.interrupt().check()?;
+            work.report_row(&mut rows);
+            match &mut shuffled {
+                Some(sorter) => sorter.push(&secret.hash(&[cursor.key()]).to_be_bytes(), cursor.value())?,
+                None => copy(cursor.key(), cursor.value())?,
+            }
+        }
+        if let Some(sorter) = shuffled {
+            sorter.finish(|hash, stored| {
+                statement.interrupt().check()?;
+                copy(hash, stored)
+            })?;
         }
         // The transaction's own writes are counted only as rows of the new tree.
         if computed.is_empty() && work.can_build_elsewhere(source) {
