@@ -17,6 +17,8 @@ use crate::databases::extension_members::Reuse;
 pub(super) struct SequenceSpec {
     /// The name of an identity column's sequence.
     pub name: Option<String>,
+    /// The schema that is written before that name.
+    pub schema: Option<String>,
     pub data_type: Option<DataType>,
     pub start: Option<i64>,
     pub increment: Option<i64>,
@@ -38,9 +40,9 @@ impl SequenceSpec {
             return Err(conflicting());
         }
         clauses.refuse_restart()?;
-        // The sequence goes to the table's schema, whatever is written before its name.
-        let name = clauses.name.map(|name| qualified(&name, work)).transpose()?;
-        Ok(Self { name: name.map(|name| name.name), ..clauses.spec })
+        let Some(name) = &clauses.name else { return Ok(clauses.spec) };
+        let QualifiedName { schema, name } = qualified(name, work)?;
+        Ok(Self { name: Some(name), schema, ..clauses.spec })
     }
 }
 

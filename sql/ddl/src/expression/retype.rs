@@ -1,6 +1,6 @@
 //! The binding of a table's definitions after its columns have got other types. Each definition keeps its casts, as in PostgreSQL.
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::stored::{Definition, Deparser, Dependency, Retyping};
 use alluvium_catalog::{Oid, Table};
 use alluvium_syntax::ast::Expr;
@@ -42,7 +42,7 @@ impl DdlTransaction<'_> {
         let change = Retyping { columns: &columns, keeps_lists };
         let written = self.write_out(definition, purpose, old, change)?;
         let explicit = self.rebind(&written, purpose, new)?;
-        self.warn_of_overloads(definition, purpose, old, new)?;
+        self.refuse_other_overloads(definition, purpose, old, new)?;
         // The plain form is better if it means the same, because it equals what a user writes in a query or for a new partition.
         let implicit = match self.rebind(&plain, purpose, new) {
             Err(error) if error.code().starts_with("42") => return Ok(explicit),
@@ -53,9 +53,15 @@ impl DdlTransaction<'_> {
         Ok(if is_same { implicit } else { explicit })
     }
 
-    /// Warns if the names in a definition would find other routines for the new types. PostgreSQL switches to those, whereas
-    /// a definition here refers to its routines by OID and keeps them.
-    fn warn_of_overloads(&mut self, definition: &Definition, purpose: Purpose, old: &Table, new: &Table) -> Result<()> {
+    /// Fails with 0A000 if the names in a definition would find other routines for the new types. PostgreSQL switches to those,
+    /// whereas a definition here refers to its routines by OID.
+    fn refuse_other_overloads(
+        &mut self,
+        definition: &Definition,
+        purpose: Purpose,
+        old: &Table,
+        new: &Table,
+    ) -> Result<()> {
         if self.catalog.functions().next().is_none() && self.catalog.operators().next().is_none() {
             return Ok(());
         }
@@ -68,8 +74,9 @@ impl DdlTransaction<'_> {
             outcome => outcome?,
         };
         if !routines(definition).eq(routines(&by_name)) {
-            let kept = format!("the expression {text} on \"{}\" keeps its functions and operators", new.name);
-            self.warning(format!("{kept}, although the new type has other overloads"));
+            let message = format!("the expression {text} on \"{}\" has other overloads for the new type", new.name);
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_hint("Drop the constraint, index or statistics object, change the type, and create it again."));
         }
         Ok(())
     }

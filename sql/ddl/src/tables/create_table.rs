@@ -334,6 +334,14 @@ impl DdlTransaction<'_> {
                 "identity column type must be smallint, integer, or bigint",
             ));
         }
+        let is_elsewhere = |schema: &str| match schema {
+            "pg_temp" => !self.is_temporary(table.schema),
+            _ => self.catalog.schema_oid(schema) != Some(table.schema),
+        };
+        if spec.schema.as_deref().is_some_and(is_elsewhere) {
+            return Err(SqlError::unsupported("an identity sequence in another schema than its table")
+                .with_hint("Remove the schema from SEQUENCE NAME."));
+        }
         let spec = SequenceSpec { data_type: Some(data_type), ..spec.clone() };
         Ok(Identity { always, sequence: self.column_sequence(table, column, &spec, true)? })
     }
