@@ -66,7 +66,6 @@ impl Lookups for Superuser {
         tid_aliases(&Self) -> Option<&TidAliases> = None;
         value_setting(&Self, ValueSetting) -> Result<String> = missing("reading a setting");
         vector_settings(&Self) -> VectorSettings = VectorSettings::default();
-        warn_once(&Self, SqlError) -> () = ();
     }
 
     fn may_have_changed_catalog(&self) -> bool {

@@ -108,7 +108,8 @@ impl Lookups for SessionContext {
     }
 
     fn tid_aliases(&self) -> Option<&alluvium_types::TidAliases> {
-        let new = || alluvium_types::TidAliases::new(self.server.tid_aliases.clone(), self.database);
+        let new =
+            || alluvium_types::TidAliases::new(self.server.tid_aliases.clone(), self.database, self.login_role.oid);
         Some(self.connection.tid_aliases.get_or_init(new))
     }
 
@@ -124,10 +125,6 @@ impl Lookups for SessionContext {
 
     fn notice(&self, notice: SqlError) {
         self.notify(Severity::Notice, notice);
-    }
-
-    fn warn_once(&self, warning: SqlError) {
-        self.warn_if_first(warning);
     }
 
     fn functions_were_read(&self, name: &str) {

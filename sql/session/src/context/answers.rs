@@ -76,14 +76,6 @@ impl SessionContext {
         }
     }
 
-    /// Sends a warning, unless the session has sent one with this message. A warning that is discarded does not count as sent.
-    pub(crate) fn warn_if_first(&self, warning: SqlError) {
-        let is_heard = self.is_sent(Severity::Warning) && !self.statement.discards_notices.load(Ordering::Relaxed);
-        if is_heard && self.connection.notices.is_first(warning.message()) {
-            self.notify(Severity::Warning, warning);
-        }
-    }
-
     /// Runs work that the client has not asked for, and discards its notices.
     pub fn without_notices<T>(&self, work: impl FnOnce() -> T) -> T {
         let earlier = self.statement.discards_notices.swap(true, Ordering::Relaxed);

@@ -21,8 +21,6 @@ pub struct Notice {
 pub(crate) struct Notices {
     /// The notices, with their size in bytes.
     queue: Mutex<(Vec<Notice>, usize)>,
-    /// The messages of the warnings that are sent only once in a session.
-    sent_once: Mutex<Vec<String>>,
 }
 
 impl Notices {
@@ -41,16 +39,6 @@ impl Notices {
                 SqlError::new(SqlState::WARNING, "too many notices: further notices of this statement are suppressed");
             notices.push(Notice { severity: Severity::Warning, fields: warning.fields().clone() });
         }
-    }
-
-    /// Records the message of a warning that is sent only once, and returns whether it is new.
-    pub fn is_first(&self, message: &str) -> bool {
-        let mut sent = self.sent_once.lock();
-        let is_first = sent.iter().all(|known| known != message);
-        if is_first {
-            sent.push(message.to_owned());
-        }
-        is_first
     }
 
     /// Removes and returns the notices that have been queued since the last call.

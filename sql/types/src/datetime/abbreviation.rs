@@ -186,14 +186,14 @@ pub fn parse_zone(name: &str, when: When) -> Result<TimeZone> {
         .ok_or_else(|| unknown_zone(name))
 }
 
-/// Warns if the session's zone gives an abbreviation another meaning than [`parse_zone`] does. PostgreSQL prefers the session's
-/// meaning. An immutable function cannot, because indexes and shared plans keep its results.
-pub(crate) fn warn_of_other_meaning(name: &str, when: When, context: &ValueContext) {
+/// Fails with 0A000 if the session's zone gives an abbreviation another meaning than [`parse_zone`] does. PostgreSQL prefers the
+/// session's meaning. An immutable function cannot, because indexes and shared plans keep its results.
+pub(crate) fn require_one_meaning(name: &str, when: When, context: &ValueContext) -> Result<()> {
     /// The length of the longest abbreviation.
     const MAX_BYTES: usize = 6;
     let name = name.trim();
     if name.len() > MAX_BYTES || name.eq_ignore_ascii_case("utc") || context.time_zone().iana_name() == Some("UTC") {
-        return;
+        return Ok(());
     }
     let lower = name.to_ascii_lowercase();
     if let Some(standard) = Abbreviation::find(&lower)
@@ -203,11 +203,11 @@ pub(crate) fn warn_of_other_meaning(name: &str, when: When, context: &ValueConte
         let name = name.to_ascii_uppercase();
         let message =
             format!("time zone abbreviation \"{name}\" has another meaning here than in the session's time zone");
-        let warning = SqlError::new(SqlState::WARNING, message)
-            .with_detail("Immutable functions give an abbreviation its standard meaning.")
-            .with_hint("Use the full name of the time zone.");
-        context.warn_once(warning);
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_detail("The result of an immutable function cannot depend on the session.")
+            .with_hint("Use the full name of the time zone."));
     }
+    Ok(())
 }
 
 /// A zone for arithmetic on calendar fields: as [`parse_zone`], but an abbreviation whose offset has changed stands for

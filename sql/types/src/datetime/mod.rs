@@ -15,7 +15,7 @@ mod zone;
 mod zone_history;
 mod zone_rules;
 
-pub(crate) use abbreviation::{Abbreviation, warn_of_other_meaning};
+pub(crate) use abbreviation::{Abbreviation, require_one_meaning};
 pub use abbreviation::{When, abbreviations_at, calendar_zone, parse_zone, zone_east};
 pub use arithmetic::{
     add_interval, add_interval_in_zone, add_interval_to_time, check_date, check_timestamp, infinite_difference,

@@ -100,7 +100,10 @@ fn add(event: Event<'_>, current: &mut Element, ancestors: &mut Vec<Element>) ->
         Event::Comment(text) => Part::Other(format!("<!--{text}-->")),
         Event::Instruction(target, "") => Part::Other(format!("<?{target}?>")),
         Event::Instruction(target, text) => Part::Other(format!("<?{target} {text}?>")),
-        Event::Doctype(text) => Part::Other(text.to_owned()),
+        Event::Doctype(text) => {
+            reader::refuse_attribute_lists(text)?;
+            Part::Other(text.to_owned())
+        }
     };
     current.children.push(part);
     Ok(())

@@ -71,6 +71,16 @@ pub(super) fn is_well_formed(text: &str, shape: Shape) -> Result<bool> {
     }
 }
 
+/// Fails with 0A000 if a document type declares attributes. The reader skips such declarations, although they can add attributes and
+/// namespaces to an element, and change the white space in its values.
+pub(super) fn refuse_attribute_lists(doctype: &str) -> Result<()> {
+    if doctype.contains("<!ATTLIST") {
+        return Err(SqlError::unsupported("an ATTLIST declaration in an XML document")
+            .with_hint("Remove the declaration, and write the attributes in their elements."));
+    }
+    Ok(())
+}
+
 /// The error of [`read`] for malformed text.
 pub(super) fn malformed(reason: impl Display) -> SqlError {
     SqlError::new(INVALID_DOCUMENT, reason.to_string())

@@ -170,7 +170,8 @@ impl Builder {
         match event {
             Event::Open(name, attributes) => return self.open(name, attributes),
             Event::Close => self.close(),
-            Event::Text("") | Event::Doctype(_) => {}
+            Event::Doctype(text) => return reader::refuse_attribute_lists(text),
+            Event::Text("") => {}
             Event::Text(text) => return self.text(text, false),
             Event::Cdata(text) => return self.text(text, true),
             Event::Comment(text) => _ = self.add(Kind::Comment, "", text)?,

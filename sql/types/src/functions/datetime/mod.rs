@@ -13,8 +13,8 @@ use super::framework::define::{float8, int4, interval, scalar, string, unexpecte
 use super::{ScalarFunction, ValueContext};
 use crate::datetime::{
     self, Abbreviation, DAY_US, SECOND_US, When, add_interval_in_zone, check_timestamp, civil_from_timestamp,
-    days_in_month, is_infinite, local_from_utc, offset_at, parse_zone, round_to_digits, utc_from_local,
-    warn_of_other_meaning,
+    days_in_month, is_infinite, local_from_utc, offset_at, parse_zone, require_one_meaning, round_to_digits,
+    utc_from_local,
 };
 use crate::{DataType as T, Datum, Interval};
 
@@ -95,13 +95,13 @@ pub static MOMENTS: &[ScalarFunction] = &[
     scalar("isfinite", &[T::INTERVAL], T::BOOL, |_, args| Ok(Datum::Bool(interval(&args[0])?.is_finite()))),
     scalar("timezone", &[T::TEXT, T::TIMESTAMPTZ], T::TIMESTAMP, |context, args| {
         let utc = moment(&args[1])?;
-        warn_of_other_meaning(string(&args[0])?, When::Utc(utc), context);
+        require_one_meaning(string(&args[0])?, When::Utc(utc), context)?;
         let zone = parse_zone(string(&args[0])?, When::Utc(utc))?;
         Ok(Datum::Timestamp(if is_infinite(utc) { utc } else { local_from_utc(&zone, utc) }))
     }),
     scalar("timezone", &[T::TEXT, T::TIMESTAMP], T::TIMESTAMPTZ, |context, args| {
         let local = moment(&args[1])?;
-        warn_of_other_meaning(string(&args[0])?, When::Local(local), context);
+        require_one_meaning(string(&args[0])?, When::Local(local), context)?;
         let zone = parse_zone(string(&args[0])?, When::Local(local))?;
         Ok(Datum::Timestamptz(if is_infinite(local) {
             local

@@ -6,7 +6,7 @@ use super::{moment, overlaps};
 use crate::cast::cast;
 use crate::datetime::{
     When, add_interval, add_interval_in_zone, add_interval_to_time, calendar_zone, check_timestamp,
-    timestamp_from_parts, warn_of_other_meaning,
+    require_one_meaning, timestamp_from_parts,
 };
 use crate::functions::framework::define::{interval, scalar, string, unexpected};
 use crate::functions::{ScalarFunction, ValueContext};
@@ -71,7 +71,7 @@ fn shift(context: &ValueContext, args: &[Datum], by: &Interval) -> Result<Datum>
     let utc = moment(&args[0])?;
     let name = args.get(2).map(string).transpose()?;
     if let Some(name) = name {
-        warn_of_other_meaning(name, When::Utc(utc), context);
+        require_one_meaning(name, When::Utc(utc), context)?;
     }
     let named = name.map(calendar_zone).transpose()?;
     add_interval_in_zone(utc, by, named.as_ref().unwrap_or(&context.time_zone())).map(Datum::Timestamptz)

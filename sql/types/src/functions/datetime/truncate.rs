@@ -9,7 +9,7 @@ use super::extract::unit_name;
 use super::moment;
 use crate::datetime::{
     DAY_US, HOUR_US, MINUTE_US, SECOND_US, When, calendar_zone, check_timestamp, civil_from_days, day_of_week,
-    days_from_civil, is_infinite, local_from_utc, utc_from_local, warn_of_other_meaning,
+    days_from_civil, is_infinite, local_from_utc, require_one_meaning, utc_from_local,
 };
 use crate::{DataType as T, Datum, Interval};
 
@@ -25,7 +25,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     .stable(),
     scalar("date_trunc", &[T::TEXT, T::TIMESTAMPTZ, T::TEXT], T::TIMESTAMPTZ, |context, args| {
         let us = moment(&args[1])?;
-        warn_of_other_meaning(string(&args[2])?, When::Utc(us), context);
+        require_one_meaning(string(&args[2])?, When::Utc(us), context)?;
         let zone = calendar_zone(string(&args[2])?)?;
         in_zone(string(&args[0])?, us, &zone).map(Datum::Timestamptz)
     }),

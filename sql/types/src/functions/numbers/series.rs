@@ -88,7 +88,7 @@ fn timestamps(context: &ValueContext, args: &[Datum]) -> Result<Rows> {
             (*start, *stop, *step, Some(context.time_zone().into_owned()))
         }
         [Datum::Timestamptz(start), Datum::Timestamptz(stop), Datum::Interval(step), Datum::Text(zone)] => {
-            datetime::warn_of_other_meaning(zone, datetime::When::Utc(*start), context);
+            datetime::require_one_meaning(zone, datetime::When::Utc(*start), context)?;
             (*start, *stop, *step, Some(datetime::calendar_zone(zone)?))
         }
         _ => return Err(mistyped("generate_series", args)),

@@ -27,35 +27,37 @@ const SHARED_BYTES: usize = 32 << 20;
 const ENTRY_BYTES: usize = 96;
 
 type Alias = [u8; NARROW_BYTES];
+/// A database and a login role. If roles shared aliases, one could test whether a key that it guesses has been shown to another.
+type Audience = (u32, u32);
 
 /// The recently shown tids of all sessions of a server.
 #[derive(Clone, Default)]
 pub struct SharedTidAliases(Arc<Mutex<Recent>>);
 
-/// The aliases that a session can read: those of all sessions in its database.
+/// The aliases that a session can read: those of all sessions of its login role in its database.
 pub struct TidAliases {
-    database: u32,
+    audience: Audience,
     /// A copy of the session's own aliases, which a large scan in another session cannot evict.
     own: Mutex<Recent>,
     shared: SharedTidAliases,
 }
 
-/// Recently shown tids by database and alias, in two generations. When the first generation is full, it replaces the second.
+/// Recently shown tids by audience and alias, in two generations. When the first generation is full, it replaces the second.
 #[derive(Default)]
 struct Recent {
     /// The value `None` marks an alias that several tids have.
-    generations: [HashMap<(u32, Alias), Option<Arc<[u8]>>>; 2],
+    generations: [HashMap<(Audience, Alias), Option<Arc<[u8]>>>; 2],
     first_bytes: usize,
 }
 
 impl Recent {
-    fn get(&self, database: u32, alias: Alias) -> Option<&Option<Arc<[u8]>>> {
-        self.generations.iter().find_map(|generation| generation.get(&(database, alias)))
+    fn get(&self, audience: Audience, alias: Alias) -> Option<&Option<Arc<[u8]>>> {
+        self.generations.iter().find_map(|generation| generation.get(&(audience, alias)))
     }
 
-    fn insert(&mut self, database: u32, alias: Alias, tid: &Arc<[u8]>, limit_bytes: usize) {
-        let is_unique = self.get(database, alias).is_none_or(|known| known.as_ref() == Some(tid));
-        if self.generations[0].insert((database, alias), is_unique.then(|| tid.clone())).is_none() {
+    fn insert(&mut self, audience: Audience, alias: Alias, tid: &Arc<[u8]>, limit_bytes: usize) {
+        let is_unique = self.get(audience, alias).is_none_or(|known| known.as_ref() == Some(tid));
+        if self.generations[0].insert((audience, alias), is_unique.then(|| tid.clone())).is_none() {
             self.first_bytes += tid.len() + ENTRY_BYTES;
         }
         if self.first_bytes >= limit_bytes {
@@ -66,9 +68,9 @@ impl Recent {
 }
 
 impl TidAliases {
-    /// Creates the aliases of a new session in a database.
-    pub fn new(shared: SharedTidAliases, database: u32) -> Self {
-        Self { database, own: Mutex::default(), shared }
+    /// Creates the aliases of a new session.
+    pub fn new(shared: SharedTidAliases, database: u32, login_role: u32) -> Self {
+        Self { audience: (database, login_role), own: Mutex::default(), shared }
     }
 
     /// Whether the session has shown an alias, which its client may send back.
@@ -78,14 +80,14 @@ impl TidAliases {
 
     fn remember(&self, alias: Alias, tid: &[u8]) {
         let tid = Arc::from(tid);
-        self.own.lock().insert(self.database, alias, &tid, SESSION_BYTES);
-        self.shared.0.lock().insert(self.database, alias, &tid, SHARED_BYTES);
+        self.own.lock().insert(self.audience, alias, &tid, SESSION_BYTES);
+        self.shared.0.lock().insert(self.audience, alias, &tid, SHARED_BYTES);
     }
 
     /// Returns the tid of an alias, if exactly one is remembered.
     fn tid_of(&self, alias: Alias) -> Option<Arc<[u8]>> {
-        let own = self.own.lock().get(self.database, alias).cloned();
-        let shared = self.shared.0.lock().get(self.database, alias).cloned();
+        let own = self.own.lock().get(self.audience, alias).cloned();
+        let shared = self.shared.0.lock().get(self.audience, alias).cloned();
         match (own, shared) {
             (Some(own), Some(shared)) if own != shared => None,
             (own, shared) => own.or(shared).flatten(),
@@ -144,11 +146,13 @@ mod tests {
     #[test]
     fn an_alias_names_its_tid_or_fails() {
         let shared = SharedTidAliases::default();
-        let [first, second, elsewhere] = [1, 1, 2].map(|database| TidAliases::new(shared.clone(), database));
+        let [first, second, elsewhere, stranger] = [(1, 10), (1, 10), (2, 10), (1, 11)]
+            .map(|(database, role)| TidAliases::new(shared.clone(), database, role));
         let alias = |number: usize| from_block_and_offset(number as u32, OFFSETS.start);
         first.remember(alias(0), b"a");
         assert_eq!(second.tid_of(alias(0)).as_deref(), Some(&b"a"[..]));
         assert_eq!(elsewhere.tid_of(alias(0)), None);
+        assert_eq!(stranger.tid_of(alias(0)), None);
 
         let large = vec![0; SHARED_BYTES / 8];
         (1..=16).for_each(|number| second.remember(alias(number), &large));

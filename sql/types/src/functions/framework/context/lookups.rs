@@ -53,9 +53,6 @@ pub trait Lookups: Send + Sync {
     fn interrupt(&self) -> Option<&Interrupt>;
     /// Sends a NOTICE to the client.
     fn notice(&self, notice: SqlError);
-    /// Sends a WARNING to the client, unless the session has sent one with this message. The session keeps each message, so there
-    /// must be few of them.
-    fn warn_once(&self, warning: SqlError);
     /// Records that the binder has found catalog functions under a name. The plan then depends on all functions of that name.
     fn functions_were_read(&self, name: &str);
     /// Records that a value depended on the transaction's time, as `'now'` and `'today'` do. A plan that contains such

@@ -279,13 +279,6 @@ impl ValueContext {
         }
     }
 
-    /// Sends a WARNING to the client, unless the session has sent one with this message.
-    pub(crate) fn warn_once(&self, warning: SqlError) {
-        if let Some(session) = self.receiver() {
-            session.warn_once(warning);
-        }
-    }
-
     /// Records that the plan depends on all catalog functions of a name.
     pub fn functions_were_read(&self, name: &str) {
         if let Some(session) = self.receiver() {
