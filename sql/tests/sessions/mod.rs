@@ -172,13 +172,12 @@ fn references_and_what_they_refer_to_wait_for_each_other() {
 
 /// PostgreSQL would join the row to the union's second row.
 #[test]
-fn a_recheck_warns_if_a_row_loses_its_match_in_a_union() {
+fn a_recheck_fails_if_a_row_loses_its_match_in_a_union() {
     let table = "create table t (id int primary key, k int, v text); insert into t values (1, 1, '')";
     let update = "update t set v = u.v from (select 1 k, 'one' v union all select 2, 'two') u where u.k = t.k";
-    let warned = "WARNING:  a concurrently updated row was not joined to a UNION ALL again\n\
-                  DETAIL:  Its new version was compared only with the row of the union that it had matched before.\n\
-                  UPDATE 0";
-    for (first, wanted) in [("update t set k = 2", warned), ("update t set v = 'other'", "UPDATE 1")] {
+    let failed = "ERROR:  40001: could not serialize access due to concurrent update\n\
+                  DETAIL:  The new version of a row no longer matches the row of a UNION ALL that it was joined to.";
+    for (first, wanted) in [("update t set k = 2", failed), ("update t set v = 'other'", "UPDATE 1")] {
         assert_eq!(meet_after(table, first, update, "commit"), (true, wanted.to_owned()), "after {first}");
     }
 }

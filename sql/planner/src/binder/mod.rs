@@ -197,8 +197,8 @@ pub struct Binder<'c> {
     policies: row_security::Policies,
     inlining: calls::routine_inline::Inlining,
     writes: bool,
-    /// Whether the statement names `ctid`. The internal name that WHERE CURRENT OF uses does not count.
-    names_ctid: bool,
+    /// The key columns of the scans whose `ctid` the statement names. The internal name that WHERE CURRENT OF uses does not count.
+    named_ctids: Vec<ColumnId>,
     /// Whether the statement may run only with a plan made for its actual parameter values.
     needs_values: bool,
     /// CTEs in scope, innermost last.
@@ -259,7 +259,7 @@ impl<'c> Binder<'c> {
             policies: row_security::Policies::default(),
             inlining: calls::routine_inline::Inlining::default(),
             writes: false,
-            names_ctid: false,
+            named_ctids: Vec::new(),
             needs_values: false,
             ctes: Vec::new(),
             next_cte: 0,
@@ -322,7 +322,13 @@ impl<'c> Binder<'c> {
                 format!("could not determine data type of parameter ${}", index + 1),
             ));
         }
-        let orders_by_ctid = self.writes && self.names_ctid && tid_order::orders_tids(&mut query.rel);
+        let mut orders_by_ctid = false;
+        if !self.named_ctids.is_empty() {
+            tid_order::refuse_block_conditions(&mut query.rel)?;
+            orders_by_ctid = self.writes
+                && tid_order::orders_tids(&mut query.rel)
+                && tid_order::reads_keyed_rows(&mut query.rel, &self.named_ctids, &self.context.catalog);
+        }
         Ok(Bound {
             query,
             collations,

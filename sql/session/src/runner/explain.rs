@@ -119,6 +119,9 @@ impl Runner {
         let clock = &self.context.server.clock;
         let planned_us = clock();
         if options.analyze {
+            if plan.planned.orders_by_ctid && plan.compiled.writes_rows() {
+                return Err(super::write_in_ctid_order());
+            }
             self.context.note_work(true, plan.locks_rows);
             let _tables = self.use_tables_of(plan);
             let statement = self.transaction.begin_statement()?;

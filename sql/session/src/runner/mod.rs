@@ -26,16 +26,16 @@ mod variants;
 
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{Statement, StatementMode, Transaction};
 use alluvium_catalog::Oid;
 use alluvium_executor::{ExecContext, Execution, Source};
+use alluvium_planner::plan::Node;
 use alluvium_plpgsql::CallSite;
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 
 use crate::context::SessionContext;
-use crate::format::Severity;
 use crate::plans::prepared::CachedPlan;
 
 /// Plans and runs statements in the transaction of a session. It must not be used after that transaction has ended.
@@ -97,19 +97,14 @@ impl Runner {
         // Triggers and functions that it calls must not change the definitions of its tables.
         let _tables = (!plan.point).then(|| self.use_tables_of(plan));
         let finished = execution.run_out()?;
-        execution.complete()?;
-        if plan.planned.orders_by_ctid {
-            self.warn_of_ctid_order();
+        // A migration that removes duplicates may run if there are none. The count does not include the writes in WITH.
+        if plan.planned.orders_by_ctid
+            && (finished.rows_affected() != Some(0) || matches!(plan.compiled.plan().node, Node::With { .. }))
+        {
+            return Err(write_in_ctid_order());
         }
+        execution.complete()?;
         Ok(Source::Finished(finished))
-    }
-
-    #[cold]
-    fn warn_of_ctid_order(&self) {
-        let warning = SqlError::new(SqlState::WARNING, "the order of ctid is not the order in which rows were written")
-            .with_detail("A ctid follows the key of its row, so PostgreSQL might change other rows.")
-            .with_hint("Choose the rows by a column, such as an identity column or a timestamp.");
-        self.context.notify(Severity::Warning, warning);
     }
 
     /// Protects the tables of a plan from the session's own DDL until the result is dropped.
@@ -161,4 +156,12 @@ impl Runner {
         let outside = || SqlError::unsupported("calling a function outside of a transaction");
         Ok(Self { transaction: context.transaction().ok_or_else(outside)?, context })
     }
+}
+
+/// The error for a statement that chooses the rows that it writes by the order of `ctid`.
+#[cold]
+fn write_in_ctid_order() -> SqlError {
+    SqlError::unsupported("a write that depends on the order of ctid")
+        .with_detail("A ctid follows the primary key of its row, and not the order in which rows were written.")
+        .with_hint("Choose the rows by a column, such as the primary key or a timestamp.")
 }

@@ -36,20 +36,17 @@ pub(super) fn passes_recheck(recheck: &Recheck<CompiledExpr>, row: &mut Row, cx:
     }
     row.truncate(width);
     if has_lost_union {
-        warn_of_union(cx);
+        return Err(lost_union());
     }
     Ok(empty_levels == 0)
 }
 
-/// Tells the client that PostgreSQL might have found a match for the row. An error would be wrong, because the usual case is a
-/// row that matches nothing in either system, as after a failed comparison of versions.
+/// 40001 for a row that another row of a UNION ALL might match. Skipping it could lose a write that PostgreSQL makes.
 #[cold]
-fn warn_of_union(cx: &Context) {
-    let Some(runner) = &cx.exec().runner else { return };
-    let warning = SqlError::new(SqlState::WARNING, "a concurrently updated row was not joined to a UNION ALL again")
-        .with_detail("Its new version was compared only with the row of the union that it had matched before.")
-        .with_hint("Run the statement again, or lock the rows before it.");
-    runner.warn(warning);
+fn lost_union() -> SqlError {
+    concurrent_update()
+        .with_detail("The new version of a row no longer matches the row of a UNION ALL that it was joined to.")
+        .with_hint("Repeat the transaction, or lock the rows before the statement.")
 }
 
 /// 40001, which takes the place of a recheck under REPEATABLE READ.

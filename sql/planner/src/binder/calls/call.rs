@@ -50,7 +50,7 @@ impl Binder<'_> {
         let pos = function.name.0.pos;
         let place = |binder: &Self, error| binder.place(error, pos);
         let name = &function.name.0.name;
-        self.written_schema(&function.name.0)?;
+        self.look_into_existing_schema(&function.name.0)?;
         self.refuse_absent(name).map_err(|error| place(self, error))?;
         let mut overloads = Overloads::builtin(name).naming(&self.context.eval).casting(self.implicit_casts());
         let mut bound = None;

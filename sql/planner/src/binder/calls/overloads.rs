@@ -62,10 +62,7 @@ impl<'c> Binder<'c> {
     /// Converts an operator name from the statement to an `Operator`. `OPERATOR(schema.op)` requires USAGE on the
     /// schema.
     pub(crate) fn written_operator<'n>(&mut self, name: &'n OperatorName) -> Result<Operator<'n>> {
-        let exists = |schema| self.context.catalog.schema_oid(schema).is_some();
-        if !self.in_stored() && self.written_schema(&name.0)?.is_some_and(exists) {
-            self.look_into_schema_of(&name.0)?;
-        }
+        self.look_into_existing_schema(&name.0)?;
         Ok(name.into())
     }
 

@@ -218,6 +218,13 @@ impl<'c> Binder<'c> {
         self.written_schema(&ast::QualifiedName::at(qualifiers, name.name.clone(), database.pos)).map(drop)
     }
 
+    /// Requires the right to use the schema that qualifies the name of a function or an operator, even a built-in one. A missing
+    /// schema is reported when the name is resolved.
+    pub(crate) fn look_into_existing_schema(&mut self, name: &ast::QualifiedName) -> Result<()> {
+        let exists = self.written_schema(name)?.is_some_and(|schema| self.context.catalog.schema_oid(schema).is_some());
+        if exists && !self.in_stored() { self.look_into_schema_of(name) } else { Ok(()) }
+    }
+
     /// Requires the schema that qualifies a name, and the right to use it.
     pub(crate) fn look_into_schema_of(&mut self, name: &ast::QualifiedName) -> Result<()> {
         let Some(schema) = self.written_schema(name)?.filter(|schema| *schema != "pg_temp") else {

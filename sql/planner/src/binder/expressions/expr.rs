@@ -161,7 +161,7 @@ impl Binder<'_> {
         // A system column takes the privileges and policies of the whole row, also where its value is a constant.
         if let Some(key) = scope.system_column_key(qualifier, &name.name) {
             self.accesses.read_column(key);
-            self.names_ctid |= name.name == "ctid";
+            self.named_ctids.extend((name.name == "ctid").then_some(key));
         } else if crate::binder::CURSOR_LOCATOR.contains(&&*name.name) {
             self.accesses.forget_reads(reads);
         }

@@ -440,7 +440,7 @@ impl Binder<'_> {
             return self.xml_table(call, columns, alias, &scope).map_err(|error| self.place(error, expr.pos));
         }
         if let Some(call) = call {
-            self.written_schema(&call.name.0)?;
+            self.look_into_existing_schema(&call.name.0)?;
             self.refuse_absent(&function_name).map_err(|error| self.place(error, expr.pos))?;
         }
         let visible = alias.map_or_else(|| function_name.clone(), |alias| alias.name.name.clone());

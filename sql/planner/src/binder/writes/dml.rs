@@ -135,7 +135,13 @@ impl Binder<'_> {
             for (column, value) in columns.iter().zip(values) {
                 let position = self.written_column(column, target)?;
                 if column.steps.is_empty() {
-                    let value = self.assigned_value(value, &target.table, position, scope)?;
+                    let value = if value.is_default() && target.is_view_without_default(&column.column.name) {
+                        // Unlike INSERT, an UPDATE of a view does not fall back to the defaults of the relations below it.
+                        self.require_assignable(&target.table, position, value.start())?;
+                        self.default_or_null(None, &target.table, position)?
+                    } else {
+                        self.assigned_value(value, &target.table, position, scope)?
+                    };
                     push_assignment(&mut assignments, position, value, &target.table)?;
                     continue;
                 }

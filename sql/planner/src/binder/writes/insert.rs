@@ -333,9 +333,20 @@ impl Binder<'_> {
         if let Some(identity) = column.identity.filter(|_| column.default.is_none()) {
             return self.next_identity(identity, table, position);
         }
-        let default = match &column.default {
+        self.default_or_null(column.default.clone(), table, position)
+    }
+
+    /// Binds `default` for a column. Without one, the value is the default of the column's domain, or NULL.
+    pub(super) fn default_or_null(
+        &mut self,
+        default: Option<alluvium_catalog::stored::Definition>,
+        table: &Table,
+        position: usize,
+    ) -> Result<Scalar> {
+        let column = &table.columns[position];
+        let default = match default {
             None if column.data_type.is_domain() => self.default_of_domain(column.data_type),
-            default => default.clone(),
+            default => default,
         };
         let Some(default) = default else {
             return match column.data_type.is_domain() {

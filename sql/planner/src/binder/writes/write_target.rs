@@ -105,6 +105,13 @@ impl WriteTarget {
         Some(position.ok_or_else(|| self.not_a_column(name)))
     }
 
+    /// Returns whether the statement names a view that has no default of its own for a column.
+    pub fn is_view_without_default(&self, name: &str) -> bool {
+        self.layers
+            .first()
+            .is_some_and(|Layer { view, .. }| view.defaults.iter().all(|(at, _)| view.columns[*at].0 != name))
+    }
+
     /// 0A000 for a column of a view that is computed.
     pub fn not_a_column(&self, name: &str) -> SqlError {
         self.computed_column(self.name(), name)
