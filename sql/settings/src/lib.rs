@@ -120,6 +120,8 @@ pub struct Typed {
     pub escapes_bytea: bool,
     pub xml_binary_is_hex: bool,
     pub xml_is_document: bool,
+    /// The currency symbol of `lc_monetary`. The locale C has none.
+    pub currency_symbol: Option<char>,
     pub work_mem_bytes: usize,
     /// The limit on temporary files. `None` selects the default, which is a fraction of the disk.
     pub temp_file_limit_bytes: Option<u64>,

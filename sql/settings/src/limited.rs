@@ -12,7 +12,7 @@ const fn limited(
     Definition::new(name, kind, supported[0], Effect::Limited(supported), description)
 }
 
-const C_LOCALES: &[&str] = &["C", "POSIX", "C.UTF-8", "C.utf8"];
+const FORMAT_LOCALES: &[&str] = &["C", "POSIX", "C.UTF-8", "C.utf8", "en_US", "en_US.UTF-8", "en_US.utf8"];
 const ENGLISH_LOCALES: &[&str] = &["", "C", "POSIX", "C.UTF-8", "C.utf8", "en_US", "en_US.UTF-8", "en_US.utf8"];
 const NO_USAGE: &str = "Resource usage is not logged.";
 
@@ -47,9 +47,9 @@ pub const LIMITED: &[Definition] = &[
     limited("exit_on_error", Kind::Bool, &["off"], "An error does not end the session."),
     superuser(limited("ignore_checksum_failure", Kind::Bool, &["off"], "A read of a damaged page fails.")),
     superuser(limited("lc_messages", Kind::Text, ENGLISH_LOCALES, "Messages are in English.")),
-    limited("lc_monetary", Kind::Text, C_LOCALES, "Amounts of money are formatted as in the C locale."),
-    limited("lc_numeric", Kind::Text, C_LOCALES, "Numbers are formatted as in the C locale."),
-    limited("lc_time", Kind::Text, C_LOCALES, "Dates and times are formatted as in the C locale."),
+    limited("lc_monetary", Kind::Text, FORMAT_LOCALES, "Amounts of money are formatted as in the locale C or en_US."),
+    limited("lc_numeric", Kind::Text, FORMAT_LOCALES, "Numbers are formatted as in the locales C and en_US."),
+    limited("lc_time", Kind::Text, FORMAT_LOCALES, "Dates and times are formatted as in the locales C and en_US."),
     limited("local_preload_libraries", Kind::Text, &[""], "No libraries are loaded."),
     superuser(limited(
         "log_error_verbosity",

@@ -43,6 +43,7 @@ pub fn defaults() -> Typed {
         escapes_bytea: false,
         xml_binary_is_hex: false,
         xml_is_document: false,
+        currency_symbol: None,
         work_mem_bytes: 0,
         temp_file_limit_bytes: None,
         extra_float_digits: 1,
@@ -185,6 +186,9 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
         "bytea_output" => field(text == "escape", |typed| &mut typed.escapes_bytea),
         "xmlbinary" => field(text == "hex", |typed| &mut typed.xml_binary_is_hex),
         "xmloption" => field(text == "document", |typed| &mut typed.xml_is_document),
+        "lc_monetary" => {
+            field(text.to_ascii_lowercase().starts_with("en_us").then_some('$'), |typed| &mut typed.currency_symbol)
+        }
         "tcp_keepalives_idle" => field(unsigned(), |typed| &mut typed.tcp.keepalive_idle_s),
         "tcp_keepalives_interval" => field(unsigned(), |typed| &mut typed.tcp.keepalive_interval_s),
         "tcp_keepalives_count" => field(unsigned() as u32, |typed| &mut typed.tcp.keepalive_count),

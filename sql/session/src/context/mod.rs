@@ -320,5 +320,6 @@ pub(crate) fn formats_of(typed: &alluvium_settings::Typed) -> alluvium_types::fu
         escapes_bytea: typed.escapes_bytea,
         xml_binary_is_hex: typed.xml_binary_is_hex,
         xml_is_document: typed.xml_is_document,
+        currency_symbol: typed.currency_symbol,
     }
 }

@@ -25,6 +25,8 @@ pub struct Formats {
     pub xml_binary_is_hex: bool,
     /// Whether `xmloption` is `document`.
     pub xml_is_document: bool,
+    /// The currency symbol of `lc_monetary`. The locale C has none.
+    pub currency_symbol: Option<char>,
 }
 
 impl Default for Formats {
@@ -38,6 +40,7 @@ impl Default for Formats {
             escapes_bytea: false,
             xml_binary_is_hex: false,
             xml_is_document: false,
+            currency_symbol: None,
         }
     }
 }

@@ -3,24 +3,31 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::roman;
-use crate::functions::ScalarFunction;
 use crate::functions::datetime::format_datetime::ordinal_ending;
 use crate::functions::framework::define::{float8, int8, numeric, scalar, string};
+use crate::functions::{ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum, Numeric};
 
 /// The signatures of `to_char` for numbers, and of `to_number`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
-    scalar("to_char", &[T::INT4, T::TEXT], T::TEXT, |_, args| to_char(&Numeric::from(int8(&args[0])?), &args[1], None))
-        .stable(),
-    scalar("to_char", &[T::INT8, T::TEXT], T::TEXT, |_, args| to_char(&Numeric::from(int8(&args[0])?), &args[1], None))
-        .stable(),
-    scalar("to_char", &[T::NUMERIC, T::TEXT], T::TEXT, |_, args| to_char(numeric(&args[0])?, &args[1], None)).stable(),
-    scalar("to_char", &[T::FLOAT4, T::TEXT], T::TEXT, |_, args| {
-        to_char(&Numeric::from_f32(float8(&args[0])? as f32), &args[1], Some(6))
+    scalar("to_char", &[T::INT4, T::TEXT], T::TEXT, |context, args| {
+        to_char(context, &Numeric::from(int8(&args[0])?), &args[1], None)
     })
     .stable(),
-    scalar("to_char", &[T::FLOAT8, T::TEXT], T::TEXT, |_, args| {
-        to_char(&Numeric::from_f64(float8(&args[0])?), &args[1], Some(15))
+    scalar("to_char", &[T::INT8, T::TEXT], T::TEXT, |context, args| {
+        to_char(context, &Numeric::from(int8(&args[0])?), &args[1], None)
+    })
+    .stable(),
+    scalar("to_char", &[T::NUMERIC, T::TEXT], T::TEXT, |context, args| {
+        to_char(context, numeric(&args[0])?, &args[1], None)
+    })
+    .stable(),
+    scalar("to_char", &[T::FLOAT4, T::TEXT], T::TEXT, |context, args| {
+        to_char(context, &Numeric::from_f32(float8(&args[0])? as f32), &args[1], Some(6))
+    })
+    .stable(),
+    scalar("to_char", &[T::FLOAT8, T::TEXT], T::TEXT, |context, args| {
+        to_char(context, &Numeric::from_f64(float8(&args[0])?), &args[1], Some(15))
     })
     .stable(),
     scalar("to_number", &[T::TEXT, T::TEXT], T::NUMERIC, |_, args| {
@@ -65,6 +72,8 @@ struct Template {
     /// Digits after V: the number is multiplied by that power of ten.
     multiplied: usize,
     point: bool,
+    /// The symbol that L prints. Without one, it prints a space.
+    currency_symbol: Option<char>,
 }
 
 fn syntax(message: &str) -> SqlError {
@@ -171,8 +180,9 @@ impl Template {
 
 /// Formats a number by a template. For a float, `significant` is its number of significant digits. Further digits are
 /// omitted, as is a decimal point without digits after it.
-fn to_char(value: &Numeric, format: &Datum, significant: Option<usize>) -> Result<Datum> {
-    let template = Template::read(string(format)?)?;
+fn to_char(context: &ValueContext, value: &Numeric, format: &Datum, significant: Option<usize>) -> Result<Datum> {
+    let mut template = Template::read(string(format)?)?;
+    template.currency_symbol = context.formats.now().currency_symbol;
     if let Some(upper) = template.roman {
         return Ok(Datum::text(to_roman(value, upper, template.fill)));
     }
@@ -307,7 +317,7 @@ fn print(template: &Template, integer: &str, fraction: &str, places: usize, nega
                 (false, true) => printer.out.push(' '),
                 _ => {}
             },
-            Piece::Currency => printer.out.push(' '),
+            Piece::Currency => printer.out.push(template.currency_symbol.unwrap_or(' ')),
             Piece::Ordinal(upper) => {
                 if !negative && !overflow && !template.point {
                     let ending = ordinal_ending(if integer.is_empty() { "0" } else { integer });
