@@ -1,5 +1,7 @@
 //! `alluvium ctl export`: its options and output. The work is that of an import with the two servers exchanged.
 
+use std::collections::BTreeSet;
+
 use alluvium_import::{Context, Direction};
 use alluvium_process::CommandError;
 use clap::{Arg, ArgMatches, Args, Subcommand};
@@ -7,7 +9,8 @@ use serde_json::{Value, json};
 
 use crate::output::Output;
 use crate::transfer::{
-    CopyArguments, SwitchArguments, TransferArguments, check, copy, explain, print_status, print_switch, verify,
+    AcceptArguments, CopyArguments, SwitchArguments, TransferArguments, check, copy, explain, print_status,
+    print_switch, verify,
 };
 
 /// Settings of `alluvium ctl export`.
@@ -34,7 +37,7 @@ fn reword(option: Arg) -> Arg {
         "to_password_file" => option.env("ALLUVIUM_EXPORT_TO_PASSWORD_FILE"),
         "check" => option.help("Only list the definitions that would not carry over"),
         "jobs" => option.help("Number of indexes that are built at a time"),
-        "skip_unsupported" => option.help("Leave out the objects that the check lists as unsupported"),
+        "skip_unsupported" => option.help("Leave out the objects that the check lists as unsupported. A dictionary is exported without its word list"),
         "accept_schema" => option.help("Continue after the changes of Alluvium's schema have been repeated in PostgreSQL"),
         "source_route" => option.help(
             "Keywords in which PostgreSQL's connection to Alluvium differs from --from, such as \"host=10.0.0.9 port=5432\"",
@@ -57,7 +60,7 @@ enum ExportCommand {
     /// Moves the writes to PostgreSQL. It needs a current verification.
     Cutover(SwitchArguments),
     /// Ends the export after its cutover.
-    Finish,
+    Finish(AcceptArguments),
     /// Ends the export before its cutover, and removes it from Alluvium.
     Abort,
 }
@@ -88,12 +91,12 @@ fn execute(arguments: ExportArguments, context: &Context, output: Output) -> Res
             let pause = alluvium_import::cut_over(context, &switch.into(), None, &[]).map_err(explain)?;
             print_switch(pause, "PostgreSQL takes the writes.", output);
         }
-        Some(ExportCommand::Finish) => {
-            alluvium_import::finish(context).map_err(explain)?;
+        Some(ExportCommand::Finish(accept)) => {
+            alluvium_import::finish(context, &accept.labels()).map_err(explain)?;
             done(json!({}), "The export is finished. The database in Alluvium stays read-only.");
         }
         Some(ExportCommand::Abort) => {
-            alluvium_import::abort(context).map_err(explain)?;
+            alluvium_import::abort(context, &BTreeSet::new()).map_err(explain)?;
             done(json!({}), "The export has been removed from Alluvium.");
         }
     }

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use crate::output::Output;
 use crate::transfer::{
-    CopyArguments, SwitchArguments, TransferArguments, check, copy, explain, print_status, print_switch,
-    refuse_with_subcommand, verify,
+    AcceptArguments, CopyArguments, SwitchArguments, TransferArguments, check, copy, explain, print_status,
+    print_switch, refuse_with_subcommand, verify,
 };
 
 /// Settings of `alluvium ctl import`.
@@ -63,9 +63,9 @@ enum ImportCommand {
     /// Moves the writes back to the source.
     Rollback(SwitchArguments),
     /// Ends the import after its cutover, and stops reverse replication.
-    Finish,
+    Finish(AcceptArguments),
     /// Ends the import before its cutover or after a rollback, and removes it from the source.
-    Abort,
+    Abort(AcceptArguments),
 }
 
 /// Runs the command. A signal makes it fail at its next wait, so that it can end a pause of writes.
@@ -110,12 +110,12 @@ fn execute(arguments: ImportArguments, context: &Context, output: Output) -> Res
             let pause = alluvium_import::roll_back(context, &switch.into()).map_err(explain)?;
             print_switch(pause, "The source takes the writes again.", output);
         }
-        Some(ImportCommand::Finish) => {
-            alluvium_import::finish(context).map_err(explain)?;
+        Some(ImportCommand::Finish(accept)) => {
+            alluvium_import::finish(context, &accept.labels()).map_err(explain)?;
             done(json!({}), "The import is finished. The source stays read-only.");
         }
-        Some(ImportCommand::Abort) => {
-            alluvium_import::abort(context).map_err(explain)?;
+        Some(ImportCommand::Abort(accept)) => {
+            alluvium_import::abort(context, &accept.labels()).map_err(explain)?;
             done(json!({}), "The import has been removed from the source.");
         }
     }

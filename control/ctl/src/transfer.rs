@@ -1,5 +1,6 @@
 //! The options and the steps that `alluvium ctl import` and `alluvium ctl export` share.
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -128,7 +129,7 @@ impl From<UnkeyedArgument> for Unkeyed {
 
 #[derive(Args)]
 pub(super) struct CopyArguments {
-    /// Names of the tables, as in SQL. The default schema is public.
+    /// Names of the tables, as in SQL, or "large objects". The default schema is public.
     #[arg(required = true)]
     tables: Vec<String>,
 }
@@ -144,14 +145,26 @@ pub(super) struct SwitchArguments {
     /// Move the writes although the verification is missing, has failed or is outdated. The application may then find wrong rows.
     #[arg(long)]
     risk_wrong_rows: bool,
-    /// Difference between the sessions of the two sides that does not stop a cutover, by its label, such as "LOGIN of app". It can be repeated.
+    #[command(flatten)]
+    accept: AcceptArguments,
+}
+
+#[derive(Args)]
+pub(super) struct AcceptArguments {
+    /// Difference between the two sides that does not stop the command, by the label that the refusal names. It can be repeated.
     #[arg(long, value_name = "LABEL")]
     accept: Vec<String>,
 }
 
+impl AcceptArguments {
+    pub fn labels(self) -> BTreeSet<String> {
+        self.accept.into_iter().collect()
+    }
+}
+
 impl From<SwitchArguments> for SwitchOptions {
     fn from(SwitchArguments { timeout, then, risk_wrong_rows, accept }: SwitchArguments) -> Self {
-        Self { timeout, then, risks_wrong_rows: risk_wrong_rows, accepted: accept.into_iter().collect() }
+        Self { timeout, then, risks_wrong_rows: risk_wrong_rows, accepted: accept.labels() }
     }
 }
 
@@ -235,8 +248,14 @@ pub(super) fn print_switch(pause: Option<Duration>, text: &str, output: Output) 
 
 pub(super) fn verify(context: &Context, output: Output) -> Result<(), CommandError> {
     let verification = alluvium_import::verify(context).map_err(explain)?;
-    for table in &verification.unstreamed {
-        output.note(printable(&format!("{table}: not compared, because it is copied while writes pause")));
+    for name in &verification.unstreamed {
+        let differs = verification.differences.iter().any(|difference| difference.table == *name);
+        if !differs && !verification.outdated.contains(name) {
+            output.note(printable(&format!("{name}: equal, and copied again while writes pause")));
+        }
+    }
+    for name in &verification.outdated {
+        output.note(printable(&format!("{name}: not streamed, and differs until the writes move")));
     }
     for difference in &verification.differences {
         output.note(printable(&difference.to_string()));
@@ -252,7 +271,7 @@ pub(super) fn verify(context: &Context, output: Output) -> Result<(), CommandErr
 pub(super) fn copy(context: &Context, arguments: &CopyArguments, output: Output) -> Result<(), CommandError> {
     let tables = alluvium_import::copy(context, &arguments.tables).map_err(explain)?;
     for table in &tables {
-        output.note(printable(&format!("{table} has been copied again, and its rows are equal.")));
+        output.note(printable(&format!("{table} has been copied again.")));
     }
     output.finish(&json!({ "tables": tables }));
     Ok(())

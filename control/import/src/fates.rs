@@ -16,7 +16,7 @@ use crate::dump::Definition;
 use crate::layout::with_relations;
 use crate::server::{Server, text_array};
 use crate::state::Plan;
-use crate::{Finding, Level, StartOptions, large_objects};
+use crate::{Finding, Level, StartOptions, large_objects, locale};
 
 /// The kinds of definition that hold rows or protect them.
 const GUARDING_KINDS: [&str; 8] =
@@ -159,6 +159,7 @@ impl Fates {
             fates.findings.push(Finding::new(Level::Warning, label, &(reason + &rows)));
             fates.missing.push(Missing { name: row.parse(1)?, cause, takes_dependents: true });
         }
+        fates.unmatched.remove(locale::LABEL);
         plan.skips_large_objects = fates.unmatched.remove(large_objects::LABEL);
         if plan.skips_large_objects {
             fates.findings.push(Finding::new(Level::Warning, large_objects::LABEL, "are left out"));
@@ -214,7 +215,10 @@ impl Fates {
             .any(|start| definition.sql.starts_with(start));
         let needs_name = has_rows || GUARDING_KINDS.contains(&kind) || is_constraint;
         // Managed services give their own roles settings, memberships and privileges that no application needs.
-        let is_harmless = kind.is_empty() || kind == "EXTENSION" || lacks_object && ["ACL", "COMMENT"].contains(&kind);
+        // The locale of money, however, decides what each stored amount means.
+        let is_harmless = kind.is_empty() && !label.starts_with("SETTING lc_monetary of ")
+            || kind == "EXTENSION"
+            || lacks_object && ["ACL", "COMMENT"].contains(&kind);
         if label == "EXTENSION pgaudit" {
             message += "; its audit trail ends at the cutover, unless you turn on the audit log of Alluvium";
         }

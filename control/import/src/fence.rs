@@ -80,10 +80,19 @@ pub(crate) fn gaps(server: &mut Server) -> Result<BTreeSet<String>> {
 }
 
 /// Returns the tables that belong to a role that the session's role does not inherit, among those that it can lock.
-fn foreign_tables(server: &mut Server) -> Result<BTreeSet<String>> {
+pub(crate) fn foreign_tables(server: &mut Server) -> Result<BTreeSet<String>> {
     server.names(&with_relations(&format!(
         "SELECT name FROM relations WHERE {LOCKABLE} AND NOT pg_has_role(relowner, 'USAGE')"
     )))
+}
+
+/// Returns the tables on which the session's role cannot create the trigger, with the unquoted name of each.
+pub(crate) fn unguardable_tables(server: &mut Server) -> Result<Vec<(String, String)>> {
+    let rows = server.rows(&with_relations(&format!(
+        "SELECT name, array_to_string(parse_ident(name), '.') FROM relations
+         WHERE {LOCKABLE} AND NOT pg_has_role(relowner, 'USAGE') AND NOT has_table_privilege(oid, 'TRIGGER') ORDER BY 1"
+    )))?;
+    rows.iter().map(|row| Ok((row.parse(0)?, row.parse(1)?))).collect()
 }
 
 /// Keeps writers out of the imported tables of other owners, until the returned session is dropped. Such a table may lack the trigger,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use alluvium_base::error::Result;
 
+use crate::digest::Digest;
 use crate::server::Server;
 use crate::{Finding, Level, dump, failure, now};
 
@@ -46,6 +47,8 @@ pub(crate) struct Copied {
     pub objects: u64,
     /// The time that the comparison alone has taken.
     pub comparison: Duration,
+    /// The digest of all objects, as [`digest`] would return it.
+    pub digest: Digest,
 }
 
 /// Returns the findings of the check about the source's large objects.
@@ -59,10 +62,8 @@ pub(crate) fn check(source: &mut Server) -> Result<Vec<Finding>> {
             format!("include {oid}, which the importing role cannot read; grant that, or add --skip '{LABEL}'");
         return Ok(vec![Finding::new(Level::Error, LABEL, &message)]);
     }
-    let message = format!(
-        "all {count} are read on both sides while writes pause, and those that have changed are copied; \
-         a session that asks for READ WRITE can still change them at the source afterwards"
-    );
+    let message =
+        format!("all {count} are read on both sides while writes pause, and those that have changed are copied");
     Ok(vec![Finding::new(Level::Warning, LABEL, &message)])
 }
 
@@ -84,6 +85,7 @@ pub(crate) fn copy(from: &mut Server, to: &mut Server) -> Result<Copied> {
         });
         let wanted = wanted?;
         let present = present?;
+        add_objects(&mut copied.digest, &wanted);
         copied.comparison += now() - begun;
         let differing: BTreeSet<u32> = oids.into_iter().filter(|oid| wanted.get(oid) != present.get(oid)).collect();
         if !differing.is_empty() {
@@ -94,13 +96,44 @@ pub(crate) fn copy(from: &mut Server, to: &mut Server) -> Result<Copied> {
     }
 }
 
-/// Returns the lowest OIDs above `last` that either side has.
-fn next_batch(from: &mut Server, to: &mut Server, last: u32) -> Result<BTreeSet<u32>> {
+/// Returns whether a server has any large object.
+pub(crate) fn exist(server: &mut Server) -> Result<bool> {
+    server.exists("SELECT 1 FROM pg_largeobject_metadata LIMIT 1")
+}
+
+/// Returns the digest of a server's large objects, with their owners, privileges and comments.
+pub(crate) fn digest(server: &mut Server) -> Result<String> {
+    let mut digest = Digest::default();
+    let mut last = 0;
+    loop {
+        // In one snapshot, no object vanishes between its listing and its reading.
+        server.run("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
+        let batch = next_oids(server, last).and_then(|oids| describe(server, &oids));
+        let ended = server.run("ROLLBACK");
+        let objects = batch?;
+        ended?;
+        let Some(&highest) = objects.keys().next_back() else { return Ok(digest.finish()) };
+        last = highest;
+        add_objects(&mut digest, &objects);
+    }
+}
+
+fn add_objects(digest: &mut Digest, objects: &Objects) {
+    for (oid, Object { properties, hash, .. }) in objects {
+        digest.add(format!("{oid} {properties:?} {hash}\n").as_bytes());
+    }
+}
+
+/// Returns the lowest OIDs above `last` that a server has.
+fn next_oids(server: &mut Server, last: u32) -> Result<BTreeSet<u32>> {
     let query =
         format!("SELECT oid FROM pg_largeobject_metadata WHERE oid > '{last}' ORDER BY oid LIMIT {BATCH_OBJECTS}");
-    let rows = from.rows(&query)?.into_iter().chain(to.rows(&query)?);
-    let oids = rows.map(|row| row.parse(0)).collect::<Result<BTreeSet<u32>>>()?;
-    Ok(oids.into_iter().take(BATCH_OBJECTS).collect())
+    server.rows(&query)?.iter().map(|row| row.parse(0)).collect()
+}
+
+/// Returns the lowest OIDs above `last` that either side has.
+fn next_batch(from: &mut Server, to: &mut Server, last: u32) -> Result<BTreeSet<u32>> {
+    Ok(next_oids(from, last)?.union(&next_oids(to, last)?).copied().take(BATCH_OBJECTS).collect())
 }
 
 /// Reads and hashes those of `oids` that a server has.

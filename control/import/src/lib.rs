@@ -14,8 +14,10 @@
 //!   every commit of the other (`control/import/src/commands/switch.rs`).
 //! - Writes move only if each streamed table has been found equal, and nothing outside the stream has changed it since
 //!   (`control/import/src/evidence.rs`). The user can waive this.
-//! - Writes move only if each role gets the same session at the target, or the user has accepted the difference
+//! - Writes move only if the new side has the same objects and gives each role the same session, or the user has accepted the difference
 //!   (`control/import/src/session/mod.rs`).
+//! - A write that has slipped past the fence is overwritten or left behind only if the user has accepted that
+//!   (`control/import/src/commands/unstreamed.rs`).
 //! - Rows, policies and constraints are left out only by name (`control/import/src/fates.rs`).
 //! - A step is stored before it changes anything, and can be repeated from its beginning (`control/import/src/state.rs`).
 //! - A command that changes something holds the import's lock, and first ends the sessions that earlier commands have left behind.
@@ -28,6 +30,7 @@ mod address;
 mod assessment;
 mod commands;
 mod ddl;
+mod digest;
 mod dump;
 mod evidence;
 mod fates;
@@ -35,6 +38,7 @@ mod fence;
 mod jobs;
 mod large_objects;
 mod layout;
+mod locale;
 mod progress;
 mod reading;
 mod reference_systems;
@@ -48,6 +52,7 @@ mod stream;
 pub mod testing;
 mod transfer;
 mod versions;
+mod views;
 
 use std::sync::Arc;
 

@@ -15,13 +15,16 @@ use postgres_protocol::escape::escape_literal;
 use crate::assessment::{is_guarded, with_untrusted};
 use crate::server::Server;
 
-/// The tables: name, OID, the owner's OID and name, whether the owner is untrusted, and whether it can read all rows.
+/// The tables and materialized views: name, OID, the owner's OID and name, whether the owner is untrusted and can read all rows, and whether it is a view.
 /// No role can safely query a partitioned table of which another untrusted role owns a part.
 const TABLES: &str = "SELECT name, r.oid, o.oid, quote_ident(rolname), o.oid IN (TABLE untrusted),
         has_schema_privilege(o.oid, r.relnamespace, 'USAGE') AND has_table_privilege(o.oid, r.oid, 'SELECT')
-            AND (rolbypassrls OR NOT (relrowsecurity AND relforcerowsecurity))
-    FROM relations r JOIN pg_class c ON c.oid = r.oid JOIN pg_roles o ON o.oid = r.relowner
-    WHERE r.relkind = 'r' OR r.relkind = 'p' AND NOT EXISTS (
+            AND (rolbypassrls OR NOT (relrowsecurity AND relforcerowsecurity)), r.relkind = 'm'
+    FROM (SELECT oid, relkind, relowner, relnamespace, name FROM relations
+        UNION ALL SELECT c.oid, relkind, relowner, relnamespace, format('\"%s\".\"%s\"', replace(nspname, '\"', '\"\"'), replace(relname, '\"', '\"\"'))
+        FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'm') r
+    JOIN pg_class c ON c.oid = r.oid JOIN pg_roles o ON o.oid = r.relowner
+    WHERE r.relkind IN ('r', 'm') OR r.relkind = 'p' AND NOT EXISTS (
         SELECT FROM pg_partition_tree(r.oid) JOIN pg_class part ON part.oid = relid
         WHERE part.relowner <> r.relowner AND part.relowner IN (TABLE untrusted))";
 
@@ -51,6 +54,8 @@ enum Access {
 struct Table {
     oid: u32,
     access: Access,
+    /// Whether the relation is a materialized view, which LOCK refuses.
+    is_view: bool,
 }
 
 /// The means by which one session queries tables.
@@ -81,7 +86,7 @@ impl Queries {
                 let owner_can_read = created[&function] && row.text(5)? == "t";
                 access = if owner_can_read { Access::AsOwner(function) } else { Access::Locked };
             }
-            queries.tables.insert(row.parse(0)?, Table { oid: row.parse(1)?, access });
+            queries.tables.insert(row.parse(0)?, Table { oid: row.parse(1)?, access, is_view: row.text(6)? == "t" });
         }
         Ok(queries)
     }
@@ -116,7 +121,9 @@ impl Queries {
             Access::Direct if is_uniform => Ok(query),
             Access::AsOwner(function) if is_uniform => Ok(call(function, &query, width)),
             // A join can also call casts, which no lock keeps unchanged.
-            Access::Locked if tables.len() == 1 => self.lock(server, names[0], first.oid).map(|()| query),
+            Access::Locked if tables.len() == 1 && !first.is_view => {
+                self.lock(server, names[0], first.oid).map(|()| query)
+            }
             _ => Err(refusal("its tables cannot be read as one owner; see --trust-role")),
         }
     }
@@ -137,6 +144,20 @@ impl Queries {
             "{name} cannot be read as its owner, and a query of the importing role could run functions of its indexes; \
              give the owner SELECT, USAGE, TEMPORARY and BYPASSRLS, or give those functions to the importing role"
         )))
+    }
+}
+
+/// Returns whether a text has the same bytes on both servers.
+pub(crate) fn share_utf8(one: &mut Server, other: &mut Server) -> Result<bool> {
+    let has_utf8 = "SELECT 1 WHERE getdatabaseencoding() IN ('UTF8', 'SQL_ASCII')";
+    Ok(one.exists(has_utf8)? && other.exists(has_utf8)?)
+}
+
+/// Returns an expression for a hash of some columns that is the same on both sides. `is_utf8` is the result of [`share_utf8`].
+pub(crate) fn row_hash(columns: &str, is_utf8: bool) -> String {
+    match is_utf8 {
+        true => format!("hashtextextended(ROW({columns})::text COLLATE \"C\", 0)"),
+        false => format!("('x' || left(md5(convert_to(ROW({columns})::text, 'UTF8')), 16))::bit(64)::int8"),
     }
 }
 

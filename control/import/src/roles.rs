@@ -16,6 +16,7 @@ use crate::dump::{self, Definition};
 use crate::server::{Server, text_array};
 use crate::session::powers::{self, REPLICATES, Reach};
 use crate::session::settings::{Settings, is_same, search_path};
+use crate::session::{self, Mismatch};
 use crate::state::{Plan, State};
 use crate::{Address, Context, Finding, Level, failure, schema};
 
@@ -37,6 +38,8 @@ const MEMBERSHIP_OPTIONS_VERSION: u32 = 16;
 const PARAMETER_PRIVILEGES_VERSION: u32 = 15;
 /// The beginning of the label of a privilege on a parameter.
 const PARAMETER_LABEL: &str = "PARAMETER ";
+/// The locale of the United States.
+const US_LOCALE: &str = "en_US.UTF-8";
 
 /// The record of a role or database property that has been applied.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +71,7 @@ impl Globals {
         let present = Settings::read(target)?;
         let subject: String =
             source.value(&format!("SELECT format('DATABASE %I', {})", escape_literal(target.database())))?;
-        for (name, value) in wanted.configured() {
+        for (name, value) in wanted.configured(&present) {
             let label = format!("SETTING {name} of {subject}");
             // The target shows an applied value, so that one must not be taken for its own.
             if !plan.globals.contains_key(&label)
@@ -76,7 +79,12 @@ impl Globals {
             {
                 continue;
             }
-            let parts = if name == "search_path" { search_path(value) } else { vec![value.clone()] };
+            let parts = match name.as_str() {
+                "search_path" => search_path(value),
+                // The target's encoding is UTF8, whatever the source's is.
+                "lc_monetary" if is_same(name, value, US_LOCALE) => vec![US_LOCALE.to_owned()],
+                _ => vec![value.clone()],
+            };
             let list = Vec::from_iter(parts.iter().map(|part| escape_literal(part))).join(", ");
             let name = escape_identifier(name);
             globals.add(
@@ -253,7 +261,9 @@ pub(crate) fn synchronize(
     }
     target.run("BEGIN")?;
     let reach = Reach::read(target)?;
-    apply(context, target, &changed, &old, &definitions)?;
+    for (label, error) in apply(target, &changed, &old, &definitions)? {
+        context.say(Finding::new(Level::Warning, &label, &error).to_string());
+    }
     // A role with CREATEROLE can take any free name at the source, such as that of a superuser of the target.
     if let Some(promotion) = powers::promotions(source, target, &reach, &state.plan)?.first() {
         target.run("ROLLBACK")?;
@@ -275,14 +285,13 @@ pub(crate) fn synchronize(
 }
 
 /// Replaces the `old` definitions whose labels are in `changed`, in the open transaction. A definition stays if its
-/// replacement is refused.
+/// replacement is refused. Returns the errors by label.
 fn apply(
-    context: &Context,
     server: &mut Server,
     changed: &BTreeSet<String>,
     old: &BTreeMap<String, Applied>,
     definitions: &[Definition],
-) -> Result<()> {
+) -> Result<BTreeMap<String, String>> {
     let mut undone: BTreeMap<&String, String> =
         old.iter().map(|(label, record)| (label, record.undo.clone())).collect();
     let mut statements = Vec::new();
@@ -293,12 +302,13 @@ fn apply(
         let undo = undone.remove(label).filter(|_| !is_complete).unwrap_or_default();
         statements.push((label, format!("{undo};{sql}")));
     }
+    let mut errors = BTreeMap::new();
     for (label, sql) in undone.into_iter().chain(statements).filter(|(label, _)| changed.contains(*label)) {
         if let Err(error) = schema::attempt(server, &sql)? {
-            context.say(Finding::new(Level::Warning, label, error.message()).to_string());
+            errors.entry(label.clone()).or_insert_with(|| error.message().to_owned());
         }
     }
-    Ok(())
+    Ok(errors)
 }
 
 /// Stores the target's definitions, for [`carry_back`] to compare with.
@@ -312,11 +322,17 @@ pub(crate) fn remember_target(
     state.enter(state.step)
 }
 
-/// Repeats at the source the changes of the application's roles since [`remember_target`], and warns of all others.
+/// Repeats at the source the changes of the application's roles since [`remember_target`]. Returns the changes that the
+/// source still lacks.
 ///
 /// Both servers may have further applications. So a role that was dropped keeps its rights at the source, and the passwords of unrelated
 /// roles stay at the target.
-pub(crate) fn carry_back(context: &Context, state: &mut State, source: &mut Server, target: &mut Server) -> Result<()> {
+pub(crate) fn carry_back(
+    context: &Context,
+    state: &mut State,
+    source: &mut Server,
+    target: &mut Server,
+) -> Result<Vec<Mismatch>> {
     let old = state.plan.target_globals.clone();
     let Globals { definitions, records, .. } = Globals::read(target, source, &context.target, &state.plan)?;
     let mut roles = target.names("SELECT rolname FROM pg_roles")?;
@@ -327,6 +343,7 @@ pub(crate) fn carry_back(context: &Context, state: &mut State, source: &mut Serv
     roles.extend(source.names("SELECT rolname FROM pg_roles WHERE rolname ~ '^pg_' AND rolname !~ '_server_'")?);
     let settings = source.names("SELECT lower(name) FROM pg_settings WHERE context = 'user'")?;
     let mut changed = BTreeSet::new();
+    let mut lacking = BTreeMap::new();
     for (label, record) in records.iter().chain(&old).collect::<BTreeMap<_, _>>() {
         let subjects = || record.roles.iter().chain(records.get(label).into_iter().flat_map(|new| &new.roles));
         if old.get(label) == records.get(label) && !subjects().any(|name| missing.contains(name)) {
@@ -341,8 +358,7 @@ pub(crate) fn carry_back(context: &Context, state: &mut State, source: &mut Serv
             state.plan.target_globals.entry(label.clone()).or_insert_with(|| record.clone()).hash.clear();
             changed.insert(label.clone());
         } else {
-            let message = "has changed at the target, and is left as it is at the source";
-            context.say(Finding::new(Level::Warning, label, message).to_string());
+            lacking.insert(label.clone(), "it is not copied".to_owned());
         }
     }
     // After a kill, the roles that are created now must not be taken for the source's own.
@@ -350,8 +366,35 @@ pub(crate) fn carry_back(context: &Context, state: &mut State, source: &mut Serv
     state.enter(state.step)?;
     source.stop_logging()?;
     source.run("BEGIN")?;
-    apply(context, source, &changed, &old, &definitions)?;
-    source.run("COMMIT")
+    lacking.extend(apply(source, &changed, &old, &definitions)?);
+    source.run("COMMIT")?;
+    if lacking.is_empty() {
+        return Ok(Vec::new());
+    }
+    // The user may have repeated a change by hand.
+    let mut sibling = source.sibling()?;
+    let present = Globals::read(source, &mut sibling, &context.source, &state.plan)?.records;
+    let hash = |records: &BTreeMap<String, Applied>, label: &str| records.get(label).map(|record| record.hash.clone());
+    lacking.retain(|label, _| hash(&records, label) != hash(&present, label));
+    // A role that only the target has, and that has nothing to do with this database, belongs to another application.
+    let mut concerned = source.names("SELECT rolname FROM pg_roles WHERE rolname !~ '^pg_'")?;
+    concerned.extend(session::connected_roles(target)?);
+    concerned.extend(target.names(include_str!("sql/users.sql"))?.into_iter().filter(|role| !role.starts_with("pg_")));
+    let mut reasons = BTreeMap::<String, Vec<String>>::new();
+    for (label, reason) in lacking {
+        let subjects = Vec::from_iter(
+            [&records, &old].into_iter().filter_map(|side| side.get(&label)).flat_map(|record| &record.roles),
+        );
+        let reason = format!("{label} has changed at the target, but not at the source ({reason})");
+        match subjects.first() {
+            Some(role) if subjects.iter().any(|role| concerned.contains(*role)) => {
+                reasons.entry(format!("ROLE {role}")).or_default().push(reason);
+            }
+            Some(_) => context.say(format!("warning: {reason}")),
+            None => reasons.entry(label).or_default().push(reason),
+        }
+    }
+    Ok(reasons.into_iter().map(|(label, reasons)| Mismatch::refusal(label, reasons.join("; "))).collect())
 }
 
 /// Returns the ordinary roles that exist only at the target and are needed. A role is needed if it uses the database,

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use postgres_protocol::escape::escape_literal;
 
 use crate::dump::Definition;
 use crate::fates::Fates;
@@ -185,36 +184,6 @@ pub(crate) fn analyze_tables(target: &mut Server) -> Result<()> {
     for row in target.rows(tables)? {
         let sql = format!("ANALYZE {}", row.text(0)?);
         create(target, &Definition { label: sql.clone(), owner: Some(row.parse(1)?), sql, ..Definition::default() })?;
-    }
-    Ok(())
-}
-
-/// Computes the materialized views that are populated at the source, and not yet at the target.
-pub(crate) fn refresh_views(source: &mut Server, target: &Server) -> Result<()> {
-    let mut session = target.sibling()?;
-    let mut views = Vec::new();
-    for view in source.names("SELECT oid::regclass FROM pg_class WHERE relkind = 'm' AND relispopulated")? {
-        let view = escape_literal(&view);
-        views.extend(session.names(&format!(
-            "SELECT oid::regclass FROM pg_class WHERE oid = to_regclass({view}) AND NOT relispopulated"
-        ))?);
-    }
-    // The queries run as their owners, with the settings that the application would have.
-    session.run("RESET search_path; RESET row_security")?;
-    while !views.is_empty() {
-        let count = views.len();
-        for view in std::mem::take(&mut views) {
-            match session.run(&format!("REFRESH MATERIALIZED VIEW {view}")) {
-                Ok(()) => {}
-                // It reads another one that has yet to be computed.
-                Err(error)
-                    if error.state() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE && views.len() + 1 < count =>
-                {
-                    views.push(view)
-                }
-                Err(error) => return Err(naming(&view, &error)),
-            }
-        }
     }
     Ok(())
 }

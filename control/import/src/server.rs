@@ -21,6 +21,9 @@ const SETTINGS: &str = "SET ROLE NONE; SET search_path = ''; SET default_transac
     SET array_nulls = on; SET xmloption = content; SET transform_null_equals = off; SET quote_all_identifiers = off;
     SET exit_on_error = off; SET synchronous_commit = on; SET alluvium_import.bypass = on";
 
+/// The setting under which both sides print a time alike.
+pub(crate) const UTC: &str = "SET TimeZone = 'UTC'";
+
 /// Settings that keep a statement with a password out of PostgreSQL's log and statistics.
 const UNLOGGED: [&str; 6] = [
     "log_statement = none",

@@ -8,7 +8,7 @@ use std::time::Duration;
 use alluvium_base::error::Result;
 
 use crate::now;
-use crate::server::Server;
+use crate::server::{Server, UTC};
 use crate::stream::Stream;
 
 const BEGIN_READING: &str = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ";
@@ -39,7 +39,7 @@ impl Snapshots {
         let mut to = stream.to.sibling()?;
         for server in [&mut from, &mut to] {
             server.deadline = stream.from.deadline;
-            server.run("SET TimeZone = 'UTC'")?;
+            server.run(UTC)?;
         }
         Ok(Self { from, to, are_aligned })
     }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::evidence::Evidence;
 use crate::roles::Applied;
-use crate::server::{Server, Side};
+use crate::server::{Server, Side, text_array};
 use crate::{Context, Direction, failure};
 
 /// Alluvium's database with the tables `imports` and `exports`, which `control/import/src/sql/state.sql` defines.
@@ -101,8 +101,29 @@ pub(crate) struct Plan {
     /// The differences between the objects of the two sides when the target began to follow DDL, such as those that were left out.
     #[serde(default)]
     pub initial_differences: BTreeSet<String>,
+    /// The differences between the objects of the two sides at the cutover, if there is reverse replication.
+    #[serde(default)]
+    pub cutover_differences: BTreeSet<String>,
+    /// The digest of the source's objects at the cutover, if there is no reverse replication.
+    #[serde(default)]
+    pub frozen_schema: Option<String>,
+    /// The last copy of each table that is not streamed, by its quoted name, and of the large objects, by their label.
+    #[serde(default)]
+    pub copies: BTreeMap<String, LastCopy>,
+    /// The OIDs of the roles that aborted moves have left at their targets, with their names. They are stored in a table of their own.
+    #[serde(skip)]
+    pub abandoned_roles: BTreeSet<(u32, String)>,
     /// The roles whose DDL the source executes even if it can give them a superuser's rights.
     pub trusted_roles: BTreeSet<String>,
+}
+
+/// The data that both sides had after the last copy of a table or of the large objects.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum LastCopy {
+    /// A copy has begun, and may have ended at any point.
+    Unfinished,
+    /// The copy has ended. The digest of a table holds only for the columns that have this hash.
+    Finished { columns: String, digest: String },
 }
 
 /// The session in [`STATE_DATABASE`]. It ignores the command's interrupt, so that it can record the failure.
@@ -228,17 +249,27 @@ impl Registry {
         ))
     }
 
+    fn abandoned_roles(&mut self) -> Result<BTreeSet<(u32, String)>> {
+        if !self.server.exists("SELECT 1 WHERE to_regclass('public.abandoned_roles') IS NOT NULL")? {
+            return Ok(BTreeSet::new());
+        }
+        let rows = self.server.rows("SELECT role, name FROM public.abandoned_roles")?;
+        rows.iter().map(|row| Ok((row.parse(0)?, row.parse(1)?))).collect()
+    }
+
     pub fn load(mut self) -> Result<State> {
         let query = self.select("name, to_json(step), estimated_rows, plan");
         let row = self.server.rows(&query)?.pop();
         let row = row.ok_or_else(|| failure(format!("there is no {} for database {}", self.direction, self.key)))?;
         let damaged = |error: serde_json::Error| failure(format!("the state of the import cannot be read: {error}"));
+        let mut plan: Plan = serde_json::from_str(row.text(3)?).map_err(damaged)?;
+        plan.abandoned_roles = self.abandoned_roles()?;
         Ok(State {
             registry: self,
             name: row.parse(0)?,
             step: serde_json::from_str(row.text(1)?).map_err(damaged)?,
             estimated_rows: row.parse(2)?,
-            plan: serde_json::from_str(row.text(3)?).map_err(damaged)?,
+            plan,
         })
     }
 }
@@ -301,6 +332,25 @@ impl State {
             return Err(failure(format!("{} is not the target of this export", context.target.location())));
         }
         work(&mut target)
+    }
+
+    /// Records the roles that this move has created at the target. Later moves would take them for the target's own.
+    pub fn abandon_roles(&mut self, context: &Context) -> Result<()> {
+        let names = text_array(self.plan.globals.keys().filter_map(|label| label.strip_prefix("ROLE ")));
+        let query = format!("SELECT oid, rolname FROM pg_roles WHERE rolname::text = ANY ({names})");
+        let mut rows = Vec::new();
+        for row in self.beside_target(context, |target| target.server.rows(&query))? {
+            rows.push(format!("({}, {})", row.parse::<u32>(0)?, escape_literal(row.text(1)?)));
+        }
+        if rows.is_empty() {
+            return Ok(());
+        }
+        self.registry.server.run(&format!(
+            "SELECT pg_advisory_xact_lock(0, 0);
+             CREATE TABLE IF NOT EXISTS public.abandoned_roles (role bigint, name text, PRIMARY KEY (role, name));
+             INSERT INTO public.abandoned_roles VALUES {} ON CONFLICT DO NOTHING",
+            rows.join(", ")
+        ))
     }
 
     pub fn delete(&mut self) -> Result<()> {

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlState};
 use alluvium_protocol::client::Client;
 use postgres_protocol::escape::escape_literal;
 
 use crate::assessment::{self, constraints};
+use crate::digest::Digest;
 use crate::layout::{Layout, Relation, with_relations};
-use crate::server::{Server, text_array};
+use crate::server::{Server, UTC, text_array};
 use crate::stream::Stream;
 use crate::{failure, reading};
 
@@ -46,7 +47,7 @@ pub(crate) fn stored_ids(server: &mut Server) -> Result<BTreeSet<String>> {
     server.names(&with_relations(include_str!("sql/stored_ids.sql")))
 }
 
-/// Fails unless [`copy_tables`] can write to a server, without firing triggers and referential actions.
+/// Fails unless the tables that are not `streamed` can be copied to a server, without firing triggers and referential actions.
 pub(crate) fn require_writable(
     server: &mut Server,
     layout: &Layout,
@@ -79,21 +80,6 @@ pub(crate) fn require_writable(
     Ok(())
 }
 
-/// Replaces the rows of the tables that are not `streamed`. `trusted` is as in [`replace_rows`].
-pub(crate) fn copy_tables(
-    stream: &mut Stream<'_>,
-    layout: &Layout,
-    streamed: &BTreeSet<String>,
-    trusted: &BTreeSet<String>,
-) -> Result<()> {
-    for (name, table) in layout.tables().filter(|(name, _)| !streamed.contains(*name)) {
-        stream.to.run("BEGIN")?;
-        replace_rows(Some(&mut *stream.from), stream.to, name, table, trusted)?;
-        stream.to.run("COMMIT")?;
-    }
-    Ok(())
-}
-
 /// Returns the WHERE clause with which an extension tells the user's rows of a table from those of its script. It is empty for
 /// other tables.
 fn extension_condition(server: &mut Server, table: &str) -> Result<String> {
@@ -104,8 +90,27 @@ fn extension_condition(server: &mut Server, table: &str) -> Result<String> {
     Ok(conditions.into_iter().next().unwrap_or_default())
 }
 
-/// Sends the rows of a table to a COPY that `to` has begun.
-fn send_rows(from: &mut Server, to: &mut Server, name: &str, table: &Relation) -> Result<()> {
+/// Returns the digest of the rows that a copy of a table would carry. The session must not be in a transaction.
+pub(crate) fn digest(server: &mut Server, name: &str, table: &Relation) -> Result<String> {
+    read_rows(server, None, name, table)
+}
+
+/// Reads the rows of a table, sends them to the COPY that `to` has begun, and returns their digest.
+fn read_rows(from: &mut Server, to: Option<&mut Server>, name: &str, table: &Relation) -> Result<String> {
+    // The session's own zone must return, because printed definitions depend on it.
+    from.run(UTC)?;
+    let digest = read_rows_in_utc(from, to, name, table);
+    match &digest {
+        // After other errors, the session may still be in its COPY, and the command ends.
+        Err(error) if error.state() != SqlState::INSUFFICIENT_PRIVILEGE => digest,
+        _ => {
+            let reset = from.run("RESET TimeZone");
+            digest.and_then(|digest| reset.map(|()| digest))
+        }
+    }
+}
+
+fn read_rows_in_utc(from: &mut Server, to: Option<&mut Server>, name: &str, table: &Relation) -> Result<String> {
     let columns = table.list(|column| !column.is_generated);
     let condition = extension_condition(from, name)?;
     if condition.is_empty() {
@@ -119,6 +124,7 @@ fn send_rows(from: &mut Server, to: &mut Server, name: &str, table: &Relation) -
     // The condition is code of the extension, which may belong to an ordinary role.
     let (mut reader, queries) = assessment::reader(from, &[])?;
     reader.deadline = from.deadline;
+    reader.run(UTC)?;
     if !queries.runs_as_owner(name) {
         return Err(failure(format!(
             "{name} has a condition of its extension, which cannot be run as the table's owner"
@@ -128,20 +134,25 @@ fn send_rows(from: &mut Server, to: &mut Server, name: &str, table: &Relation) -
     relay(&mut reader, to, &format!("COPY ({query}) TO STDOUT"))
 }
 
-fn relay(from: &mut Server, to: &mut Server, copy: &str) -> Result<()> {
+fn relay(from: &mut Server, mut to: Option<&mut Server>, copy: &str) -> Result<String> {
+    let mut send = |rows: &[u8]| to.as_mut().map_or(Ok(()), |to| to.call(|client| client.write_copy(rows)));
     from.call(|client| client.begin_copy_out(copy))?;
+    let mut digest = Digest::default();
     let mut buffer = Vec::<u8>::new();
     while let Some(data) = from.call(Client::read_copy)? {
+        digest.add(&data);
         buffer.extend_from_slice(&data);
         if buffer.len() >= COPY_BYTES {
-            to.call(|client| client.write_copy(&buffer))?;
+            send(&buffer)?;
             buffer.clear();
         }
     }
-    to.call(|client| client.write_copy(&buffer))
+    send(&buffer)?;
+    Ok(digest.finish())
 }
 
-/// Replaces the rows of a table by those of `from`, or by none. The caller begins and commits a transaction for each table.
+/// Replaces the rows of a table by those of `from`, or by none, and returns their digest. The caller begins and commits a transaction
+/// for each table.
 ///
 /// Checks, domains and index expressions run code of a table's owner, which must not get the rights of the importing role. So the rows
 /// of another role's table arrive as text in a temporary table, and are inserted as that role. If the importing role cannot act as that
@@ -152,7 +163,7 @@ pub(crate) fn replace_rows(
     name: &str,
     table: &Relation,
     trusted: &BTreeSet<String>,
-) -> Result<()> {
+) -> Result<String> {
     let columns = table.list(|column| !column.is_generated);
     let columns = if columns.is_empty() { columns } else { format!("({columns})") };
     let target = format!("{}::regclass", escape_literal(name));
@@ -184,12 +195,14 @@ pub(crate) fn replace_rows(
     };
     constraints::suspend_checks(to)?;
     to.run(&before)?;
+    let mut digest = Digest::default().finish();
     if let Some(from) = from {
         to.call(|client| client.begin_copy_in(&format!("COPY {receiver} {columns} FROM STDIN")))?;
-        send_rows(from, to, name, table)?;
+        digest = read_rows(from, Some(&mut *to), name, table)?;
         to.call(Client::finish_copy_in)?;
     }
-    to.run(&after)
+    to.run(&after)?;
+    Ok(digest)
 }
 
 /// Fails if [`pin_name`] cannot keep a role from renaming a table's schema.

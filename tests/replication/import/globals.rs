@@ -42,15 +42,14 @@ fn the_cutover_refuses_rights_that_are_left_from_an_aborted_import() {
         import.source,
         "CREATE ROLE payroll; CREATE VIEW public.wages AS SELECT 1 AS n; GRANT SELECT ON public.wages TO payroll;
          CREATE USER moved IN ROLE payroll; CREATE USER dropped IN ROLE payroll; CREATE USER locked IN ROLE payroll;
-         CREATE USER auditor IN ROLE pg_read_all_data; CREATE USER kept IN ROLE payroll",
+         CREATE USER auditor IN ROLE pg_read_all_data; CREATE USER kept IN ROLE payroll; CREATE USER admin SUPERUSER",
     );
     import.ctl(&START);
     import.ctl(&["abort"]);
-    let revocations =
-        "REVOKE payroll FROM moved; DROP ROLE dropped; ALTER ROLE locked NOLOGIN; REVOKE pg_read_all_data FROM auditor";
+    let revocations = "REVOKE payroll FROM moved; DROP ROLE dropped, admin; ALTER ROLE locked NOLOGIN; REVOKE pg_read_all_data FROM auditor";
     run(import.source, revocations);
     import.ctl(&START);
-    let labels = ["POWERS of moved", "POWERS of dropped", "POWERS of locked", "POWERS of auditor"];
+    let labels = ["POWERS of moved", "POWERS of dropped", "POWERS of locked", "POWERS of auditor", "POWERS of admin"];
     assert!(!import.fails(&["cutover"], &labels).contains("POWERS of kept"));
     run(import.target, revocations);
     import.ctl(&["cutover"]);
@@ -72,7 +71,9 @@ fn the_rollback_carries_back_the_roles_of_the_application_only() {
          ALTER ROLE joiner SET work_mem = '8MB'; REVOKE readers FROM shop; ALTER ROLE shop PASSWORD 'z';
          CREATE ROLE stranger LOGIN; CREATE ROLE boss SUPERUSER IN ROLE team; GRANT pg_read_server_files TO joiner; DROP ROLE neighbour",
     );
-    import.ctl(&["rollback"]);
+    let text = import.fails(&["rollback"], &["--accept 'ROLE boss' --accept 'ROLE joiner' --accept 'ROLE neighbour'"]);
+    assert!(!text.contains("--accept 'ROLE stranger'"), "{text}");
+    import.ctl(&["rollback", "--accept", "ROLE boss", "--accept", "ROLE joiner", "--accept", "ROLE neighbour"]);
     let roles = "SELECT rolname, a.rolpassword, a.rolcanlogin, rolconfig, pg_has_role(rolname, 'readers', 'MEMBER'),
                      has_database_privilege(rolname, current_database(), 'CREATE')
                  FROM pg_authid a JOIN pg_roles USING (rolname) WHERE rolname IN ('shop', 'team', 'joiner') ORDER BY 1";
@@ -146,6 +147,10 @@ fn default_privileges_do_not_reach_copied_large_objects() {
     import.ctl(&CUTOVER);
     assert_eq!(import.at_target(readable), "0");
     import.at_target("SET ROLE shop; SELECT lo_from_bytea(70001, 'secret')");
-    import.ctl(&["rollback"]);
+    run(import.source, &format!("{BYPASS} SELECT lo_put(70000, 0, 'late')"));
+    import.fails(&["rollback"], &["--accept 'WRITES to large objects'"]);
+    import.ctl(&["rollback", "--accept", "WRITES to large objects"]);
     assert_eq!(run(import.source, readable), "0");
+    import.at_target(&format!("{BYPASS} SELECT lo_unlink(70000)"));
+    import.fails(&["abort"], &["--accept 'WRITES to large objects'"]);
 }

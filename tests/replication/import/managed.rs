@@ -58,6 +58,9 @@ fn every_meaningful_setting_moves_from_every_place() {
             script += &format!("{} SET {name} = '{}';", PLACES[position % 4], definition.default);
         }
     }
+    // PostgreSQL accepts a custom setting in its configuration only from a session that knows it.
+    script += "SET app.tenant = ''; ALTER SYSTEM SET app.tenant = 'Acme';
+        CREATE FUNCTION public.tenant() RETURNS text RETURN current_setting('app.tenant');";
     run(import.source, &(script + "SELECT pg_reload_conf(); ALTER DATABASE postgres RESET search_path"));
     crate::replication::wait_for_rows(import.source, "SHOW search_path", "tenant");
 
@@ -70,7 +73,9 @@ fn every_meaningful_setting_moves_from_every_place() {
     import.at_target(&format!("{BYPASS} ALTER ROLE guest RESET lock_timeout"));
     import.fails(&["cutover", "--accept", "SETTING lock_timeout"], &["no difference has this label"]);
     import.ctl(&["cutover"]);
-    // Alluvium has one locale for money, numbers and times, which answers to several names.
+    let money = "SET lc_monetary = 'en_US.UTF-8'; SELECT public.tenant(), to_char(1234.5, 'FML9G999D00')";
+    assert_eq!(run_as(import.target, "guest", "app", money), "Acme|$1,234.50");
+    // The locales of the peer have the same formats, and so need not be carried.
     let compared = names.iter().filter(|name| !name.starts_with("lc_"));
     let show: String = compared.map(|name| format!("SELECT '{name}', current_setting('{name}');")).collect();
     for role in ["clerk", "guest"] {
@@ -105,7 +110,7 @@ fn rows_outside_the_stream_and_transaction_ids_move() {
         import.source,
         "CREATE ROLE provider; CREATE SCHEMA auth AUTHORIZATION provider; CREATE SCHEMA vault AUTHORIZATION provider;
          SET ROLE provider; CREATE TABLE vault.secrets (id int PRIMARY KEY); CREATE TABLE auth.users (id int PRIMARY KEY);
-         INSERT INTO auth.users VALUES (1); GRANT USAGE ON SCHEMA auth TO shop; GRANT ALL ON auth.users TO shop;
+         INSERT INTO auth.users VALUES (1); GRANT USAGE ON SCHEMA auth TO shop; GRANT SELECT, UPDATE, REFERENCES ON auth.users TO shop;
          SET ROLE shop; CREATE TABLE outbox (id int PRIMARY KEY REFERENCES auth.users, tx xid8 DEFAULT pg_current_xact_id());
          INSERT INTO outbox VALUES (1);
          SELECT lo_from_bytea(70000, 'kept'), lo_from_bytea(70001, 'changed'), lo_from_bytea(70002, 'removed');
@@ -115,13 +120,18 @@ fn rows_outside_the_stream_and_transaction_ids_move() {
     let text = import.ctl(&["--check", "--unkeyed", "full", "--skip-schema", "vault"]);
     assert!(text.contains("SCHEMA vault: is left out") && text.contains("holds transaction IDs"), "{text}");
     import.ctl(&["--unkeyed", "full", "--skip-schema", "vault"]);
+    import.at_target(&format!("{BYPASS} INSERT INTO auth.users VALUES (7); SELECT lo_put(70000, 0, 'K')"));
+    import.fails(&["verify"], &[r#""auth"."users": differs"#, "large objects: differs"]);
+    import.ctl(&["copy", "auth.users", "large objects"]);
     run(
         import.source,
         "INSERT INTO auth.users VALUES (2), (3); SET ROLE shop;
          SELECT lo_put(70001, 0, 'C'), lo_unlink(70002), lo_from_bytea(70003, 'new');
          DO $$ BEGIN FOR i IN 1..20000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$; INSERT INTO outbox VALUES (2)",
     );
-    import.ctl(&["cutover"]);
+    assert!(import.ctl(&["verify"]).contains("large objects: not streamed, and differs until the writes move"));
+    import.fails(&["cutover"], &["--accept 'WRITERS of auth.users'"]);
+    import.ctl(&["cutover", "--accept", "WRITERS of auth.users"]);
     let objects = "SELECT oid, lomowner::regrole, lomacl, md5(lo_get(oid)) FROM pg_largeobject_metadata ORDER BY 1";
     assert_eq!(import.at_target(objects), run(import.source, objects));
     let events = "INSERT INTO outbox VALUES (3);
@@ -129,6 +139,14 @@ fn rows_outside_the_stream_and_transaction_ids_move() {
     assert_eq!(import.at_target(events), "{1,2,3}");
     let refused = error_of(import.target, "SET ROLE shop; SELECT alluvium_advance_transaction_ids('9999999')");
     assert!(refused.contains("42501"), "{refused}");
+
+    run(
+        import.source,
+        &format!("{BYPASS} INSERT INTO auth.users VALUES (4); SELECT lo_unlink(70003); DROP VIEW names CASCADE"),
+    );
+    let labels = ["WRITES to auth.users", "WRITES to large objects", "WRITES to the schema"];
+    import.fails(&["finish"], &labels);
+    import.ctl(&[&["finish"][..], &labels.map(|label| ["--accept", label]).concat()].concat());
 }
 
 #[test]

@@ -9,6 +9,8 @@ use super::{BYPASS, CUTOVER, Move, START, signal};
 use crate::harness::{config, connect, wait_for};
 use crate::replication::{error_of, run, wait_for_rows};
 
+const REFRESH: &str = "REFRESH MATERIALIZED VIEW total; REFRESH MATERIALIZED VIEW doubled";
+
 /// A session with an open transaction.
 fn open_transaction(runtime: &Runtime, config: &tokio_postgres::Config, sql: &str) -> Client {
     runtime.block_on(async {
@@ -65,8 +67,16 @@ fn move_in_and_back(import: Move) {
     import.fails(&["rollback"], &["missing at the target", "dropped"]);
     run(import.source, &format!("{BYPASS} DROP TABLE dropped"));
     assert!(import.ctl(&["status"]).contains("not protected from late writes"));
+    let definitions = "CREATE POLICY hidden ON added USING (id > 0); ALTER TABLE added ADD CHECK (id < 9); GRANT SELECT ON added TO readers";
+    import.at_target(&format!("{definitions}; INSERT INTO customers VALUES (9000); {REFRESH}"));
+    import.fails(
+        &["rollback"],
+        &["POLICY hidden on added", "CONSTRAINT added_id_check", "SELECT to readers", "'OBJECTS'"],
+    );
+    run(import.source, &format!("{BYPASS} {definitions}"));
     import.ctl(&["rollback"]);
     load.wait_for_writes(import.source);
+    assert_eq!(run(import.source, "TABLE doubled"), "6002");
     let rest = r#"TABLE "it's ""odd"""; SELECT id, nextval('added_id_seq') > id FROM added; DROP TABLE added"#;
     assert_eq!(run(import.source, rest), "1|t");
     import.ctl(&["abort"]);
@@ -156,12 +166,21 @@ fn a_failed_cutover_leaves_the_source_writable_also_without_a_superuser() {
     run(import.source, "COMMIT PREPARED 'late'");
 
     // The importing role cannot end a superuser's session, and must wait for its commit.
+    let migration = open_transaction(&runtime, &config(import.source), "INSERT INTO customers VALUES (4000)");
+    let mut cutover = import.run_until(&["cutover"], "pausing writes");
+    wait_for("the pause", || import.status()["writable"] == json!([]));
+    runtime.block_on(migration.batch_execute("CREATE FUNCTION late() RETURNS int RETURN 1; COMMIT")).unwrap();
+    assert!(!cutover.wait().unwrap().success());
+    assert!(import.status()["problems"].to_string().contains("ROUTINE late()"), "{}", import.status());
+    run(import.source, "DROP FUNCTION late");
+
     let writer = open_transaction(&runtime, &config(import.source), "INSERT INTO customers VALUES (5000)");
     let mut cutover = import.run_until(&["cutover"], "pausing writes");
     wait_for("the pause", || import.status()["writable"] == json!([]));
-    runtime.block_on(writer.batch_execute("SET LOCAL synchronous_commit = off; COMMIT")).unwrap();
+    runtime.block_on(writer.batch_execute(&format!("{REFRESH}; SET LOCAL synchronous_commit = off; COMMIT"))).unwrap();
     assert!(cutover.wait().unwrap().success(), "{}", import.status());
     load.wait_for_writes(import.target);
+    assert_eq!(import.at_target("TABLE doubled"), "6004");
     import.fails(&["rollback"], &["without --keep-source-current"]);
     import.ctl(&["finish"]);
     load.check(|query| import.at_target(query));

@@ -9,6 +9,7 @@ use super::{SOURCE_IDENTITY, way_back};
 use crate::dump::Definition;
 use crate::fates::Fates;
 use crate::layout::{SourceTable, with_relations};
+use crate::locale::{self, Locale};
 use crate::server::{Server, Side, text_array};
 use crate::session::powers::{self, Reach};
 use crate::state::{Plan, Registry};
@@ -16,15 +17,6 @@ use crate::{
     Context, Direction, StartOptions, Unkeyed, assessment, ddl, dump, failure, jobs, large_objects, progress, roles,
     schema, session, transfer,
 };
-
-/// The query that returns the current database's locale as options of CREATE DATABASE. The catalog columns differ
-/// between PostgreSQL versions.
-const LOCALE: &str = "SELECT CASE j ->> 'datlocprovider'
-        WHEN 'b' THEN format('LC_COLLATE %L LC_CTYPE %L LOCALE_PROVIDER builtin BUILTIN_LOCALE %L', datcollate, datctype, j ->> 'datlocale')
-        WHEN 'i' THEN format('LC_COLLATE %L LC_CTYPE %L LOCALE_PROVIDER icu ICU_LOCALE %L', datcollate, datctype,
-            coalesce(j ->> 'datlocale', j ->> 'daticulocale')) || coalesce(' ICU_RULES ' || quote_literal(j ->> 'daticurules'), '')
-        ELSE format('LC_COLLATE %L LC_CTYPE %L', datcollate, datctype) END
-    FROM (SELECT datcollate, datctype, to_jsonb(d) AS j FROM pg_database d WHERE datname = current_database()) d";
 
 /// The length above which a primary key counts as long. A GIN or GiST index entry has 2,500 bytes for a term and the
 /// primary key, so a longer key leaves little room for the term.
@@ -145,7 +137,12 @@ impl<'a> Check<'a> {
             text_array(&self.plan.left_out),
             include_str!("../sql/findings.sql")
         );
-        for row in self.source.rows(&with_relations(&query))? {
+        self.add_rows(&with_relations(&query))
+    }
+
+    /// Adds the findings that a query returns at the source, as rows of a level, an object and a message.
+    pub fn add_rows(&mut self, query: &str) -> Result<()> {
+        for row in self.source.rows(query)? {
             let level = match row.text(0)? {
                 "warning" => Level::Warning,
                 "unsupported" => Level::Unsupported,
@@ -225,10 +222,13 @@ impl<'a> Check<'a> {
 
     /// Checks the target's database, or plans its creation. Returns the locale that it will have.
     pub fn database(&mut self, registry: &mut Registry) -> Result<String> {
-        let wanted: String = self.source.value(LOCALE)?;
+        let (wanted, difference) = Locale::for_target(&mut self.source)?;
+        if let Some(difference) = difference {
+            self.other_locale(&difference);
+        }
         if !registry.has_database()? {
-            self.plan.database_options = Some(wanted.clone());
-            return Ok(wanted);
+            self.plan.database_options = Some(wanted.to_string());
+            return Ok(wanted.to_string());
         }
         let mut target = Server::connect(Side::Target, &self.context.target, &self.context.interrupt)?;
         let objects = "SELECT 1 FROM pg_namespace WHERE CASE nspname
@@ -238,15 +238,20 @@ impl<'a> Check<'a> {
         if target.exists(objects)? {
             self.add(Level::Error, "target", "the database is not empty; name a new one");
         }
-        let present: String = target.value(LOCALE)?;
-        if present != wanted {
-            self.add(
-                Level::Warning,
-                "locale",
-                &format!("the target's database has {present}; a new one would get {wanted}"),
-            );
+        let present = Locale::read(&mut target)?;
+        if !present.answers_like(&wanted) {
+            self.other_locale(&format!("the target's database has {present}; a new one would get {wanted}"));
         }
-        Ok(present)
+        Ok(present.to_string())
+    }
+
+    /// Reports that the target compares text in another way. That stops an export, unless the user has accepted it.
+    fn other_locale(&mut self, message: &str) {
+        let is_accepted = self.options.skipped.iter().any(|label| label == locale::LABEL);
+        self.findings.push(match self.context.direction {
+            Direction::Export if !is_accepted => Finding::to_be_named(locale::LABEL, message),
+            _ => Finding::new(Level::Warning, locale::LABEL, message),
+        });
     }
 
     pub fn create_scratch(&mut self, server: &mut Server, name: &str, locale: &str) -> Result<()> {

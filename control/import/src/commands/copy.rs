@@ -1,4 +1,4 @@
-//! A new copy of streamed tables, while the application keeps writing. Each copy is compared afterwards.
+//! A new copy of tables, while the application keeps writing. The copy of a streamed table is compared afterwards.
 
 use std::collections::BTreeSet;
 
@@ -11,20 +11,36 @@ use crate::layout::with_relations;
 use crate::server::Side;
 use crate::snapshots::Snapshots;
 use crate::state::Registry;
-use crate::{Context, Step, failure, transfer};
+use crate::{Context, Step, failure, large_objects, transfer};
 
 /// Copies tables again to the subscribing database, replacing their rows, and returns their quoted names. An
-/// unqualified name refers to `public`, and a partitioned table stands for its partitions.
+/// unqualified name refers to `public`, and a partitioned table stands for its partitions. The name `large objects`
+/// stands for all of these.
 pub fn copy(context: &Context, names: &[String]) -> Result<BTreeSet<String>> {
     Registry::open(context)?.locked()?.load()?.run(&[Step::Following, Step::CutOver], |state| {
         let publisher = state.publisher()?;
         let mut import = Import::connect(context, state)?;
-        let tables = import.resolve(publisher, names)?;
-        if publisher == Side::Source {
-            import.unblock_stream(&tables)?;
-            import.require_unchanged_schema()?;
+        let (objects, names): (Vec<String>, Vec<String>) =
+            names.iter().cloned().partition(|name| name == large_objects::LABEL);
+        if !objects.is_empty() && import.state.plan.skips_large_objects {
+            return Err(failure("the large objects have been left out"));
         }
-        import.copy_again(publisher, &tables)?;
+        let layout = import.shared_layout(publisher)?;
+        let streamed = import.stream(publisher).tables()?;
+        let all = layout.tables().map(|(name, _)| name.clone()).collect();
+        let mut tables = import.resolve(publisher, &names, &all, "is not a table of this move")?;
+        if publisher == Side::Source {
+            import.unblock_stream(&(&tables & &streamed))?;
+            import.require_unchanged_schema()?;
+        } else if !tables.is_subset(&streamed) {
+            transfer::require_writable(&mut import.source, &layout, &streamed, &import.state.plan.trusted_roles)?;
+        }
+        import.copy_again(publisher, &(&tables & &streamed))?;
+        import.copy_tables(publisher, &layout, |name| tables.contains(name) && !streamed.contains(name))?;
+        if !objects.is_empty() {
+            import.copy_large_objects(publisher)?;
+        }
+        tables.extend(objects);
         Ok(tables)
     })
 }
@@ -63,7 +79,7 @@ impl Import<'_> {
         for (name, table) in layout.tables().filter(|(name, _)| tables.contains(*name)) {
             self.context.say(format!("copying {name} again from the {publisher}"));
             Snapshots::write(&mut self.stream(publisher), name, |from, to| {
-                transfer::replace_rows(Some(from), to, name, table, &BTreeSet::new())
+                transfer::replace_rows(Some(from), to, name, table, &BTreeSet::new()).map(drop)
             })?;
         }
         match self.compare(publisher, tables)?.differences.first() {
@@ -104,10 +120,15 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// The streamed tables that the user's names stand for.
-    pub(super) fn resolve(&mut self, publisher: Side, names: &[String]) -> Result<BTreeSet<String>> {
-        let mut stream = self.stream(publisher);
-        let streamed = stream.tables()?;
+    /// Returns those of `candidates` that the user's names stand for. `refusal` is said of a name that stands for none.
+    pub(super) fn resolve(
+        &mut self,
+        publisher: Side,
+        names: &[String],
+        candidates: &BTreeSet<String>,
+        refusal: &str,
+    ) -> Result<BTreeSet<String>> {
+        let stream = self.stream(publisher);
         let mut tables = BTreeSet::new();
         for name in names {
             let literal = escape_literal(name);
@@ -117,12 +138,10 @@ impl Import<'_> {
             let found = stream.from.names(&with_relations(&format!(
                 "SELECT name FROM relations WHERE oid = '{oid}' OR oid IN (SELECT relid::oid FROM pg_partition_tree('{oid}'))"
             )))?;
-            if found.is_disjoint(&streamed) {
-                return Err(failure(format!(
-                    "{name} is not a streamed table; other tables are copied while writes pause"
-                )));
+            if found.is_disjoint(candidates) {
+                return Err(failure(format!("{name} {refusal}")));
             }
-            tables.extend(&found & &streamed);
+            tables.extend(&found & candidates);
         }
         Ok(tables)
     }

@@ -8,10 +8,9 @@ pub mod remove;
 pub mod start;
 pub mod status;
 pub mod switch;
+mod unstreamed;
 pub mod verify;
 pub mod way_back;
-
-use std::time::Duration;
 
 use alluvium_base::error::Result;
 
@@ -20,7 +19,7 @@ use crate::layout::Layout;
 use crate::server::{Server, Side};
 use crate::state::{Registry, State};
 use crate::stream::Stream;
-use crate::{Context, Step, failure, fates, large_objects, roles, session};
+use crate::{Context, Step, failure, fates, roles, session};
 
 const SOURCE_IDENTITY: &str =
     "SELECT system_identifier || '/' || oid FROM pg_control_system(), pg_database WHERE datname = current_database()";
@@ -71,18 +70,12 @@ impl<'a> Import<'a> {
         roles::synchronize(self.context, self.state, &mut self.source, &mut self.target)
     }
 
-    /// Copies the large objects of `publisher` that the other side lacks, unless the user has left them out. Returns the time that
-    /// their comparison has taken.
-    fn copy_large_objects(&mut self, publisher: Side) -> Result<Duration> {
-        if self.state.plan.skips_large_objects {
-            return Ok(Duration::ZERO);
-        }
-        let stream = self.stream(publisher);
-        let copied = large_objects::copy(stream.from, stream.to)?;
-        if copied.objects > 0 {
-            self.context.say(format!("  copied or removed {} large objects", copied.objects));
-        }
-        Ok(copied.comparison)
+    /// Stores the plan. Writes may be paused, so this has the deadline of the other sessions.
+    fn store_plan(&mut self) -> Result<()> {
+        self.state.registry.server.deadline = self.target.deadline;
+        let stored = self.state.enter(self.state.step);
+        self.state.registry.server.deadline = None;
+        stored
     }
 
     fn dump(&self) -> Result<Vec<Definition>> {

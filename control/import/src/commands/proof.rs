@@ -68,10 +68,7 @@ impl Import<'_> {
     pub(super) fn stamp_way_back(&mut self) -> Result<()> {
         let stamps = evidence::stamps(&mut self.stream(Side::Target))?;
         self.state.plan.way_back_evidence = Evidence::uniform(stamps, None);
-        self.state.registry.server.deadline = self.target.deadline;
-        let stored = self.state.enter(self.state.step);
-        self.state.registry.server.deadline = None;
-        stored
+        self.store_plan()
     }
 
     fn doubts(&mut self, publisher: Side) -> Result<Doubts> {

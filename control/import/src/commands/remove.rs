@@ -1,17 +1,20 @@
 //! The end of an import: [`abort`] keeps the source in use, and [`finish`] the target.
 
+use std::collections::BTreeSet;
+
 use alluvium_base::error::Result;
 use postgres_protocol::escape::escape_identifier;
 
+use super::unstreamed::late_writes;
 use super::{Import, claim_source};
 use crate::layout::with_relations;
 use crate::server::{Server, Side};
 use crate::state::{Registry, State};
-use crate::{Context, Step, ddl, fence, stream};
+use crate::{Context, Step, ddl, fates, fence, session, stream};
 
 /// Removes all that the import has created at the source. The target's database is dropped if the import has created it and it has
-/// never accepted writes.
-pub fn abort(context: &Context) -> Result<()> {
+/// never accepted writes. `accepted` has the labels of the late writes at the target that may be left behind.
+pub fn abort(context: &Context, accepted: &BTreeSet<String>) -> Result<()> {
     let steps = [
         Step::Schema,
         Step::Copying,
@@ -27,6 +30,9 @@ pub fn abort(context: &Context) -> Result<()> {
         }
         let mut source = claim_source(context, state)?;
         let mut target = claim_target(context, state)?;
+        if let Some(target) = target.as_mut().filter(|_| state.step == Step::RolledBack) {
+            session::settle(context, &late_writes(target, &state.plan)?, accepted)?;
+        }
         if let Some(target) = &mut target
             && fence::closed_by(target)?.is_none()
             && target.exists(&with_relations("SELECT 1 FROM relations"))?
@@ -39,6 +45,7 @@ pub fn abort(context: &Context) -> Result<()> {
         if fence::exists(&mut source, &state.name)? {
             fence::remove(&mut source)?;
         }
+        state.abandon_roles(context)?;
         let database = escape_identifier(context.target.database());
         if state.plan.database_options.is_some() {
             drop(target);
@@ -56,11 +63,15 @@ pub fn abort(context: &Context) -> Result<()> {
 }
 
 /// Removes reverse replication, and everything that the import has created at the target. The source keeps refusing
-/// writes.
-pub fn finish(context: &Context) -> Result<()> {
+/// writes. `accepted` has the labels of the late writes at the source that may be left behind.
+pub fn finish(context: &Context, accepted: &BTreeSet<String>) -> Result<()> {
     Registry::open(context)?.locked()?.load()?.run(&[Step::CutOver, Step::Finishing], |state| {
         let mut source = claim_source(context, state)?;
         let mut target = claim_target(context, state)?;
+        if state.step == Step::CutOver {
+            fates::follow_skipped_schemas(&mut source, &mut state.plan)?;
+            session::settle(context, &late_writes(&mut source, &state.plan)?, accepted)?;
+        }
         state.enter(Step::Finishing)?;
         context.say(format!("removing the {}", context.direction));
         remove_streams(state, &mut source, target.as_mut())?;

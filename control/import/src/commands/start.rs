@@ -13,7 +13,7 @@ use crate::layout::{Layout, SourceTable};
 use crate::server::Side;
 use crate::snapshots::Snapshots;
 use crate::state::Registry;
-use crate::{Context, Direction, Finding, Level, Step, ddl, failure, fence, schema, session, transfer};
+use crate::{Context, Direction, Finding, Level, Step, ddl, failure, fence, schema, session, transfer, views};
 
 /// The treatment of tables without a replica identity.
 #[derive(Clone, Copy)]
@@ -148,7 +148,6 @@ impl Import<'_> {
         fence::add_triggers(&mut self.target)?;
         if self.state.step == Step::Indexing {
             self.complete_schema(options)?;
-            self.copy_large_objects(Side::Source)?;
             self.state.enter(Step::Following)?;
         }
         self.context.say("catching up");
@@ -256,8 +255,9 @@ impl Import<'_> {
 
         context.say("analyzing tables, and computing materialized views");
         transfer::copy_sequences(&mut stream, &layout)?;
-        schema::analyze_tables(stream.to)?;
-        schema::refresh_views(stream.from, stream.to)?;
+        self.make_first_copies(&layout)?;
+        schema::analyze_tables(&mut self.target)?;
+        views::populate(&mut self.source, &mut self.target, &self.state.plan)?;
         if !self.state.plan.follows_ddl {
             return Ok(());
         }

@@ -16,11 +16,14 @@ use std::time::Duration;
 use alluvium_base::error::{Result, SqlError};
 
 use super::Import;
+use super::unstreamed::late_writes;
 use crate::assessment::constraints;
+use crate::digest::Digest;
 use crate::layout::{Layout, with_relations};
 use crate::server::{Server, Side};
+use crate::session::objects;
 use crate::state::Registry;
-use crate::{Context, Step, ddl, failure, fence, jobs, now, roles, session, stream, transfer};
+use crate::{Context, Step, ddl, failure, fence, jobs, now, roles, session, stream, transfer, views};
 
 /// The options of [`cut_over`] and [`roll_back`].
 pub struct SwitchOptions {
@@ -30,7 +33,7 @@ pub struct SwitchOptions {
     pub then: Option<String>,
     /// Whether the writes move even if the rows of the two sides are not known to be equal.
     pub risks_wrong_rows: bool,
-    /// The labels of the differences between the sessions of the two sides that do not stop a cutover.
+    /// The labels of the differences between the two sides that do not stop the command.
     pub accepted: BTreeSet<String>,
 }
 
@@ -115,10 +118,12 @@ pub(super) fn untrusted_owners(source: &mut Server) -> Result<BTreeSet<String>> 
     )))
 }
 
-/// The tables and sequences of the currently writable database, as read before writes are paused.
+/// The state of the currently writable database, as read before writes are paused.
 struct Prepared {
     layout: Layout,
     streamed: BTreeSet<String>,
+    objects: objects::Facts,
+    views: views::Comparison,
 }
 
 impl Import<'_> {
@@ -174,22 +179,12 @@ impl Import<'_> {
                 session::settings::require_exact_input(&mut self.target)?;
             }
             crate::reference_systems::require_unchanged(&mut self.source, &mut self.target)?;
-            let mismatches = self.compare_sessions()?;
-            session::require_matched(&mismatches, &options.accepted)?;
-            let warnings = session::require_accepted(&mismatches, &options.accepted)?;
-            warnings.iter().for_each(|warning| context.say(warning.to_string()));
         } else {
             for column in transfer::stored_ids(&mut self.target)? {
                 context.say(format!("warning: {column}: holds transaction IDs that the source has not reached"));
             }
-            roles::carry_back(context, self.state, &mut self.source, &mut self.target)?;
-            if self.state.plan.follows_ddl {
-                self.stream(old).catch_up()?;
-            }
-            if let Some(mismatch) = session::objects::compare(&mut self.source, &mut self.target, &self.state.plan)? {
-                context.say(mismatch.warning().to_string());
-            }
         }
+        let mut mismatches = self.compare_sides(old)?;
         self.require_no_subscriber(old)?;
         let mut stream = self.stream(old);
         // A copy of the server has the same identity, but not the slot.
@@ -200,6 +195,11 @@ impl Import<'_> {
         let streamed = stream.tables()?;
         // The rows of a table or partition that the old side has dropped would return.
         Layout::shared(stream.to, stream.from, &left_out)?;
+        if old == Side::Target {
+            mismatches.extend(late_writes(&mut self.source, &self.state.plan)?);
+        }
+        let view_labels = views::labels(self.stream(old).from)?;
+        session::settle(context, &mismatches, &(&options.accepted - &view_labels))?;
         if self.state.plan.has_way_back {
             transfer::require_writable(&mut self.source, &layout, &streamed, &self.state.plan.trusted_roles)?;
         }
@@ -214,9 +214,14 @@ impl Import<'_> {
         }
         context.say(format!("preparing the {old}, and catching up"));
         fence::add_triggers(self.stream(old).from)?;
+        // The pause tests these facts again, so they are read before the last comparison of the schemas.
+        let objects = self.read_objects(old)?;
         if old == Side::Source {
             // The steps above may have waited for the locks of a migration.
             self.require_unchanged_schema()?;
+        } else {
+            // The copies below would overwrite a late write.
+            session::require_accepted(&late_writes(&mut self.source, &self.state.plan)?, &options.accepted)?;
         }
         let comparison = self.copy_large_objects(old)?;
         if comparison > options.timeout {
@@ -224,8 +229,15 @@ impl Import<'_> {
                 "comparing the large objects takes {comparison:.1?}, which is more than --timeout"
             )));
         }
+        transfer::copy_sequences(&mut self.stream(old), &layout)?;
+        let views = self.compare_views(old, &options.accepted)?;
+        if !views.unequal.is_empty() {
+            // The views must see all that they have seen on the old side.
+            self.stream(old).drain()?;
+            self.copy_tables(old, &layout, |name| !streamed.contains(name))?;
+            self.refresh_views(old, &views.unequal)?;
+        }
         let mut stream = self.stream(old);
-        transfer::copy_sequences(&mut stream, &layout)?;
         let lag = stream.catch_up_closely()?;
         if lag > options.timeout {
             return Err(failure(format!(
@@ -233,25 +245,54 @@ impl Import<'_> {
                 stream.to.side
             )));
         }
+        // The comparison of the rows may have taken hours.
         if old == Side::Source {
-            // The comparison of the rows may have taken hours.
             self.synchronize_roles()?;
-            session::require_accepted(&self.compare_sessions()?, &options.accepted)?;
         }
+        session::require_accepted(&self.compare_sides(old)?, &options.accepted)?;
         if old == Side::Source && self.target.is_alluvium {
             jobs::copy(&mut self.source, &mut self.target, &self.state.plan)?;
         }
         if way_back.is_some() {
+            self.state.plan.cutover_differences =
+                objects::differences(&mut self.source, &mut self.target, &self.state.plan)?;
             roles::remember_target(context, self.state, &mut self.source, &mut self.target)?;
         }
-        Ok(Prepared { layout, streamed })
+        self.state.plan.frozen_schema = (!self.state.plan.has_way_back).then(|| Digest::of(&objects));
+        self.store_plan()?;
+        Ok(Prepared { layout, streamed, objects, views })
     }
 
-    fn compare_sessions(&mut self) -> Result<Vec<session::Mismatch>> {
-        session::note_connected_roles(&mut self.source, &mut self.state.plan)?;
-        let mut mismatches = session::compare(self.context, &mut self.source, &mut self.target, &self.state.plan)?;
-        mismatches.extend(session::objects::compare(&mut self.source, &mut self.target, &self.state.plan)?);
+    /// Finds the ways in which the application would find the new side different, apart from its rows. A rollback first repeats the
+    /// changes of roles, for which replicated DDL may be waiting.
+    fn compare_sides(&mut self, old: Side) -> Result<Vec<session::Mismatch>> {
+        let mut mismatches = if old == Side::Source {
+            session::note_connected_roles(&mut self.source, &mut self.state.plan)?;
+            session::compare(self.context, &mut self.source, &mut self.target, &self.state.plan)?
+        } else {
+            roles::carry_back(self.context, self.state, &mut self.source, &mut self.target)?
+        };
+        if old == Side::Target && self.state.plan.follows_ddl {
+            self.stream(old).catch_up()?;
+        }
+        let plan = &self.state.plan;
+        let known = match old {
+            Side::Target => &plan.cutover_differences | &plan.initial_differences,
+            Side::Source if plan.follows_ddl => plan.initial_differences.clone(),
+            // The source's dump has not changed since the target got its definitions.
+            Side::Source => return Ok(mismatches),
+        };
+        mismatches.extend(objects::compare(&mut self.source, &mut self.target, plan, &known)?);
         Ok(mismatches)
+    }
+
+    fn read_objects(&mut self, side: Side) -> Result<objects::Facts> {
+        objects::read(if side == Side::Source { &mut self.source } else { &mut self.target }, &self.state.plan)
+    }
+
+    fn refresh_views(&mut self, old: Side, views: &[views::View]) -> Result<()> {
+        views.iter().for_each(|view| self.context.say(format!("  refreshing {}", view.label())));
+        views::refresh_for_switch(self.stream(old).to, views)
     }
 
     /// Fails if the database `old` has a writer that cannot be blocked.
@@ -293,7 +334,6 @@ impl Import<'_> {
     /// Stops writes to the database `old`, and transfers all remaining changes to the other database.
     fn hand_over(&mut self, old: Side, prepared: &Prepared, token: &str, options: &SwitchOptions) -> Result<()> {
         let left_out = self.state.plan.left_out.clone();
-        let trusted = self.state.plan.trusted_roles.clone();
         let mut stream = self.stream(old);
         fence::close(stream.from, token)?;
         fence::wait_for_writers(stream.from)?;
@@ -306,7 +346,8 @@ impl Import<'_> {
         }
         let locks = fence::lock_foreign_tables(stream.from, &left_out)?;
         stream.drain()?;
-        transfer::copy_tables(&mut stream, &prepared.layout, &prepared.streamed, &trusted)?;
+        self.copy_tables(old, &prepared.layout, |name| !prepared.streamed.contains(name))?;
+        let mut stream = self.stream(old);
         transfer::copy_sequences(&mut stream, &prepared.layout)?;
         // The proof below takes locks that conflict with these.
         drop(locks);
@@ -315,6 +356,9 @@ impl Import<'_> {
             transfer::continue_transaction_ids(&mut stream)?;
         }
         self.copy_large_objects(old)?;
+        let stream = self.stream(old);
+        let changed = prepared.views.changed(stream.from, stream.to)?;
+        self.refresh_views(old, &changed)?;
         self.require_no_subscriber(old)?;
         // The slot begins after the last change that came from the source, so none is sent back.
         if old == Side::Source && self.state.plan.has_way_back {
@@ -322,11 +366,16 @@ impl Import<'_> {
             self.target.run(&format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"))?;
             self.stamp_way_back()?;
         }
-        // This comes last, because the fence does not stop the DDL of a session that asks for READ WRITE.
+        // These tests come last, because the fence does not stop the DDL of a session that asks for READ WRITE.
         if !options.risks_wrong_rows {
             self.prove_during_pause(old, &prepared.layout, &prepared.streamed)?;
         }
-        Ok(())
+        match self.read_objects(old)?.symmetric_difference(&prepared.objects).next() {
+            Some(fact) => {
+                Err(failure(format!("the schema of the {old} has just changed ({fact}); repeat the command")))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Completes a switch that has passed its point of no return.

@@ -13,26 +13,25 @@ use super::Import;
 use crate::evidence::{self, Doubt};
 use crate::layout::{Layout, Relation};
 use crate::progress::{self, Meter};
-use crate::reading::Queries;
+use crate::reading::{Queries, row_hash, share_utf8};
 use crate::server::{Server, Side};
 use crate::snapshots::Snapshots;
 use crate::state::Registry;
 use crate::stream::Stream;
-use crate::{Context, Step, failure, large_objects, now};
+use crate::{Context, Step, failure, now, views};
 
 /// The maximum number of differing rows that are reported for one table.
 const MAX_DIFFERENCES: usize = 10;
 /// The maximum number of attempts to compare a table that keeps being truncated or altered.
 const MAX_ATTEMPTS: usize = 3;
 
-const LARGE_OBJECTS: &str = "SELECT 1 FROM pg_largeobject_metadata LIMIT 1";
-
-/// A row that is not the same on both sides.
+/// A row, or a copy that is not streamed, that is not the same on both sides.
 #[derive(Serialize)]
 pub struct Difference {
-    /// The quoted name of the row's table.
+    /// The quoted name of the table, or `large objects`.
     pub table: String,
     /// The row's primary key, or the whole row if there is no key, as `(columns)=(values)`. Long values are truncated.
+    /// It is empty for a copy that is not streamed.
     pub key: String,
     /// The kind of difference.
     pub problem: &'static str,
@@ -40,19 +39,24 @@ pub struct Difference {
 
 impl std::fmt::Display for Difference {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "{}: row {} {}", self.table, self.key, self.problem)
+        match self.key.as_str() {
+            "" => write!(formatter, "{}: {}", self.table, self.problem),
+            key => write!(formatter, "{}: row {key} {}", self.table, self.problem),
+        }
     }
 }
 
 /// The answer of [`verify`].
 #[derive(Default, Serialize)]
 pub struct Verification {
-    /// The tables that were compared.
+    /// The streamed tables that were compared.
     pub tables: u64,
     /// The number of rows in the compared tables at the source.
     pub rows: u64,
-    /// The tables that were not compared, because they are copied at the cutover.
+    /// The tables and large objects that were compared as a whole, because they are copied while writes pause.
     pub unstreamed: Vec<String>,
+    /// Those of them, and the materialized views, that lack changes which the cutover or the rollback will bring.
+    pub outdated: Vec<String>,
     /// Some rows of each table that differs.
     pub differences: Vec<Difference>,
 }
@@ -64,7 +68,7 @@ impl Verification {
     }
 }
 
-/// Compares all streamed tables, before the cutover or during reverse replication.
+/// Compares all tables, materialized views and large objects, before the cutover or during reverse replication.
 pub fn verify(context: &Context) -> Result<Verification> {
     Registry::open(context)?.locked()?.load()?.run(&[Step::Following, Step::CutOver], |state| {
         let publisher = state.publisher()?;
@@ -77,11 +81,9 @@ pub fn verify(context: &Context) -> Result<Verification> {
         let layout = import.shared_layout(publisher)?;
         let streamed = import.stream(publisher).tables()?;
         let mut verification = import.compare(publisher, &streamed)?;
-        verification.unstreamed =
-            layout.tables().map(|(name, _)| name.clone()).filter(|name| !streamed.contains(name)).collect();
-        if !import.state.plan.skips_large_objects && import.stream(publisher).from.exists(LARGE_OBJECTS)? {
-            verification.unstreamed.push(large_objects::LABEL.to_owned());
-        }
+        import.compare_copies(publisher, &layout, &streamed, &mut verification)?;
+        let views = import.compare_views(publisher, &BTreeSet::new())?;
+        verification.outdated.extend(views.unequal.iter().map(|view| view.label().to_owned()));
         import.state.update(match verification.differences.is_empty() {
             true => "verified_at = now()",
             false => "verified_at = NULL, error = 'the verification has found differences'",
@@ -91,6 +93,13 @@ pub fn verify(context: &Context) -> Result<Verification> {
 }
 
 impl Import<'_> {
+    /// Compares the materialized views whose labels are not `accepted`.
+    pub(super) fn compare_views(&mut self, publisher: Side, accepted: &BTreeSet<String>) -> Result<views::Comparison> {
+        let Self { source, target, state, .. } = self;
+        let (from, to) = if publisher == Side::Source { (source, target) } else { (target, source) };
+        views::compare(from, to, &state.plan, accepted)
+    }
+
     /// Compares some streamed tables while `publisher` is written to, and stores the results as evidence.
     pub(super) fn compare(&mut self, publisher: Side, tables: &BTreeSet<String>) -> Result<Verification> {
         let estimated_rows = self.state.estimated_rows;
@@ -132,8 +141,8 @@ impl Import<'_> {
         Ok(Verification {
             tables: outcomes.len() as u64,
             rows: outcomes.values().map(|outcome| outcome.rows).sum(),
-            unstreamed: Vec::new(),
             differences: outcomes.into_values().flat_map(|outcome| outcome.differences).collect(),
+            ..Verification::default()
         })
     }
 }
@@ -154,8 +163,7 @@ pub(super) fn compare_tables(
     estimated_rows: u64,
 ) -> Result<BTreeMap<String, Outcome>> {
     stream.context.say(format!("comparing the rows of {} tables", tables.len()));
-    let has_utf8 = "SELECT 1 WHERE getdatabaseencoding() IN ('UTF8', 'SQL_ASCII')";
-    let is_utf8 = stream.from.exists(has_utf8)? && stream.to.exists(has_utf8)?;
+    let is_utf8 = share_utf8(stream.from, stream.to)?;
     let source = if snapshots.from.side == Side::Source { &mut snapshots.from } else { &mut snapshots.to };
     let queries = &Queries::prepare(source, &[])?;
     let mut meter = Meter::new(progress::rows);
@@ -211,19 +219,12 @@ impl Comparison<'_> {
         })
     }
 
-    fn hash(&self, columns: &str) -> String {
-        match self.is_utf8 {
-            true => format!("hashtextextended(ROW({columns})::text COLLATE \"C\", 0)"),
-            false => format!("('x' || left(md5(convert_to(ROW({columns})::text, 'UTF8')), 16))::bit(64)::int8"),
-        }
-    }
-
     fn compare(&mut self, name: &str, table: &Relation) -> Result<Outcome> {
         let columns = table.list(|_| true);
         let key = table.list(|column| column.is_key);
         let key = if key.is_empty() { &columns } else { &key };
-        let sums = format!("count(*), sum({})", self.hash(&columns));
-        let key_hash = self.hash(key);
+        let sums = format!("count(*), sum({})", row_hash(&columns, self.is_utf8));
+        let key_hash = row_hash(key, self.is_utf8);
         let totals = self.groups(name, 3, &format!("SELECT 0, {sums} FROM ONLY {name}"))?;
         let count = |side: &Groups| side.get(&0).map_or(Ok(0), |row| row.parse::<u64>(1));
         let mut outcome = Outcome { rows: count(&totals[0])?, differences: Vec::new() };

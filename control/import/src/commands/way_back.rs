@@ -23,7 +23,9 @@ pub fn unstream(context: &Context, names: &[String]) -> Result<BTreeSet<String>>
         let mut import = Import::connect(context, state)?;
         // An earlier command may have ended between its changes of the two sides.
         refresh(&mut import.stream(publisher))?;
-        let tables = import.resolve(publisher, names)?;
+        let streamed = import.stream(publisher).tables()?;
+        let refusal = "is not a streamed table; other tables are copied while writes pause";
+        let tables = import.resolve(publisher, names, &streamed, refusal)?;
         let mut stream = import.stream(publisher);
         announce_copies(&stream, &tables)?;
         if stream.carries_ddl {

@@ -1,7 +1,7 @@
 //! The proof that each role gets the same session at the target: it can log in, and has the same powers and settings.
 //!
-//! The check, `status` and the cutover all use [`compare`]. The cutover refuses a difference before it pauses writes, unless the user
-//! accepts it by its label.
+//! The check, `status` and the cutover all use [`compare`]. Each difference is a [`Mismatch`], and so is every other loss that a cutover,
+//! a rollback or the end of a move would cause. These commands refuse it, unless the user accepts it by its label.
 
 mod logins;
 pub mod objects;
@@ -15,7 +15,7 @@ use alluvium_base::error::Result;
 use self::settings::Settings;
 use crate::server::Server;
 use crate::state::Plan;
-use crate::{Context, Finding, Level, failure, jobs};
+use crate::{Context, Finding, Level, failure, fence, jobs};
 
 /// The roles that can log in to the database. The superusers of a managed service do not count, because the customer cannot be one.
 const ROLES: &str = "SELECT rolname FROM pg_roles
@@ -28,7 +28,7 @@ const CONNECTED: &str = "SELECT usename FROM pg_stat_activity
         AND coalesce(backend_type, 'client backend') = 'client backend' AND application_name !~ '^(alluvium|pg_dump$)'
         AND pid NOT IN (SELECT active_pid FROM pg_replication_slots WHERE active_pid IS NOT NULL)";
 
-/// A way in which a session at the target differs from one at the source.
+/// A way in which the application would find the two sides different.
 pub(crate) struct Mismatch {
     /// The label that `--accept` names.
     label: String,
@@ -47,6 +47,11 @@ enum Stops {
 }
 
 impl Mismatch {
+    /// Creates a mismatch that stops the command unless its label is accepted.
+    pub fn refusal(label: String, message: String) -> Self {
+        Self { label, message, stops: Stops::Cutover }
+    }
+
     /// Returns the finding for a mismatch that does not stop the command.
     pub fn warning(&self) -> Finding {
         Finding::new(Level::Warning, &self.label, &self.message)
@@ -62,8 +67,13 @@ impl Mismatch {
 
 /// Adds the roles that are connected to the source to those that have been seen there.
 pub(crate) fn note_connected_roles(source: &mut Server, plan: &mut Plan) -> Result<()> {
-    plan.connected_roles.extend(source.names(CONNECTED)?);
+    plan.connected_roles.extend(connected_roles(source)?);
     Ok(())
+}
+
+/// Returns the roles that have a session in the database, other than those of a move.
+pub(crate) fn connected_roles(server: &mut Server) -> Result<BTreeSet<String>> {
+    server.names(CONNECTED)
 }
 
 /// Compares the sessions of all roles that can log in at the source.
@@ -80,12 +90,18 @@ pub(crate) fn compare(
     let acting = &roles | &jobs::roles(source)?;
     mismatches.extend(powers::compare(source, target, &(&acting - &trusted))?);
     mismatches.extend(powers::surplus_roles(source, target, &trusted)?);
+    mismatches.extend(powers::abandoned_superusers(source, target, plan)?);
     mismatches.extend(powers::lent_rights(source, target, plan)?);
     mismatches.extend(Settings::read(source)?.compare(&Settings::read(target)?, &roles));
+    for (_, table) in fence::unguardable_tables(source)?.iter().filter(|(name, _)| !plan.left_out.contains(name)) {
+        let message = "the importing role cannot give the table a trigger, so later writes at the source would be lost; \
+                       grant it TRIGGER, or stop the services that write there";
+        mismatches.push(Mismatch::refusal(format!("WRITERS of {table}"), message.to_owned()));
+    }
     Ok(mismatches)
 }
 
-/// Fails if a mismatch stops the cutover and is not `accepted`. Returns the findings of the other mismatches.
+/// Fails if a mismatch stops the command and is not `accepted`. Returns the findings of the other mismatches.
 pub(crate) fn require_accepted(mismatches: &[Mismatch], accepted: &BTreeSet<String>) -> Result<Vec<Finding>> {
     let (refused, others): (Vec<_>, Vec<_>) =
         mismatches.iter().partition(|mismatch| mismatch.stops != Stops::Nothing && !accepted.contains(&mismatch.label));
@@ -95,16 +111,17 @@ pub(crate) fn require_accepted(mismatches: &[Mismatch], accepted: &BTreeSet<Stri
     let lines = Vec::from_iter(refused.iter().map(|mismatch| format!("{}: {}", mismatch.label, mismatch.message)));
     let options = Vec::from_iter(refused.iter().map(|mismatch| format!("--accept '{}'", mismatch.label)));
     Err(failure(format!(
-        "sessions at the target would differ from those at the source:\n  {}\nCorrect this, or add {}.",
+        "the two sides differ:\n  {}\nCorrect this, or add {}.",
         lines.join("\n  "),
         options.join(" ")
     )))
 }
 
-/// Fails if a label of `--accept` belongs to no mismatch.
-pub(crate) fn require_matched(mismatches: &[Mismatch], accepted: &BTreeSet<String>) -> Result<()> {
-    match accepted.iter().find(|label| !mismatches.iter().any(|mismatch| mismatch.label == **label)) {
-        Some(label) => Err(failure(format!("--accept names {label:?}, but no difference has this label"))),
-        None => Ok(()),
+/// Fails unless the labels of `--accept` are those of the mismatches that stop the command. Reports all mismatches otherwise.
+pub(crate) fn settle(context: &Context, mismatches: &[Mismatch], accepted: &BTreeSet<String>) -> Result<()> {
+    if let Some(label) = accepted.iter().find(|label| !mismatches.iter().any(|mismatch| mismatch.label == **label)) {
+        return Err(failure(format!("--accept names {label:?}, but no difference has this label")));
     }
+    require_accepted(mismatches, accepted)?.iter().for_each(|warning| context.say(warning.to_string()));
+    Ok(())
 }

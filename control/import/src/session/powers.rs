@@ -136,6 +136,26 @@ pub(super) fn surplus_roles(
     Ok(gains.into_iter().map(mismatch).collect())
 }
 
+/// Finds the roles that an aborted move has left at the target, and that can log in and act as a superuser only there. The source
+/// may have dropped or locked them since.
+pub(super) fn abandoned_superusers(source: &mut Server, target: &mut Server, plan: &Plan) -> Result<Vec<Mismatch>> {
+    let logins = "SELECT r.oid, r.rolname FROM pg_roles r WHERE r.rolcanlogin AND (r.rolvaliduntil IS NULL OR r.rolvaliduntil > now())
+        AND EXISTS (SELECT FROM pg_roles s WHERE s.rolsuper AND pg_has_role(r.oid, s.oid, 'MEMBER'))";
+    // The comparison of attributes reports the other roles that can log in at the source.
+    let known =
+        &source.names(&format!("SELECT rolname FROM ({logins}) logins UNION {ROLES}"))? | &plan.trusted_at_start;
+    let mut mismatches = Vec::new();
+    for row in target.rows(&format!("{logins} AND r.rolname <> session_user"))? {
+        let role: String = row.parse(1)?;
+        if plan.abandoned_roles.contains(&(row.parse(0)?, role.clone())) && !known.contains(&role) {
+            let message = "an aborted move has left the role at the target, and only there can it log in and act as a superuser; \
+                           drop it, or revoke its LOGIN";
+            mismatches.push(Mismatch::refusal(format!("POWERS of {role}"), message.to_owned()));
+        }
+    }
+    Ok(mismatches)
+}
+
 fn attributes(server: &mut Server) -> Result<BTreeMap<String, String>> {
     let rows = server.rows(&format!(
         "SELECT rolname, CASE WHEN rolsuper THEN 'SUPERUSER' ELSE coalesce((SELECT string_agg(word, ' ' ORDER BY word)

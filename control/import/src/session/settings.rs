@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlState};
 use alluvium_base::meaningful_settings::MEANINGFUL;
 
 use super::{Mismatch, Stops};
-use crate::server::{Server, text_array};
+use crate::server::{Server, Side, text_array};
 use crate::{Finding, Level, failure};
 
 /// The maximum number of roles that a message names.
@@ -25,7 +25,7 @@ const CONFIGURED: &str = "SELECT lower(name), name || ' = ' || reset_val || coal
 
 /// The initial values of the sessions in one database. The names of settings are in lower case.
 pub(crate) struct Settings {
-    /// The values of the meaningful settings in the server's configuration. A setting is absent if the server lacks it, or if another
+    /// The values of the meaningful and the custom settings in the server's configuration. A setting is absent if the server lacks it, or if another
     /// value hides it from this session.
     configured: BTreeMap<String, String>,
     /// The meaningful settings whose configured value the connecting role or its connection string hides.
@@ -62,7 +62,9 @@ pub(crate) fn is_same(name: &str, one: &str, other: &str) -> bool {
         match (name, lower.trim_start_matches("etc/")) {
             ("search_path", _) => search_path(value).join("\0"),
             ("timezone", "utc" | "gmt" | "uct") => "utc".to_owned(),
-            // The locale of the United States formats money, numbers and dates as the locale C does.
+            // The character set does not change the format.
+            ("lc_monetary", locale) if locale.split('.').next() == Some("en_us") => "en_us".to_owned(),
+            // The locale of the United States formats numbers and dates as the locale C does.
             ("lc_monetary" | "lc_numeric" | "lc_time", locale)
                 if matches!(locale.split('.').next(), Some("c" | "posix" | "en_us")) =>
             {
@@ -75,21 +77,56 @@ pub(crate) fn is_same(name: &str, one: &str, other: &str) -> bool {
     normal(one) == normal(other)
 }
 
+/// Returns the custom settings that the configuration may have. No catalog lists them, so these are the names that the configuration
+/// files have, if the role may read those, and the names that definitions mention.
+fn custom_names(server: &mut Server) -> Result<BTreeSet<String>> {
+    let mut names = server.names(include_str!("../sql/custom_settings.sql"))?;
+    let may_read_files = "SELECT 1 WHERE has_table_privilege('pg_file_settings', 'SELECT')
+        AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE')";
+    if !server.is_alluvium && server.exists(may_read_files)? {
+        names.extend(server.names("SELECT lower(name) FROM pg_file_settings WHERE name ~ '[.]'")?);
+    }
+    Ok(names)
+}
+
 impl Settings {
     pub fn read(server: &mut Server) -> Result<Self> {
         let mut stored = BTreeMap::<String, BTreeMap<Option<String>, String>>::new();
         for row in server.rows(STORED)? {
             stored.entry(row.parse(1)?).or_default().insert(row.optional(0)?.map(str::to_owned), row.parse(2)?);
         }
+        let known = server.names("SELECT lower(name) FROM pg_settings")?;
+        let mut settings = Self { configured: BTreeMap::new(), hidden: BTreeSet::new(), stored, known };
+        let mut names = BTreeSet::new();
+        // The target gets its custom settings from the source.
+        if server.side == Side::Source {
+            names = custom_names(server)?;
+            names.extend(settings.stored.keys().cloned());
+            names.retain(|name| name.contains('.') && !settings.reserves(name));
+        }
         let own_role = Some(server.value("SELECT session_user")?);
         let options = server.startup_options().to_lowercase().replace('-', "_");
         // The session's search path is that of its role, so every name is qualified.
-        let fresh = server.fresh_rows(&format!(
-            "SELECT name, pg_catalog.current_setting(name, true) FROM pg_catalog.unnest({}) name",
-            text_array(MEANINGFUL)
-        ))?;
-        let mut configured = BTreeMap::new();
-        let mut hidden = BTreeSet::new();
+        let read = |names: String| {
+            server.fresh_rows(&format!(
+                "SELECT name, pg_catalog.current_setting(name, true) FROM pg_catalog.unnest({names}) name"
+            ))
+        };
+        let fresh = match read(text_array(MEANINGFUL.iter().copied().chain(names.iter().map(String::as_str)))) {
+            // One of the names belongs to a library, which hides it from the role.
+            Err(error) if error.state() == SqlState::INSUFFICIENT_PRIVILEGE => {
+                let mut rows = read(text_array(MEANINGFUL))?;
+                for name in &names {
+                    match read(text_array([name])) {
+                        Err(error) if error.state() == SqlState::INSUFFICIENT_PRIVILEGE => {}
+                        outcome => rows.extend(outcome?),
+                    }
+                }
+                rows
+            }
+            outcome => outcome?,
+        };
+        let Self { configured, hidden, stored, .. } = &mut settings;
         for row in fresh {
             let name = row.text(0)?.to_lowercase();
             let has_value = |role: &Option<String>| stored.get(&name).is_some_and(|values| values.contains_key(role));
@@ -103,12 +140,20 @@ impl Settings {
                 configured.insert(name, value.to_owned());
             }
         }
-        Ok(Self { configured, hidden, stored, known: server.names("SELECT lower(name) FROM pg_settings")? })
+        Ok(settings)
     }
 
-    /// The meaningful settings that sessions get from the configuration, with their values.
-    pub fn configured(&self) -> &BTreeMap<String, String> {
-        &self.configured
+    /// Returns whether the prefix of a name belongs to the server or one of its libraries.
+    fn reserves(&self, name: &str) -> bool {
+        let prefix = name.split_inclusive('.').next().unwrap_or_default();
+        self.known.range(prefix.to_owned()..).next().is_some_and(|known| known.starts_with(prefix))
+    }
+
+    /// The settings that sessions get from the configuration and that `target` needs, with their values. A setting of a library that
+    /// the source has not loaded looks like a custom one.
+    pub fn configured<'a>(&'a self, target: &'a Settings) -> impl Iterator<Item = (&'a String, &'a String)> {
+        let is_meaningful = |name: &str| MEANINGFUL.iter().any(|known| known.eq_ignore_ascii_case(name));
+        self.configured.iter().filter(move |(name, _)| is_meaningful(name) || !target.reserves(name))
     }
 
     /// Returns the value with which a session of `role` begins, if that is known. `None` stands for a role without its own values.
@@ -122,7 +167,8 @@ impl Settings {
     pub(super) fn compare(&self, target: &Settings, roles: &BTreeSet<String>) -> Vec<Mismatch> {
         let is_custom = |name: &&String| *name == "role" || name.contains('.') && !self.known.contains(*name);
         let meaningful = MEANINGFUL.iter().map(|name| name.to_lowercase());
-        let names: BTreeSet<String> = meaningful.chain(self.stored.keys().filter(is_custom).cloned()).collect();
+        let mut names: BTreeSet<String> = meaningful.chain(self.stored.keys().filter(is_custom).cloned()).collect();
+        names.extend(self.configured(target).map(|(name, _)| name.clone()));
         let mut mismatches = Vec::new();
         for name in names {
             let label = format!("SETTING {name}");

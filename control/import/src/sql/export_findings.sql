@@ -1,4 +1,5 @@
 -- The findings that Alluvium's catalogs give for an export: level, object and message.
+-- The caller defines `skipped`, with the arrays `labels` and `schemas`.
 SELECT 'error', 'source', 'is a replica; name its primary' WHERE pg_is_in_recovery()
 UNION ALL SELECT 'error', 'source', 'has the schema alluvium_import of an import or another export; end that one first'
     FROM pg_namespace WHERE nspname = 'alluvium_import'
@@ -15,10 +16,11 @@ UNION ALL SELECT 'warning', 'PUBLICATION ' || pubname, 'is not exported' FROM pg
 UNION ALL SELECT 'warning', 'SUBSCRIPTION ' || subname, 'is not exported, and must be disabled before the cutover'
     FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()
 UNION ALL SELECT 'warning', 'slot ' || slot_name, 'is not exported' FROM pg_replication_slots WHERE database = current_database()
-UNION ALL SELECT 'warning', 'MATERIALIZED VIEW ' || oid::regclass, 'is computed once after the copy; refresh it after the cutover'
-    FROM pg_class WHERE relkind = 'm' AND relispopulated
-UNION ALL SELECT 'warning', 'TEXT SEARCH DICTIONARY ' || objoid::regdictionary::text,
-        'has a word list that the target keeps only as a comment, so searches will differ; install the list there as a file'
-    FROM pg_description WHERE classoid = 'pg_ts_dict'::regclass AND description LIKE '%alluvium_options: {%'
+UNION ALL SELECT 'unsupported', label,
+        'has a word list that the target keeps only as a comment, so searches will differ until you install the list there as a file'
+    FROM pg_description JOIN pg_ts_dict d ON d.oid = objoid JOIN pg_namespace n ON n.oid = dictnamespace,
+        format('TEXT SEARCH DICTIONARY %s.%s', nspname, dictname) label, skipped
+    WHERE classoid = 'pg_ts_dict'::regclass AND description LIKE '%alluvium_options: {%'
+        AND label <> ALL (labels) AND nspname::text <> ALL (schemas)
 UNION ALL SELECT 'warning', 'pg_cron', 'has jobs that are not exported; they stop at the cutover'
     FROM pg_extension WHERE extname = 'pg_cron'

@@ -17,8 +17,6 @@ UNION ALL SELECT 'error', name, format('must be readable by the importing role%s
     FROM imported r JOIN pg_class c ON c.oid = r.oid JOIN pg_namespace n ON n.oid = r.relnamespace
     WHERE NOT (has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(r.oid, 'SELECT')
         AND (r.relkind = 'S' OR has_table_privilege(r.oid, 'UPDATE, DELETE, TRUNCATE')))
-UNION ALL SELECT 'warning', name, 'cannot be given a trigger by the importing role, so its owner can still write to it after the cutover'
-    FROM imported WHERE relkind <> 'S' AND NOT has_table_privilege(oid, 'TRIGGER')
 UNION ALL SELECT 'error', name, 'has policies that may hide rows; give the importing role BYPASSRLS'
     FROM imported WHERE row_security_active(oid)
 UNION ALL SELECT 'error', format('TRIGGER %s %s', tgrelid::regclass, tgname),
@@ -42,8 +40,6 @@ UNION ALL SELECT 'warning', 'PUBLICATION ' || pubname, 'is not imported' FROM pg
 UNION ALL SELECT 'warning', 'SUBSCRIPTION ' || subname, 'is not imported, and must be disabled before the cutover'
     FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()
 UNION ALL SELECT 'warning', 'slot ' || slot_name, 'is not imported' FROM pg_replication_slots WHERE database = current_database()
-UNION ALL SELECT 'warning', 'MATERIALIZED VIEW ' || oid::regclass, 'is computed once after the copy; refresh it after the cutover'
-    FROM pg_class WHERE relkind = 'm' AND relispopulated
 UNION ALL SELECT 'unsupported', 'cron.job', 'cannot be read in full; give the importing role BYPASSRLS, and USAGE on the schema'
     FROM pg_extension, pg_class c WHERE extname = 'pg_cron' AND c.oid = ANY (extconfig) AND relname = 'job'
         AND (row_security_active(c.oid) OR NOT has_schema_privilege(relnamespace, 'USAGE'))

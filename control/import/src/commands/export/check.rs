@@ -5,7 +5,7 @@ use alluvium_base::error::Result;
 use super::trusted_definitions;
 use crate::commands::check::Check;
 use crate::fates::Fates;
-use crate::server::{Server, Side};
+use crate::server::{Server, Side, text_array};
 use crate::state::Registry;
 use crate::{Level, dump, failure};
 
@@ -23,13 +23,19 @@ impl Check<'_> {
             )));
         }
         self.plan.target_identity = Some(target.identity()?);
-        for row in self.source.rows(include_str!("../../sql/export_findings.sql"))? {
-            let level = if row.text(0)? == "warning" { Level::Warning } else { Level::Error };
-            self.add(level, row.text(1)?, row.text(2)?);
+        self.add_rows(&format!(
+            "WITH skipped (labels, schemas) AS (VALUES ({}, {}))\n{}",
+            text_array(&self.options.skipped),
+            text_array(&self.options.skipped_schemas),
+            include_str!("../../sql/export_findings.sql")
+        ))?;
+        let mut locale = self.database(target)? + ENCODING;
+        // The new database would otherwise get the provider of the server's template.
+        if !locale.contains(" LOCALE_PROVIDER ") {
+            locale += " LOCALE_PROVIDER libc";
         }
-        let locale = self.database(target)? + ENCODING;
         if let Some(options) = &mut self.plan.database_options {
-            options.push_str(ENCODING);
+            options.clone_from(&locale);
         }
         let scratch = format!("alluvium_check_{}", dump::hash(self.context.target.database()));
         let drop_scratch = format!("DROP DATABASE IF EXISTS {scratch} WITH (FORCE)");

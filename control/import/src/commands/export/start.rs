@@ -11,7 +11,7 @@ use crate::dump::{self, Definition};
 use crate::layout::SourceTable;
 use crate::progress::Meter;
 use crate::server::{PATIENCE, Side};
-use crate::{StartOptions, Step, failure, fence, now, schema, session, stream, transfer};
+use crate::{StartOptions, Step, failure, fence, now, schema, session, stream, transfer, views};
 
 /// The interval at which the initial copy is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -48,7 +48,6 @@ impl Import<'_> {
         fence::add_triggers(&mut self.target)?;
         if self.state.step == Step::Indexing {
             self.export_late_definitions(options)?;
-            self.copy_large_objects(Side::Source)?;
             self.state.enter(Step::Following)?;
         }
         self.context.say("catching up");
@@ -153,7 +152,8 @@ impl Import<'_> {
 
         context.say("analyzing tables, and computing materialized views");
         transfer::copy_sequences(&mut stream, &layout)?;
-        stream.to.run("ANALYZE")?;
-        schema::refresh_views(stream.from, stream.to)
+        self.make_first_copies(&layout)?;
+        self.target.run("ANALYZE")?;
+        views::populate(&mut self.source, &mut self.target, &self.state.plan)
     }
 }
