@@ -55,15 +55,13 @@ fn a_branch_admits_only_superusers_of_main_and_named_roles() {
 }
 
 #[test]
-fn a_trusted_client_needs_an_allowed_role_too() {
+fn the_owner_of_dev_may_be_any_role_of_a_branch() {
     let directory = tempfile::tempdir().unwrap();
     let program = Program::start(directory.path());
     let ctl = Ctl::of_dev(&program);
     let trial = ctl.run("branch create trial");
     at(&trial, "CREATE USER own");
     let own = ctl.run("branch connection-string trial --user own");
-    assert!(try_at(&own, "SELECT 1").is_err_and(|error| error.contains("is not allowed in branch")));
-    ctl.run("branch allow trial --user own");
     assert_eq!(at(&own, "SELECT session_user"), "own");
 }
 

@@ -114,7 +114,7 @@ async fn the_budget_of_a_branch_binds_its_superuser() {
     let directory = tempfile::tempdir().unwrap();
     let program = Program::start(directory.path());
     let ctl = Ctl::of_dev(&program);
-    let trial = ctl.run("branch create trial --all-roles --memory 16MiB --active 2 --cpu-weight 10");
+    let trial = ctl.run("branch create trial --memory 16MiB --active 2 --cpu-weight 10");
     let client = connect(&config(&trial)).await;
     let large = "SELECT cardinality(array_agg(repeat(g::text, 200))) FROM generate_series(1, 40000) g";
     assert_eq!(state(client.batch_execute(large).await), "53200");

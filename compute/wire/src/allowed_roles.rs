@@ -30,48 +30,37 @@ pub struct Naming {
     pub oids: BTreeSet<Oid>,
 }
 
-/// The role whose identity a client has proved.
-pub(crate) enum Proved<'a> {
-    /// The role of this server of `main`, which hosts the branch.
-    OfMain(&'a Server),
-    /// Any role of this server of `main` or of the branch, because the client is trusted.
-    Either(&'a Server),
-    /// The role of the branch, which has a port of its own.
-    Own,
-}
-
 /// Returns the OID of a role, and whether it is a superuser.
 fn role_of(server: &Server, user: &str) -> Result<Option<(Oid, bool)>> {
     Ok(server.catalogs.committed(POSTGRES_DATABASE_OID)?.role_by_name(user).map(|role| (role.oid, role.superuser)))
 }
 
-/// Fails with 28000 unless the server of a branch admits an authenticated client.
+/// Fails with 28000 unless the server of a branch admits an authenticated client. `main` is the server against which the client has
+/// authenticated, or `None` if the branch has a port of its own.
 pub(crate) async fn require_allowed(
     allowed: &dyn AllowedRoles,
     branch: &Server,
     user: &str,
-    proved: Proved<'_>,
+    main: Option<&Server>,
 ) -> Result<()> {
     let Some((own_oid, is_own_superuser)) = role_of(branch, user)? else {
         let message = format!("role \"{user}\" does not exist");
         return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message));
     };
-    let (in_main, is_own_role) = match proved {
-        Proved::OfMain(main) => (role_of(main, user)?, false),
-        Proved::Either(main) => (role_of(main, user)?, true),
-        Proved::Own => (None, true),
+    let (oid, is_superuser_of_main) = match main {
+        Some(main) => role_of(main, user)?.ok_or_else(|| allowed.refusal(user))?,
+        // The bootstrap role cannot be dropped or demoted, so it needs no look at `main`.
+        None => (own_oid, own_oid == BOOTSTRAP_ROLE_OID),
     };
-    // The bootstrap role cannot be dropped or demoted, so it needs no look at `main`.
-    if in_main.is_some_and(|(_, is_superuser)| is_superuser) || (is_own_role && own_oid == BOOTSTRAP_ROLE_OID) {
+    if is_superuser_of_main {
         return Ok(());
     }
     let Naming { includes_all, oids } = allowed.naming(user).await?;
     // "All roles" does not cover a role of `main` that has only taken the name of the branch's role.
-    let is_admitted = |oid: Oid| oids.contains(&oid) || (includes_all && oid == own_oid);
-    if in_main.is_some_and(|(oid, _)| is_admitted(oid)) || (is_own_role && is_admitted(own_oid)) {
+    if oids.contains(&oid) || (includes_all && oid == own_oid) {
         return Ok(());
     }
-    if matches!(proved, Proved::Own) && is_own_superuser && allowed.is_superuser_of_main(user, own_oid).await? {
+    if main.is_none() && is_own_superuser && allowed.is_superuser_of_main(user, oid).await? {
         return Ok(());
     }
     Err(allowed.refusal(user))

@@ -19,7 +19,7 @@ use super::Front;
 use super::admission::{self, Visit};
 use super::slots::Slots;
 use crate::access::Credential;
-use crate::allowed_roles::{Proved, require_allowed};
+use crate::allowed_roles::require_allowed;
 use crate::backend;
 use crate::branches::{self, Authority, Hosted, Logins, OtherBranches};
 use crate::gateway::attached::Attached;
@@ -162,13 +162,10 @@ impl Front {
             None => None,
         };
         let target = hosted.as_ref().map_or(&self.server, |hosted| &hosted.server);
-        let (allowed_roles, proved) = match &hosted {
-            Some(hosted) if is_checked_in_both => (&hosted.allowed_roles, Proved::OfMain(&self.server)),
-            Some(hosted) => (&hosted.allowed_roles, Proved::Either(&self.server)),
-            None => (&self.config.allowed_roles, Proved::Own),
-        };
-        if let Some(allowed_roles) = allowed_roles {
-            require_allowed(&**allowed_roles, target, &user, proved).await?;
+        let allowed_roles = hosted.as_ref().map_or(&self.config.allowed_roles, |hosted| &hosted.allowed_roles);
+        // An unrestricted client could log in as a superuser of `main`, and then take any role.
+        if let Some(allowed_roles) = allowed_roles.as_deref().filter(|_| !demand.is_unrestricted) {
+            require_allowed(allowed_roles, target, &user, others.map(|_| &*self.server)).await?;
         }
         let slots = self.take_slots(&branch, hosted.as_deref(), limit).await?;
         // The role may have been demoted since, or be a new one with the name of a dropped superuser.
