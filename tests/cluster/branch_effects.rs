@@ -16,7 +16,7 @@ fn a_branch_admits_only_superusers_of_main_and_named_roles() {
     let create = |role: &str| query(main, &format!("CREATE USER {role} PASSWORD '{PASSWORD}'"));
     let admitted = |branch: &str| {
         let is_admitted = |role: &&str| {
-            let url = format!("postgresql://pg_branch.{branch}.{role}:{PASSWORD}@{main}/postgres");
+            let url = format!("postgresql://pg_branch.{branch}.{role}@{main}/postgres");
             let advice = format!("`alluvium ctl branch allow {branch} --user {role}`");
             try_at(&url, "SELECT 1").inspect_err(|error| assert!(error.contains(&advice), "{error}")).is_ok()
         };

@@ -80,7 +80,7 @@ fn a_superuser_cannot_read_masked_values() {
     refused(&as_guest(&main), "SELECT 1", "password authentication failed");
     assert_eq!(at(&guest, "SELECT rolname FROM pg_authid WHERE rolpassword IS NOT NULL"), "guest");
     assert_eq!(at(&guest, "SELECT datname FROM pg_database ORDER BY 1"), "postgres\ntemplate1");
-    refused(&format!("{guest}?dbname=template1"), "TABLE t", "does not exist");
+    refused(&format!("{guest}&dbname=template1"), "TABLE t", "does not exist");
     assert_eq!(at(&guest, "SELECT DISTINCT name FROM reader"), "masked");
     let dump = client_program("pg_dump", program.address).arg(&guest).output().unwrap();
     assert!(!succeeded("pg_dump", dump).contains("secret"));
