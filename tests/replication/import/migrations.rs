@@ -9,6 +9,7 @@ use crate::harness::{config, connect};
 use crate::replication::{run, wait_for_rows};
 
 const TABLES: &str = "DELETE FROM customers WHERE id > 5;
+    REFRESH MATERIALIZED VIEW total; REFRESH MATERIALIZED VIEW doubled;
     SET ROLE shop; CREATE TABLE prices (id int PRIMARY KEY, price bigint);
     INSERT INTO prices SELECT n, n FROM generate_series(1, 20) n; CREATE TABLE staging (id int PRIMARY KEY)";
 /// This changes every row, and no definition.
