@@ -173,7 +173,7 @@ fn a_hosted_branch_has_its_own_parked_sessions() {
     let mut site = Site::start(2, "--park-after 0");
     site.connect_directly().text("CREATE ROLE clerk LOGIN");
     let mut of_main = log_in(site.writes, CLERK);
-    site.ctl("branch create trial");
+    site.ctl("branch create trial --user clerk");
     let on_trial = |user: &str| format!("user\0{user}\0options\0-c alluvium.branch=trial\0");
     let mut of_trial = log_in(site.writes, &on_trial("clerk"));
     site.crash();

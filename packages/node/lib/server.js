@@ -143,4 +143,4 @@ class Server {
   }
 }
 
-module.exports = { start };
+module.exports = { branchUrl, start };
