@@ -127,6 +127,8 @@ impl Server {
         if is_alluvium {
             // An imported event trigger that is enabled as ALWAYS would run its function as the importing role.
             server.run("SET event_triggers = off")?;
+            // A statement that the command has given up must neither keep its locks nor take effect later.
+            server.run("SET client_connection_check_interval = 250")?;
         }
         // Each side has a fence of its own.
         server.run("SET alluvium.publish_ddl = off")?;
