@@ -8,9 +8,9 @@ use std::sync::Arc;
 use alluvium_protocol::client::{Client, ConnectionString};
 
 use super::{Files, check, told};
-use crate::harness::Program;
 use crate::harness::postgres::Postgres;
 use crate::harness::tools::{POSTGRES_PROGRAMS, succeeded};
+use crate::harness::{Program, wait_for};
 
 const IS_ENCRYPTED: &str = "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
 const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
@@ -34,6 +34,18 @@ fn make(files: &Files, name: &str, issuer: &str, key: &str, common_name: &str, m
 
 fn read(files: &Files, name: &str, extension: &str) -> String {
     std::fs::read_to_string(files.path(&format!("{name}.{extension}"))).expect("it has been made")
+}
+
+/// Makes PostgreSQL show the certificate `server`.
+fn install_certificate(postgres: &Postgres, files: &Files) {
+    postgres.write_file("server.crt", &read(files, "server", "crt"));
+    postgres.write_file("server.key", &read(files, "server", "key"));
+    postgres.write_file("postgresql.auto.conf", "ssl = on\n");
+    // A new session inherits the time from the server process, which accepts no client while it reloads.
+    let loaded = || told(postgres.address, "", &["SELECT pg_conf_load_time()"]);
+    let before = loaded();
+    told(postgres.address, "", &["SELECT pg_reload_conf()"]);
+    wait_for("the new certificate", || loaded() != before);
 }
 
 /// The outcomes of libpq, of our client and of the client of `bench`: `t` with TLS, `f` without, and `-` for a failure.
@@ -68,7 +80,7 @@ fn each_ssl_mode_connects_and_encrypts_when_libpq_does() {
     ] {
         make(&files, name, issuer, key, name, more);
     }
-    let mut postgres = Postgres::start();
+    let postgres = Postgres::start();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let names = |names: &str| format!("-addext subjectAltName={names}");
     // The last column has the outcomes of verify-ca, and of verify-full for db.shop.test and for 127.0.0.1.
@@ -89,10 +101,7 @@ fn each_ssl_mode_connects_and_encrypts_when_libpq_does() {
         ("plain", "root", P256, "db.shop.test", "", "---"),
     ] {
         make(&files, "server", issuer, key, common_name, more);
-        postgres.write_file("server.crt", &read(&files, "server", "crt"));
-        postgres.write_file("server.key", &read(&files, "server", "key"));
-        postgres.write_file("postgresql.auto.conf", "ssl = on\n");
-        postgres.restart();
+        install_certificate(&postgres, &files);
         let compare = |mode: &str, root: &str, host: &str| {
             let options = format!("sslmode={mode} sslrootcert={}.crt host={host}", files.path(root));
             let [of_libpq, own, of_bench] = outcomes(&runtime, postgres.address, &options);
@@ -108,9 +117,7 @@ fn each_ssl_mode_connects_and_encrypts_when_libpq_does() {
 
     // libpq can use this key, so our clients must not go on in plain text.
     make(&files, "server", "root", "ed448", "server", "");
-    postgres.write_file("server.crt", &read(&files, "server", "crt"));
-    postgres.write_file("server.key", &read(&files, "server", "key"));
-    postgres.restart();
+    install_certificate(&postgres, &files);
     assert_eq!(outcomes(&runtime, postgres.address, "sslmode=prefer host=other"), ["t", "-", "-"]);
 }
 

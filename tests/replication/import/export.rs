@@ -52,8 +52,9 @@ fn the_subscription_of_an_export_reads_the_branch_of_its_user_name() {
     let export = Move::in_direction("export", "pg_branch.trial.postgres", "app");
     let api = Api { address: export._servers.1.address_of("watch"), token: "" };
     assert_eq!(api.call("POST", "/v1/clusters/dev/branches?branchId=trial", "").0, 200);
-    run(export.source, "DELETE FROM customers WHERE id > 5");
-    export.ctl(&START);
+    run(export.source, "DELETE FROM customers WHERE id > 5; ALTER ROLE postgres PASSWORD 'reader'");
+    // The export's own role exists only in the branch, so PostgreSQL logs in with a role and a password of `main`.
+    export.ctl(&[&START[..], &["--source-route", "user=pg_branch.trial.postgres password=reader"]].concat());
     export.ctl(&["verify"]);
     assert_eq!(run(export.source, LEFTOVERS), "");
 }
