@@ -115,7 +115,10 @@ impl Http {
         }
         let response = http::send(request, MAX_RESPONSE_BYTES).await;
         match response.map_err(|error| command_error!("no response from {}: {error}; check --api", self.url))? {
-            (StatusCode::UNAUTHORIZED, _) if self.token_file.is_none() => {
+            // A server that has no tokens names the option that it lacks, which is the better advice.
+            (StatusCode::UNAUTHORIZED, body)
+                if self.token_file.is_none() && !String::from_utf8_lossy(&body).contains("--tokens") =>
+            {
                 Err(command_error!("this server needs a token: pass --token-file"))
             }
             response => Ok(response),
