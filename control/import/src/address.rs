@@ -76,6 +76,16 @@ impl Address {
     pub(crate) fn for_client(&self) -> Result<ConnectionString> {
         self.0.clone().with_local_files()
     }
+
+    /// The text for a subscription in Alluvium. The target stores it, so it has the user's key only if the address names that.
+    pub(crate) fn for_subscription(&self) -> Result<String> {
+        let mut string = self.for_client()?;
+        if self.get("sslcert").is_none() {
+            string.set("sslcert", "");
+            string.set("sslkey", "");
+        }
+        Ok(string.reveal())
+    }
 }
 
 /// Splits the user name `pg_branch.BRANCH.ROLE` before its role. Any other user name is a role as a whole.

@@ -72,7 +72,7 @@ impl StartOptions {
 
     /// The connection string of the target's subscription.
     pub(super) fn connection(&self, context: &Context) -> Result<String> {
-        Ok(context.source.routed(&self.source_route)?.for_client()?.reveal())
+        context.source.routed(&self.source_route)?.for_subscription()
     }
 }
 
