@@ -79,7 +79,11 @@ pub fn load_tpch(url: &str, scale: f64) -> LocalBoxFuture<'_, Result<(), Benchma
 
 /// The message of a server or connection error.
 fn told(error: &tokio_postgres::Error) -> String {
-    error.as_db_error().map_or_else(|| error.to_string(), |error| error.to_string())
+    match (error.as_db_error(), std::error::Error::source(error)) {
+        (Some(error), _) => error.to_string(),
+        (None, Some(cause)) => format!("{error}: {cause}"),
+        (None, None) => error.to_string(),
+    }
 }
 
 async fn is_there(client: &Client, table: &str) -> Result<bool, BenchmarkError> {
