@@ -21,6 +21,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder, ListArray, Recor
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit, TimestampMicrosecondType};
 use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
@@ -57,12 +58,14 @@ impl File {
         let fields = columns.iter().zip(&types).map(|(column, of)| Field::new(&column.name, type_in_file(*of), true));
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
         let properties = WriterProperties::builder()
-            .set_compression(Compression::LZ4_RAW)
+            .set_compression(Compression::SNAPPY)
             .set_max_row_group_row_count(Some(GROUP_ROWS))
             .set_created_by(concat!("Alluvium ", env!("CARGO_PKG_VERSION")).to_owned())
             .set_key_value_metadata(Some(vec![KeyValue::new(LSN_KEY.to_owned(), lsn.to_string())]))
             .build();
-        let writer = ArrowWriter::try_new(Vec::new(), schema.clone(), Some(properties)).map_err(failed)?;
+        // Arrow's own schema would declare the engine's string views, on which pandas and pyarrow fail.
+        let options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
+        let writer = ArrowWriter::try_new_with_options(Vec::new(), schema.clone(), options).map_err(failed)?;
         let names = columns.iter().map(|column| column.name.clone()).collect();
         Ok(File { columns: types.iter().map(|of| Column::new(*of)).collect(), names, types, schema, writer, rows: 0 })
     }

@@ -349,7 +349,11 @@ impl Sink {
         self.line_number += 1;
         match std::mem::take(&mut self.header) {
             Header::None => self.ended = line == b"\\." && self.parser.options.format == CopyFormat::Text,
-            Header::Names => return Ok(false),
+            // A small compressed file may have no line break. It must not pass for a header without rows.
+            Header::Names => {
+                super::utf8(line).map_err(|error| with_context(error, self.place()))?;
+                return Ok(false);
+            }
             Header::Match => {
                 self.parser.match_header(line).map_err(|error| self.in_line(error.into(), line))?;
                 return Ok(false);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | strings | any type, by its input function |
 //! | bytes | bytea; uuid, if they are 16; otherwise as strings |
+//! | floating-point numbers | numeric, by their shortest exact text; otherwise as other primitive types |
 //! | other primitive types | any type with an assignment cast from their counterpart; json and jsonb |
 //! | lists | arrays, with a dimension for each level; json and jsonb |
 //! | structs and maps | json and jsonb |
@@ -108,7 +109,13 @@ pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, 
         Shape::Leaf(leaf) if !is_json(to) => {
             let from = counterpart(*leaf, to);
             let value = primitive(*leaf, array, row, from)?;
-            if from == to { Ok(value) } else { cast(&value, from, to, false, eval) }
+            match value {
+                _ if from == to => Ok(value),
+                // The cast keeps only 6 or 15 digits, which would lose the cents of 12345.67.
+                Datum::Float4(float) if is(to, BaseType::Numeric) => text::parse(&float.to_string(), to, eval),
+                Datum::Float8(float) if is(to, BaseType::Numeric) => text::parse(&float.to_string(), to, eval),
+                _ => cast(&value, from, to, false, eval),
+            }
         }
         _ if let Some((element, item, levels)) = elements_of(shape, to) => {
             let mut lengths = Vec::with_capacity(levels);

@@ -39,11 +39,22 @@ fn compile(pattern: &str) -> Result<Option<(&str, Pattern)>> {
     Ok(Some((pattern[..wildcard].rsplit_once('/').map_or("", |(below, _)| below), glob)))
 }
 
+/// Whether a pattern matches a key. Spark and Hadoop keep markers and unfinished parts under names that begin with `_`, so a part of the
+/// key may begin with that only if a part of the pattern spells it so. A partition such as `_day=1` is no such name.
+fn is_match(glob: &Pattern, key: &str) -> bool {
+    let is_spelled = |part: &str| {
+        let mut spelled = glob.as_str().split('/').filter(|written| written.starts_with('_'));
+        spelled.any(|written| Pattern::new(written).is_ok_and(|written| written.matches(part)))
+    };
+    let mut hidden = key.split('/').filter(|part| part.starts_with('_') && !part.contains('='));
+    glob.matches_with(key, OPTIONS) && hidden.all(is_spelled)
+}
+
 /// The objects that match, ordered by name. 58P01 if there is none.
 pub(super) async fn find(store: &ObjectStore, pattern: &str) -> Result<Vec<ForeignObject>> {
     let found = match compile(pattern)? {
         None => store.find(pattern).await.map(|object| vec![object]),
-        Some((below, glob)) => store.find_all(below, &|key| glob.matches_with(key, OPTIONS), MAX_FILES + 1).await,
+        Some((below, glob)) => store.find_all(below, &|key| is_match(&glob, key), MAX_FILES + 1).await,
     };
     match found {
         Ok(found) if found.len() > MAX_FILES => Err(SqlError::new(
@@ -97,9 +108,7 @@ impl Listing for Matches {
             && let Some(found) = self.workers.pool.wait(&self.interrupt, self.listed.next())?
         {
             match found {
-                Ok(object) if self.glob.as_ref().is_none_or(|glob| glob.matches_with(object.key(), OPTIONS)) => {
-                    batch.push(object)
-                }
+                Ok(object) if self.glob.as_ref().is_none_or(|glob| is_match(glob, object.key())) => batch.push(object),
                 Ok(_) | Err(ObjectError::NotFound { .. }) => {}
                 Err(error) => return Err(failed(error)),
             }

@@ -48,6 +48,7 @@ const PIECE_BYTES: usize = 128 << 10;
 const LARGE_PIECE_BYTES: usize = 2 << 20;
 /// Bytes that one request reads of a file in the text, csv or binary format.
 const WINDOW_BYTES: u64 = 4 << 20;
+const BYTE_ORDER_MARK: &[u8] = "\u{FEFF}".as_bytes();
 
 /// A batch of data that a reader thread passes from an input file to COPY.
 enum Piece {
@@ -167,7 +168,9 @@ fn read_stream(object: &Arc<Object>, parser: &Arc<LineParser>, queue: &Queue) ->
             queue.push(length, 0, || Piece::Binary(bytes))?;
             continue;
         }
-        let mut block = splitter.split(&bytes, at == object.bytes());
+        // Excel and many Windows programs begin a file with this mark, which would otherwise become a part of the first value.
+        let text = bytes.strip_prefix(BYTE_ORDER_MARK).filter(|_| at == length).unwrap_or(&bytes);
+        let mut block = splitter.split(text, at == object.bytes());
         let parser = parser.clone();
         queue.push(length, block.held_bytes(), move || {
             parser.parse_ahead(&mut block);

@@ -54,6 +54,18 @@ pub(super) fn as_bytes(of: &TypePtr) -> parquet::errors::Result<TypePtr> {
     bytes.with_repetition(info.repetition()).build().map(Arc::new)
 }
 
+/// Fails with 0A000 if a column has a logical type whose meaning is not implemented. Its physical parts would be wrong values.
+pub(super) fn refuse_unknown_meaning(of: &Type) -> Result<()> {
+    let name = match of.get_basic_info().logical_type_ref() {
+        Some(LogicalType::Variant(_)) => "VARIANT".to_owned(),
+        Some(LogicalType::File) => "FILE".to_owned(),
+        Some(LogicalType::_Unknown { field_id }) => format!("number {field_id}"),
+        _ if of.is_group() => return of.get_fields().iter().try_for_each(|field| refuse_unknown_meaning(field)),
+        _ => return Ok(()),
+    };
+    Err(SqlError::unsupported(format!("the Parquet type {name} of column \"{}\"", of.name())))
+}
+
 /// Appends the types of the primitive columns within a type, in the order of the file.
 pub(super) fn leaf_types(of: &DataType, leaves: &mut Vec<DataType>) {
     match of {

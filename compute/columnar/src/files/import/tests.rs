@@ -83,6 +83,33 @@ fn integers(values: &[i64]) -> ArrayRef {
 }
 
 #[test]
+fn files_as_tools_save_them_give_their_rows_or_an_error() {
+    let mut bed = Bed::new("CREATE TABLE t (a text); CREATE TABLE prices (price numeric(12, 2))");
+    bed.put("small.csv.gz", b"\x1f\x8b\x08\x01");
+    let error = try_run(&mut bed.session, "COPY t FROM 'store://small.csv.gz' (FORMAT csv, HEADER)").unwrap_err();
+    assert_eq!(error.code(), "22021");
+
+    bed.put("job/part", "\u{FEFF}one\n");
+    bed.put("job/_day=1/part", "two\n");
+    bed.put("job/_temporary/part", "unfinished\n");
+    bed.put("job/_SUCCESS", "marker\n");
+    bed.run("COPY t FROM 'store://job/**/*' (FORMAT csv); COPY t FROM 'store://job/_S*' (FORMAT csv)");
+    assert_eq!(bed.run("SELECT a FROM t ORDER BY a"), ["marker", "one", "two"]);
+
+    bed.put("prices", parquet_of(vec![("price", Arc::new(arrow::array::Float32Array::from(vec![12345.67])))]));
+    bed.run("COPY prices FROM 'store://prices' (FORMAT parquet)");
+    assert_eq!(bed.run("TABLE prices"), ["12345.67"]);
+
+    bed.run("COPY t TO 'store://out.parquet' (FORMAT parquet)");
+    let exported = block_on(bed.objects.get("exports/out.parquet")).unwrap();
+    assert!(!exported.windows(12).any(|bytes| bytes == b"ARROW:schema"));
+
+    let schema = "message m { optional group a (VARIANT) { required binary metadata; required binary value; } }";
+    let schema = parquet::schema::parser::parse_message_type(schema).unwrap();
+    assert_eq!(shape::refuse_unknown_meaning(&schema).unwrap_err().code(), "0A000");
+}
+
+#[test]
 fn files_of_other_programs_keep_their_values() {
     let mut bed = Bed::new("CREATE TYPE mood AS ENUM ('sad', 'glad'); SET timezone = 'Europe/London'");
     bed.put("pyarrow", include_bytes!("fixtures/pyarrow.parquet"));

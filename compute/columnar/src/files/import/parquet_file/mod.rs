@@ -39,7 +39,7 @@ use self::group::Group;
 use super::Queue;
 use super::convert::{is_convertible, type_name, value};
 use super::download::Object;
-use super::shape::{Shape, as_bytes};
+use super::shape::{Shape, as_bytes, refuse_unknown_meaning};
 
 fn beyond_limit(message: String) -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
@@ -117,6 +117,7 @@ impl Source {
     /// Maps a COPY column to the top-level Parquet field `root`. `declared` has a type for each primitive column of
     /// `file`.
     fn new(column: &FieldColumn, root: usize, file: &SchemaDescriptor, declared: &[DataType]) -> Result<Source> {
+        refuse_unknown_meaning(&file.root_schema().get_fields()[root])?;
         let field = guarded(|| as_bytes(&file.root_schema().get_fields()[root]))?;
         let alone = guarded(|| Type::group_type_builder("").with_fields(vec![field]).build())?;
         let schema = Arc::new(SchemaDescriptor::new(Arc::new(alone)));
