@@ -155,7 +155,7 @@ async fn serve(command: BenchCommand) -> Result<(), CommandError> {
             Some(command.benchmark().run(url).await?)
         }
         Some(file) => {
-            let text = std::fs::read_to_string(file).context(file)?;
+            let text = alluvium_base::text_file::read(file).context(file)?;
             let read: Report =
                 serde_json::from_str(&text).with_context(|| format!("{file} is not a benchmark report"))?;
             Some(read)

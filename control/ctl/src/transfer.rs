@@ -215,7 +215,7 @@ fn address(
             "other users could see the password in --{option}: put the string into {variable}, or use --{option}-password-file"
         )),
         (None, Some(file)) => {
-            let password = std::fs::read_to_string(file).context(file.display())?;
+            let password = alluvium_base::text_file::read(file).context(file.display())?;
             Ok(address.with("password", password.trim_end_matches(['\r', '\n'])))
         }
         _ => Ok(address),

@@ -51,7 +51,7 @@ pub fn follow(
     Ok(())
 }
 
-/// The bytes of a file that an option names.
+/// The text, in UTF-8, of a file that an option names.
 pub fn read(path: &Path) -> Result<Vec<u8>, CommandError> {
-    std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+    crate::tokens::read(path).map(String::into_bytes)
 }

@@ -38,7 +38,7 @@ pub fn fingerprint(token: &str) -> String {
 
 /// The text of a file of tokens.
 pub fn read(path: &Path) -> Result<String, CommandError> {
-    std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+    alluvium_base::text_file::read(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
 /// The tokens of a `--cluster-token-file`. Unless it begins with the marker, the whole text is one token.

@@ -42,7 +42,7 @@ impl ConnectionString {
                 keyword == "sslkey" || (keyword == "sslrootcert" && mode.starts_with("verify") && given.is_some());
             let path =
                 given.map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".postgresql").join(default)));
-            let text = match path.filter(|_| is_used).map(std::fs::read_to_string).transpose() {
+            let text = match path.filter(|_| is_used).map(alluvium_base::text_file::read).transpose() {
                 Ok(Some(text)) if !text.contains("-----BEGIN ") => {
                     return Err(failure(format_args!("the file for {keyword} is not in PEM format")));
                 }

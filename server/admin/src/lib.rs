@@ -74,8 +74,8 @@ fn derived_token(token: &str) -> String {
 pub fn read_tokens(path: &Path) -> Result<Access, CommandError> {
     let shown = path.display().to_string();
     let parse = move |text: &str| Access::parse(text).context(&shown);
-    let text =
-        std::fs::read_to_string(path).with_context(|| format!("cannot read the tokens in {}", path.display()))?;
+    let text = alluvium_base::text_file::read(path)
+        .with_context(|| format!("cannot read the tokens in {}", path.display()))?;
     let (changes, current) = watch::channel(parse(&text)?);
     tokens::follow(path.to_owned(), "api", move |text| parse(text).map(|access| drop(changes.send_replace(access))));
     Ok(Access::Current(CurrentAccess(Arc::new(move || current.borrow().clone()))))

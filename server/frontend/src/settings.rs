@@ -68,7 +68,7 @@ impl FrontSettings {
     /// Returns the initial password of the role `postgres`.
     pub(crate) fn initial_password(&self) -> Result<Option<String>, CommandError> {
         let password = match &self.initial_password_file {
-            Some(path) => std::fs::read_to_string(path)
+            Some(path) => alluvium_base::text_file::read(path)
                 .map(|text| text.trim_end_matches(['\r', '\n']).to_owned())
                 .with_context(|| format!("cannot read the password in {}", path.display()))?,
             None => match std::env::var("ALLUVIUM_INITIAL_PASSWORD") {

@@ -49,6 +49,7 @@ pub mod striped;
 pub mod supervision;
 pub mod system;
 pub mod testing;
+pub mod text_file;
 pub mod thread;
 pub mod tree_counters;
 pub mod usage;

@@ -62,7 +62,10 @@ pub(super) fn text_value(option: &Definition) -> Result<String> {
     match &option.value {
         Some(DefinitionValue::Name(name)) => Ok(name.name.dotted()),
         Some(DefinitionValue::Operator(name)) => Ok(name.0.dotted()),
-        Some(DefinitionValue::Literal(value)) => Ok(super::tables::options::literal_text(value)),
+        // A word list is usually the content of a file. Its byte order mark would become a part of the first word.
+        Some(DefinitionValue::Literal(value)) => {
+            Ok(super::tables::options::literal_text(value).trim_start_matches('\u{FEFF}').to_owned())
+        }
         None => Err(syntax_error(format!("{} requires a parameter", option.name.name))),
     }
 }

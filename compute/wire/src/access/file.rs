@@ -1,10 +1,10 @@
 //! The file of access rules, and the rules in force.
 
-use std::io::Read;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::text_file;
 use alluvium_session::AccessFile;
 use alluvium_types::functions::system::access::RuleEntry;
 use parking_lot::Mutex;
@@ -39,12 +39,8 @@ impl RulesFile {
     }
 
     fn read(&self) -> Result<String> {
-        let mut text = String::new();
         let file = std::fs::File::open(&self.path).map_err(|error| self.error(error))?;
-        match file.take(MAX_FILE_BYTES as u64 + 1).read_to_string(&mut text).map_err(|error| self.error(error))? {
-            0..=MAX_FILE_BYTES => Ok(text),
-            _ => Err(self.error(format!("the file has more than {MAX_FILE_BYTES} bytes"))),
-        }
+        text_file::read_within(file, MAX_FILE_BYTES as u64).map_err(|error| self.error(error))
     }
 }
 

@@ -40,7 +40,7 @@ impl MaskArguments {
         let mut scripts = BTreeMap::new();
         for option in &self.script {
             let (database, file) = option.split_once('=').unwrap_or(("postgres", option));
-            if scripts.insert(database.to_owned(), std::fs::read_to_string(file).context(file)?).is_some() {
+            if scripts.insert(database.to_owned(), alluvium_base::text_file::read(file).context(file)?).is_some() {
                 return Err(command_error!("database {database:?} has more than one --script"));
             }
         }

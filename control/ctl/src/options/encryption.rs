@@ -61,9 +61,7 @@ fn random(bytes: &mut [u8]) {
 }
 
 fn read_bounded(source: impl Read) -> std::io::Result<String> {
-    let text = std::io::read_to_string(source.take(MAX_TEXT_BYTES + 1))?;
-    let is_short = text.len() as u64 <= MAX_TEXT_BYTES;
-    if is_short { Ok(text) } else { Err(std::io::Error::other(format!("it exceeds {MAX_TEXT_BYTES} bytes"))) }
+    alluvium_base::text_file::read_within(source, MAX_TEXT_BYTES)
 }
 
 fn read_file(path: &str) -> Result<String, CommandError> {

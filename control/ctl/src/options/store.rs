@@ -207,7 +207,7 @@ impl S3Arguments {
 
 /// The text of a credentials file.
 pub fn read_credentials(path: &Path) -> Result<String, CommandError> {
-    std::fs::read_to_string(path).with_context(|| format!("cannot read the credentials in {}", path.display()))
+    alluvium_base::text_file::read(path).with_context(|| format!("cannot read the credentials in {}", path.display()))
 }
 
 /// The environment variables through which Amazon's tools find credentials. Any one of them is accepted here, and a bad
