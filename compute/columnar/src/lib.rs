@@ -71,7 +71,7 @@ use std::sync::Arc;
 use alluvium_base::error::SqlError;
 use alluvium_base::store::Interrupt;
 use alluvium_executor::OperatorMemory;
-use alluvium_executor::copy::CopyIn;
+use alluvium_executor::copy::{Compression, CopyIn};
 use alluvium_executor::engine::{Engine, ExportFile, Listing, ParquetFile, StorePath};
 use alluvium_objects::ObjectStore;
 use alluvium_planner::plan::{OutputColumn, PartPlanner, Plan, PlannedPart};
@@ -152,12 +152,14 @@ impl Engine for Columnar {
     fn export(
         &self,
         to: StorePath<'_>,
+        compression: Compression,
         interrupt: &Arc<Interrupt>,
     ) -> alluvium_base::error::Result<Box<dyn ExportFile>> {
         let objects = self.objects_for("COPY to", to)?;
         Ok(Box::new(files::export::ExportedObject::begin(
             &objects,
             to.path,
+            compression,
             self.workers.pool.clone(),
             interrupt.clone(),
         )?))

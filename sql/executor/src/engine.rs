@@ -14,7 +14,7 @@ use alluvium_types::functions::system::information::EngineTable;
 use alluvium_types::{Datum, Row};
 
 use crate::ExecContext;
-use crate::copy::CopyIn;
+use crate::copy::{Compression, CopyIn};
 
 /// A columnar execution engine. Its results are exact at the snapshot of the calling transaction.
 pub trait Engine: PartPlanner {
@@ -22,7 +22,12 @@ pub trait Engine: PartPlanner {
     fn tables(&self) -> Vec<EngineTable>;
 
     /// Begins an object for COPY TO.
-    fn export(&self, to: StorePath<'_>, interrupt: &Arc<Interrupt>) -> Result<Box<dyn ExportFile>>;
+    fn export(
+        &self,
+        to: StorePath<'_>,
+        compression: Compression,
+        interrupt: &Arc<Interrupt>,
+    ) -> Result<Box<dyn ExportFile>>;
 
     /// Feeds a COPY FROM with the objects whose names match a pattern. 58P01 if there is none.
     fn import(&self, from: StorePath<'_>, copy: &mut CopyIn, interrupt: &Arc<Interrupt>) -> Result<()>;

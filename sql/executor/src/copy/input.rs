@@ -76,7 +76,6 @@ fn only_applies_modifier(from: DataType, to: DataType, column: DataType) -> bool
 pub struct CopyIn {
     source: Source,
     sink: Sink,
-    has_column_list: bool,
 }
 
 enum Source {
@@ -90,7 +89,7 @@ impl Source {
     fn new(options: &CopyOptions) -> Self {
         match options.format {
             CopyFormat::Binary => Source::Binary(BinaryReader::default()),
-            CopyFormat::Text | CopyFormat::Csv => Source::Lines(Lines::new(options)),
+            CopyFormat::Text | CopyFormat::Csv | CopyFormat::Json => Source::Lines(Lines::new(options)),
             CopyFormat::Parquet => Source::Rows,
         }
     }
@@ -197,7 +196,13 @@ impl CopyIn {
             skipped,
             writer,
             header: options.header,
-            parser: Arc::new(LineParser { columns: columns.collect(), options, eval: context.shared_eval() }),
+            parser: Arc::new(LineParser {
+                columns: columns.collect(),
+                has_column_list: target.has_column_list,
+                partitions: Vec::new(),
+                options,
+                eval: context.shared_eval(),
+            }),
             context,
             values,
             are_fields_the_row,
@@ -209,7 +214,7 @@ impl CopyIn {
             row: Row::new(),
             was_quoted: Vec::new(),
         };
-        Ok(Self { source, sink, has_column_list: target.has_column_list })
+        Ok(Self { source, sink })
     }
 
     /// Returns the line parser, which also describes the columns that the COPY reads.
@@ -220,11 +225,6 @@ impl CopyIn {
     /// Returns the progress counters. The caller updates the byte counts.
     pub fn progress(&self) -> &Arc<CopyProgress> {
         &self.sink.progress
-    }
-
-    /// Whether the statement names its columns.
-    pub fn has_column_list(&self) -> bool {
-        self.has_column_list
     }
 
     /// Processes the next chunk of input, which may end anywhere. After an error, the statement must be discarded.
@@ -319,7 +319,8 @@ impl Sink {
     }
 
     fn take_block(&mut self, block: LineBlock) -> Result<()> {
-        let parser = Arc::clone(&self.parser);
+        let parser = block.parser;
+        self.parser = Arc::clone(&parser);
         let width = parser.columns.len();
         let rest: Vec<usize> = (0..width).filter(|position| parser.columns[*position].needs_session()).collect();
         let mut values = block.values.into_iter();
@@ -342,12 +343,13 @@ impl Sink {
         block.error.filter(|_| !self.ended).map_or(Ok(()), |error| Err(self.at_next_line(error.into())))
     }
 
-    /// Counts a line. False for the header and the end marker, which only the text format has.
+    /// Counts a line. False for the header, the end marker of the text format, and a blank line among JSON objects.
     #[inline]
     fn begin_line(&mut self, line: &[u8]) -> Result<bool> {
         self.context.poll()?;
         self.line_number += 1;
         match std::mem::take(&mut self.header) {
+            Header::None if self.parser.options.format == CopyFormat::Json => return Ok(!line.trim_ascii().is_empty()),
             Header::None => self.ended = line == b"\\." && self.parser.options.format == CopyFormat::Text,
             // A small compressed file may have no line break. It must not pass for a header without rows.
             Header::Names => {

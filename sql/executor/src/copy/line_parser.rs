@@ -1,5 +1,6 @@
 //! Parsing of lines in the text and csv formats into values, on the session's thread or ahead of it on others.
 
+use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use memchr::{memchr, memchr_iter};
 
 use super::input::{invalid_utf8, shown};
 use super::split::{Field, Lines, bad_format, extra_data, split_csv, split_text};
-use super::{AHEAD_BYTES, CopyFormat, CopyOptions, Header};
+use super::{AHEAD_BYTES, CopyFormat, CopyOptions, Header, partition_value};
 
 /// A column that COPY FROM reads.
 #[derive(Clone)]
@@ -58,8 +59,12 @@ impl From<SqlError> for BadRow {
 }
 
 /// The columns, options and settings by which one COPY reads its lines.
+#[derive(Clone)]
 pub struct LineParser {
     pub(super) columns: Vec<FieldColumn>,
+    pub(super) has_column_list: bool,
+    /// The columns that the current file lacks, in order, with the values that folders such as `day=1/` give them.
+    pub(super) partitions: Vec<(usize, Option<String>)>,
     pub(super) options: CopyOptions,
     pub(super) eval: Arc<EvalContext>,
 }
@@ -67,11 +72,14 @@ pub struct LineParser {
 /// A splitter that cuts one COPY input file into blocks of whole lines.
 pub struct LineSplitter {
     lines: Lines,
-    expects_header: bool,
+    parser: Arc<LineParser>,
+    is_at_start: bool,
 }
 
 /// Consecutive lines of a file, and the values of those that have been parsed.
 pub struct LineBlock {
+    /// The parser for this file.
+    pub(super) parser: Arc<LineParser>,
     pub(super) bytes: Vec<u8>,
     pub(super) lines: Vec<Range<usize>>,
     /// The positions in `lines` that `values` covers.
@@ -86,6 +94,12 @@ impl LineBlock {
     /// Returns the memory used by the block's lines.
     pub fn held_bytes(&self) -> usize {
         self.bytes.len()
+    }
+
+    /// Parses the lines on any thread. It stops before the first bad line, which the session's thread parses again and reports. It
+    /// also stops at [`AHEAD_BYTES`], and leaves the other lines to that thread.
+    pub fn parse_ahead(&mut self) {
+        Arc::clone(&self.parser).parse_ahead(self);
     }
 }
 
@@ -113,8 +127,14 @@ impl LineSplitter {
                 Vec::new()
             }
         };
-        let first = usize::from(!lines.is_empty() && std::mem::take(&mut self.expects_header));
-        LineBlock { bytes, lines, parsed: first..first, values: Vec::new(), error }
+        let mut first = 0;
+        if let Some(line) = lines.first().filter(|_| std::mem::take(&mut self.is_at_start)) {
+            first = usize::from(self.parser.options.header != Header::None);
+            if self.parser.has_partitions_in(&bytes[line.clone()]) {
+                Arc::make_mut(&mut self.parser).partitions.clear();
+            }
+        }
+        LineBlock { parser: Arc::clone(&self.parser), bytes, lines, parsed: first..first, values: Vec::new(), error }
     }
 }
 
@@ -129,21 +149,51 @@ impl LineParser {
         &self.eval
     }
 
-    /// COPY's FORMAT.
-    pub fn format(&self) -> CopyFormat {
-        self.options.format
+    /// The statement's options.
+    pub fn options(&self) -> &CopyOptions {
+        &self.options
     }
 
-    /// A splitter for a new file.
-    pub fn splitter(&self) -> LineSplitter {
-        LineSplitter { lines: Lines::new(&self.options), expects_header: self.options.header != Header::None }
+    /// Whether the statement names its columns.
+    pub fn has_column_list(&self) -> bool {
+        self.has_column_list
     }
 
-    /// Parses a block on any thread. It stops before the first bad line, which the session's thread parses again and reports. It
-    /// also stops at [`AHEAD_BYTES`], and leaves the other lines to that thread.
-    pub fn parse_ahead(&self, block: &mut LineBlock) {
-        // Only the session's thread can evaluate defaults.
-        if self.options.default.is_some() {
+    /// A splitter for the object with this name.
+    pub fn splitter(&self, name: &str) -> Result<LineSplitter> {
+        let mut partitions = Vec::new();
+        for (position, column) in self.columns.iter().enumerate() {
+            partitions.extend(partition_value(name, &column.name)?.map(|value| (position, value)));
+        }
+        let parser = Arc::new(LineParser { partitions, ..self.clone() });
+        Ok(LineSplitter { lines: Lines::new(&self.options), parser, is_at_start: true })
+    }
+
+    /// Returns the value that the file's name gives to a column. The inner `None` is NULL.
+    pub(super) fn partition(&self, position: usize) -> Option<Option<&str>> {
+        self.partitions.iter().find(|(at, _)| *at == position).map(|(_, value)| value.as_deref())
+    }
+
+    /// Returns whether a text or csv file with this first line has fields for the columns of its folders too.
+    fn has_partitions_in(&self, line: &[u8]) -> bool {
+        let mut fields = Vec::new();
+        !self.partitions.is_empty()
+            && self.options.format != CopyFormat::Json
+            && self.split_written(line, &mut fields, &mut Vec::new()).is_ok()
+            && fields.len() + self.partitions.len() != self.columns.len()
+    }
+
+    /// Inserts an item for each column that the file lacks into the items of a line's fields.
+    fn add_partitions<T>(&self, items: &mut Vec<T>, item: impl Fn(Option<&str>) -> T) {
+        for (position, value) in &self.partitions {
+            items.insert(items.len().min(*position), item(value.as_deref()));
+        }
+    }
+
+    fn parse_ahead(&self, block: &mut LineBlock) {
+        // Only the session's thread can evaluate defaults, or convert JSON to a type of the catalog.
+        let is_json = self.options.format == CopyFormat::Json;
+        if self.options.default.is_some() || (is_json && self.columns.iter().any(FieldColumn::needs_session)) {
             return;
         }
         let as_text = |column: &FieldColumn| FieldColumn {
@@ -172,7 +222,7 @@ impl LineParser {
         }
     }
 
-    /// Parses the fields of a row that [`LineParser::parse_ahead`] skipped. `positions` lists the columns that can be
+    /// Parses the fields of a row that [`LineBlock::parse_ahead`] skipped. `positions` lists the columns that can be
     /// parsed only on the session's thread.
     pub(super) fn parse_rest(&self, positions: &[usize], row: &mut Row) -> Result<(), BadRow> {
         for &position in positions {
@@ -186,6 +236,15 @@ impl LineParser {
     }
 
     fn split<'a>(&self, line: &'a [u8], fields: &mut Vec<Field<'a>>, was_quoted: &mut Vec<bool>) -> Result<()> {
+        self.split_written(line, fields, was_quoted)?;
+        self.add_partitions(fields, |value| value.map(|value| Cow::Owned(value.as_bytes().to_vec())));
+        if self.options.format == CopyFormat::Csv {
+            self.add_partitions(was_quoted, |_| true);
+        }
+        Ok(())
+    }
+
+    fn split_written<'a>(&self, line: &'a [u8], fields: &mut Vec<Field<'a>>, was_quoted: &mut Vec<bool>) -> Result<()> {
         if self.options.format == CopyFormat::Csv {
             return split_csv(line, &self.options, fields, was_quoted);
         }
@@ -195,6 +254,9 @@ impl LineParser {
     /// Builds the error for an invalid field value in a parsed line. `line` is `None` if the value is NULL.
     pub(super) fn bad_value(&self, error: SqlError, position: usize, line: Option<&[u8]>) -> BadRow {
         let column = &self.columns[position];
+        if self.options.format == CopyFormat::Json {
+            return BadRow::in_column(error, &column.name);
+        }
         let mut fields = Vec::new();
         let split = line.and_then(|line| self.split(line, &mut fields, &mut Vec::new()).ok());
         match split.and_then(|()| fields.get(position)?.as_deref()) {
@@ -222,6 +284,7 @@ impl LineParser {
             // In csv, NULL is told from a string by its quotes.
             let is_null = |field: &&[u8]| was_quoted.get(position) == Some(&false) && *field == null.as_bytes();
             let got = match field.as_deref().filter(|field| !is_null(field)) {
+                _ if self.partition(position).is_some() => continue,
                 Some(field) if field == name.as_bytes() => continue,
                 Some(field) => format!("\"{}\"", shown(field)),
                 None => format!("null value (\"{null}\")"),
@@ -237,13 +300,16 @@ impl LineParser {
     pub(super) fn find_markers(&self, line: &[u8], marker: &CopyOptions) -> Result<Vec<bool>> {
         let mut fields = Vec::new();
         let mut was_quoted = Vec::new();
-        if marker.format != CopyFormat::Csv {
+        let mut markers: Vec<bool> = if marker.format == CopyFormat::Csv {
+            split_csv(line, marker, &mut fields, &mut was_quoted)?;
+            let fields = fields.iter().zip(was_quoted);
+            fields.map(|(field, is_quoted)| !is_quoted && field.as_deref() == Some(marker.null.as_bytes())).collect()
+        } else {
             split_text(line, marker, &mut fields)?;
-            return Ok(fields.iter().map(Option::is_none).collect());
-        }
-        split_csv(line, marker, &mut fields, &mut was_quoted)?;
-        let fields = fields.iter().zip(was_quoted);
-        Ok(fields.map(|(field, is_quoted)| !is_quoted && field.as_deref() == Some(marker.null.as_bytes())).collect())
+            fields.iter().map(Option::is_none).collect()
+        };
+        self.add_partitions(&mut markers, |_| false);
+        Ok(markers)
     }
 
     /// Replaces `row` by the values of a line, with NULL for the fields that `is_default` marks. `was_quoted` is scratch space.
@@ -258,8 +324,12 @@ impl LineParser {
         let csv = self.options.format == CopyFormat::Csv;
         // Fields with quotes or escapes are copied, and then their values are made.
         let _reserved = memory::reserve(line.len())?;
+        if self.options.format == CopyFormat::Json {
+            return self.parse_json(line, row);
+        }
         // Most lines have the right number of fields, and neither quotes nor escapes.
         if is_default.is_empty()
+            && self.partitions.is_empty()
             && memchr(if csv { self.options.quote } else { b'\\' }, line).is_none()
             && memchr_iter(self.options.delimiter, line).count() + 1 == columns.len()
         {
@@ -312,7 +382,7 @@ impl LineParser {
 }
 
 #[cold]
-fn bad_field(error: SqlError, column: &FieldColumn, bytes: &[u8]) -> BadRow {
+pub(super) fn bad_field(error: SqlError, column: &FieldColumn, bytes: &[u8]) -> BadRow {
     BadRow { error, column: Some((column.name.clone(), format!(": \"{}\"", shown(bytes)))) }
 }
 

@@ -1,4 +1,4 @@
-//! COPY: rows from and to bytes in the text, csv and binary formats.
+//! COPY: rows from and to bytes in the text, csv, JSON and binary formats.
 //!
 //! ```text
 //! client bytes ──CopyIn::push──▶ lines ──▶ fields ──▶ values ──▶ rows with defaults ──▶ table
@@ -15,7 +15,9 @@ mod attempts;
 mod binary;
 pub mod file_state;
 mod input;
+mod json_lines;
 mod line_parser;
+mod names;
 mod options;
 mod output;
 mod progress;
@@ -27,6 +29,7 @@ mod tests;
 pub use attempts::Attempts;
 pub use input::{CopyIn, CopyTarget};
 pub use line_parser::{BadRow, FieldColumn, LineBlock, LineParser, LineSplitter, utf8};
+pub use names::{Compression, partition_value};
 pub use options::{Columns, CopyFormat, CopyOptions, Header, IgnoreErrors, LogVerbosity};
 pub use output::CopyOut;
 pub use progress::{CopyProgress, Counter};

@@ -4,6 +4,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{OptionValue, UtilityOption};
 use alluvium_types::text::encoding::Encoding;
 
+use super::names::{self, Compression};
+
 /// The default of MAX_FILES.
 const DEFAULT_MAX_FILES: u32 = 10_000;
 /// The largest allowed value of MAX_FILES.
@@ -18,6 +20,7 @@ pub enum CopyFormat {
     Csv,
     Binary,
     Parquet,
+    Json,
 }
 
 /// The HEADER option.
@@ -89,6 +92,10 @@ impl Columns {
 pub struct CopyOptions {
     /// FORMAT
     pub format: CopyFormat,
+    /// Whether the statement has the option FORMAT.
+    pub(super) is_format_given: bool,
+    /// COMPRESSION, for objects only.
+    pub(super) compression: Option<Compression>,
     /// DELIMITER
     pub delimiter: u8,
     /// The NULL option: the text that represents a null value.
@@ -118,7 +125,11 @@ pub struct CopyOptions {
 /// Options as they are given, before defaults.
 #[derive(Default)]
 struct Given {
+    /// Whether the statement reads or writes an object store, which has more options than PostgreSQL's COPY.
+    is_for_objects: bool,
     format: CopyFormat,
+    is_format_given: bool,
+    compression: Option<Compression>,
     delimiter: Option<String>,
     null: Option<String>,
     header: Header,
@@ -187,7 +198,34 @@ impl CopyOptions {
 
     /// The options of a COPY statement; `from`: COPY FROM.
     pub fn of(options: &[UtilityOption], from: bool) -> Result<Self> {
-        let mut given = Given::default();
+        Self::read(Given::default(), options, from)
+    }
+
+    /// The options of a COPY whose object or pattern has this name. Without FORMAT, the name's ending gives the format.
+    pub fn of_objects(options: &[UtilityOption], from: bool, name: &str) -> Result<Self> {
+        let format = names::format_of(name).unwrap_or_default();
+        Self::read(Given { is_for_objects: true, format, ..Given::default() }, options, from)
+    }
+
+    /// Returns the compression of the object with this name. Parquet compresses its pages, whatever the name says.
+    pub fn compression_of(&self, name: &str) -> Result<Compression> {
+        match self.compression {
+            Some(given) => Ok(given),
+            None if self.format == CopyFormat::Parquet => Ok(Compression::None),
+            None => names::compression_of(name),
+        }
+    }
+
+    /// Fails with 22P04 if the statement names no format, and its pattern has matched an object whose name tells of another.
+    pub fn check_format_of(&self, name: &str) -> Result<()> {
+        if self.is_format_given || names::format_of(name).is_none_or(|format| format == self.format) {
+            return Ok(());
+        }
+        let message = "the name of the file ends in another format than the pattern";
+        Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message).with_hint("Give the option FORMAT."))
+    }
+
+    fn read(mut given: Given, options: &[UtilityOption], from: bool) -> Result<Self> {
         for (index, option) in options.iter().enumerate() {
             if options[..index].iter().any(|earlier| earlier.name == option.name) {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
@@ -215,13 +253,19 @@ impl Given {
         match option.name.name.as_str() {
             "format" => {
                 let name = option.text()?;
+                self.is_format_given = true;
                 self.format = match name.to_ascii_lowercase().as_str() {
                     "text" => CopyFormat::Text,
                     "csv" => CopyFormat::Csv,
                     "binary" => CopyFormat::Binary,
                     "parquet" => CopyFormat::Parquet,
+                    "json" if self.is_for_objects => CopyFormat::Json,
                     _ => return Err(invalid(format!("COPY format \"{name}\" not recognized"))),
                 }
+            }
+            "compression" if self.is_for_objects => {
+                let choices = [("none", Compression::None), ("gzip", Compression::Gzip), ("zstd", Compression::Zstd)];
+                self.compression = Some(choice(option, &choices)?);
             }
             // Rows carry no transaction ids that could be frozen.
             "freeze" => _ = option.boolean()?,
@@ -262,6 +306,7 @@ impl Given {
             CopyFormat::Text | CopyFormat::Csv => None,
             CopyFormat::Binary => Some("BINARY"),
             CopyFormat::Parquet => Some("PARQUET"),
+            CopyFormat::Json => Some("JSON"),
         };
         if self.ignores.is_some() && !from {
             return Err(invalid("COPY ON_ERROR cannot be used with COPY TO"));
@@ -271,7 +316,7 @@ impl Given {
             return Err(invalid("COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE"));
         }
         if let Some(mode) = mode {
-            if ignores {
+            if ignores && self.format != CopyFormat::Json {
                 let message = format!("only ON_ERROR STOP is allowed in {mode} mode");
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
@@ -288,8 +333,12 @@ impl Given {
                 return Err(unavailable(format!("cannot specify HEADER in {mode} mode")));
             }
         }
-        if self.format == CopyFormat::Parquet && self.encoding.is_some() {
-            return Err(unavailable("cannot specify ENCODING in PARQUET mode"));
+        let is_always_utf8 = matches!(self.format, CopyFormat::Parquet | CopyFormat::Json);
+        if let Some(mode) = mode.filter(|_| is_always_utf8 && self.encoding.is_some()) {
+            return Err(unavailable(format!("cannot specify ENCODING in {mode} mode")));
+        }
+        if self.format == CopyFormat::Parquet && self.compression.is_some() {
+            return Err(unavailable("cannot specify COMPRESSION in PARQUET mode"));
         }
         let one_byte = |given: &Option<String>, default: u8, what: &str| match given.as_deref().map(str::as_bytes) {
             None => Ok(default),
@@ -345,6 +394,8 @@ impl Given {
         }
         Ok(CopyOptions {
             format: self.format,
+            is_format_given: self.is_format_given,
+            compression: self.compression,
             delimiter,
             null,
             header: self.header,
@@ -353,7 +404,7 @@ impl Given {
             force_quote: self.force_quote,
             force_not_null: self.force_not_null,
             force_null: self.force_null,
-            encoding: self.encoding,
+            encoding: if is_always_utf8 { Some(Encoding::default()) } else { self.encoding },
             new_files: self.new_files.then_some(self.max_files.unwrap_or(DEFAULT_MAX_FILES)),
             default: self.default,
             ignore_errors: ignores.then_some(IgnoreErrors { limit: self.reject_limit, verbosity: self.verbosity }),

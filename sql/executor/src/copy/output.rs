@@ -70,6 +70,9 @@ impl CopyOut {
         if self.options.format == CopyFormat::Binary {
             return write_tuple(row, &self.types, eval, out);
         }
+        if self.options.format == CopyFormat::Json {
+            return super::json_lines::write_line(&self.names, &self.types, row, eval, out);
+        }
         let start = out.len();
         for (position, datum) in row.iter().enumerate() {
             self.delimit(position, out);

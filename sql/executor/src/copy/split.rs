@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::memory;
 use alluvium_types::text::encoding::Encoding;
-use memchr::{memchr2, memchr3};
+use memchr::{memchr, memchr2, memchr3};
 
 use super::{CopyFormat, CopyOptions, MAX_LINE_BYTES};
 
@@ -121,7 +121,11 @@ impl Lines {
     /// The next whole line, as a range of [`Lines::bytes`], without its end. With `last`, what is left counts
     /// as a line.
     pub(super) fn next(&mut self, last: bool) -> Result<Option<std::ops::Range<usize>>> {
-        let found = if self.format == CopyFormat::Csv { self.find_csv_end(last)? } else { self.find_text_end(last)? };
+        let found = match self.format {
+            CopyFormat::Csv => self.find_csv_end(last)?,
+            CopyFormat::Json => self.find_newline(),
+            _ => self.find_text_end(last)?,
+        };
         if let (None, Some(conversion)) = (found, &self.conversion) {
             conversion.check(last)?;
         }
@@ -146,6 +150,11 @@ impl Lines {
 
     pub(super) fn bytes(&self) -> &[u8] {
         &self.pending
+    }
+
+    fn find_newline(&mut self) -> Option<(usize, usize)> {
+        let from = std::mem::replace(&mut self.scanned, self.pending.len());
+        memchr(b'\n', &self.pending[from..]).map(|skip| (from + skip, 1))
     }
 
     /// Returns the position and the length of the line terminator.

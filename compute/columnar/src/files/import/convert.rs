@@ -3,7 +3,7 @@
 //! | in the file | to |
 //! |---|---|
 //! | strings | any type, by its input function |
-//! | bytes | bytea; uuid, if they are 16; otherwise as strings |
+//! | bytes | bytea; uuid, if they are 16; geometry and geography, if they are WKB; otherwise as strings |
 //! | floating-point numbers | numeric, by their shortest exact text; otherwise as other primitive types |
 //! | other primitive types | any type with an assignment cast from their counterpart; json and jsonb |
 //! | lists | arrays, with a dimension for each level; json and jsonb |
@@ -104,6 +104,13 @@ pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, 
         Shape::Leaf(Leaf::Bytes) if is(to, BaseType::Bytea) => primitive(Leaf::Bytes, array, row, DataType::BYTEA),
         Shape::Leaf(Leaf::Bytes) if is(to, BaseType::Uuid) && bytes(array, row).len() == 16 => {
             primitive(Leaf::Uuid, array, row, DataType::UUID)
+        }
+        // WKB begins with the number of its byte order, and no text form does.
+        Shape::Leaf(Leaf::Bytes)
+            if (is(to, BaseType::Geometry) || is(to, BaseType::Geography))
+                && matches!(bytes(array, row), [0 | 1, ..]) =>
+        {
+            alluvium_types::binary::decode(bytes(array, row), to, eval)
         }
         Shape::Leaf(Leaf::Text | Leaf::Json | Leaf::Bytes) => text::parse(utf8(bytes(array, row))?, to, eval),
         Shape::Leaf(leaf) if !is_json(to) => {

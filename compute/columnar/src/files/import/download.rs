@@ -51,6 +51,10 @@ impl Object {
         Arc::new(Object { store, object, pool, supervisor, requests, tail: OnceLock::new() })
     }
 
+    pub(super) fn name(&self) -> &str {
+        self.object.key()
+    }
+
     pub(super) fn bytes(&self) -> u64 {
         self.object.bytes()
     }

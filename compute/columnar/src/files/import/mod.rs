@@ -15,6 +15,7 @@ mod download;
 mod matches;
 mod parquet_file;
 mod shape;
+mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -29,9 +30,10 @@ use alluvium_executor::copy::{BadRow, CopyFormat, CopyIn, LineBlock, LineParser}
 use alluvium_objects::ObjectStore;
 use alluvium_storage::object::ForeignObject;
 use bytes::Bytes;
-use download::{Download, Object};
+use download::Object;
 pub(crate) use matches::Matches;
 use parquet_file::DecodedRows;
+use stream::{Chunk, Stream, start_of_text};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
@@ -46,9 +48,6 @@ const MAX_REQUESTS: usize = 16;
 const PIECE_BYTES: usize = 128 << 10;
 /// The memory size above which a batch of imported data is queued only when the queue is empty.
 const LARGE_PIECE_BYTES: usize = 2 << 20;
-/// Bytes that one request reads of a file in the text, csv or binary format.
-const WINDOW_BYTES: u64 = 4 << 20;
-const BYTE_ORDER_MARK: &[u8] = "\u{FEFF}".as_bytes();
 
 /// A batch of data that a reader thread passes from an input file to COPY.
 enum Piece {
@@ -141,41 +140,39 @@ fn feed(
 /// Starts the thread that reads a file. It ends with the file, or when the queue's receiver is dropped.
 fn start_reader(object: Arc<Object>, copy: &CopyIn, queue: Queue) -> Result<()> {
     let parser = copy.parser().clone();
-    let has_column_list = copy.has_column_list();
     let supervisor = queue.supervisor.clone();
     let read = move || {
-        let outcome = match parser.format() {
-            CopyFormat::Parquet => parquet_file::read(&object, &parser, has_column_list, &queue),
-            _ => read_stream(&object, &parser, &queue).map_err(BadRow::from),
-        };
+        let outcome = read_file(&object, &parser, &queue);
         // This fails only after the statement has ended.
         let _ = queue.push(0, 0, || outcome.map_or_else(Piece::Failed, |()| Piece::End));
     };
     supervisor.start_thread("import", read)
 }
 
-/// Reads a file in the text, csv or binary format.
-fn read_stream(object: &Arc<Object>, parser: &Arc<LineParser>, queue: &Queue) -> Result<()> {
-    let mut download = Download::start(object, 0..object.bytes(), WINDOW_BYTES);
-    let mut splitter = parser.splitter();
-    let mut at = 0;
-    while at < object.bytes() {
-        supervision::poll()?;
-        let bytes = download.some(at, PIECE_BYTES)?;
-        let length = bytes.len() as u64;
-        at += length;
-        if parser.format() == CopyFormat::Binary {
-            queue.push(length, 0, || Piece::Binary(bytes))?;
-            continue;
-        }
-        // Excel and many Windows programs begin a file with this mark, which would otherwise become a part of the first value.
-        let text = bytes.strip_prefix(BYTE_ORDER_MARK).filter(|_| at == length).unwrap_or(&bytes);
-        let mut block = splitter.split(text, at == object.bytes());
-        let parser = parser.clone();
-        queue.push(length, block.held_bytes(), move || {
-            parser.parse_ahead(&mut block);
-            Piece::Lines(block)
-        })?;
+fn read_file(object: &Arc<Object>, parser: &Arc<LineParser>, queue: &Queue) -> Result<(), BadRow> {
+    let options = parser.options();
+    options.check_format_of(object.name())?;
+    if options.format == CopyFormat::Parquet {
+        return parquet_file::read(object, parser, queue);
     }
-    Ok(())
+    let mut stream = Stream::open(object, options.compression_of(object.name())?)?;
+    let mut splitter = parser.splitter(object.name())?;
+    let mut is_first = true;
+    loop {
+        supervision::poll()?;
+        let Chunk { bytes, stored_bytes, is_last } = stream.next()?;
+        if options.format == CopyFormat::Binary {
+            queue.push(stored_bytes, 0, || Piece::Binary(bytes))?;
+        } else {
+            let text = if std::mem::take(&mut is_first) { start_of_text(&bytes)? } else { &bytes[..] };
+            let mut block = splitter.split(text, is_last);
+            queue.push(stored_bytes, block.held_bytes(), move || {
+                block.parse_ahead();
+                Piece::Lines(block)
+            })?;
+        }
+        if is_last {
+            return Ok(());
+        }
+    }
 }

@@ -85,9 +85,17 @@ fn integers(values: &[i64]) -> ArrayRef {
 #[test]
 fn files_as_tools_save_them_give_their_rows_or_an_error() {
     let mut bed = Bed::new("CREATE TABLE t (a text); CREATE TABLE prices (price numeric(12, 2))");
-    bed.put("small.csv.gz", b"\x1f\x8b\x08\x01");
-    let error = try_run(&mut bed.session, "COPY t FROM 'store://small.csv.gz' (FORMAT csv, HEADER)").unwrap_err();
-    assert_eq!(error.code(), "22021");
+    for (name, content, state) in [
+        ("cut.csv.gz", &b"\x1f\x8b\x08\x01"[..], "22P04"),
+        ("packed.csv", b"\x1f\x8b\x08\x01", "22P04"),
+        ("wide.csv", b"\xff\xfea\0", "22P04"),
+        ("latin.csv", b"caf\xe9\n", "22021"),
+        ("other.csv.xz", b"a\n", "0A000"),
+    ] {
+        bed.put(name, content);
+        bed.fails(&format!("FROM 'store://{name}' (HEADER)"), state, &format!("COPY t, file \"{name}\", line 1"));
+    }
+    bed.fails("FROM 'store://latin*'", "22P04", "COPY t, file \"latin.csv\", line 1");
 
     bed.put("job/part", "\u{FEFF}one\n");
     bed.put("job/_day=1/part", "two\n");
@@ -107,6 +115,69 @@ fn files_as_tools_save_them_give_their_rows_or_an_error() {
     let schema = "message m { optional group a (VARIANT) { required binary metadata; required binary value; } }";
     let schema = parquet::schema::parser::parse_message_type(schema).unwrap();
     assert_eq!(shape::refuse_unknown_meaning(&schema).unwrap_err().code(), "0A000");
+}
+
+#[test]
+fn the_name_gives_the_format_and_the_compression() {
+    let mut bed = Bed::new(
+        "CREATE TABLE source AS SELECT n, repeat(E'é,\"\\\\\\n', n % 9) AS s, ARRAY[n, NULL] AS a, E'[1,\\n2]'::json AS j
+             FROM generate_series(1, 6000) n;
+         CREATE TABLE t (LIKE source)",
+    );
+    for (name, options, start) in [
+        ("a.csv", "", &b"1,"[..]),
+        ("a.CSV.gz", "", b"\x1f\x8b"),
+        ("a.jsonl", "", b"{\"n\":1,"),
+        ("a.json.zst", "", b"\x28\xb5"),
+        ("a.parquet", "", b"PAR1"),
+        ("b.csv", "(FORMAT binary, COMPRESSION gzip)", b"\x1f\x8b"),
+        ("b.gz", "(COMPRESSION none)", b"1\t"),
+    ] {
+        bed.run(&format!(
+            "TRUNCATE t; COPY source TO 'store://{name}' {options}; COPY t FROM 'store://{name}' {options}"
+        ));
+        assert!(block_on(bed.objects.get(&format!("exports/{name}"))).unwrap().starts_with(start), "{name}");
+        let same = "SELECT count(*) FROM t JOIN source USING (n, s, a) WHERE t.j::jsonb = source.j::jsonb";
+        assert_eq!(bed.run(same), ["6000"], "{name}");
+    }
+}
+
+#[test]
+fn json_lines_are_matched_by_key() {
+    let mut bed = Bed::new("CREATE TABLE t (id int, name text); CREATE TABLE whole (body jsonb)");
+    for (line, state, place) in [
+        ("[1]", "22P04", ": \"[1]\""),
+        ("{", "22P02", ": \"{\""),
+        ("{\"x\":1}", "22P04", ": \"{\"x\":1}\""),
+        ("{\"id\":true}", "22P02", ", column id: \"true\""),
+    ] {
+        bed.put("bad.jsonl", line);
+        bed.fails("FROM 'store://bad.jsonl'", state, &format!("COPY t, file \"bad.jsonl\", line 1{place}"));
+    }
+    bed.put("a.jsonl", "{\"name\": \"a\\\\b\", \"ID\": 1}\r\n\r\n{\"id\": 2, \"more\": {}}");
+    bed.run("COPY t (id, name) FROM 'store://a.jsonl'; COPY whole FROM 'store://a.jsonl'");
+    assert_eq!(bed.run("SELECT id || coalesce(name, '-') FROM t ORDER BY id"), ["1a\\b", "2-"]);
+    assert_eq!(bed.run("SELECT body -> 'more' FROM whole WHERE body ? 'more'"), ["{}"]);
+}
+
+#[test]
+fn folders_give_the_columns_that_a_file_lacks() {
+    let mut bed = Bed::new("CREATE TABLE t (city text, id int, day date)");
+    bed.put("day=2026-01-01/city=a%2Fb/1.parquet", parquet_of(vec![("id", integers(&[1]))]));
+    bed.put("day=2026-01-02/city=__HIVE_DEFAULT_PARTITION__/2.csv", "id\n2\n");
+    bed.put("day=2026-01-03/3.csv", "city,id,day\nc,3,2026-01-13\n");
+    bed.put("day=2026-01-04/4.json", "{\"id\": 4, \"city\": \"d\"}\n");
+    bed.run("COPY t FROM 'store://**/*.parquet'; COPY t FROM 'store://**/*.csv' (HEADER match); COPY t FROM 'store://*/*.json'");
+    let rows = ["(a/b,1,2026-01-01)", "(,2,2026-01-02)", "(c,3,2026-01-13)", "(d,4,2026-01-04)"];
+    assert_eq!(bed.run("SELECT t::text FROM t ORDER BY id"), rows);
+}
+
+#[test]
+fn geoparquet_loads_into_geometry() {
+    let mut bed = Bed::new("CREATE EXTENSION postgis; CREATE TABLE t (spot geometry(Point, 4326))");
+    let point = [&[1, 1, 0, 0, 0][..], &1f64.to_le_bytes(), &2f64.to_le_bytes()].concat();
+    bed.put("a.parquet", parquet_of(vec![("spot", Arc::new(arrow::array::BinaryArray::from(vec![&point[..]])))]));
+    assert_eq!(bed.run("COPY t FROM 'store://a.parquet'; SELECT ST_AsEWKT(spot) FROM t"), ["SRID=4326;POINT(1 2)"]);
 }
 
 #[test]

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::WRITE_SERVER_FILES_OID;
+use alluvium_executor::copy::CopyOptions;
 use alluvium_executor::engine::ExportFile;
 
 use super::stores::StoreUrl;
@@ -64,10 +65,16 @@ impl Session {
     }
 
     /// Creates or replaces the destination of COPY TO: a file at an absolute path, or the object at `url`.
-    pub(super) fn create_export(&mut self, name: &str, url: Option<&StoreUrl<'_>>) -> Result<Box<dyn ExportFile>> {
+    pub(super) fn create_export(
+        &mut self,
+        name: &str,
+        url: Option<&StoreUrl<'_>>,
+        options: &CopyOptions,
+    ) -> Result<Box<dyn ExportFile>> {
         if let Some(url) = url {
             let transaction = self.transaction()?.clone();
-            return self.engine_for("COPY to the object store")?.export(url.path(), transaction.interrupt());
+            let engine = self.engine_for("COPY to the object store")?;
+            return engine.export(url.path(), options.compression_of(name)?, transaction.interrupt());
         }
         if !name.starts_with('/') {
             let error = match name.contains("://") {

@@ -7,7 +7,7 @@ use alluvium_base::store::OpenStatement;
 use alluvium_catalog::{Oid, Relation, SystemView, Table, TriggerEvent};
 use alluvium_executor::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyProgress, CopyTarget};
 use alluvium_executor::engine::Engine;
-use alluvium_planner::plan::{Expr, Node};
+use alluvium_planner::plan::{Expr, Node, OutputColumn};
 use alluvium_syntax::ast::{CopyEndpoint, CopyRelation, CopyStatement, Ident, ParsedStatement, QualifiedName};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::CopyEntry;
@@ -55,7 +55,10 @@ impl Session {
                 ));
             }
         }
-        let options = CopyOptions::of(&statement.options, statement.from)?;
+        let options = match &url {
+            Some(url) => CopyOptions::of_objects(&statement.options, statement.from, url.path().path)?,
+            None => CopyOptions::of(&statement.options, statement.from)?,
+        };
         if options.new_files.is_some() && (to || url.is_none()) {
             let message = "COPY NEW_FILES is only available using COPY FROM 'store://...'";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -63,9 +66,9 @@ impl Session {
         let binary = matches!(options.format, CopyFormat::Binary | CopyFormat::Parquet);
         self.runner()?.context.note_work(true, !to);
         if to {
-            let (copy, columns) = self.start_copy_out(parsed, statement, options)?;
+            let (copy, columns) = self.start_copy_out(parsed, statement, options.clone())?;
             if let CopyEndpoint::File(filename) = &statement.endpoint {
-                let file = self.create_export(filename, url.as_ref())?;
+                let file = self.create_export(filename, url.as_ref(), &options)?;
                 let export = Export { copy, file, context: self.context.clone() };
                 return Ok(Utility::Running(State::Export(Box::new(export))));
             }
@@ -225,6 +228,9 @@ impl Session {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         };
         let is_parquet = options.format == CopyFormat::Parquet;
+        if is_parquet || options.format == CopyFormat::Json {
+            require_distinct_names(&columns)?;
+        }
         let lines = CopyOut::new(&columns, options)?;
         let State::Running(running) = self.start_plan(&prepared, Arc::from([]))? else {
             return Err(SqlError::internal("a query must return rows"));
@@ -385,6 +391,13 @@ pub(super) fn column_positions(table: &Table, names: &[Ident]) -> Result<Vec<usi
         positions.push(position);
     }
     Ok(positions)
+}
+
+/// Fails with 42701 if two columns have one name, because readers of the file find columns by name.
+fn require_distinct_names(columns: &[OutputColumn]) -> Result<()> {
+    let mut seen = std::collections::BTreeSet::new();
+    let repeated = columns.iter().find(|column| !seen.insert(&*column.name));
+    repeated.map_or(Ok(()), |column| Err(duplicate_column(&column.name).with_hint("Name the columns with AS.")))
 }
 
 fn quoted(name: &str) -> String {

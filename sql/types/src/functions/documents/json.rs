@@ -176,7 +176,7 @@ pub(crate) fn items(text: &str) -> Result<Vec<&str>> {
 }
 
 /// The members of a valid JSON object: key, and the value's text.
-pub(crate) fn members(text: &str) -> Result<Vec<(String, &str)>> {
+pub fn members(text: &str) -> Result<Vec<(String, &str)>> {
     let pair = |piece| -> Result<(String, &str)> {
         let piece: &str = piece;
         let end = string_end(piece);

@@ -128,7 +128,7 @@ fn build_json(context: &ValueContext, write: impl FnOnce(&mut String) -> Result<
 
 /// Appends the value as JSON text. Numbers and booleans are unquoted, dates and times use ISO 8601, and other values
 /// become strings.
-pub(crate) fn write_json(context: &ValueContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
+pub fn write_json(context: &ValueContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
     alluvium_base::supervision::poll()?;
     match value {
         Datum::Null => out.push_str("null"),

@@ -225,6 +225,11 @@ pub(crate) fn convert_item(item: JsonRef<'_>, to: T, context: &ValueContext) -> 
     convert(Node::Stored(item), to, &Datum::Null, "", context)
 }
 
+/// Converts the member `key`, given as valid JSON text without surrounding white space, to the type `to`.
+pub fn json_member_value(text: &str, to: T, key: &str, context: &ValueContext) -> Result<Datum> {
+    convert(Node::Text(text), to, &Datum::Null, key, context)
+}
+
 /// Converts the JSON member `key` to the type `to`. A row takes its missing fields from `base`.
 fn convert(node: Node<'_>, to: T, base: &Datum, key: &str, context: &ValueContext) -> Result<Datum> {
     if node.is_null() {

@@ -34,7 +34,7 @@ pub(super) struct Group<'a> {
     file: &'a Arc<File>,
     object: &'a Arc<Object>,
     metadata: &'a RowGroup,
-    /// For each column of the COPY, the chunks of its primitive columns.
+    /// For each source, the chunks of its primitive columns.
     inputs: Vec<Vec<ChunkInput>>,
     /// The number of rows in a piece, which is a power of two.
     piece_rows: usize,

@@ -26,8 +26,8 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision;
-use alluvium_executor::copy::{AHEAD_BYTES, BadRow, CopyIn, FieldColumn, LineParser};
-use alluvium_types::Datum;
+use alluvium_executor::copy::{AHEAD_BYTES, BadRow, CopyIn, FieldColumn, LineParser, partition_value};
+use alluvium_types::{Datum, text};
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use parquet::arrow::{FieldLevels, ProjectionMask, parquet_to_arrow_field_levels, parquet_to_arrow_schema};
@@ -59,6 +59,8 @@ fn guarded<T, E: Display>(call: impl FnOnce() -> Result<T, E>) -> Result<T> {
 
 /// The column of the file that a column of the COPY reads.
 struct Source {
+    /// The position of the column of the COPY.
+    column: usize,
     /// The column's position among the top-level fields of the schema.
     root: usize,
     /// The primitive columns that make up this column.
@@ -75,20 +77,17 @@ struct Source {
 /// A file whose columns have been matched with those of the COPY.
 struct File {
     rows: u64,
-    /// The source in the file for each column of the parser.
+    /// The sources of the parser's columns that the file has, in order.
     sources: Vec<Source>,
+    /// The positions of the other columns, in order, with the values that folders such as `day=1/` give them.
+    partitions: Vec<(usize, Option<String>)>,
     parser: Arc<LineParser>,
 }
 
 /// Queues all rows of a file.
-pub(super) fn read(
-    object: &Arc<Object>,
-    parser: &Arc<LineParser>,
-    has_column_list: bool,
-    queue: &Queue,
-) -> Result<(), BadRow> {
+pub(super) fn read(object: &Arc<Object>, parser: &Arc<LineParser>, queue: &Queue) -> Result<(), BadRow> {
     let mut footer = Footer::read(object)?;
-    let file = Arc::new(File::open(&mut footer, parser, has_column_list)?);
+    let file = Arc::new(File::open(&mut footer, object.name(), parser)?);
     let mut groups = footer.groups.iter().map(|group| Group::start(&file, object, group));
     let mut next = groups.next();
     while let Some(group) = next {
@@ -116,7 +115,12 @@ fn position_of(name: &str, names: &[&str]) -> Result<usize> {
 impl Source {
     /// Maps a COPY column to the top-level Parquet field `root`. `declared` has a type for each primitive column of
     /// `file`.
-    fn new(column: &FieldColumn, root: usize, file: &SchemaDescriptor, declared: &[DataType]) -> Result<Source> {
+    fn new(
+        (position, column): (usize, &FieldColumn),
+        root: usize,
+        file: &SchemaDescriptor,
+        declared: &[DataType],
+    ) -> Result<Source> {
         refuse_unknown_meaning(&file.root_schema().get_fields()[root])?;
         let field = guarded(|| as_bytes(&file.root_schema().get_fields()[root]))?;
         let alone = guarded(|| Type::group_type_builder("").with_fields(vec![field]).build())?;
@@ -134,7 +138,16 @@ impl Source {
         }
         let levels = guarded(|| parquet_to_arrow_field_levels(&schema, ProjectionMask::all(), None))?;
         let metadata = ParquetMetaData::new(FileMetaData::new(1, 0, None, None, schema.clone(), None), Vec::new());
-        Ok(Source { root, leaves, schema, levels, metadata, shape, needs_session: column.needs_session() })
+        Ok(Source {
+            column: position,
+            root,
+            leaves,
+            schema,
+            levels,
+            metadata,
+            shape,
+            needs_session: column.needs_session(),
+        })
     }
 }
 
@@ -143,7 +156,7 @@ fn empty_group() -> SqlError {
 }
 
 impl File {
-    fn open(footer: &mut Footer, parser: &Arc<LineParser>, has_column_list: bool) -> Result<File, BadRow> {
+    fn open(footer: &mut Footer, name: &str, parser: &Arc<LineParser>) -> Result<File, BadRow> {
         let schema = SchemaDescriptor::new(footer.schema.clone());
         if footer.groups.iter().any(|group| group.chunks.len() != schema.num_columns()) {
             return Err(invalid("A row group does not have the columns of the schema.").into());
@@ -153,33 +166,42 @@ impl File {
             return Err(empty_group().into());
         }
         let names: Vec<&str> = schema.root_schema().get_fields().iter().map(|field| field.name()).collect();
-        let source = |column: &FieldColumn| {
+        let mut sources = Vec::new();
+        let mut partitions = Vec::new();
+        let mut add = |position: usize, column: &FieldColumn| -> Result<()> {
             supervision::poll()?;
-            Source::new(column, position_of(&column.name, &names)?, &schema, &declared)
+            match position_of(&column.name, &names) {
+                Ok(root) => sources.push(Source::new((position, column), root, &schema, &declared)?),
+                Err(error) if error.state() == SqlState::UNDEFINED_COLUMN => {
+                    partitions.push((position, partition_value(name, &column.name)?.ok_or(error)?));
+                }
+                Err(error) => return Err(error),
+            }
+            Ok(())
         };
-        let sources =
-            parser.columns().iter().map(|column| source(column).map_err(|e| BadRow::in_column(e, &column.name)));
-        let sources: Vec<Source> = sources.collect::<Result<_, _>>()?;
-        if !has_column_list
+        for (position, column) in parser.columns().iter().enumerate() {
+            add(position, column).map_err(|error| BadRow::in_column(error, &column.name))?;
+        }
+        if !parser.has_column_list()
             && let Some(extra) = (0..names.len()).find(|root| sources.iter().all(|source| source.root != *root))
         {
             let message = format!("extra column \"{}\" in the file", names[extra]);
             let hint = "List the columns to read in the COPY statement.";
             return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message).with_hint(hint).into());
         }
-        Ok(File { rows: footer.rows, sources, parser: parser.clone() })
+        Ok(File { rows: footer.rows, sources, partitions, parser: parser.clone() })
     }
 
-    /// An error of a column of the COPY.
+    /// An error of the source at this position.
     fn in_column(&self, error: SqlError, position: usize) -> BadRow {
-        BadRow::in_column(error, &self.parser.columns()[position].name)
+        BadRow::in_column(error, &self.parser.columns()[self.sources[position].column].name)
     }
 }
 
 /// Consecutive rows of a file.
 pub(super) struct DecodedRows {
     file: Arc<File>,
-    /// One array for each column of the COPY.
+    /// One array for each source.
     arrays: Vec<ArrayRef>,
     rows: usize,
     /// The values that were converted in advance, row by row, without the columns that need the session. They end at
@@ -208,13 +230,22 @@ impl DecodedRows {
     #[inline]
     fn value(&self, row: usize, position: usize) -> Result<Datum> {
         let File { sources, parser, .. } = &*self.file;
-        let to = parser.columns()[position].data_type;
+        let to = parser.columns()[sources[position].column].data_type;
         value(&sources[position].shape, self.arrays[position].as_ref(), row, to, parser.eval())
     }
 
     /// Passes the rows to the COPY. This runs on the session's thread.
     pub(super) fn insert_into(mut self, copy: &mut CopyIn) -> Result<()> {
         let mut converted = std::mem::take(&mut self.values).into_iter();
+        let parser = &self.file.parser;
+        let mut partitions = Vec::new();
+        for (position, given) in &self.file.partitions {
+            let column = &parser.columns()[*position];
+            let value =
+                given.as_ref().map_or(Ok(Datum::Null), |given| text::parse(given, column.data_type, parser.eval()));
+            partitions
+                .push((*position, value.map_err(|error| copy.at_next_row(BadRow::in_column(error, &column.name)))?));
+        }
         for row in 0..self.rows {
             copy.push_row(|fields| {
                 for (position, source) in self.file.sources.iter().enumerate() {
@@ -222,6 +253,9 @@ impl DecodedRows {
                         Some(value) => value,
                         None => self.value(row, position).map_err(|error| self.file.in_column(error, position))?,
                     });
+                }
+                for (position, value) in &partitions {
+                    fields.insert(*position, value.clone());
                 }
                 Ok(())
             })?;
