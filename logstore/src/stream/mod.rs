@@ -56,9 +56,9 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// connections of writers, and of nodes that present `credentials`. Must be called within a tokio runtime.
 pub fn incoming(listener: TcpListener, store: &LogStore, credentials: Option<Credentials>) -> Incoming {
     let adopt = store.adopter();
-    let tls = credentials.as_ref().and_then(|own| own.token.tls().cloned());
+    let secret = credentials.as_ref().map(|own| own.token.clone()).unwrap_or_default();
     let credentials = credentials.map(Arc::new);
-    sorted(listener, tls, move |stream, admission| match stream.detach() {
+    sorted(listener, secret, move |stream, admission| match stream.detach() {
         Ok(stream) => adopt(Connection { stream, admission, credentials: credentials.clone() }),
         Err(error) => tracing::debug!(%error, "this log node cannot serve an incoming connection"),
     })

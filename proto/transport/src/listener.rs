@@ -17,7 +17,7 @@ use tonic::transport::server::Connected;
 
 use crate::admission::{Admission, Waiting};
 use crate::secret::Secret;
-use crate::tls::{HANDSHAKE, Protocol, TierStream, Tls};
+use crate::tls::{HANDSHAKE, Protocol, TierStream};
 
 /// First byte of an unencrypted connection that carries frames. Neither HTTP/2 nor TLS begins with it.
 pub const FRAMES_MARKER: u8 = 0xA1;
@@ -37,7 +37,7 @@ pub struct Caller {
 
 /// Incoming connections of a process that speaks only gRPC. To be called within a tokio runtime.
 pub fn incoming_calls(listener: TcpListener, secret: &Secret) -> Incoming {
-    sorted(listener, secret.tls().cloned(), |_, _| {
+    sorted(listener, secret.clone(), |_, _| {
         tracing::debug!("received a connection meant for a log node, but this process is not a log node")
     })
 }
@@ -54,7 +54,7 @@ pub fn serve_calls(
 /// The gRPC connections of a listener. Those that carry frames go to `framed`, which must grant their admission.
 pub fn sorted(
     listener: TcpListener,
-    tls: Option<Tls>,
+    secret: Secret,
     framed: impl Fn(TierStream, Admission) + Clone + Send + 'static,
 ) -> Incoming {
     let (others, sorted) = mpsc::channel(1);
@@ -75,11 +75,11 @@ pub fn sorted(
                 }
             };
             let others = others.clone();
-            let tls = tls.clone();
+            let secret = secret.clone();
             let framed = framed.clone();
             tokio::spawn(async move {
                 // A silent connection is closed.
-                match timeout(HANDSHAKE_TIMEOUT, look_at(stream, tls.as_ref())).await {
+                match timeout(HANDSHAKE_TIMEOUT, look_at(stream, &secret)).await {
                     Ok(Ok((stream, Protocol::Frames))) => framed(stream, admission),
                     Ok(Ok((stream, Protocol::Grpc))) => drop(others.send(Ok(Caller { stream, admission })).await),
                     Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {}
@@ -97,14 +97,19 @@ pub fn sorted(
 
 /// Determines a connection's protocol from its first byte. If TLS is configured, only encrypted connections are
 /// accepted.
-async fn look_at(stream: TcpStream, tls: Option<&Tls>) -> Result<(TierStream, Protocol)> {
+async fn look_at(stream: TcpStream, secret: &Secret) -> Result<(TierStream, Protocol)> {
     let mut first = [0];
     if stream.peek(&mut first).await? == 0 {
         return Err(ErrorKind::UnexpectedEof.into());
     }
+    if let Some(check) = secret.caller_check()
+        && !check(stream.peer_addr()?, stream.local_addr()?).await
+    {
+        return Err(Error::other("without --cluster-token-file, only this process's user and root are admitted"));
+    }
     let _ = stream.set_nodelay(true);
     let is_encrypted = first[0] == HANDSHAKE;
-    match tls {
+    match secret.tls() {
         None if is_encrypted => {
             Err(Error::other("the caller uses TLS, and this process has no --cluster-tls-certificate"))
         }

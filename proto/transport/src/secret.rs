@@ -11,8 +11,10 @@
 //! none in common.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
+use futures::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
@@ -41,6 +43,9 @@ static OWN_VERSIONS: LazyLock<MetadataValue<Ascii>> =
 /// The error for a wrong or missing secret.
 pub const MISMATCH: &str = "the cluster's secret does not match: all its processes need the same --cluster-token-file";
 
+/// Decides by the addresses of its client and of its server whether a connection is admitted.
+pub type CallerCheck = fn(SocketAddr, SocketAddr) -> BoxFuture<'static, bool>;
+
 /// The secret that the processes of a cluster share. The default is empty, for clusters that use only loopback
 /// addresses.
 #[derive(Clone, Default)]
@@ -48,6 +53,7 @@ pub struct Secret {
     /// The accepted tokens, shared by all clones.
     tokens: Arc<RwLock<Vec<Arc<str>>>>,
     tls: Option<Tls>,
+    caller_check: Option<CallerCheck>,
 }
 
 /// Omits the secret, which must not appear in logs.
@@ -81,6 +87,15 @@ impl Secret {
     /// Adds the TLS settings with which the processes encrypt their connections.
     pub fn with_tls(self, tls: Tls) -> Secret {
         Secret { tls: Some(tls), ..self }
+    }
+
+    /// Creates an empty secret, whose ports admit only the connections that pass `check`.
+    pub fn checking_callers(check: CallerCheck) -> Secret {
+        Secret { caller_check: Some(check), ..Secret::default() }
+    }
+
+    pub(crate) fn caller_check(&self) -> Option<CallerCheck> {
+        self.caller_check
     }
 
     /// This process's certificate, if the cluster has them.

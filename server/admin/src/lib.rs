@@ -45,9 +45,8 @@ use tokio::sync::watch;
 pub use self::listener::{Certificate, Port};
 pub use self::observatory::{Observatory, Registration};
 
-/// Returns the access policy for a tier's admin port: read-only, with the cluster token or `status_token`. A cluster
-/// without a token is open to its own machine anyway. In such a cluster, a loopback port needs no token, and any other
-/// port accepts none.
+/// Returns the access policy for a tier's admin port: read-only, with the cluster token or `status_token`. In a cluster
+/// without a token, a loopback port admits the process's user and root, and any other port nobody.
 pub fn tier_access(secret: &Secret, address: SocketAddr) -> Access {
     if secret.is_empty() {
         return if address.ip().is_loopback() { Access::Look } else { Access::Tokens(Vec::new()) };

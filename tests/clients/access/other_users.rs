@@ -9,6 +9,7 @@ use std::process::Command;
 
 use super::admin;
 use crate::harness::Program;
+use crate::harness::log_nodes::LogNodes;
 use crate::harness::raw::{Raw, startup};
 use crate::harness::tools::succeeded;
 
@@ -79,6 +80,19 @@ fn only_the_owner_is_trusted() {
         assert!(answer.starts_with("HTTP/1.1 401") && answer.contains("--tokens"), "{answer}");
     }
     assert!(request(api(NOBODY), "GET /healthz", "").starts_with("HTTP/1.1 200"));
+}
+
+#[test]
+fn a_tier_without_a_token_admits_only_its_owner() {
+    let directory = tempfile::tempdir().unwrap();
+    let nodes = LogNodes::start(directory.path(), 1);
+    let address = nodes.address(1).parse().unwrap();
+    let is_answered = |user: u32| {
+        let mut socket = connect_as(user, address);
+        socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
+        socket.read_exact(&mut [0]).is_ok()
+    };
+    assert_eq!([0, NOBODY].map(is_answered), [true, false]);
 }
 
 /// The paths at and below a directory on which its group or others have a right.

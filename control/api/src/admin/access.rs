@@ -48,7 +48,7 @@ pub enum Access {
     Open,
     /// Full access without a token for the requests that run in [`as_owner`], and none for others.
     Owner,
-    /// Read-only access without a token.
+    /// Like `Owner`, but read-only.
     Look,
     /// Only holders of these tokens.
     Tokens(Vec<Token>),
@@ -145,9 +145,9 @@ impl Access {
                 let message = "this port is read-only: send changes to alluvium control";
                 return Err(ErrorBody::new(StatusCode::FORBIDDEN, "PERMISSION_DENIED", message));
             }
-            Access::Owner if IS_OWNER.try_get().is_err() => {
+            Access::Owner | Access::Look if IS_OWNER.try_get().is_err() => {
                 let message = "without a token, only the server's operating system user and root are admitted: \
-                    use one of them, or start the server with --tokens";
+                    use one of them, or start the server with --tokens, and a tier with --cluster-token-file";
                 return Err(ErrorBody::new(StatusCode::UNAUTHORIZED, "UNAUTHENTICATED", message));
             }
             Access::Open | Access::Owner | Access::Look => return check_sender(headers),

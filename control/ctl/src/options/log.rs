@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use alluvium_cluster::check_address;
 use alluvium_process::reload::read;
 use alluvium_process::{CommandError, Context, command_error, reload, tokens};
+use alluvium_protocol::peer_user::Ends;
 use alluvium_transport::secret::Secret;
 use alluvium_transport::tls::Tls;
 use clap::Args;
@@ -49,7 +50,7 @@ type CertificateFiles = [Vec<u8>; 3];
 
 impl SecretOptions {
     /// Reads the cluster secret. A process that listens at `addresses` may run without a secret only if all of them are
-    /// on loopback.
+    /// on loopback. It then admits only its own user and root.
     pub fn read(&self, addresses: &[String]) -> Result<Secret, CommandError> {
         let secret = self.read_token(addresses)?;
         match self.certificates()? {
@@ -90,7 +91,10 @@ impl SecretOptions {
             return read_secret(path);
         }
         match addresses.iter().find(|address| !is_loopback(address)) {
-            None => Ok(Secret::default()),
+            None if !cfg!(target_os = "linux") && !addresses.is_empty() => {
+                Err(command_error!("this system cannot tell the users of loopback apart: give --cluster-token-file"))
+            }
+            None => Ok(Secret::checking_callers(|client, server| Box::pin(Ends { client, server }.is_from_owner()))),
             Some(address) => Err(command_error!(
                 "{address} is not a loopback address: the cluster's processes need a shared secret, --cluster-token-file"
             )),
