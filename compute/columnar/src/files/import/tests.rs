@@ -15,6 +15,7 @@ use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
 use tempfile::TempDir;
 
+use super::download::Download;
 use super::*;
 use crate::tests::{MUCH, connect, run, try_run};
 use crate::{Columnar, Limits};
