@@ -457,7 +457,7 @@ impl LogStore {
         self.local_client()
     }
 
-    /// Gives the clients in this process a second clock, which stands at a time in microseconds since 1970 UTC. Nothing that is due
+    /// Gives all clients a second clock, which stands at a time in microseconds since 1970 UTC. Nothing that is due
     /// later is then deleted for its age. `None` removes that clock.
     pub fn hold_clock_at(&self, time_us: Option<u64>) {
         *self.local_client().held_time_us.lock() = time_us;

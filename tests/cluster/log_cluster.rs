@@ -221,3 +221,13 @@ async fn the_node_beside_the_writer_leads() {
         check_node(&nodes, node, acknowledged).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_starts_after_a_long_gap_reports_the_time_of_its_last_run() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut nodes = LogNodes::new(directory.path(), 1);
+    std::fs::create_dir(nodes.data_dir(1)).unwrap();
+    std::fs::write(nodes.data_dir(1).join("clock"), "1000000").unwrap();
+    nodes.start_all();
+    assert_eq!(nodes.client().remote_time_us().await.unwrap(), Some(1_000_000));
+}

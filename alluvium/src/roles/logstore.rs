@@ -170,6 +170,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), CommandError> {
         archive: archive.as_ref().map(|archive| archive.store().clone()),
     };
     let member = tokio::task::block_in_place(|| LogMember::start(config)).context("cannot open the WAL")?;
+    super::trusted_time::follow(&data_dir, member.store())?;
 
     archive::read_from(member.store(), archive.as_ref());
     if let Some(archive) = &archive {

@@ -10,3 +10,4 @@ pub mod gateway;
 pub mod logstore;
 pub mod pageserver;
 pub mod standby;
+mod trusted_time;

@@ -197,7 +197,9 @@ impl LogService for LogServer {
     }
 
     async fn clock(&self, _: Request<wire::ClockRequest>) -> Answered<wire::ClockResponse> {
-        Ok(Response::new(wire::ClockResponse { time_us: self.clock.map_or(0, |now_us| now_us()), failure: None }))
+        let held_us = *self.log.held_time_us.lock();
+        let time_us = held_us.or_else(|| self.clock.map(|now_us| now_us())).unwrap_or(0);
+        Ok(Response::new(wire::ClockResponse { time_us, failure: None }))
     }
 
     async fn encryption(&self, _: Request<wire::EncryptionRequest>) -> Answered<wire::EncryptionResponse> {

@@ -3,7 +3,6 @@
 
 mod temporary;
 pub mod temporary_options;
-mod trusted_time;
 pub mod wrapper;
 
 use std::net::SocketAddr;
@@ -224,7 +223,7 @@ async fn serve(arguments: DevArguments, credentials: Option<&Credentials>) -> Re
     if arguments.temporary {
         Directory::new(log.metadata()).change_policy(|_| temporary::HISTORY).await?;
     }
-    trusted_time::follow(&arguments.data_dir, &log)?;
+    super::trusted_time::follow(&arguments.data_dir, &log)?;
     step("log service open");
 
     let source = archive.as_ref().map(|archive| Stores { objects: objects.clone(), archive: archive.store().clone() });

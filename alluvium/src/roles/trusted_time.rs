@@ -1,6 +1,6 @@
-//! [`TrustedTime`]: the second clock of `dev`, for the decisions to delete data for its age.
+//! [`TrustedTime`]: the second clock for the decisions to delete data for its age, even if all processes run on one machine.
 //!
-//! To a new process, a clock that is ahead looks like a long downtime. So `dev` keeps the time in a file. If the clock is more than a day
+//! To a new process, a clock that is ahead looks like a long downtime. So `dev` and each log node keep the time in a file. If the clock is more than a day
 //! past it, the log reports the stored time until the clock has advanced by another day. A wrong clock that is corrected meanwhile
 //! deletes nothing, however often the process restarts.
 
