@@ -92,7 +92,7 @@ fn writes_private_files(matches: &clap::ArgMatches) -> bool {
 /// Prints the help or a usage error, and ends the process.
 fn exit_for_usage(error: &clap::Error) -> ! {
     if error.use_stderr() {
-        alluvium_ctl::answer_failed_command(std::env::args_os().skip(1));
+        alluvium_ctl::answer_failed_command(std::env::args_os().skip(1), true);
     }
     error.exit()
 }
@@ -133,7 +133,7 @@ fn main() -> ExitCode {
         Ok(()) => status,
         Err(error) => {
             server_log::fatal(&error);
-            alluvium_ctl::answer_failed_command(std::env::args_os().skip(1));
+            alluvium_ctl::answer_failed_command(std::env::args_os().skip(1), false);
             ExitCode::FAILURE
         }
     };

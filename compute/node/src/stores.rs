@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::unsupervised;
+use alluvium_catalog::Catalog;
 use alluvium_cluster::branches::allowance::command_to_allow;
 use alluvium_cluster::branches::effects::{Fate, OuterEffect, Standing, separate_directory};
 use alluvium_cluster::{NamedStore, Refusal, Storage};
@@ -19,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::confined::refused;
-use crate::{Environment, Node};
+use crate::{Environment, MainCatalog, Node};
 
 /// The maximum number of object store clients that are cached, with their connections.
 const MAX_CLIENTS: usize = 16;
@@ -31,6 +32,7 @@ pub struct ClusterStores {
     branch: BranchId,
     branch_name: String,
     standing: Standing,
+    main: Arc<MainCatalog>,
     clients: Mutex<ClientCache>,
     runtime: Handle,
     environment: Arc<dyn Environment>,
@@ -44,6 +46,7 @@ impl ClusterStores {
             branch: branch.id,
             branch_name: branch.name.clone(),
             standing: node.standing(branch),
+            main: Arc::new(MainCatalog::new(node, format!("stores-of-{}", branch.id))),
             clients: Mutex::default(),
             runtime: Handle::current(),
             environment: node.environment.clone(),
@@ -125,6 +128,16 @@ impl NamedStores for ClusterStores {
         let client = unsupervised(|| self.clients.lock().client(name, bucket, self.environment.retry_policy()))?;
         let client = if fate == Fate::Kept { client } else { self.writer_on_request(&store, client)? };
         Ok(Some((entry, client.into_handle())))
+    }
+
+    fn limiting_catalog(&self) -> Result<Option<Arc<Catalog>>> {
+        if self.standing.keeps(OuterEffect::RevokedStoreUse) {
+            return Ok(None);
+        }
+        // In a task of its own, the replica is not charged to the statement, and shuts down even after a cancellation.
+        let main = self.main.clone();
+        let read = block_on(&self.runtime, self.runtime.spawn(async move { main.read().await }))?;
+        read.map_err(|error| SqlError::internal(error.to_string()))?.map(Some)
     }
 
     fn separate_exports(&self) -> Option<String> {

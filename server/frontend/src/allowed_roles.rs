@@ -5,33 +5,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::{CatalogManager, Oid, POSTGRES_DATABASE_OID};
+use alluvium_catalog::Oid;
 use alluvium_cluster::Storage;
 use alluvium_cluster::branches::allowance::command_to_allow;
 use alluvium_cluster::branches::effects::{Fate, OuterEffect};
-use alluvium_compute::{Compute, ComputeConfig, IsClosed};
-use alluvium_directory::record::MAIN_NAME;
-use alluvium_failover::{Branch, Clients};
-use alluvium_node::Node;
+use alluvium_failover::Branch;
+use alluvium_node::{MainCatalog, Node};
 use alluvium_storage::BranchId;
 use alluvium_wire::{AllowedRoles, Naming};
 use futures::future::BoxFuture;
-use tokio::sync::Semaphore;
-use tokio::task::block_in_place;
 use tokio::time::timeout;
 
-/// The memory of the replica that reads the roles of `main`.
-const REPLICA_BYTES: usize = 32 << 20;
-/// The time that a login waits for the metadata, or for that replica.
+/// The time that a login waits for the metadata.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 struct StoredAllowance {
     storage: Storage,
-    clients: Clients,
     branch: BranchId,
     name: String,
-    /// Lets one login at a time read `main`, which bounds the memory.
-    reading_main: Semaphore,
+    main: MainCatalog,
 }
 
 /// Returns the source of a branch's allowed roles, or `None` if the branch does not admit roles on request.
@@ -41,37 +33,14 @@ pub(crate) fn allowed_roles(node: &Node, branch: &Branch) -> Option<Arc<dyn Allo
     }
     Some(Arc::new(StoredAllowance {
         storage: node.storage(),
-        clients: node.clients.clone(),
         branch: branch.id,
         name: branch.name.clone(),
-        reading_main: Semaphore::new(1),
+        main: MainCatalog::new(node, format!("logins-of-{}", branch.id)),
     }))
 }
 
 fn unknown(reason: impl Display) -> SqlError {
     SqlError::new(SqlState::CANNOT_CONNECT_NOW, format!("cannot learn whether the branch admits the role: {reason}"))
-}
-
-impl StoredAllowance {
-    /// Looks a role up through a short-lived replica of `main`. That works while `main` is suspended or has no primary.
-    async fn find_superuser(&self, user: &str, oid: Oid) -> Result<bool> {
-        let _turn = self.reading_main.acquire().await.map_err(unknown)?;
-        let main = Branch::find(MAIN_NAME, &self.clients).await.map_err(unknown)?;
-        let name = format!("logins-of-{}", self.branch);
-        let config = ComputeConfig { name, publishes_metrics: false, ..ComputeConfig::new(main.id, REPLICA_BYTES) };
-        // Only current reads ask this, and the replica serves none.
-        let is_closed: IsClosed = Box::new(|| Box::pin(async { Ok(true) }));
-        let replica =
-            Compute::follow(config, main.log, self.clients.pages.clone(), is_closed).await.map_err(unknown)?;
-        let found = block_in_place(|| -> Result<bool> {
-            let catalog = CatalogManager::open(replica.clone())?.committed(POSTGRES_DATABASE_OID)?;
-            Ok(catalog.role_by_name(user).is_some_and(|role| role.oid == oid && role.superuser && role.login))
-        });
-        let stopped = replica.shutdown().await;
-        // Dropping a compute may join threads.
-        block_in_place(|| drop(replica));
-        stopped.and(found).map_err(unknown)
-    }
 }
 
 impl AllowedRoles for StoredAllowance {
@@ -84,7 +53,10 @@ impl AllowedRoles for StoredAllowance {
     }
 
     fn is_superuser_of_main<'a>(&'a self, user: &'a str, oid: Oid) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(async move { timeout(ANSWER_WITHIN, self.find_superuser(user, oid)).await.map_err(unknown)? })
+        Box::pin(async move {
+            let catalog = self.main.read().await?;
+            Ok(catalog.role_by_name(user).is_some_and(|role| role.oid == oid && role.superuser && role.login))
+        })
     }
 
     fn refusal(&self, user: &str) -> SqlError {

@@ -80,6 +80,9 @@ async fn reading_and_writing_are_separate_privileges_and_a_branch_replaces_only_
     done("branch create trial");
     let on_trial = |script: &str| format!("\\c -reuse-previous=on options=pg_branch.trial\n{script}");
     assert_eq!(sql(&on_trial(sum)), "1");
+    assert_eq!(sql(&on_trial(&format!("SET ROLE reader; {sum}"))), "1");
+    sql("REVOKE SELECT ON STORE landing FROM reader");
+    fails(&on_trial(&format!("SET ROLE reader; {sum}")), "permission denied for the store in branch");
     fails(&on_trial(&export(10, "b")), "alluvium ctl branch allow trial --write-store landing");
     done("branch allow trial --write-store landing");
     sql(&on_trial(&format!("{}; {}", export(10, "b"), export(20, "b"))));

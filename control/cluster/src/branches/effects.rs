@@ -47,6 +47,8 @@ pub enum OuterEffect {
     StoreReads,
     /// COPY to a named store.
     StoreWrites,
+    /// The use of a store by a role from which `main` has revoked it.
+    RevokedStoreUse,
     /// COPY with `exports/` in the server's own store.
     OwnStore,
     /// COPY to a file in `--export-dir`.
@@ -105,6 +107,8 @@ impl Standing {
             OuterEffect::StoreReads => [Kept, Kept, Refused, Refused],
             // A recovered cluster may run beside its original. A restore in place has no such rival, and keeps the request.
             OuterEffect::StoreWrites => [OnRequest, OnRequest, Refused, Refused],
+            // A store has current objects, unlike the tables of a copy.
+            OuterEffect::RevokedStoreUse => [Kept, Refused, Refused, Refused],
             OuterEffect::OwnStore => [Kept, Separate, Refused, Refused],
             OuterEffect::ExportFiles => [Kept, Separate, Refused, Refused],
         };

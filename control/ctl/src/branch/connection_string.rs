@@ -44,11 +44,16 @@ pub(super) fn print_nowhere() {
 }
 
 /// Must be called when the program fails, with the words after its name. If they ask for a connection string, it prints one that
-/// cannot connect. The words are not parsed, because they may be the cause of the failure.
-pub fn answer_failed_command(words: impl Iterator<Item = OsString>) {
+/// cannot connect. `is_unparsed` says that the words themselves are the cause of the failure.
+pub fn answer_failed_command(words: impl Iterator<Item = OsString>, is_unparsed: bool) {
     let words: Vec<OsString> = words.collect();
-    let mut rest = words.iter().skip_while(|word| *word != "ctl").skip_while(|word| *word != "branch");
-    if rest.any(|word| word == "create" || word == "connection-string") && !words.iter().any(|word| word == "--json") {
+    let has = |wanted: &str| words.iter().any(|word| word == wanted);
+    let is_about_branches = words.iter().any(|word| word.to_string_lossy().starts_with("branch"));
+    // One of the two words of the command may be mistyped.
+    let asks = (is_about_branches && (is_unparsed || has("create")))
+        || (is_unparsed && has("create"))
+        || has("connection-string");
+    if has("ctl") && asks && !has("--json") {
         print_nowhere();
     }
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
+use alluvium_catalog::Catalog;
 use alluvium_catalog::persistence::transaction_number::TransactionReport;
 use alluvium_monitoring::audit::AuditLog;
 use alluvium_storage::Lsn;
@@ -64,6 +65,8 @@ pub trait NamedStores: Send + Sync {
     /// Looks up a named store, and opens its object store. `None` means the server's own store. Fails with 42704 if the store has been
     /// removed, and with 42501 if the server's branch may not use it in this way.
     fn open(&self, name: &str, is_export: bool) -> Result<Option<(StoreEntry, StoreHandle)>>;
+    /// Returns the current catalog of `main`, if its privileges on stores limit those of this branch.
+    fn limiting_catalog(&self) -> Result<Option<Arc<Catalog>>>;
     /// Returns the directory below `exports/` in the server's own store to which the branch writes, unless that is `exports/` itself.
     fn separate_exports(&self) -> Option<String>;
 }
