@@ -286,8 +286,8 @@ UPDATE priced SET name = 'a' WHERE id = 1;
 MERGE INTO priced USING sale ON id = item_id WHEN NOT MATCHED BY SOURCE AND id = 0 THEN DELETE;
 
 = Views WITH CHECK OPTION
-CREATE VIEW dear AS SELECT id, name, price FROM item WHERE price > 10 WITH CHECK OPTION;
-INSERT INTO dear VALUES (31, 'gold', 1000);
+CREATE VIEW costly AS SELECT id, name, price FROM item WHERE price > 10 WITH CHECK OPTION;
+INSERT INTO costly VALUES (31, 'gold', 1000);
 
 ## Transactions
 = BEGIN, COMMIT, ROLLBACK
