@@ -120,8 +120,8 @@ fn the_addresses_of_dev_belong_to_one_instance_each() {
     let pool = json!({ "instanceType": "READ_POOL", "readPoolConfig": { "nodeCount": 1 } }).to_string();
     let (status, answer) = api.call("POST", "/v1/clusters/dev/instances?instanceId=second", &pool);
     assert!(status == 400 && answer.to_string().contains("one read address"), "{answer}");
-    // AuthenticationOk: without --proxy-protocol the header's address is not believed, so the client is on loopback.
-    assert_eq!(first_message(program.address_of("psql"), "main"), "R\0\0\0\0");
+    // The connection belongs to the owner, but its header says that it carries another client.
+    assert!(first_message(program.address_of("psql"), "main").contains("A password is needed"));
 }
 
 #[tokio::test]

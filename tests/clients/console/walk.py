@@ -75,6 +75,7 @@ def branches(browser):
     browser.wait_for("main table", "main")
     browser.click("New branch")
     browser.type("dialog [name=name]", "trial")
+    browser.type("dialog [name=allowed]", "app")
     browser.click("Create branch", DIALOG)
     browser.wait_for("dialog .copyable", "//pg_branch.trial.postgres@")
     browser.type("dialog [name=role]", "ann.lee")

@@ -58,11 +58,13 @@ function create(known, from, chosen) {
   const parent = select("Parent", readyNames(known), from, () => point.update());
   const point = pointChoice(known, () => parent.value, { chosen });
   const lifetime = select("Delete automatically", LIFETIMES, "");
+  const role = h("input", { name: "allowed", autocomplete: "off" });
   const run = async () => {
-    await post(`branches?branchId=${encodeURIComponent(name.value)}`, { parent: parent.value, ...point.value(), ttl: lifetime.value || undefined });
+    const allowed = role.value ? { roles: [role.value] } : undefined;
+    await post(`branches?branchId=${encodeURIComponent(name.value)}`, { parent: parent.value, ...point.value(), ttl: lifetime.value || undefined, allowed });
     showConnection(name.value);
   };
-  const fields = [field("Name", name), field("Parent", parent), point.element, field("Delete automatically", lifetime)];
+  const fields = [field("Name", name), field("Parent", parent), point.element, field("Role that may log in besides superusers", role), field("Delete automatically", lifetime)];
   ask({ title: "New branch", text: "A branch is a writable copy of its parent. Nothing is copied, so it is ready at once.", fields, confirm: "Create branch", run });
 }
 
