@@ -15,6 +15,9 @@ pub struct Ends {
 }
 
 impl Ends {
+    /// Whether this operating system tells the users of sockets.
+    pub const HAVE_KNOWN_USERS: bool = system::KNOWS_SOCKET_USERS;
+
     /// Whether the client's socket is open on this machine, and belongs to the user of this process or to root. A user that cannot
     /// be learnt is neither.
     pub async fn is_from_owner(self) -> bool {

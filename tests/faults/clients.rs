@@ -271,9 +271,13 @@ async fn many_sessions_draw_from_one_sequence_and_nobody_waits_for_ever() {
 async fn a_proxy_says_whose_connection_it_is() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let program = Program::start_with(directory.path(), &["--proxy-protocol"]);
+    // A client on loopback is trusted only if its connection to the proxy exists, and belongs to the server's user.
+    let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let to_proxy = std::net::TcpStream::connect(proxy.local_addr().unwrap()).unwrap();
+    let ports = [to_proxy.local_addr(), to_proxy.peer_addr()].map(|address| address.unwrap().port());
     let open = |client: [u8; 4]| {
         let mut raw = Raw::open(&program);
-        let addresses = [&client[..], &[127, 0, 0, 1, 0x30, 0x39, 0x15, 0x38]].concat();
+        let addresses = [&client[..], &[127, 0, 0, 1], ports.map(u16::to_be_bytes).as_flattened()].concat();
         raw.send(&[b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c", &addresses[..]].concat());
         raw.send(&startup(196_608, b"user\0postgres\0database\0postgres\0\0"));
         raw
@@ -283,7 +287,7 @@ async fn a_proxy_says_whose_connection_it_is() {
     let mut trusted = open([127, 0, 0, 1]);
     assert_eq!(trusted.read().map(|(kind, body)| (kind, body[3])), Some((b'R', 0)));
     trusted.message(b'Q', b"SELECT client_port FROM pg_stat_activity WHERE pid = pg_backend_pid()\0");
-    assert_eq!(&trusted.read_until(b'D')[6..], b"12345");
+    assert_eq!(&trusted.read_until(b'D')[6..], ports[0].to_string().as_bytes());
     // psql asks for encryption first, in fewer bytes than a header has.
     let mut direct = Raw::open(&program);
     direct.send(&startup(80_877_103, b""));

@@ -251,7 +251,7 @@ async fn volumes_that_were_put_back_are_refused_by_the_archive_and_by_the_backup
     }
     std::fs::remove_dir_all(directory.join("one")).expect("the directory is ours");
     let complaint = run_and_back_up(directory, "INSERT INTO t VALUES (8)").await.expect_err("it lacks the row 7");
-    assert!(complaint.contains("put back from a copy"), "{complaint}");
+    assert!(complaint.contains("restored from a snapshot that is older"), "{complaint}");
 }
 
 /// The log has all commits, so the store catches up. Its new layers must not be taken for those that the backups have.

@@ -38,6 +38,11 @@ pub fn connection_string(address: SocketAddr) -> String {
     format!("postgres://postgres:{}@{address}/postgres", PASSWORD.replace(' ', "%20"))
 }
 
+/// Lets the peer log in to `dev`. It runs as another user, so it needs the password of [`connection_string`].
+pub fn admit_peer(address: SocketAddr) {
+    run(address, &format!("ALTER ROLE postgres PASSWORD '{PASSWORD}'"));
+}
+
 /// Runs a script, one statement at a time. Returns its rows, with `|` between columns and no final newline.
 pub fn run(address: SocketAddr, script: &str) -> String {
     psql_text(address, &["-Atq"], script).trim_end().to_owned()

@@ -40,6 +40,7 @@ const MODULE_ORDERS: &[(&str, &[&str])] = &[
     (
         "compute/wire",
         &[
+            "allowed_roles",
             "limits",
             "frontend",
             "backend",

@@ -24,6 +24,8 @@ pub(crate) fn set_user_timeout(_socket: &Socket, _timeout: Duration) -> io::Resu
     Ok(())
 }
 
+pub(crate) const KNOWS_SOCKET_USERS: bool = cfg!(target_os = "linux");
+
 /// Returns the user of a TCP socket, which only Linux reports.
 #[cfg(not(target_os = "linux"))]
 pub(crate) async fn socket_user(_local: std::net::SocketAddr, _remote: std::net::SocketAddr) -> Option<u32> {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::process::Stdio;
 
-use super::{connection_string, error_of, run, start_peer, wait_for_rows, wait_until_equal};
+use super::{admit_peer, connection_string, error_of, run, start_peer, wait_for_rows, wait_until_equal};
 use crate::harness::Program;
 use crate::harness::tools::{client_program, succeeded};
 
@@ -98,6 +98,7 @@ fn migrations_reach_postgres() {
     let target = start_peer();
     run(source.address, &format!("{SCHEMA}; {PUBLICATION}"));
     run(target.address, &format!("{SCHEMA};\n{EXECUTE}"));
+    admit_peer(source.address);
     subscribe(source.address, target.address, "");
     // The cursor would be read at the commit, as the subscription's owner.
     let attack = "SET ROLE migrator; CREATE TABLE bait AS SELECT 1 AS n;

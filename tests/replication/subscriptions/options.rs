@@ -1,7 +1,7 @@
 //! Options that a subscriber uses only with a publisher of a recent version, in both directions.
 
 use super::{Pair, create};
-use crate::replication::{error_of, run, wait_for_rows};
+use crate::replication::{admit_peer, error_of, run, wait_for_rows};
 
 /// Whether the peer has all options. `ALLUVIUM_PEER_PROGRAMS` may name an older version.
 fn is_recent(pair: &Pair) -> bool {
@@ -14,6 +14,7 @@ fn two_servers_subscribe_to_each_other_without_an_echo() {
     if !is_recent(&pair) {
         return;
     }
+    admit_peer(pair.target);
     run(pair.target, "CREATE PUBLICATION p FOR ALL TABLES");
     let directions = [(pair.source, pair.target), (pair.target, pair.source)];
     for (from, to) in directions {
@@ -43,6 +44,7 @@ fn postgres_receives_generated_columns() {
         pair.target,
         "INSERT INTO t VALUES (1); CREATE PUBLICATION p FOR TABLE t WITH (publish_generated_columns = stored)",
     );
+    admit_peer(pair.target);
     run(pair.source, &format!("ALTER TABLE t ALTER twice DROP EXPRESSION; {}", create(pair.target)));
     wait_for_rows(pair.source, "TABLE t", "1|2");
     run(pair.target, "INSERT INTO t VALUES (2)");

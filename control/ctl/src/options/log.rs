@@ -91,7 +91,7 @@ impl SecretOptions {
             return read_secret(path);
         }
         match addresses.iter().find(|address| !is_loopback(address)) {
-            None if !cfg!(target_os = "linux") && !addresses.is_empty() => {
+            None if !Ends::HAVE_KNOWN_USERS && !addresses.is_empty() => {
                 Err(command_error!("this system cannot tell the users of loopback apart: give --cluster-token-file"))
             }
             None => Ok(Secret::checking_callers(|client, server| Box::pin(Ends { client, server }.is_from_owner()))),

@@ -116,7 +116,8 @@ impl Source {
     /// Maps a COPY column to the top-level Parquet field `root`. `declared` has a type for each primitive column of
     /// `file`.
     fn new(
-        (position, column): (usize, &FieldColumn),
+        position: usize,
+        column: &FieldColumn,
         root: usize,
         file: &SchemaDescriptor,
         declared: &[DataType],
@@ -171,7 +172,7 @@ impl File {
         let mut add = |position: usize, column: &FieldColumn| -> Result<()> {
             supervision::poll()?;
             match position_of(&column.name, &names) {
-                Ok(root) => sources.push(Source::new((position, column), root, &schema, &declared)?),
+                Ok(root) => sources.push(Source::new(position, column, root, &schema, &declared)?),
                 Err(error) if error.state() == SqlState::UNDEFINED_COLUMN => {
                     partitions.push((position, partition_value(name, &column.name)?.ok_or(error)?));
                 }
