@@ -10,6 +10,7 @@ const NOT_CARRIED: &[&str] = &[
     "alluvium.",
     // These belong to one connection or one transaction.
     "application_name",
+    "client_connection_check_interval",
     "client_encoding",
     "role",
     "session_authorization",

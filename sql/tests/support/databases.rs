@@ -54,8 +54,10 @@ fn try_names(session: &mut Session, statement: &str, failures: &mut Vec<String>)
             let tree = format!("{:?}", parsed[0].ast);
             let is_name =
                 tree.contains("qualifiers: [\"elsewhere\"") || tree.contains("parts: [Ident { name: \"elsewhere\"");
-            // A rollback does not take PREPARE back, and the name of a parameter has no schema.
-            let is_exempt = statement.starts_with("PREPARE") || statement.contains(" ON PARAMETER ");
+            // A rollback does not take PREPARE back, the columns of a skipped table are not read, and a parameter has no schema.
+            let is_exempt = statement.starts_with("PREPARE")
+                || (statement.starts_with("CREATE TABLE IF NOT EXISTS") && statement[..at].contains('('))
+                || statement.contains(" ON PARAMETER ");
             if !is_name || is_exempt || try_out(session, &with(schema)) != "00000" {
                 continue;
             }

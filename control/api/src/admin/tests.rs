@@ -70,7 +70,7 @@ fn the_document_names_every_route() {
     let document = serde_json::to_value(document()).expect("it is JSON");
     let paths = document["paths"].as_object().expect("paths");
     let found: usize = paths.values().map(|verbs| verbs.as_object().map_or(0, |verbs| verbs.len())).sum();
-    assert_eq!(found, 89);
+    assert_eq!(found, 91);
     let scaling = &paths["/v1/clusters/{cluster}/instances/{instance}"]["patch"];
     assert!(scaling["parameters"].to_string().contains("updateMask"), "{scaling}");
 }

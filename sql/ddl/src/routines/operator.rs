@@ -81,6 +81,7 @@ fn hints_of(work: &DdlTransaction<'_>, operator: &Operator, attributes: &Attribu
     };
     let estimator = |attribute: &str, known: &[(Oid, &str)]| {
         let Some(name) = attributes.name(attribute)? else { return Ok(0) };
+        work.catalog.written_schema(&name)?;
         let found = known.iter().find(|(_, known)| *known == name.name).map(|(oid, _)| *oid);
         found.ok_or_else(|| SqlError::unsupported(format!("the selectivity estimator {}", name.dotted())))
     };
