@@ -134,8 +134,8 @@ impl NamedStores for ClusterStores {
         if self.standing.keeps(OuterEffect::RevokedStoreUse) {
             return Ok(None);
         }
-        // In a task of its own, the replica is not charged to the statement, and shuts down even after a cancellation.
         let main = self.main.clone();
+        // UNSUPERVISED: the replica must shut down even after a cancellation. Its memory and its time have bounds of their own.
         let read = block_on(&self.runtime, self.runtime.spawn(async move { main.read().await }))?;
         read.map_err(|error| SqlError::internal(error.to_string()))?.map(Some)
     }
