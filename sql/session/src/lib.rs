@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! Query:    parse_script → for each: run_statement → fetch … → end_statement_group
-//! Extended: prepare → bind → describe → fetch … → Sync: end_statement_group
+//! Extended: prepare → bind → start_portal → describe → fetch … → Sync: end_statement_group
 //! ```
 //!
 //! **Transaction blocks.** Statements outside a block run in an implicit transaction that lasts until
@@ -22,7 +22,7 @@
 //! |---|---|
 //! | `format` | the small enumerations of the protocol |
 //! | `plans` | prepared statements, their plans and the plan cache |
-//! | `features` | the types that hold a session's state: cursors, notices, advisory locks and exported snapshots |
+//! | `features` | the types that hold a session's state: portals, cursors, notices, advisory locks and exported snapshots |
 //! | `context` | [`Server`], [`Service`], and [`SessionContext`], which holds the features by lifetime |
 //! | `runner` | [`Runner`], which plans and runs statements, checks constraints and fires triggers |
 //! | `routines` | the calls of routines, and the statements in their bodies |

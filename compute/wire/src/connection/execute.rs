@@ -1,7 +1,7 @@
 //! The Execute message.
 
 use alluvium_base::error::Result;
-use alluvium_session::{Fetched, Request, SchedulingClass, Session};
+use alluvium_session::{Fetched, Request, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Connection, Mode};
@@ -22,9 +22,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
         if self.is_output_full() {
             self.flush_rows().await?;
-        }
-        if self.session.overtakes_unnamed_query(portal) {
-            self.hooks.run(SchedulingClass::Normal, || self.session.open_bound("")).await?;
         }
         self.expect_commit(|| LastCommit::Statement, false);
         let executed = self.session.portal_statement(portal);

@@ -9,6 +9,7 @@
 //! parsing and planning (a short statement may fold long constants), and all other statements.
 
 mod attached;
+mod bind;
 mod commit;
 mod copy;
 mod current_reads;
@@ -51,7 +52,7 @@ use self::delivery::Delivery;
 use self::timeouts::Timer;
 use super::client_gone::Watched;
 use super::departure::Sequel;
-use super::frontend::{self, Bind, Frontend, Target};
+use super::frontend::{self, Frontend, Target};
 use super::gateway::journal::LastCommit;
 use super::held_answers::BufferedResponses;
 use super::hooks::Hooks;
@@ -96,6 +97,8 @@ pub struct Connection<S> {
     waiting_answers: usize,
     /// Whether the present message is followed by a Sync that has arrived.
     is_sync_next: bool,
+    /// Whether the present message is a Bind that can be [joined](bind) to an Execute message.
+    is_execute_next: bool,
     session: Session,
     mode: Mode,
     /// Statements of the current Query message that have not run yet.
@@ -143,6 +146,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             has_answer: false,
             waiting_answers: 0,
             is_sync_next: false,
+            is_execute_next: false,
             is_replication: alluvium_replication::is_replication(&session),
             sender: None,
             attachment: None,
@@ -237,6 +241,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let mut frame = std::mem::take(&mut self.input);
         let (body, later) = frame[5..].split_at(body_bytes);
         self.is_sync_next = later.starts_with(b"S\0\0\0\x04");
+        self.is_execute_next = message_type == b'B' && bind::begins_with_execute(later);
         let result = match frontend::in_utf8(message_type, body, self.encoding) {
             Ok(converted) => match frontend::decode(message_type, converted.as_deref().unwrap_or(body)) {
                 Ok(message) => self.handle(message).await,
@@ -451,32 +456,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 }
                 backend::parse_complete(&mut self.output);
             }
-            Frontend::Bind(Bind { portal, statement, parameter_formats, parameters, result_formats }) => {
-                self.session.begin_request(Request::Bind(statement));
-                // A bind that begins the transaction can wait, so it is shown in `pg_stat_activity` and has a timeout.
-                let locking = if parameters.is_empty() { None } else { self.session.text_of_locking_bind(statement) };
-                let _timer = locking.as_ref().and_then(|text| {
-                    self.begin_activity(text);
-                    self.statement_timer()
-                });
-                let _planning_timer = self.session.must_plan(statement).then(|| self.statement_timer());
-                if locking.is_some() && self.session.should_catch_up(Request::Bind(statement)) {
-                    self.catch_up().await?;
-                }
-                let class = SchedulingClass::of(Session::is_quick_to_bind(&parameters));
-                let session = &mut self.session;
-                let bind = || session.bind(portal, statement, &parameter_formats, &parameters, &result_formats);
-                self.hooks.run(class, bind).await?;
-                if !portal.is_empty() && self.session.is_named_query(portal) {
-                    self.begin_portal_activity(portal);
-                    let _timer = self.statement_timer();
-                    if self.session.should_catch_up(Request::Execute(portal)) {
-                        self.catch_up().await?;
-                    }
-                    self.hooks.run(SchedulingClass::Normal, || self.session.open_bound(portal)).await?;
-                }
-                backend::bind_complete(&mut self.output);
-            }
+            Frontend::Bind(bind) => self.bind(bind).await?,
             Frontend::Describe { target: Target::Statement, name } => {
                 let described = if self.session.must_plan(name) {
                     let _timer = self.statement_timer();
@@ -741,7 +721,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     fn begin_portal_activity(&mut self, portal: &str) {
         self.forget_late_cancel();
-        self.session.context().begin_activity(self.session.portal_text(portal));
+        self.session.context().begin_activity(&self.session.portal_text(portal));
     }
 }
 

@@ -4,8 +4,9 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::ParsedStatement;
 
 use crate::client::Session;
-use crate::client::portal::{Fetched, State};
+use crate::client::portal::Fetched;
 use crate::client::utility::Utility;
+use crate::features::portal::State;
 use crate::plans::nested_statement::Parameters;
 use crate::plans::prepared::NamedStatement;
 use crate::routines::nested::NestedRows;
@@ -52,7 +53,7 @@ impl ClientSession for Session {
             Utility::Fetched(Fetched::Complete(tag)) => Ok(NestedRows::done(row_count(&tag))),
             Utility::Rows { rows, .. } => Ok(NestedRows::listed(columns, rows)),
             Utility::Running(State::Running(running)) => Ok(NestedRows::of(columns, running.into_parts().0)),
-            Utility::Running(State::Export(mut export)) => Ok(NestedRows::done(row_count(&export.run()?))),
+            Utility::Running(State::Export(mut export)) => Ok(NestedRows::done(row_count(&export()?))),
             Utility::Fetched(_) | Utility::Running(_) => {
                 self.copy_in = None;
                 Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot COPY to/from client in PL/pgSQL"))

@@ -46,8 +46,8 @@ impl SystemInformation for SessionContext {
     }
 
     fn cursors(&self) -> Vec<CursorEntry> {
-        let mut cursors = self.connection.cursors.entries();
-        cursors.extend(self.statement.portals.lock().iter().cloned());
+        let mut cursors = self.connection.portals.listing();
+        cursors.extend(self.statement.unnamed_portal.lock().clone());
         cursors.sort_by(|a, b| a.name.cmp(&b.name));
         cursors
     }

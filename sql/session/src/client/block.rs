@@ -12,7 +12,6 @@ use alluvium_syntax::ast::{DiscardTarget, ParsedStatement, Statement, Transactio
 
 use super::Session;
 use super::lost_block::Loss;
-use super::portal::State;
 use crate::context::SessionContext;
 use crate::context::lifecycle::Savepoint;
 use crate::context::mobility::CommitKind;
@@ -158,10 +157,10 @@ impl Session {
         parsed.in_implicit_block || self.in_pipeline || self.block.status() != TransactionStatus::Idle
     }
 
-    /// Returns the statement of a portal for [`Session::note_executed`], or `None` for a cursor of SQL. It must be called before
+    /// Returns the statement of a portal for [`Session::note_executed`], if the portal exists. It must be called before
     /// the portal runs, because COMMIT, ROLLBACK, CLOSE and DISCARD ALL may close their own portals.
     pub fn portal_statement(&self, portal: &str) -> Option<Arc<Prepared>> {
-        self.portals.get(portal).map(|portal| portal.prepared.clone())
+        self.peek_portal(portal, |portal| portal.statement.prepared.clone())
     }
 
     /// Notes that an Execute message has completed a portal, has suspended it, or has begun a COPY. That starts an implicit
@@ -414,7 +413,7 @@ impl Session {
             if has_checks() {
                 runner.check_deferred(None)?;
             }
-            self.context.connection.cursors.hold(|cursor| cursor.hold || cursor.is_pinned())?;
+            self.context.connection.portals.hold(|cursor| cursor.hold || cursor.is_pinned())?;
             if !has_checks() {
                 return Ok(());
             }
@@ -447,14 +446,14 @@ impl Session {
 
     fn commit_open(&mut self, open: Open, kind: CommitKind) -> Result<()> {
         // Portals read at the transaction's snapshots.
-        self.portals.clear();
+        self.end_portals();
         open.runner.context.commit(kind, &mut self.commit_lsn)
     }
 
     /// Rolls back the session's transaction. `open` is `None` for a failed block whose transaction has been aborted
     /// already.
     fn roll_back_open(&mut self, open: Option<Open>) {
-        self.portals.clear();
+        self.end_portals();
         if open.is_some() {
             self.context.abort();
         }
@@ -495,7 +494,10 @@ impl Session {
                 self.add_commit_writes(LogWrites::of_thread() - writes_before);
             }
             // SET alone needs no transaction, and no later one may undo it.
-            Block::Idle => self.context.end_settings(true),
+            Block::Idle => {
+                self.end_portals();
+                self.context.end_settings(true);
+            }
             other => self.block = other,
         }
         Ok(())
@@ -512,22 +514,25 @@ impl Session {
         self.in_pipeline = false;
         self.count_without_commit();
         self.copy_in = None;
-        self.fail_paused_portal();
+        self.fail_portals();
         self.context.statement_failed();
         self.context.forget_catch_up();
         match std::mem::take(&mut self.block) {
-            Block::Idle => self.context.end_settings(false),
+            Block::Idle => {
+                self.end_portals();
+                self.context.end_settings(false);
+            }
             Block::Implicit(open) => self.roll_back_open(Some(open)),
             Block::Explicit(open) if open.savepoints.is_empty() => {
                 // Nothing can be gone back to: give the locks back at once.
-                self.portals.clear();
+                self.end_portals();
                 self.context.abort();
                 self.block = Block::Failed(None);
             }
             Block::Explicit(open) => {
-                self.end_portals_of_failure(open.savepoints.len());
                 // What came after the last savepoint is lost in any case: others need not wait for its locks.
                 if let Some((_, savepoint)) = open.savepoints.last() {
+                    self.end_unnamed_portal_after(savepoint);
                     self.context.abort_to(savepoint);
                 }
                 self.block = Block::Failed(Some(open));
@@ -554,7 +559,6 @@ impl Session {
         let position = position_of(&open.savepoints, name)?;
         self.context.release(&open.savepoints[position].1);
         open.savepoints.truncate(position);
-        self.release_portals(position);
         Ok(())
     }
 
@@ -578,7 +582,7 @@ impl Session {
         };
         let found = position_of(&open.savepoints, name);
         if let Ok(position) = found {
-            self.end_portals_after(position + 1);
+            self.end_unnamed_portal_after(&open.savepoints[position].1);
             open.savepoints.truncate(position + 1);
             self.context.rollback_to(&open.savepoints[position].1);
             self.block = Block::Explicit(open);
@@ -591,20 +595,18 @@ impl Session {
     /// COMMIT or ROLLBACK in a procedure or a DO block: ends the implicit transaction and begins another.
     pub(crate) fn restart_transaction(&mut self, commit: bool, chain: bool) -> Result<()> {
         let modes = if chain { self.current_modes() } else { TransactionModes::default() };
-        self.context.connection.cursors.hold(|cursor| cursor.is_pinned())?;
+        self.context.connection.portals.hold(|cursor| cursor.is_pinned())?;
         // A procedure that has committed cannot be repeated, so a switchover must also wait between its transactions.
         let bridge = self.context.server.store.begin(TransactionOptions::default(), Arc::default())?;
         bridge.delay_handover()?;
-        // The portal of the running statement is among those that have no state yet.
-        let unstarted = self.portals.extract_if(|portal| matches!(portal.state, State::New));
         let has_written = self.block.runner().is_some_and(|runner| runner.transaction.has_logged_writes());
-        let ended = if commit {
-            self.commit_implicit(CommitKind::Inner)
-        } else {
-            self.abort_transaction();
+        let ended = self.keeping_running_portal(|session| {
+            if commit {
+                return session.commit_implicit(CommitKind::Inner);
+            }
+            session.abort_transaction();
             Ok(())
-        };
-        unstarted.into_iter().for_each(|(name, portal)| self.portals.insert(name, portal));
+        });
         // As in PostgreSQL, the procedure goes on only when its commit is durable.
         let durable = self.commit_lsn.map_or(Ok(()), |lsn| self.context.server.store.block_until_durable(lsn));
         self.context.server.pass_on_notifications();

@@ -228,7 +228,7 @@ impl Server {
             context,
             block: Default::default(),
             unnamed_statement: None,
-            portals: Default::default(),
+            unnamed_portal: Default::default(),
             copy_in: None,
             commit_lsn: None,
             deferrable: None,

@@ -16,7 +16,7 @@ impl Session {
         match request {
             Request::Query(text) | Request::Parse(text) => may_read(text),
             Request::Bind(name) => self.named_statement(name).is_ok_and(|named| may_read(named.text())),
-            Request::Execute(name) => !self.portal_has_begun(name) && may_read(self.portal_text(name)),
+            Request::Execute(name) => !self.portal_has_begun(name) && may_read(&self.portal_text(name)),
         }
     }
 }

@@ -6,10 +6,8 @@ use alluvium_catalog::system::DirectCall;
 use super::Session;
 use super::portal::{Fetched, RowSink};
 use super::statement_log::Request;
+use crate::features::portals::INTERNAL_NAME as NAME;
 use crate::format::Format;
-
-/// The name of the internal statement and portal that run a FunctionCall message. No client can send it.
-const NAME: &str = "\0";
 
 impl Session {
     /// Calls a function with values from the wire, and gives `sink` one row of one column. It may block.
@@ -24,9 +22,6 @@ impl Session {
     ) -> Result<()> {
         self.check_not_failed()?;
         self.context.catch_up()?;
-        if self.overtakes_unnamed_query(NAME) {
-            self.open_bound("")?;
-        }
         let call = DirectCall::new(&*self.context.catalog()?, oid)?;
         let given = arguments.len();
         let wanted = call.parameters.len();

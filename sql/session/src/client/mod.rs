@@ -14,7 +14,6 @@ mod login_triggers;
 pub(crate) mod lost_block;
 mod movable;
 pub(crate) mod portal;
-mod portal_map;
 mod prepared;
 mod prospect;
 pub(crate) mod resume;
@@ -39,7 +38,7 @@ use self::copy::from::CopyInProgress;
 use self::copy::new_files::FailedFiles;
 use self::lost_block::Loss;
 use self::movable::UnplannedStatement;
-use self::portal_map::PortalMap;
+use self::portal::UnnamedPortal;
 use self::statement_log::LoggedRequest;
 use self::timing::Uncommitted;
 use crate::context::SessionContext;
@@ -55,7 +54,8 @@ pub struct Session {
     unnamed_statement: Option<NamedStatement>,
     /// The unnamed statement that a resumed session has not used yet. It excludes `unnamed_statement`.
     unplanned_unnamed: Option<Box<UnplannedStatement>>,
-    portals: PortalMap,
+    /// The unnamed portal. The named ones are in the context, where routines can open cursors.
+    unnamed_portal: UnnamedPortal,
     pub(crate) copy_in: Option<CopyInProgress>,
     commit_lsn: Option<Lsn>,
     /// Whether the transaction was asked to be deferrable.
@@ -120,7 +120,7 @@ impl Session {
     /// Ends the session: rolls back, drops its temporary objects and leaves the activity table.
     pub fn close(&mut self) {
         self.count_without_commit();
-        self.portals.clear();
+        self.end_portals();
         self.copy_in = None;
         self.abort_transaction();
         self.context.close();

@@ -49,7 +49,7 @@ impl Session {
             has_open_work,
             fetches_in_group: _,
             // These belong to a block or to open work.
-            portals: _,
+            unnamed_portal: _,
             copy_in: _,
             // These are exported.
             context: _,

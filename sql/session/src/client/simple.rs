@@ -8,7 +8,8 @@ use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{ParsedStatement, Statement};
 
 use super::Session;
-use super::portal::{Fetched, Portal, RowSink, SchedulingClass};
+use super::portal::{Fetched, RowSink, SchedulingClass};
+use crate::features::portal::{BoundStatement, Portal};
 use crate::format::Format;
 use crate::plans::prepared::Prepared;
 use crate::plans::templates::{Instance, MAX_SHAPED_BYTES};
@@ -79,13 +80,18 @@ impl Session {
         if !self.runner()?.lock_instance(&instance)? {
             return Ok(None);
         }
-        let mut portal = Portal::new(instance.template.prepared.clone(), instance.values.clone(), Vec::new());
-        portal.plan = instance.plan.clone();
-        portal.instance = Some(instance);
-        let columns = portal.columns.clone();
+        let mut statement = BoundStatement::new(instance.template.prepared.clone(), instance.values.clone());
+        statement.plan = instance.plan.clone();
+        statement.instance = Some(instance);
+        Ok(Some(self.open_simple(statement, Vec::new())))
+    }
+
+    /// Makes a statement's portal, in place of the unnamed one.
+    fn open_simple(&mut self, statement: BoundStatement, formats: Vec<Format>) -> Columns {
+        let columns = statement.prepared.columns.clone();
         self.has_open_work = true;
-        self.portals.insert(SIMPLE.to_owned(), portal);
-        Ok(Some(columns))
+        self.insert_portal(SIMPLE, Portal::new(statement, columns.clone(), formats));
+        columns
     }
 
     /// Creates the portal of a statement, chooses its plan and locks its tables. Returns `None` if the statement's
@@ -95,24 +101,21 @@ impl Session {
         // A simple query cannot ask for formats, so FETCH uses those that the cursor was declared with.
         let is_binary = match prepared.parsed.as_ref().map(|parsed| &parsed.ast) {
             Some(Statement::Fetch(fetch)) => {
-                self.context.connection.cursors.get(&fetch.cursor.name).is_some_and(|found| found.binary)
+                self.context.connection.portals.cursor(&fetch.cursor.name).is_some_and(|found| found.binary)
             }
             _ => false,
         };
         let formats = if is_binary { vec![Format::Binary] } else { Vec::new() };
-        let mut portal = Portal::new(prepared.clone(), Arc::from([]), formats);
+        let mut statement = BoundStatement::new(prepared.clone(), Arc::from([]));
         if prepared.has_plan() {
-            let locked = self.runner()?.locked_plan_if_same(prepared, &portal.parameters, None)?;
+            let locked = self.runner()?.locked_plan_if_same(prepared, &statement.parameters, None)?;
             let Some(plan) = locked else { return Ok(None) };
             if !self.still_means(prepared)? {
                 return Ok(None);
             }
-            portal.plan = Some(plan);
+            statement.plan = Some(plan);
         }
-        let columns = portal.columns.clone();
-        self.has_open_work = true;
-        self.portals.insert(SIMPLE.to_owned(), portal);
-        Ok(Some(columns))
+        Ok(Some(self.open_simple(statement, formats)))
     }
 
     fn still_means(&self, prepared: &Prepared) -> Result<bool> {
@@ -122,7 +125,7 @@ impl Session {
 
     /// Result formats of the simple query's running statement. Empty for text.
     pub fn simple_formats(&self) -> &[Format] {
-        self.portals.get(SIMPLE).map_or(&[], |portal| portal.formats.as_slice())
+        self.unnamed_portal().map_or(&[], |portal| portal.formats.as_slice())
     }
 
     /// Puts a statement into the plan cache if its text has been seen before, or else a template if its shape has.
@@ -139,14 +142,14 @@ impl Session {
     pub fn fetch_simple(&mut self, sink: &mut dyn RowSink) -> Result<Fetched> {
         let fetched = self.fetch(SIMPLE, &mut u64::MAX.clone(), sink)?;
         if !matches!(fetched, Fetched::Paused | Fetched::CopyOut { .. }) {
-            self.portals.remove(SIMPLE);
+            self.close_portal(SIMPLE);
         }
         Ok(fetched)
     }
 
     /// Ends the simple query's portal.
     pub fn close_simple(&mut self) {
-        self.portals.remove(SIMPLE);
+        self.close_portal(SIMPLE);
     }
 
     /// Returns the kind of thread on which the simple query's current statement should run.

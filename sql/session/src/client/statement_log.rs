@@ -11,7 +11,7 @@ use alluvium_syntax::{Disclosure, StatementText, without_semicolon};
 
 use super::Session;
 use super::log_event::{LogEvent, MAX_LOGGED_BYTES, Phase, clipped};
-use super::portal::State;
+use crate::features::portal::Portal;
 use crate::format::Severity;
 
 /// A message of the client whose duration and failure can be logged.
@@ -43,14 +43,16 @@ impl Session {
         let mut is_text_logged = false;
         if settings.statements.is_some()
             && let Request::Execute(name) = request
-            && let Some(portal) = self.portals.get(name)
-            && (matches!(portal.state, State::New) || portal.awaits_execute)
-            && let Some(parsed) = &portal.prepared.parsed
         {
-            is_text_logged = self.log_start(Phase::Execute, &parsed.ast, portal.text());
+            let log = |portal: &Portal| {
+                let ast = portal.statement.ast().filter(|_| portal.is_at_start());
+                ast.is_some_and(|ast| self.log_start(Phase::Execute, ast, portal.statement.text()))
+            };
+            is_text_logged = self.peek_portal(name, log) == Some(true);
         }
         self.logged = (settings.durations || settings.errors || settings.min_duration_ms.is_some()).then(|| {
             let bound;
+            let executed;
             let (phase, text) = match request {
                 Request::Query(text) => (Phase::Query, text),
                 Request::Parse(text) => (Phase::Parse, text),
@@ -58,7 +60,10 @@ impl Session {
                     bound = self.named_statement(name);
                     (Phase::Bind, bound.as_ref().map_or("", |named| named.text()))
                 }
-                Request::Execute(name) => (Phase::Execute, self.portal_text(name)),
+                Request::Execute(name) => {
+                    executed = self.portal_text(name);
+                    (Phase::Execute, &*executed)
+                }
             };
             LoggedRequest {
                 phase,

@@ -8,6 +8,7 @@ use alluvium_settings::PlanCacheMode;
 use alluvium_syntax::Shape;
 
 use super::Session;
+use crate::features::portal::BoundStatement;
 use crate::plans::cache::{KeyRef, MAX_TEXT_BYTES};
 use crate::plans::prepared::Prepared;
 use crate::plans::templates::{Instance, MAX_SHAPED_BYTES};
@@ -76,39 +77,36 @@ impl Session {
     }
 
     /// Chooses the plan of a new portal with parameters, locks its tables, and offers it as the example for a template.
-    pub(super) fn lock_example(&mut self, name: &str) -> Result<()> {
-        let portal = self.portals.get_mut(name).expect("still there");
-        let hints = portal.example_hints.take().expect("the portal is an example");
-        let prepared = portal.prepared.clone();
-        let values = portal.parameters.clone();
-        let plan = self.runner()?.locked_plan(&prepared, &values)?;
+    pub(super) fn lock_example(&mut self, statement: &mut BoundStatement, hints: &[u32]) -> Result<()> {
+        let (prepared, values) = statement.planned();
+        let plan = self.runner()?.locked_plan(prepared, values)?;
         // A plan that is neither custom nor generic was made for an old snapshot, and says nothing about other statements.
         let is_usual = plan.custom || prepared.plans.lock().iter().any(|generic| Arc::ptr_eq(generic, &plan));
         if is_usual
             && self.may_classify_parameters()
             && let Some(shape) = self.shape_of(prepared.text())
         {
-            let written = Written { prepared: &prepared, shape: &shape, plan: &plan, hints: &hints, values: &values };
+            let written = Written { prepared, shape: &shape, plan: &plan, hints, values };
             self.runner()?.keep_template(&written)?;
         }
-        self.portals.get_mut(name).expect("still there").plan = Some(plan);
+        statement.plan = Some(plan);
         Ok(())
     }
 
     /// Locks the tables of a new portal that a template serves. If the template has no plan for the portal's values, or has
     /// become invalid since the Parse message, the portal gets a statement of its own.
-    pub(super) fn lock_template_of(&mut self, name: &str) -> Result<()> {
-        let Some(instance) = self.portals.get(name).and_then(|portal| portal.instance.clone()) else { return Ok(()) };
+    pub(super) fn lock_template_of(&mut self, statement: &mut BoundStatement) -> Result<()> {
+        let Some(instance) = statement.instance.clone() else { return Ok(()) };
         if !self.runner()?.lock_instance(&instance)? {
-            return self.leave_template(name);
+            return self.leave_template(statement);
         }
-        self.portals.get_mut(name).expect("still there").plan = instance.plan.clone();
+        statement.plan = instance.plan.clone();
         Ok(())
     }
 
     /// Prepares the statement of a new portal as it is written, if a template has served it so far.
-    pub(super) fn leave_template(&mut self, name: &str) -> Result<()> {
-        let Some(instance) = self.portals.get(name).and_then(|portal| portal.instance.clone()) else { return Ok(()) };
+    fn leave_template(&mut self, statement: &mut BoundStatement) -> Result<()> {
+        let Some(instance) = statement.instance.clone() else { return Ok(()) };
         self.context.interrupt.announce_long_work();
         let template = &instance.template;
         let parsed = self.parse_script(&instance.source)?.pop().expect("a shape is one statement");
@@ -131,8 +129,7 @@ impl Session {
                 Arc::new(self.runner()?.prepare(parsed, &types)?)
             }
         };
-        let portal = self.portals.get_mut(name).expect("still there");
-        if !have_same_description(prepared.columns.as_deref(), portal.columns.as_deref()) {
+        if !have_same_description(prepared.columns.as_deref(), statement.prepared.columns.as_deref()) {
             return Err(SqlError::result_type_changed());
         }
         // Further Bind messages for the same statement must not parse it again.
@@ -141,10 +138,10 @@ impl Session {
         {
             named.prepared = prepared.clone();
         }
-        portal.prepared = prepared;
-        portal.parameters = instance.client_values();
-        portal.instance = None;
-        portal.example_hints = example_hints;
+        statement.prepared = prepared;
+        statement.parameters = instance.client_values();
+        statement.instance = None;
+        statement.example_hints = example_hints;
         Ok(())
     }
 }

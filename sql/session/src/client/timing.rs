@@ -9,9 +9,9 @@ use alluvium_settings::TrackedStatements;
 use alluvium_types::Datum;
 
 use super::Session;
-use super::portal::Portal;
 use crate::context::SessionContext;
 use crate::context::service::EarlyExecution;
+use crate::features::portal::BoundStatement;
 use crate::plans::prepared::{CachedPlan, Prepared};
 use crate::plans::templates::Instance;
 
@@ -34,8 +34,8 @@ struct Sent {
 }
 
 impl Sent {
-    fn of(portal: &Portal) -> Self {
-        Self { prepared: portal.prepared.clone(), instance: portal.instance.clone() }
+    fn of(statement: &BoundStatement) -> Self {
+        Self { prepared: statement.prepared.clone(), instance: statement.instance.clone() }
     }
 
     /// Returns the statement's identity in the statistics, if it may differ from that of its template.
@@ -55,7 +55,7 @@ impl Session {
     pub(crate) fn count_statement(
         &mut self,
         portal: &str,
-        prepared: Arc<Prepared>,
+        statement: &BoundStatement,
         plan: Option<Arc<CachedPlan>>,
         call: Call,
     ) {
@@ -64,16 +64,14 @@ impl Session {
             return;
         }
         let call = Call { role: context.role(), database: context.database, ..call };
-        // A portal that began with a template may have been given a statement of its own since.
-        let of_template = prepared.is_template.then(|| self.portals.get(portal)).flatten();
-        let sent = of_template.map_or(Sent { prepared, instance: None }, Sent::of);
+        let sent = Sent::of(statement);
         let has_committed = self.commit_lsn.is_some();
         if has_committed || self.has_implicit_transaction() && context.may_have_written() {
             let committing_since_us = has_committed.then(|| (context.server.clock)());
-            let execution = self.execution_of(portal);
+            let execution = self.execution_of(portal, statement);
             self.uncommitted = Some(Uncommitted { sent, plan, call, execution, committing_since_us });
         } else if count_execution(context, &sent, plan.as_deref(), &call) {
-            self.report_early(&sent, self.execution_of(portal), &call);
+            self.report_early(&sent, self.execution_of(portal, statement), &call);
         }
     }
 
@@ -116,11 +114,10 @@ impl Session {
     }
 
     #[inline]
-    pub(crate) fn execution_of(&self, portal: &str) -> Option<Execution> {
-        let portal = self.portals.get(portal)?;
-        Some(match portal.executed.as_deref() {
+    fn execution_of(&self, portal: &str, statement: &BoundStatement) -> Option<Execution> {
+        self.is_portal_running(portal).then(|| match statement.executed.as_deref() {
             Some((prepared, values)) => (Some(prepared.clone()), values.clone()),
-            None => (None, portal.parameters.clone()),
+            None => (None, statement.parameters.clone()),
         })
     }
 
@@ -162,10 +159,10 @@ fn plan_id(plan: &CachedPlan, statement: &Shaped) -> i64 {
     alluvium_planner::fingerprint(&plan.planned.plan, statement.id.cast_unsigned()).cast_signed()
 }
 
-/// Records a plan of `planned` before the plan's first execution. `sent` has the client's statement, which is either
-/// `planned` itself or an EXECUTE of it.
+/// Records a plan before its first execution. `sent` is the client's statement, which either has the plan itself or is an EXECUTE.
 #[cold]
-pub(crate) fn record_plan(context: &Arc<SessionContext>, sent: &Portal, planned: &Prepared, plan: &CachedPlan) {
+pub(crate) fn record_plan(context: &Arc<SessionContext>, sent: &BoundStatement, plan: &CachedPlan) {
+    let (planned, _) = sent.planned();
     if planned.unchecked || context.settings().typed().tracked_statements == TrackedStatements::None {
         return;
     }

@@ -13,8 +13,9 @@ use alluvium_syntax::ast::{
 use alluvium_types::{DataType, Datum, Row};
 
 use super::Session;
-use super::portal::{Fetched, State};
+use super::portal::Fetched;
 use super::simple::Columns;
+use crate::features::portal::State;
 use crate::format::{Severity, TransactionStatus, isolation_name};
 use crate::plans::kinds::{catalog_update, changes_transaction, current_of};
 use crate::plans::nested_statement::{NestedStatement, Parameters};
@@ -117,7 +118,7 @@ impl Session {
             Statement::Dml(dml) => match current_of(dml) {
                 Some(cursor) => {
                     let prepared = self.runner()?.prepare_current_of(&cursor.name, dml, parsed, given)?;
-                    Ok(Utility::Running(self.start_plan(&prepared, parameters.clone())?))
+                    Ok(Utility::Running(State::Running(self.start_plan(&prepared, parameters.clone())?)))
                 }
                 None => Err(SqlError::internal("a planned statement was run as a utility statement")),
             },

@@ -32,7 +32,7 @@ impl SessionContext {
             let settings_bytes = self.settings().memory_bytes();
             let statements_bytes = self.connection.named_statements.lock().memory_bytes();
             let locks_bytes = self.connection.advisory_locks.memory_bytes();
-            settings_bytes + statements_bytes + locks_bytes + self.connection.cursors.memory_bytes()
+            settings_bytes + statements_bytes + locks_bytes + self.connection.portals.memory_bytes()
         });
     }
 

@@ -20,8 +20,8 @@ use super::mobility::Mobility;
 use super::server::Server;
 use super::service::SessionExtensions;
 use crate::features::advisory_locks::AdvisoryLocks;
-use crate::features::cursors::Cursors;
 use crate::features::notices::Notices;
+use crate::features::portals::Portals;
 use crate::plans::named::NamedStatements;
 use crate::plans::validated::ValidatedPlans;
 
@@ -38,8 +38,8 @@ pub struct ConnectionState {
     pub(crate) temporary: TemporaryObjects,
     /// The named statements that PREPARE and Parse messages have made.
     pub(crate) named_statements: Mutex<NamedStatements>,
-    /// The open cursors. Only those WITH HOLD outlast their transaction.
-    pub(crate) cursors: Cursors,
+    /// The named portals, which include the cursors. Only cursors WITH HOLD outlast their transaction.
+    pub(crate) portals: Portals,
     pub(crate) advisory_locks: AdvisoryLocks,
     pub(crate) listener: Listener,
     pub(crate) notices: Notices,
@@ -75,7 +75,7 @@ impl ConnectionState {
             changes: Mutex::default(),
             temporary: TemporaryObjects::new(activity.process),
             named_statements: Mutex::default(),
-            cursors: Cursors::default(),
+            portals: Portals::default(),
             advisory_locks: AdvisoryLocks::new(server.store.clone(), interrupt.clone()),
             listener: Listener::new(server.store.clone(), server.channels.clone(), database, inbox),
             notices: Notices::default(),

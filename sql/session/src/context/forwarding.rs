@@ -58,7 +58,7 @@ impl SessionContext {
             // The replica declines a query that uses these.
             sequences: _,
             named_statements: _,
-            cursors: _,
+            portals: _,
             advisory_locks: _,
             listener: _,
             notices: _,

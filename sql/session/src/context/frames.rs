@@ -19,7 +19,7 @@ use alluvium_types::functions::system::information::TransitionTable;
 use parking_lot::Mutex;
 
 use super::SessionContext;
-use crate::features::cursors::HiddenCursors;
+use crate::features::portals::HiddenPortals;
 
 /// The role that a routine or a security-restricted operation runs as.
 #[derive(Clone)]
@@ -218,7 +218,7 @@ pub struct FrameGuard<'a> {
     /// The settings that SET clauses have replaced.
     replaced: Vec<SavedSetting>,
     /// The caller's cursors, which are hidden during a security-restricted operation that must leave no state behind.
-    cursors: Option<HiddenCursors>,
+    portals: Option<HiddenPortals>,
 }
 
 impl FrameGuard<'_> {
@@ -248,8 +248,8 @@ impl Drop for FrameGuard<'_> {
             frames.has_role.store(stack.last().is_some_and(|frame| frame.state.role.is_some()), Ordering::Relaxed);
             ended
         };
-        if let Some(cursors) = self.cursors.take() {
-            context.connection.cursors.restore(cursors);
+        if let Some(portals) = self.portals.take() {
+            context.connection.portals.restore(portals);
         }
         let before = ended.and_then(|frame| frame.settings_before);
         if before.is_some() || !self.replaced.is_empty() {
@@ -330,9 +330,9 @@ impl SessionContext {
         self.statement.frames.has_role.store(state.role.is_some(), Ordering::Relaxed);
         stack.push(Frame { state, trigger, settings_before: None });
         drop(stack);
-        let cursors = hides_cursors.then(|| self.connection.cursors.hide());
+        let portals = hides_cursors.then(|| self.connection.portals.hide());
         let guard =
-            FrameGuard { context: self, position, changes_role, changes_transition, replaced: Vec::new(), cursors };
+            FrameGuard { context: self, position, changes_role, changes_transition, replaced: Vec::new(), portals };
         guard.cross_boundary();
         guard
     }

@@ -19,6 +19,7 @@ use super::SessionContext;
 use super::connection::ConnectionState;
 use super::mobility::CommitKind;
 use super::transaction::TransactionState;
+use crate::features::portal::Portal;
 
 /// A point to which a transaction and the state of its session can return.
 pub struct Savepoint {
@@ -26,11 +27,18 @@ pub struct Savepoint {
     is_read_only: bool,
     settings: Settings,
     catalog: usize,
-    cursors: u64,
+    portals: u64,
     audit: u64,
     deferred: DeferredMark,
     announcements: AnnouncementsMark,
     descriptors: u64,
+}
+
+impl Savepoint {
+    /// Returns whether a portal was made or started after this point.
+    pub(crate) fn precedes(&self, portal: &Portal) -> bool {
+        portal.number >= self.portals
+    }
 }
 
 impl SessionContext {
@@ -88,7 +96,7 @@ impl SessionContext {
             deferred: _,
         } = self.take_transaction();
         // Cursors and descriptors read at the transaction's snapshots, so they end first.
-        self.connection.cursors.end_transaction();
+        self.connection.portals.end_transaction();
         drop(descriptors);
         let announcing = match announcements.map_or(Ok(None), |announcements| self.begin_announcing(*announcements)) {
             Ok(announcing) => announcing,
@@ -133,7 +141,7 @@ impl SessionContext {
     /// Rolls back the store's transaction, which frees its locks and ends it for other sessions. [`SessionContext::end_aborted`] must
     /// follow. In a transaction block that has failed, it follows only when the client ends the block.
     pub(crate) fn abort(&self) {
-        self.connection.cursors.end_transaction();
+        self.connection.portals.end_transaction();
         let mut state = self.running();
         state.exports = None;
         state.timer = None;
@@ -176,7 +184,7 @@ impl SessionContext {
             sequences: _,
             temporary: _,
             named_statements: _,
-            cursors: _,
+            portals: _,
             advisory_locks: _,
             listener: _,
             notices: _,
@@ -218,7 +226,7 @@ impl SessionContext {
         let ConnectionState {
             settings,
             changes,
-            cursors,
+            portals,
             audit,
             sequences: _,
             temporary: _,
@@ -261,7 +269,7 @@ impl SessionContext {
             is_read_only: handle.options().read_only,
             settings,
             catalog,
-            cursors: cursors.mark(),
+            portals: portals.mark(),
             audit: audit.mark(),
             deferred: deferred.savepoint(),
             announcements: announcements.as_deref().map(Announcements::mark).unwrap_or_default(),
@@ -271,9 +279,9 @@ impl SessionContext {
 
     /// Undoes everything since a savepoint, which stays. The statements that have begun since then end.
     pub fn rollback_to(&self, savepoint: &Savepoint) {
-        let Savepoint { id, is_read_only, settings, catalog, cursors, audit, deferred, announcements, descriptors } =
+        let Savepoint { id, is_read_only, settings, catalog, portals, audit, deferred, announcements, descriptors } =
             savepoint;
-        self.connection.cursors.rollback_to(*cursors);
+        self.connection.portals.rollback_to(*portals);
         let mut state = self.running();
         if let Some(open) = &mut state.descriptors {
             open.rollback_to(*descriptors);
@@ -294,7 +302,7 @@ impl SessionContext {
 
     /// Undoes the writes and frees the locks since a savepoint, after a statement has failed. The client's ROLLBACK TO does the rest.
     pub(crate) fn abort_to(&self, savepoint: &Savepoint) {
-        self.connection.cursors.rollback_to(savepoint.cursors);
+        self.connection.portals.rollback_to(savepoint.portals);
         let handle = self.running().handle.clone();
         handle.rollback_to(savepoint.id);
     }
@@ -323,7 +331,7 @@ impl SessionContext {
         self.interrupt.clear();
     }
 
-    /// Executes DISCARD ALL. The caller closes the cursors together with its portals, and drops the temporary objects
+    /// Executes DISCARD ALL. The caller closes the portals, and drops the temporary objects
     /// in a transaction.
     pub(crate) fn discard_all(&self) -> Result<()> {
         let ConnectionState {
@@ -335,7 +343,7 @@ impl SessionContext {
             extensions,
             changes: _,
             temporary: _,
-            cursors: _,
+            portals: _,
             notices: _,
             audit: _,
             past: _,
@@ -368,7 +376,7 @@ impl SessionContext {
         let ConnectionState {
             changes,
             temporary,
-            cursors,
+            portals,
             advisory_locks,
             listener,
             usage,
@@ -386,7 +394,7 @@ impl SessionContext {
             mobility: _,
         } = &self.connection;
         // Cursors and the instances of routines refer to this context, and would keep it alive.
-        cursors.close_all();
+        portals.close_all();
         self.caches.instances.clear();
         if temporary.take_used() {
             *changes.lock() = CatalogChanges::default();

@@ -58,6 +58,7 @@ use self::service::SessionExtension;
 use self::statement::StatementState;
 use self::timeouts::TimerSource;
 use self::transaction::TransactionState;
+use crate::features::portal::{EarlierEval, Portal};
 use crate::plans::prepared::NamedStatement;
 
 /// The session state that is shared by everything that runs for the session.
@@ -90,13 +91,6 @@ pub struct SessionContext {
     commit_prospect: AtomicU8,
     /// This context, for methods that need an [`EvalContext`] and have only a reference.
     pub(crate) own: Weak<SessionContext>,
-}
-
-/// The evaluation context in which Bind has read the parameters.
-pub(crate) struct EarlierEval {
-    pub eval: Arc<EvalContext>,
-    /// The number of changes to the settings when the context was created.
-    pub settings_changes: u64,
 }
 
 impl SessionContext {
@@ -245,6 +239,13 @@ impl SessionContext {
             forwarded.confine(&mut eval);
         }
         Arc::new(eval)
+    }
+
+    /// Gives a new portal its serial number and its creation time.
+    #[inline]
+    pub(crate) fn stamp_portal(&self, portal: &mut Portal) {
+        portal.number = self.connection.portals.take_number();
+        portal.made_us = Some((self.server.clock)());
     }
 
     /// Records the query that the session is starting, for `pg_stat_activity`.

@@ -22,8 +22,8 @@ pub(crate) struct StatementState {
     pub forwarded: OnceLock<Box<Forwarded>>,
     /// The running calls, as the context of a notice and GET DIAGNOSTICS name them.
     pub call_stack: alluvium_plpgsql::CallStack,
-    /// The portals that `pg_cursors` shows. Each statement that reads them replaces them when it starts.
-    pub portals: Mutex<Vec<CursorEntry>>,
+    /// The row of the unnamed portal in `pg_cursors`. Each statement that reads that view replaces it when it starts.
+    pub unnamed_portal: Mutex<Option<CursorEntry>>,
     /// The number of constants such as `'now'` that have been read. Only the difference across a piece of work has a meaning.
     pub clock_reads: AtomicU64,
     /// The attributes that row types have had while the running routines were called.

@@ -6,3 +6,5 @@ pub(crate) mod advisory_locks;
 pub(crate) mod cursors;
 pub(crate) mod exported_snapshots;
 pub(crate) mod notices;
+pub(crate) mod portal;
+pub(crate) mod portals;

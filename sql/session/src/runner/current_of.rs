@@ -215,7 +215,7 @@ impl Runner {
 
     /// The key of the row that a cursor over a table is on.
     fn current_key(&self, cursor: &str, table: &Table) -> Result<(Vec<Datum>, CursorTable)> {
-        let open = self.context.connection.cursors.require(cursor)?;
+        let open = self.context.connection.portals.require_cursor(cursor)?;
         let wrong = |message: String| SqlError::new(SqlState::INVALID_CURSOR_STATE, message);
         if open.is_held() {
             return Err(wrong(format!("cursor \"{cursor}\" is held from a previous transaction")));

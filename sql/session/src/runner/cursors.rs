@@ -11,7 +11,7 @@ use std::sync::atomic::AtomicBool;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::snapshot::older_snapshot::Caller;
-use alluvium_executor::{CursorRows, Execution, Finished, Keep, Source, Walk};
+use alluvium_executor::{CursorRows, Execution, Finished, Keep, Source};
 use alluvium_planner::WantedRows;
 use alluvium_syntax::ast::{DeclareCursor, Dml, FetchDirection, ParsedStatement, Statement};
 use alluvium_types::functions::EvalContext;
@@ -20,7 +20,9 @@ use parking_lot::Mutex;
 
 use super::Runner;
 use crate::context::SessionContext;
-use crate::features::cursors::{Cursor, cannot_run};
+use crate::features::cursors::{Cursor, Fetching, walk};
+use crate::features::portal::{BoundStatement, Portal, State};
+use crate::format::Format;
 use crate::plans::nested_statement::{CursorQuery, CursorTable, Parameters};
 
 /// The name and the options of a new cursor.
@@ -34,26 +36,7 @@ pub(crate) struct CursorOptions {
     pub statement: String,
 }
 
-/// A FETCH or MOVE that is going on.
-pub(crate) struct Fetching {
-    pub cursor: Arc<Mutex<CursorRows>>,
-    pub walk: Walk,
-    /// Whether the statement is MOVE, which only counts the rows.
-    pub moves: bool,
-    pub(crate) name: String,
-}
-
 impl Fetching {
-    pub fn of(cursor: &Cursor, direction: FetchDirection, moves: bool, eval: &Arc<EvalContext>) -> Result<Self> {
-        cursor.lock()?.follow_settings(eval);
-        Ok(Self { cursor: cursor.rows.clone(), walk: walk(direction), moves, name: cursor.name.clone() })
-    }
-
-    /// Puts the next row into `row`; false at the end.
-    pub fn next(&mut self, row: &mut Row) -> Result<bool> {
-        self.cursor.try_lock().ok_or_else(|| cannot_run(&self.name))?.step(&mut self.walk, row)
-    }
-
     /// Moves the cursor all the way, and keeps the rows of the FETCH. They no longer depend on the cursor afterwards.
     pub fn run_out(&mut self, context: &Arc<SessionContext>) -> Result<()> {
         let rows = keep_rows(context, |row| self.next(row))?;
@@ -133,7 +116,7 @@ impl Runner {
         let context = &self.context;
         let prepared = query.prepared.clone();
         let mut table = query.table.clone();
-        if context.connection.cursors.get(&name).is_some() {
+        if context.connection.portals.contains(&name) {
             return Err(duplicate_cursor(&name));
         }
         let keep = match scroll {
@@ -147,10 +130,10 @@ impl Runner {
         let source = match eval.statement() {
             // A STABLE routine reads through its caller's statement, which the cursor may outlive.
             Some(caller) => {
-                let context = self.exec_context(caller.clone(), values, eval.clone())?;
+                let context = self.exec_context(caller.clone(), values.clone(), eval.clone())?;
                 Source::Execution(Execution::open(plan.compiled.clone(), context)?.owning(caller.hold()?))
             }
-            None => self.start(&plan, values, eval.clone())?,
+            None => self.start(&plan, values.clone(), eval.clone())?,
         };
         let mut tables = None;
         if let Source::Execution(execution) = &source {
@@ -167,8 +150,6 @@ impl Runner {
         let cursor = Arc::new(Cursor {
             columns: Arc::from(&columns[..columns.len() - key_columns]),
             rows: Arc::new(Mutex::new(rows)),
-            made_us: (context.server.clock)(),
-            number: context.connection.cursors.mark(),
             held: AtomicBool::new(false),
             pinned: AtomicBool::new(false),
             name,
@@ -176,12 +157,17 @@ impl Runner {
             hold,
             binary,
             table,
-            statement,
         });
         if cursor.hold {
             context.check_room_to_keep()?;
         }
-        context.connection.cursors.insert(cursor.clone());
+        let formats = if binary { vec![Format::Binary] } else { Vec::new() };
+        let bound = BoundStatement::new(cursor.prepared.clone(), values);
+        let mut portal = Portal::new(bound, Some(cursor.columns.clone()), formats);
+        portal.state = State::Cursor(cursor.rows.clone());
+        portal.meter.is_off = true;
+        context.stamp_portal(&mut portal);
+        context.connection.portals.insert(cursor.name.clone(), statement, portal, Some(cursor.clone()));
         Ok(Some(cursor))
     }
 }
@@ -203,24 +189,6 @@ fn check_options(declare: &DeclareCursor) -> Result<()> {
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
 }
 
-pub(crate) fn duplicate_cursor(name: &str) -> SqlError {
+fn duplicate_cursor(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists"))
-}
-
-/// Converts a FETCH direction to a cursor movement. A negative count reverses the direction, and a count of zero
-/// fetches the current row.
-pub(crate) fn walk(direction: FetchDirection) -> Walk {
-    let forward = |count: i64| match count {
-        0 => Walk::Relative(0),
-        1.. => Walk::Forward(count.unsigned_abs()),
-        _ => Walk::Backward(count.unsigned_abs()),
-    };
-    match direction {
-        FetchDirection::Forward(count) => forward(count.into()),
-        FetchDirection::Backward(count) => forward(-i64::from(count)),
-        FetchDirection::ForwardAll => Walk::Forward(u64::MAX),
-        FetchDirection::BackwardAll => Walk::Backward(u64::MAX),
-        FetchDirection::Absolute(row) => Walk::Absolute(row.into()),
-        FetchDirection::Relative(distance) => Walk::Relative(distance.into()),
-    }
 }

@@ -211,6 +211,7 @@ fn an_unnamed_query_opens_before_a_function_call() {
     query(&mut session, "BEGIN");
     session.prepare("", "SELECT count(*) FROM pg_largeobject_metadata", &[]).expect("it is prepared");
     session.bind("", "", &[], &[], &[]).expect("it is bound");
+    session.start_portal("").expect("it opens");
     let mut lines = Lines::default();
     let text = crate::format::Format::Text;
     session.call_function(LO_CREATE, &[], &[Some(&b"2"[..])], text, &mut lines).expect("it is called");
@@ -226,8 +227,8 @@ fn an_unnamed_query_opens_before_another_portal_runs() {
         session.prepare("", text, &[]).expect("it is prepared");
         session.bind(portal, "", &[], &[], &[]).expect("it is bound");
     }
-    assert!(session.overtakes_unnamed_query("p"));
-    session.open_bound("").expect("it opens");
+    assert!(session.is_streaming("") && !session.is_streaming("p"));
+    session.start_portal("").expect("it opens");
     let mut lines = Lines::default();
     for portal in ["p", ""] {
         session.fetch(portal, &mut 10, &mut lines).expect("it runs");
@@ -241,12 +242,53 @@ fn a_named_query_reads_the_rows_of_the_time_of_its_bind() {
     query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1), (2); BEGIN");
     session.prepare("", "SELECT a FROM t", &[]).expect("it is prepared");
     session.bind("p", "", &[], &[], &[]).expect("it is bound");
-    assert!(session.is_named_query("p"));
-    session.open_bound("p").expect("it opens");
+    assert!(session.is_streaming("p"));
+    session.start_portal("p").expect("it opens");
     assert_eq!(query(&mut session, "DELETE FROM t"), "DELETE 2");
     let mut lines = Lines::default();
     session.fetch("p", &mut 10, &mut lines).expect("it runs");
     assert_eq!(lines.0, ["1", "2"]);
+}
+
+#[test]
+fn portals_and_cursors_share_their_names_and_their_savepoints() {
+    let mut session = connect(&server());
+    query(&mut session, "BEGIN; DECLARE c CURSOR FOR SELECT generate_series(1, 3)");
+    session.prepare("s", "SELECT generate_series(4, 6)", &[]).expect("it is prepared");
+    let taken = session.bind("c", "s", &[], &[], &[]);
+    assert_eq!(taken.err().map(|error| error.state()), Some(SqlState::DUPLICATE_CURSOR));
+    for portal in ["p", "q"] {
+        session.bind(portal, "s", &[], &[], &[]).expect("it is bound");
+        session.start_portal(portal).expect("it opens");
+        query(&mut session, &format!("SAVEPOINT {portal}"));
+    }
+    assert_eq!(query(&mut session, "DECLARE p CURSOR FOR SELECT 1"), "42P03");
+    assert_eq!(query(&mut session, "ROLLBACK TO p; SELECT name FROM pg_cursors"), "c p SELECT 2");
+    for (portal, fetched, last) in [("c", "2 FETCH 1", ["1", "3"]), ("p", "5 FETCH 1", ["4", "6"])] {
+        let mut lines = Lines::default();
+        assert!(matches!(session.fetch(portal, &mut 1, &mut lines), Ok(Fetched::Suspended)));
+        assert_eq!(query(&mut session, &format!("FETCH {portal}")), fetched);
+        for expected in ["SELECT 1", "SELECT 0"] {
+            assert!(matches!(session.fetch(portal, &mut 9, &mut lines), Ok(Fetched::Complete(tag)) if tag == expected));
+        }
+        assert_eq!(lines.0, last);
+    }
+    assert_eq!(query(&mut session, "COMMIT; SELECT name FROM pg_cursors"), "SELECT 0");
+}
+
+#[test]
+fn the_portal_of_a_procedure_outlasts_its_commit() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE PROCEDURE p(OUT a int) LANGUAGE plpgsql AS 'BEGIN COMMIT; a := 1; END'");
+    for portal in ["", "named"] {
+        session.prepare("", "CALL p(NULL)", &[]).expect("it is prepared");
+        session.bind(portal, "", &[], &[], &[]).expect("it is bound");
+        let mut lines = Lines::default();
+        assert!(matches!(session.fetch(portal, &mut 1, &mut lines), Ok(Fetched::Suspended)));
+        assert!(matches!(session.fetch(portal, &mut 1, &mut lines), Ok(Fetched::Complete(tag)) if tag == "CALL"));
+        assert_eq!(lines.0, ["1"]);
+        session.end_statement_group().expect("it commits");
+    }
 }
 
 #[test]
@@ -255,7 +297,7 @@ fn a_started_portal_follows_the_settings() {
     query(&mut session, "CREATE TABLE t (d date); INSERT INTO t VALUES ('2020-01-02'), ('2020-01-02'); BEGIN");
     session.prepare("", "SELECT d, d::text FROM t", &[]).expect("it is prepared");
     session.bind("p", "", &[], &[], &[]).expect("it is bound");
-    session.open_bound("p").expect("it opens");
+    session.start_portal("p").expect("it opens");
     let mut lines = Lines::default();
     for order in ["MDY", "DMY"] {
         query(&mut session, &format!("SET DateStyle = 'SQL, {order}'"));

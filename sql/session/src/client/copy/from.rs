@@ -16,8 +16,9 @@ use super::export::Export;
 use super::stores::{STORE_SCHEME, StoreUrl};
 use super::to::{CopyTo, Writer};
 use crate::client::Session;
-use crate::client::portal::{Fetched, State};
+use crate::client::portal::Fetched;
 use crate::client::utility::Utility;
+use crate::features::portal::State;
 use crate::plans::kinds::current_of;
 use crate::plans::prepared::Prepared;
 
@@ -69,8 +70,8 @@ impl Session {
             let (copy, columns) = self.start_copy_out(parsed, statement, options.clone())?;
             if let CopyEndpoint::File(filename) = &statement.endpoint {
                 let file = self.create_export(filename, url.as_ref(), &options)?;
-                let export = Export { copy, file, context: self.context.clone() };
-                return Ok(Utility::Running(State::Export(Box::new(export))));
+                let mut export = Export { copy, file, context: self.context.clone() };
+                return Ok(Utility::Running(State::Export(Box::new(move || export.run()))));
             }
             self.copy_in = Some(CopyInProgress::Out(Box::new(copy)));
             return Ok(Utility::Fetched(Fetched::CopyOut { columns, binary }));
@@ -232,9 +233,7 @@ impl Session {
             require_distinct_names(&columns)?;
         }
         let lines = CopyOut::new(&columns, options)?;
-        let State::Running(running) = self.start_plan(&prepared, Arc::from([]))? else {
-            return Err(SqlError::internal("a query must return rows"));
-        };
+        let running = self.start_plan(&prepared, Arc::from([]))?;
         let writer = if is_parquet {
             let lsn = match running.statement() {
                 Some(statement) => statement.snapshot_lsn()?,

@@ -94,7 +94,7 @@ impl SessionContext {
         let ConnectionState {
             changes,
             temporary,
-            cursors,
+            portals,
             advisory_locks,
             listener,
             tid_aliases,
@@ -124,7 +124,7 @@ impl SessionContext {
             (temporary.is_used() && changes.lock().leaves_temporary_objects(is_committed), "temporary objects"),
             (advisory_locks.holds_any(), "advisory locks"),
             (listens, "LISTEN"),
-            (cursors.has_held(), "cursors WITH HOLD"),
+            (portals.has_held(), "cursors WITH HOLD"),
             (generator.is_seeded(), "setseed"),
             (tid_aliases.get().is_some_and(TidAliases::is_used), "aliases of ctid"),
         ];

@@ -33,7 +33,7 @@ pub(crate) trait ClientSession: Send {
     /// The statement that PREPARE or the protocol has made under a name.
     fn named_statement(&self, name: &str) -> Result<NamedStatement>;
 
-    /// Captures the portals of the protocol for `pg_cursors`.
+    /// Captures the unnamed portal for `pg_cursors`.
     fn list_portals(&self);
 
     /// Runs a utility statement as if the client had sent it.

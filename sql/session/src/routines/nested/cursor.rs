@@ -10,10 +10,10 @@ use alluvium_types::Datum;
 use super::utility::command_name;
 use super::{Nested, NestedRows, Rows, Snapshot, not_volatile};
 use crate::context::SessionContext;
-use crate::features::cursors::Cursor;
+use crate::features::cursors::{Cursor, Fetching};
 use crate::plans::kinds::is_plannable;
 use crate::plans::nested_statement::{CursorQuery, NestedStatement};
-use crate::runner::cursors::{CursorOptions, Fetching};
+use crate::runner::cursors::CursorOptions;
 
 /// Keeps a cursor open for a loop, and closes it when dropped.
 pub(super) struct Pin {
@@ -23,7 +23,7 @@ pub(super) struct Pin {
 
 impl Drop for Pin {
     fn drop(&mut self) {
-        self.context.connection.cursors.retain(|open| !std::ptr::eq(open, &*self.cursor));
+        self.context.connection.portals.retain_cursors(|open| !std::ptr::eq(open, &*self.cursor));
     }
 }
 
@@ -112,7 +112,7 @@ impl Nested<'_> {
         if let Some(plan) = context.generic_plan(&query.prepared, &context.catalog()?) {
             self.list_portals(&plan);
         }
-        let name = name.map_or_else(|| self.runner.context.connection.cursors.unused_name(), str::to_owned);
+        let name = name.map_or_else(|| self.runner.context.connection.portals.unused_name(), str::to_owned);
         let options =
             CursorOptions { name, scroll, statement: statement.parsed.text.clone(), ..CursorOptions::default() };
         let cursor = self.runner.open_cursor(options, query, values.clone(), self.eval.clone())?;

@@ -14,11 +14,11 @@ use alluvium_types::functions::{EvalContext, RoutineBody};
 use alluvium_types::{DataType, Datum, Row};
 
 use super::{Nested, NestedRows};
+use crate::features::cursors::Fetching;
 use crate::format::Severity;
 use crate::plans::nested_statement::NestedStatement;
 use crate::plans::prepared::CachedPlan;
 use crate::routines::callable;
-use crate::runner::cursors::Fetching;
 
 fn statement_of(handle: &Handle) -> &NestedStatement {
     handle.downcast_ref().expect("the handle is one of a statement")
@@ -177,21 +177,21 @@ impl Host for Nested<'_> {
     }
 
     fn has_cursor(&self, cursor: &str) -> bool {
-        self.runner.context.connection.cursors.get(cursor).is_some()
+        self.runner.context.connection.portals.cursor(cursor).is_some()
     }
 
     fn fetch(&mut self, cursor: &str, direction: FetchDirection) -> Result<Box<dyn Rows>> {
-        let cursor = self.runner.context.connection.cursors.require(cursor)?;
+        let cursor = self.runner.context.connection.portals.require_cursor(cursor)?;
         let rows = super::Rows::Fetch(Fetching::of(&cursor, direction, false, &self.eval)?);
         Ok(Box::new(NestedRows::new(Some(cursor.columns.clone()), rows)))
     }
 
     fn loop_over_cursor(&mut self, cursor: &str) -> Result<Box<dyn Rows>> {
-        Ok(Box::new(self.pinned(self.runner.context.connection.cursors.require(cursor)?)?))
+        Ok(Box::new(self.pinned(self.runner.context.connection.portals.require_cursor(cursor)?)?))
     }
 
     fn close_cursor(&mut self, cursor: &str) -> Result<()> {
-        self.runner.context.connection.cursors.close(cursor)
+        self.runner.context.connection.portals.close_cursor(cursor)
     }
 
     fn begin_subtransaction(&mut self) {

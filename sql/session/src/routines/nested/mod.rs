@@ -31,12 +31,12 @@ use alluvium_types::{Datum, Row};
 
 use self::client_session::ClientSession;
 use crate::context::lifecycle::Savepoint;
+use crate::features::cursors::Fetching;
 use crate::plans::kinds::is_plannable;
 use crate::plans::nested_statement::NestedStatement;
 use crate::plans::prepared::{CachedPlan, Prepared};
 use crate::routines::Invocation;
 use crate::runner::Runner;
-use crate::runner::cursors::Fetching;
 use crate::runner::timing::NestedTiming;
 
 /// The snapshot that the statements inside a routine see.
@@ -373,12 +373,12 @@ impl<'s> Nested<'s> {
         Ok((history.changes() > 0).then_some(RowVersions { history, now }))
     }
 
-    /// Records the session's portals for `pg_cursors`, if the plan reads that view.
+    /// Records the unnamed portal for `pg_cursors`, if the plan reads that view.
     fn list_portals(&self, plan: &CachedPlan) {
         if plan.lists_portals {
             match &self.session {
                 Some(session) => session.list_portals(),
-                None => self.runner.context.statement.portals.lock().clear(),
+                None => *self.runner.context.statement.unnamed_portal.lock() = None,
             }
         }
     }

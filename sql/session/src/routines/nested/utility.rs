@@ -11,11 +11,11 @@ use alluvium_types::{Datum, Row};
 use super::{Nested, NestedRows, Rows, Snapshot, not_volatile};
 use crate::context::frames::FrameKind;
 use crate::context::identity::restricted;
+use crate::features::cursors::Fetching;
 use crate::format::isolation_name;
 use crate::plans::kinds::{catalog_update, changes_transaction, current_of};
 use crate::plans::nested_statement::{NestedStatement, Parameters};
 use crate::plans::prepared::NamedStatement;
-use crate::runner::cursors::Fetching;
 use crate::runner::explain::{explained_execute, result_columns};
 
 impl Nested<'_> {
@@ -115,7 +115,7 @@ impl Nested<'_> {
             }
             Statement::Declare(declare) => runner.declare_cursor(declare, parsed, parameters)?,
             Statement::Fetch(fetch) => {
-                let cursor = context.connection.cursors.require(&fetch.cursor.name)?;
+                let cursor = context.connection.portals.require_cursor(&fetch.cursor.name)?;
                 let mut fetching = Fetching::of(&cursor, fetch.direction, fetch.moves, &self.eval)?;
                 if !fetch.moves {
                     return Ok(NestedRows::new(Some(cursor.columns.clone()), Rows::Fetch(fetching)));
@@ -127,8 +127,8 @@ impl Nested<'_> {
                 }
                 return Ok(NestedRows::done(Some(count)));
             }
-            Statement::Close(Some(name)) => context.connection.cursors.close(&name.name)?,
-            Statement::Close(None) => context.connection.cursors.retain(|cursor| cursor.is_pinned()),
+            Statement::Close(Some(name)) => context.connection.portals.close_cursor(&name.name)?,
+            Statement::Close(None) => context.connection.portals.retain_cursors(|cursor| cursor.is_pinned()),
             Statement::Dml(dml) if let Some(update) = catalog_update(dml) => {
                 return Ok(NestedRows::done(Some(runner.update_catalog(update, parsed, parameters)?)));
             }
