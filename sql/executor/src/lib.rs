@@ -124,25 +124,40 @@ pub use trigger::{RowLocators, SystemColumn, TriggerCall, call_builtin_trigger};
 
 use crate::table::RowIds;
 
+/// The parts of a server that executions use. Each session owns one such structure, so that its statements change no reference
+/// count that other sessions share.
+pub struct Resources {
+    /// The storage engine.
+    pub store: Arc<dyn Store>,
+    /// The allocator of row ids for tables without a primary key.
+    pub row_ids: Arc<RowIds>,
+    /// The limit that the hash tables, sorts and buffers of all statements share.
+    pub operator_memory: Arc<OperatorMemory>,
+}
+
+impl std::ops::Deref for ExecContext {
+    type Target = Resources;
+
+    #[inline]
+    fn deref(&self) -> &Resources {
+        &self.resources
+    }
+}
+
 #[derive(Clone)]
 pub struct ExecContext {
     /// The statement in which the plan runs.
     pub statement: Statement,
     /// Runs nested statements; `None` without a session.
     pub runner: Option<Arc<dyn StatementRunner>>,
-    /// The storage engine.
-    pub store: Arc<dyn Store>,
+    pub resources: Arc<Resources>,
     /// The catalog that the plan was made from.
     pub catalog: Arc<Catalog>,
     /// Values of the statement's parameters.
     pub params: Arc<[Datum]>,
     pub eval: Arc<EvalContext>,
-    /// The allocator of row ids for tables without a primary key.
-    pub row_ids: Arc<RowIds>,
     /// Memory of one sort or materialised result before it goes to a temporary file, bytes.
     pub work_mem_bytes: usize,
-    /// The limit that the hash tables, sorts and buffers of all statements share.
-    pub operator_memory: Arc<OperatorMemory>,
     /// The temporary files of the session, and their bound.
     pub spill_space: Arc<SpillSpace>,
 }

@@ -18,7 +18,7 @@ use alluvium_catalog::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, Te
 use alluvium_compute::testing::empty_store;
 use alluvium_ddl::DdlContext;
 use alluvium_executor::table::RowIds;
-use alluvium_executor::{ExecContext, Execution, Prepared};
+use alluvium_executor::{ExecContext, Execution, Prepared, Resources};
 use alluvium_planner::{PlanContext, StatementKind, plan};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
@@ -145,13 +145,15 @@ impl Client {
         let context = ExecContext {
             statement: statement.handle(),
             runner: None,
-            store: Arc::clone(&self.store),
+            resources: Arc::new(Resources {
+                store: Arc::clone(&self.store),
+                row_ids: Arc::clone(&self.row_ids),
+                operator_memory: Arc::default(),
+            }),
             catalog,
             params: Arc::from([]),
             eval: Arc::clone(&eval),
-            row_ids: Arc::clone(&self.row_ids),
             work_mem_bytes: WORK_MEM_BYTES,
-            operator_memory: Arc::default(),
             spill_space: SpillSpace::unlimited(std::env::temp_dir()),
         };
         let result = (|| {

@@ -9,7 +9,7 @@ use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABAS
 use alluvium_compute::testing::empty_store;
 use alluvium_ddl::DdlContext;
 use alluvium_executor::table::RowIds;
-use alluvium_executor::{ExecContext, Execution, Prepared};
+use alluvium_executor::{ExecContext, Execution, Prepared, Resources};
 use alluvium_planner::{PlanContext, PlannedStatement, plan};
 use alluvium_syntax::ast::{ParsedStatement, Statement};
 use alluvium_syntax::parse;
@@ -109,13 +109,15 @@ impl Engine {
         let context = ExecContext {
             statement: statement.handle(),
             runner: None,
-            store: self.store.clone(),
+            resources: Arc::new(Resources {
+                store: self.store.clone(),
+                row_ids: self.row_ids.clone(),
+                operator_memory: Arc::default(),
+            }),
             catalog,
             params: Arc::from([]),
             eval: self.eval.clone(),
-            row_ids: self.row_ids.clone(),
             work_mem_bytes: 1 << 20,
-            operator_memory: Arc::default(),
             spill_space: alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
         };
         let mut execution = Execution::open(prepared, context)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::Table;
 use alluvium_catalog::stored::Definition;
-use alluvium_executor::{ExecContext, Execution, Prepared};
+use alluvium_executor::{ExecContext, Execution, Prepared, Resources};
 use alluvium_planner::binder::{ScalarColumns, VariableScope, bind_scalar};
 use alluvium_planner::plan::{Expr, Node, OutputColumn, Plan, ScanOutput};
 use alluvium_planner::{PlanContext, PlannedStatement};
@@ -151,13 +151,15 @@ impl DdlTransaction<'_> {
         let context = ExecContext {
             statement: self.statement(),
             runner: self.context.runner.cloned(),
-            store: Arc::clone(self.context.manager.store()),
+            resources: Arc::new(Resources {
+                store: Arc::clone(self.context.manager.store()),
+                row_ids: Arc::clone(self.context.row_ids),
+                operator_memory: Arc::clone(self.context.operator_memory),
+            }),
             catalog: Arc::clone(&self.catalog),
             params: Arc::from([]),
             eval: Arc::clone(self.context.eval),
-            row_ids: Arc::clone(self.context.row_ids),
             work_mem_bytes: self.context.work_mem_bytes,
-            operator_memory: Arc::clone(self.context.operator_memory),
             spill_space: Arc::clone(&self.context.spill_space),
         };
         Execution::open(Arc::new(Prepared::new(plan, self.context.eval)?), context)

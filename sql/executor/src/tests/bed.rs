@@ -18,7 +18,7 @@ use alluvium_types::functions::{
 use alluvium_types::{DataType, Datum, Row};
 
 use crate::table::RowIds;
-use crate::{ExecContext, Execution, OperatorMemory, Prepared};
+use crate::{ExecContext, Execution, OperatorMemory, Prepared, Resources};
 
 pub(crate) fn eval_context() -> Arc<EvalContext> {
     Arc::new(superuser_context(None))
@@ -112,13 +112,15 @@ impl Bed {
         ExecContext {
             statement,
             runner: None,
-            store: self.store.clone(),
+            resources: Arc::new(Resources {
+                store: self.store.clone(),
+                row_ids: Arc::clone(&self.row_ids),
+                operator_memory: Arc::clone(&self.operator_memory),
+            }),
             catalog: Arc::new(Catalog::default()),
             params: params.into(),
             eval: eval_context(),
-            row_ids: Arc::clone(&self.row_ids),
             work_mem_bytes: self.work_mem_bytes,
-            operator_memory: Arc::clone(&self.operator_memory),
             spill_space: alluvium_storage::spill::SpillSpace::unlimited("/tmp"),
         }
     }

@@ -1,5 +1,7 @@
 //! The calls by which a DO or CALL of the client ends transactions and uses the client's statements.
 
+use std::sync::Arc;
+
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::ParsedStatement;
 
@@ -39,7 +41,7 @@ impl ClientSession for Session {
         Session::restart_transaction(self, commit, chain)
     }
 
-    fn named_statement(&self, name: &str) -> Result<NamedStatement> {
+    fn named_statement(&self, name: &str) -> Result<Arc<NamedStatement>> {
         Session::named_statement(self, name)
     }
 

@@ -16,7 +16,7 @@ use crate::context::SessionContext;
 use crate::context::lifecycle::Savepoint;
 use crate::context::mobility::CommitKind;
 use crate::format::{Severity, TransactionStatus, isolation_name};
-use crate::plans::prepared::Prepared;
+use crate::plans::prepared::{HeldStatement, Prepared};
 use crate::runner::Runner;
 
 /// The transaction state of a session.
@@ -159,7 +159,7 @@ impl Session {
 
     /// Returns the statement of a portal for [`Session::note_executed`], if the portal exists. It must be called before
     /// the portal runs, because COMMIT, ROLLBACK, CLOSE and DISCARD ALL may close their own portals.
-    pub fn portal_statement(&self, portal: &str) -> Option<Arc<Prepared>> {
+    pub fn portal_statement(&self, portal: &str) -> Option<HeldStatement> {
         self.peek_portal(portal, |portal| portal.statement.prepared.clone())
     }
 

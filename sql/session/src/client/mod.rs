@@ -17,7 +17,7 @@ pub(crate) mod portal;
 mod prepared;
 mod prospect;
 pub(crate) mod resume;
-pub(crate) mod simple;
+mod simple;
 pub(crate) mod statement_log;
 mod system_settings;
 mod templates;
@@ -51,7 +51,7 @@ pub struct Session {
     pub(crate) context: Arc<SessionContext>,
     pub(crate) block: Block,
     /// The unnamed statement of the protocol. The named ones are in the context, where functions can list them.
-    unnamed_statement: Option<NamedStatement>,
+    unnamed_statement: Option<Arc<NamedStatement>>,
     /// The unnamed statement that a resumed session has not used yet. It excludes `unnamed_statement`.
     unplanned_unnamed: Option<Box<UnplannedStatement>>,
     /// The unnamed portal. The named ones are in the context, where routines can open cursors.

@@ -148,7 +148,7 @@ impl Session {
     fn keep_statement(&mut self, name: &str, statement: NamedStatement) -> Result<()> {
         match name {
             "" => {
-                self.unnamed_statement = Some(statement);
+                self.unnamed_statement = Some(Arc::new(statement));
                 self.unplanned_unnamed = None;
             }
             name => {
@@ -166,11 +166,11 @@ impl Session {
 
     /// Returns a prepared statement by name. Fails with 26000 when there is none.
     pub fn statement(&self, name: &str) -> Result<Arc<Prepared>> {
-        self.named_statement(name).map(|named| named.prepared)
+        self.named_statement(name).map(|named| named.prepared.clone())
     }
 
     #[inline]
-    pub(crate) fn named_statement(&self, name: &str) -> Result<NamedStatement> {
+    pub(crate) fn named_statement(&self, name: &str) -> Result<Arc<NamedStatement>> {
         let found = match name {
             "" => self.unnamed_statement.clone(),
             name => self.context.connection.named_statements.lock().get(name).cloned(),
@@ -183,8 +183,10 @@ impl Session {
         if self.must_plan(name) {
             self.plan_unnamed()?;
         }
-        self.statement(name)
-            .map(|prepared| Described { columns: self.present_columns(&prepared), ..prepared.describe() })
+        self.statement(name).map(|prepared| Described {
+            columns: self.borrowed_columns(&prepared).unwrap_or_else(|| prepared.columns.clone()),
+            ..prepared.describe()
+        })
     }
 
     /// Handles a Close message for a statement. A missing statement is not an error.

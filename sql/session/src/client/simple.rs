@@ -4,23 +4,19 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{ParsedStatement, Statement};
 
 use super::Session;
 use super::portal::{Fetched, RowSink, SchedulingClass};
-use crate::features::portal::{BoundStatement, Portal};
+use crate::features::portal::{BoundStatement, Columns, Portal};
 use crate::format::Format;
-use crate::plans::prepared::Prepared;
+use crate::plans::prepared::{HeldStatement, Prepared};
 use crate::plans::templates::{Instance, MAX_SHAPED_BYTES};
 use crate::runner::explain::explains_generic_plan;
 use crate::runner::planning::keep_known;
 
 /// The name of the unnamed portal. A simple query runs in it, and replaces the unnamed portal that Bind has made.
 const SIMPLE: &str = "";
-
-/// Result columns of a statement that has been started; none for one without rows.
-pub type Columns = Option<Arc<[OutputColumn]>>;
 
 impl Session {
     /// Starts one statement of a simple query. Rows come from [`Session::fetch_simple`].
@@ -80,7 +76,8 @@ impl Session {
         if !self.runner()?.lock_instance(&instance)? {
             return Ok(None);
         }
-        let mut statement = BoundStatement::new(instance.template.prepared.clone(), instance.values.clone());
+        let mut statement =
+            BoundStatement::new(HeldStatement::shared(instance.template.prepared.clone()), instance.values.clone());
         statement.plan = instance.plan.clone();
         statement.instance = Some(instance);
         Ok(Some(self.open_simple(statement, Vec::new())))
@@ -90,7 +87,7 @@ impl Session {
     fn open_simple(&mut self, statement: BoundStatement, formats: Vec<Format>) -> Columns {
         let columns = statement.prepared.columns.clone();
         self.has_open_work = true;
-        self.insert_portal(SIMPLE, Portal::new(statement, columns.clone(), formats));
+        self.insert_portal(SIMPLE, Portal::new(statement, None, formats));
         columns
     }
 
@@ -106,7 +103,7 @@ impl Session {
             _ => false,
         };
         let formats = if is_binary { vec![Format::Binary] } else { Vec::new() };
-        let mut statement = BoundStatement::new(prepared.clone(), Arc::from([]));
+        let mut statement = BoundStatement::new(HeldStatement::shared(prepared.clone()), Arc::from([]));
         if prepared.has_plan() {
             let locked = self.runner()?.locked_plan_if_same(prepared, &statement.parameters, None)?;
             let Some(plan) = locked else { return Ok(None) };

@@ -10,7 +10,7 @@ use alluvium_syntax::Shape;
 use super::Session;
 use crate::features::portal::BoundStatement;
 use crate::plans::cache::{KeyRef, MAX_TEXT_BYTES};
-use crate::plans::prepared::Prepared;
+use crate::plans::prepared::{HeldStatement, Prepared};
 use crate::plans::templates::{Instance, MAX_SHAPED_BYTES};
 use crate::runner::planning::{have_same_description, keep_known};
 use crate::runner::templates::Written;
@@ -134,11 +134,13 @@ impl Session {
         }
         // Further Bind messages for the same statement must not parse it again.
         if let Some(named) = self.unnamed_statement.as_mut()
-            && named.instance.take_if(|own| Arc::ptr_eq(&own.source, &instance.source)).is_some()
+            && named.instance.as_ref().is_some_and(|own| Arc::ptr_eq(&own.source, &instance.source))
         {
+            let named = Arc::make_mut(named);
+            named.instance = None;
             named.prepared = prepared.clone();
         }
-        statement.prepared = prepared;
+        statement.prepared = HeldStatement::shared(prepared);
         statement.parameters = instance.client_values();
         statement.instance = None;
         statement.example_hints = example_hints;

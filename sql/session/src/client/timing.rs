@@ -12,7 +12,7 @@ use super::Session;
 use crate::context::SessionContext;
 use crate::context::service::EarlyExecution;
 use crate::features::portal::BoundStatement;
-use crate::plans::prepared::{CachedPlan, Prepared};
+use crate::plans::prepared::{CachedPlan, HeldStatement};
 use crate::plans::templates::Instance;
 
 /// A client's statement that has ended, and is counted in `pg_stat_statements` together with the commit that follows
@@ -28,7 +28,7 @@ pub(crate) struct Uncommitted {
 
 /// The statement that a client has sent.
 struct Sent {
-    prepared: Arc<Prepared>,
+    prepared: HeldStatement,
     /// The statement with its own literals, if `prepared` is that of a template.
     instance: Option<Arc<Instance>>,
 }
@@ -126,7 +126,7 @@ impl Session {
     fn report_early(&self, sent: &Sent, execution: Option<Execution>, call: &Call) {
         // COMMIT and ROLLBACK have closed their portals.
         let Some((executed, values)) = execution else { return };
-        let prepared = executed.as_deref().unwrap_or(&sent.prepared);
+        let prepared = executed.as_ref().unwrap_or(&sent.prepared);
         let (text, values) = match &sent.instance {
             Some(instance) => (instance.text(), instance.client_values()),
             None => (prepared.text(), values),
@@ -184,4 +184,4 @@ pub(crate) fn record_plan(context: &Arc<SessionContext>, sent: &BoundStatement, 
 }
 
 /// The prepared statement that a portal has run through EXECUTE, if any, and the parameter values.
-type Execution = (Option<Arc<Prepared>>, Arc<[Datum]>);
+type Execution = (Option<HeldStatement>, Arc<[Datum]>);

@@ -14,8 +14,7 @@ use alluvium_types::{DataType, Datum, Row};
 
 use super::Session;
 use super::portal::Fetched;
-use super::simple::Columns;
-use crate::features::portal::State;
+use crate::features::portal::{Columns, State};
 use crate::format::{Severity, TransactionStatus, isolation_name};
 use crate::plans::kinds::{catalog_update, changes_transaction, current_of};
 use crate::plans::nested_statement::{NestedStatement, Parameters};
@@ -50,17 +49,16 @@ impl Session {
         })
     }
 
-    /// Returns the columns that a prepared statement would give now. Those of FETCH and EXECUTE belong to a cursor or to another
-    /// statement, which the client may have replaced since the Parse message.
+    /// Returns the columns that a FETCH or an EXECUTE would give now, or `None` for any other statement. They belong to a cursor or to
+    /// another statement, which the client may have replaced since the Parse message.
     #[inline]
-    pub(crate) fn present_columns(&self, prepared: &Prepared) -> Columns {
-        match &prepared.parsed {
-            // If the cursor or the statement is missing, the execution reports that.
-            Some(parsed @ ParsedStatement { ast: Statement::Fetch(_) | Statement::Execute(_), .. }) => {
-                self.utility_columns(parsed).unwrap_or_else(|_| prepared.columns.clone())
-            }
-            _ => prepared.columns.clone(),
-        }
+    pub(crate) fn borrowed_columns(&self, prepared: &Prepared) -> Option<Columns> {
+        let parsed = prepared
+            .parsed
+            .as_ref()
+            .filter(|parsed| matches!(parsed.ast, Statement::Fetch(_) | Statement::Execute(_)))?;
+        // If the cursor or the statement is missing, the execution reports that.
+        Some(self.utility_columns(parsed).unwrap_or_else(|_| prepared.columns.clone()))
     }
 
     /// Runs a utility statement.

@@ -42,6 +42,7 @@ use alluvium_base::error::Result;
 use alluvium_base::interrupt::{Interrupt, Login};
 use alluvium_catalog::reach::dispatcher_for;
 use alluvium_catalog::{Catalog, Oid};
+use alluvium_executor::Resources;
 use alluvium_monitoring::activity::{ActivityState, SessionActivity};
 use alluvium_monitoring::usage::SessionUsage;
 use alluvium_settings::{SettingRole, Settings};
@@ -65,6 +66,10 @@ use crate::plans::prepared::NamedStatement;
 pub struct SessionContext {
     /// The compute's shared state.
     pub server: Arc<Server>,
+    /// The parts of the server that executions refer to.
+    pub(crate) resources: Arc<Resources>,
+    /// The server's clock, behind a reference count that only this session changes.
+    clock: Arc<dyn Fn() -> i64 + Send + Sync>,
     /// The interrupt flag for cancellation and timeouts.
     pub interrupt: Arc<Interrupt>,
     /// The state of the session that other sessions can see.
@@ -103,7 +108,14 @@ impl SessionContext {
         is_client: bool,
         own: Weak<SessionContext>,
     ) -> Self {
+        let clock = server.clock.clone();
         Self {
+            resources: Arc::new(Resources {
+                store: server.store.clone(),
+                row_ids: server.row_ids.clone(),
+                operator_memory: server.operator_memory.clone(),
+            }),
+            clock: Arc::new(move || clock()),
             verified_trees: OnceLock::new(),
             connection: ConnectionState::new(&server, &activity, settings, is_client),
             caches: Caches::new(database.oid),
@@ -233,7 +245,7 @@ impl SessionContext {
         let settings = self.settings();
         let typed = settings.typed();
         let session = dispatcher_for(self.clone());
-        let mut eval = EvalContext::new(session, self.server.clock.clone(), formats_of(typed), typed.client_encoding);
+        let mut eval = EvalContext::new(session, self.clock.clone(), formats_of(typed), typed.client_encoding);
         eval.set_timestamps(started, now);
         if let Some(forwarded) = self.statement.forwarded.get() {
             forwarded.confine(&mut eval);
@@ -304,7 +316,7 @@ impl SessionContext {
 
     /// Returns a statement that PREPARE has made. Fails with 26000 when there is none. A function reaches only these
     /// statements, so that it cannot replace one that the client's driver has prepared.
-    pub(crate) fn sql_statement(&self, name: &str) -> Result<NamedStatement> {
+    pub(crate) fn sql_statement(&self, name: &str) -> Result<Arc<NamedStatement>> {
         let found = self.connection.named_statements.lock().get(name).filter(|named| named.from_sql).cloned();
         found.ok_or_else(|| crate::plans::prepared::missing_statement(name))
     }

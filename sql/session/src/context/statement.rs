@@ -1,6 +1,6 @@
 //! [`StatementState`]: the state of a session that matters only while a statement runs.
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use alluvium_catalog::Oid;
@@ -42,6 +42,8 @@ pub(crate) struct StatementState {
     pub(super) raised_notices: AtomicU64,
     /// The session state that the statement being planned has read.
     planning: Mutex<Option<PlanningReads>>,
+    /// Whether `planning` may have a value. A statement whose plan is cached does not lock it.
+    is_planning: AtomicBool,
     /// The tables of each query that stays open beside other statements.
     tables_in_use: Mutex<Vec<Weak<[Oid]>>>,
 }
@@ -51,13 +53,17 @@ impl StatementState {
     pub(crate) fn observed<T>(&self, plan: impl FnOnce() -> T) -> (T, PlanningReads) {
         // Planning may evaluate a function that plans a statement of its own.
         let outer = self.planning.lock().replace(PlanningReads::default());
+        self.is_planning.store(true, Ordering::Relaxed);
         let planned = plan();
+        self.is_planning.store(outer.is_some(), Ordering::Relaxed);
         (planned, std::mem::replace(&mut *self.planning.lock(), outer).unwrap_or_default())
     }
 
     /// Records a read of session state by the statement that is being planned.
     pub(crate) fn note_read(&self, note: impl FnOnce(&mut PlanningReads)) {
-        if let Some(reads) = &mut *self.planning.lock() {
+        if self.is_planning.load(Ordering::Relaxed)
+            && let Some(reads) = &mut *self.planning.lock()
+        {
             note(reads);
         }
     }

@@ -37,7 +37,8 @@ impl SessionContext {
 
     /// Runs work to which `statement_timeout` does not apply.
     pub(crate) fn without_statement_timeout<T>(&self, work: impl FnOnce() -> T) -> T {
-        let earlier = self.statement.is_timeout_suspended.swap(true, Ordering::Relaxed);
+        let earlier = self.is_statement_timeout_suspended();
+        self.statement.is_timeout_suspended.store(true, Ordering::Relaxed);
         let result = work();
         self.statement.is_timeout_suspended.store(earlier, Ordering::Relaxed);
         result

@@ -1,5 +1,7 @@
 //! [`Notices`]: the notices that a session has not sent to its client yet.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use alluvium_base::error::{ErrorFields, SqlError, SqlState};
 use parking_lot::Mutex;
 
@@ -21,12 +23,15 @@ pub struct Notice {
 pub(crate) struct Notices {
     /// The notices, with their size in bytes.
     queue: Mutex<(Vec<Notice>, usize)>,
+    /// Whether the queue may have notices. Most statements raise none, and so take no lock.
+    is_used: AtomicBool,
 }
 
 impl Notices {
     /// Appends a notice, unless the queue is full.
     pub fn push(&self, severity: Severity, notice: &SqlError) {
         let (notices, bytes) = &mut *self.queue.lock();
+        self.is_used.store(true, Ordering::Relaxed);
         if *bytes >= MAX_NOTICE_BYTES {
             return;
         }
@@ -43,8 +48,12 @@ impl Notices {
 
     /// Removes and returns the notices that have been queued since the last call.
     pub fn take(&self) -> Vec<Notice> {
+        if !self.is_used.load(Ordering::Relaxed) {
+            return Vec::new();
+        }
         let mut notices = self.queue.lock();
-        if notices.0.is_empty() { Vec::new() } else { std::mem::take(&mut *notices).0 }
+        self.is_used.store(false, Ordering::Relaxed);
+        std::mem::take(&mut *notices).0
     }
 
     /// Removes and returns the queued notices. Returns `None` instead if there are notices and `may_leave` returns

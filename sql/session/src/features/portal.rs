@@ -21,13 +21,17 @@ use parking_lot::Mutex;
 
 use super::cursors::Fetching;
 use crate::format::Format;
-use crate::plans::prepared::{CachedPlan, PlanRuns, Prepared};
+use crate::plans::prepared::{CachedPlan, HeldStatement};
 use crate::plans::templates::Instance;
+
+/// The result columns of a statement, or `None` if it returns no rows.
+pub type Columns = Option<Arc<[OutputColumn]>>;
 
 /// A statement that is bound to its parameters, and its progress.
 pub(crate) struct Portal {
     pub statement: BoundStatement,
-    pub columns: Option<Arc<[OutputColumn]>>,
+    /// The result columns, if they are not those of the prepared statement. Those of FETCH and EXECUTE are known only at Bind.
+    pub other_columns: Option<Columns>,
     /// The formats of the columns. An empty list means text.
     pub formats: Vec<Format>,
     pub strategy: Strategy,
@@ -112,7 +116,7 @@ impl Running {
 
 /// A statement with the values of its parameters, and the template that serves it.
 pub(crate) struct BoundStatement {
-    pub prepared: Arc<Prepared>,
+    pub prepared: HeldStatement,
     pub parameters: Arc<[Datum]>,
     /// The client's statement, if `prepared` is that of a template.
     pub instance: Option<Arc<Instance>>,
@@ -121,12 +125,12 @@ pub(crate) struct BoundStatement {
     /// The plan to run, if it was chosen in advance. Its tables are then already locked.
     pub plan: Option<Arc<CachedPlan>>,
     /// The statement and the values of an EXECUTE.
-    pub executed: Option<Box<(Arc<Prepared>, Arc<[Datum]>)>>,
+    pub executed: Option<Box<(HeldStatement, Arc<[Datum]>)>>,
     pub earlier_eval: Option<EarlierEval>,
 }
 
 impl BoundStatement {
-    pub fn new(prepared: Arc<Prepared>, parameters: Arc<[Datum]>) -> Self {
+    pub fn new(prepared: HeldStatement, parameters: Arc<[Datum]>) -> Self {
         Self {
             prepared,
             parameters,
@@ -149,7 +153,7 @@ impl BoundStatement {
     }
 
     /// Returns the statement whose plan runs, and its values. For an EXECUTE, that is the statement which it names.
-    pub fn planned(&self) -> (&Prepared, &Arc<[Datum]>) {
+    pub fn planned(&self) -> (&HeldStatement, &Arc<[Datum]>) {
         match self.executed.as_deref() {
             Some((prepared, values)) => (prepared, values),
             None => (&self.prepared, &self.parameters),
@@ -169,8 +173,6 @@ pub(crate) struct EarlierEval {
 pub(crate) struct Meter {
     /// Whether the statement is left out of the statistics, because the DECLARE or the routine that opened it was counted.
     pub is_off: bool,
-    /// The plan counters of the named statement from which the portal was bound.
-    pub runs: Option<Arc<PlanRuns>>,
     /// The plan with which the portal started.
     pub plan: Option<Arc<CachedPlan>>,
     /// The time in microseconds, the page reads and the log writes of the earlier fetches.
@@ -180,11 +182,11 @@ pub(crate) struct Meter {
 impl Portal {
     /// Creates a portal that has not begun, and chooses its strategy. Only the plan shows whether a query writes rows, so the
     /// start may still change a streaming portal into a materialized one.
-    pub fn new(statement: BoundStatement, columns: Option<Arc<[OutputColumn]>>, formats: Vec<Format>) -> Self {
+    pub fn new(statement: BoundStatement, other_columns: Option<Columns>, formats: Vec<Format>) -> Self {
         let is_query = matches!(statement.ast(), Some(Statement::Dml(Dml::Query(_))));
         Self {
             statement,
-            columns,
+            other_columns,
             formats,
             strategy: if is_query { Strategy::Streaming } else { Strategy::Materialized },
             state: State::Ready,
@@ -201,7 +203,7 @@ impl Portal {
 
     /// Returns the result columns, or `None` if the statement returns no rows.
     pub fn columns(&self) -> Option<&Arc<[OutputColumn]>> {
-        self.columns.as_ref()
+        self.other_columns.as_ref().unwrap_or(&self.statement.prepared.columns).as_ref()
     }
 
     /// Returns whether the portal has an execution that has begun and not ended.

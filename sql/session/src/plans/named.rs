@@ -1,6 +1,7 @@
 //! [`NamedStatements`]: the prepared statements of a session, by name.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use hashbrown::HashMap;
 
@@ -10,7 +11,7 @@ use super::prepared::NamedStatement;
 #[derive(Default)]
 pub(crate) struct NamedStatements {
     /// Each statement, with its estimated memory at the time when it was added.
-    all: HashMap<String, (NamedStatement, usize)>,
+    all: HashMap<String, (Arc<NamedStatement>, usize)>,
     /// The sum of those estimates.
     memory_bytes: usize,
     /// The record of changes, which only the sessions of gateways keep.
@@ -47,7 +48,7 @@ fn entry_bytes(name: &str, statement: &NamedStatement) -> usize {
 
 impl NamedStatements {
     #[inline]
-    pub fn get(&self, name: &str) -> Option<&NamedStatement> {
+    pub fn get(&self, name: &str) -> Option<&Arc<NamedStatement>> {
         self.all.get(name).map(|(statement, _)| statement)
     }
 
@@ -56,7 +57,7 @@ impl NamedStatements {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&String, &NamedStatement)> {
-        self.all.iter().map(|(name, (statement, _))| (name, statement))
+        self.all.iter().map(|(name, (statement, _))| (name, &**statement))
     }
 
     /// Adds a statement, in place of any other of its name.
@@ -67,7 +68,7 @@ impl NamedStatements {
         }
         let bytes = name.len() + statement.prepared.memory_bytes();
         self.memory_bytes += bytes;
-        self.all.insert(name, (statement, bytes));
+        self.all.insert(name, (Arc::new(statement), bytes));
     }
 
     pub fn remove(&mut self, name: &str) {
@@ -106,7 +107,7 @@ impl NamedStatements {
     /// Returns the names whose meaning has changed, each with its statement unless that has been removed.
     pub fn changes(&self) -> impl Iterator<Item = (&str, Option<&NamedStatement>)> {
         let names = self.changes.iter().flat_map(|changes| changes.added.union(&changes.removed));
-        names.map(|name| (name.as_str(), self.get(name)))
+        names.map(|name| (name.as_str(), self.get(name).map(Arc::as_ref)))
     }
 
     /// Forgets the recorded changes.

@@ -222,6 +222,47 @@ impl NamedStatement {
     }
 }
 
+/// A reference that keeps a prepared statement alive while it runs.
+#[derive(Clone)]
+pub struct HeldStatement(Holder);
+
+#[derive(Clone)]
+enum Holder {
+    /// The session's own handle. Its reference count is in no cache line that other sessions write.
+    Session(Arc<NamedStatement>),
+    Shared(Arc<Prepared>),
+}
+
+impl HeldStatement {
+    pub(crate) fn of_session(named: Arc<NamedStatement>) -> Self {
+        Self(Holder::Session(named))
+    }
+
+    pub(crate) fn shared(prepared: Arc<Prepared>) -> Self {
+        Self(Holder::Shared(prepared))
+    }
+
+    /// Returns the session's handle, if the statement is held through it.
+    pub(crate) fn named(&self) -> Option<&NamedStatement> {
+        match &self.0 {
+            Holder::Session(named) => Some(named),
+            Holder::Shared(_) => None,
+        }
+    }
+}
+
+impl std::ops::Deref for HeldStatement {
+    type Target = Prepared;
+
+    #[inline]
+    fn deref(&self) -> &Prepared {
+        match &self.0 {
+            Holder::Session(named) => &named.prepared,
+            Holder::Shared(prepared) => prepared,
+        }
+    }
+}
+
 /// The error for a prepared statement that does not exist, 26000.
 pub(crate) fn missing_statement(name: &str) -> SqlError {
     let message = match name {
@@ -241,7 +282,8 @@ pub(crate) struct PlanRuns {
 impl PlanRuns {
     pub fn note(&self, plan: &CachedPlan) {
         let runs = if plan.custom { &self.custom } else { &self.generic };
-        runs.fetch_add(1, Ordering::Relaxed);
+        // Only the session's own thread counts.
+        runs.store(runs.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 }
 

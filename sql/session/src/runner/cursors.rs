@@ -24,6 +24,7 @@ use crate::features::cursors::{Cursor, Fetching, walk};
 use crate::features::portal::{BoundStatement, Portal, State};
 use crate::format::Format;
 use crate::plans::nested_statement::{CursorQuery, CursorTable, Parameters};
+use crate::plans::prepared::HeldStatement;
 
 /// The name and the options of a new cursor.
 #[derive(Clone, Default)]
@@ -162,8 +163,8 @@ impl Runner {
             context.check_room_to_keep()?;
         }
         let formats = if binary { vec![Format::Binary] } else { Vec::new() };
-        let bound = BoundStatement::new(cursor.prepared.clone(), values);
-        let mut portal = Portal::new(bound, Some(cursor.columns.clone()), formats);
+        let bound = BoundStatement::new(HeldStatement::shared(cursor.prepared.clone()), values);
+        let mut portal = Portal::new(bound, Some(Some(cursor.columns.clone())), formats);
         portal.state = State::Cursor(cursor.rows.clone());
         portal.meter.is_off = true;
         context.stamp_portal(&mut portal);

@@ -119,20 +119,17 @@ impl Runner {
         params: Arc<[Datum]>,
         eval: Arc<EvalContext>,
     ) -> Result<ExecContext> {
-        let server = &self.context.server;
         let (work_mem_bytes, spill_space) = self.context.work_space();
         let catalog = self.context.catalog()?;
         eval.begin_with(&catalog);
         Ok(ExecContext {
             statement,
             runner: Some(self.context.clone()),
-            store: server.store.clone(),
+            resources: self.context.resources.clone(),
             catalog,
             params,
             eval,
-            row_ids: server.row_ids.clone(),
             work_mem_bytes,
-            operator_memory: server.operator_memory.clone(),
             spill_space,
         })
     }

@@ -8,7 +8,7 @@ use alluvium_types::Datum;
 use crate::client::Session;
 use crate::features::portal::{BoundStatement, EarlierEval, Portal};
 use crate::format::Format;
-use crate::plans::prepared::NamedStatement;
+use crate::plans::prepared::HeldStatement;
 
 impl Session {
     /// The text of a statement, if binding it begins the transaction and might wait for a lock.
@@ -33,7 +33,9 @@ impl Session {
             self.plan_unnamed()?;
         }
         self.has_open_work = true;
-        let NamedStatement { prepared, runs, mut instance, example_hints, .. } = self.named_statement(statement)?;
+        let named = self.named_statement(statement)?;
+        let prepared = &*named.prepared;
+        let mut instance = named.instance.clone();
         self.check_acceptable(prepared.parsed.as_ref().map(|parsed| &parsed.ast))?;
         if !portal.is_empty() && self.context.connection.portals.contains(portal) {
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("portal \"{portal}\" already exists")));
@@ -54,8 +56,8 @@ impl Session {
                 ),
             ));
         }
-        let present_columns = self.present_columns(&prepared);
-        let columns = present_columns.as_ref().map_or(0, |columns| columns.len());
+        let other_columns = self.borrowed_columns(prepared);
+        let columns = other_columns.as_ref().unwrap_or(&prepared.columns).as_ref().map_or(0, |columns| columns.len());
         if result_formats.len() > 1 && result_formats.len() != columns {
             return Err(SqlError::new(
                 SqlState::PROTOCOL_VIOLATION,
@@ -99,11 +101,13 @@ impl Session {
         // An empty list means text, and needs no allocation here or in Describe.
         let formats = if result_formats.contains(&Format::Binary) { result_formats.to_vec() } else { Vec::new() };
         // A statement that is bound many times is still only one statement of its shape.
-        let example_hints = example_hints.and_then(|_| self.unnamed_statement.as_mut()?.example_hints.take());
-        let statement =
-            BoundStatement { instance, example_hints, earlier_eval, ..BoundStatement::new(prepared, values) };
-        let mut bound = Portal::new(statement, present_columns, formats);
-        bound.meter.runs = Some(runs);
+        let example_hints = named
+            .example_hints
+            .as_ref()
+            .and_then(|_| Arc::make_mut(self.unnamed_statement.as_mut()?).example_hints.take());
+        let held = HeldStatement::of_session(named);
+        let statement = BoundStatement { instance, example_hints, earlier_eval, ..BoundStatement::new(held, values) };
+        let mut bound = Portal::new(statement, other_columns, formats);
         self.context.stamp_portal(&mut bound);
         self.insert_portal(portal, bound);
         Ok(())

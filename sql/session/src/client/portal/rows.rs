@@ -25,13 +25,14 @@ impl Session {
         limit: &mut u64,
         sink: &mut dyn RowSink,
     ) -> Result<Pulled> {
-        let columns = portal.columns.as_deref().unwrap_or_default();
+        let described = portal.other_columns.as_ref().unwrap_or(&portal.statement.prepared.columns).as_deref();
+        let columns = described.unwrap_or_default();
         let formats = &portal.formats;
         let finished = match &mut portal.state {
             State::Ready => unreachable!("the portal has been started"),
             State::Export(export) => Pulled::Other(Fetched::Complete(export()?)),
             // A query that has given its last row gives none. A finished data change must not be repeated.
-            State::Done => match portal.statement.prepared.tag().filter(|_| portal.columns.is_some()) {
+            State::Done => match portal.statement.prepared.tag().filter(|_| described.is_some()) {
                 Some(tag) => Pulled::Counted(tag, 0),
                 None => return Err(cannot_run(name)),
             },

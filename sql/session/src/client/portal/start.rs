@@ -14,7 +14,7 @@ use crate::client::utility::{Utility, done};
 use crate::features::cursors::missing_portal;
 use crate::features::portal::{BoundStatement, EarlierEval, Portal, Running, State, Strategy};
 use crate::plans::kinds::is_plannable;
-use crate::plans::prepared::{CachedPlan, Prepared};
+use crate::plans::prepared::{CachedPlan, HeldStatement, Prepared};
 use crate::routines::nested::Nested;
 use crate::runner::cursors::keep_rows;
 use crate::runner::forwarding::Query;
@@ -51,10 +51,10 @@ impl Session {
     }
 
     fn start_utility(&mut self, name: &str, portal: &mut Portal, limit: u64) -> Result<Option<Fetched>> {
-        let prepared = portal.statement.prepared.clone();
+        let prepared = &*portal.statement.prepared;
         let parsed = prepared.parsed.as_ref().expect("an empty query has been answered");
         // The cursor of a FETCH, or the statement of an EXECUTE, may have been replaced since the Bind message.
-        if portal.columns() != self.present_columns(&prepared).as_ref() {
+        if portal.other_columns != self.borrowed_columns(prepared) {
             return Err(SqlError::result_type_changed());
         }
         if !matches!(parsed.ast, Statement::Transaction(_) | Statement::Set(_) | Statement::Execute(_)) {
@@ -66,12 +66,11 @@ impl Session {
                 self.check_acceptable(Some(&parsed.ast))?;
                 let named = self.named_statement(&execute.name.name)?;
                 let values = self.runner()?.execute_values(&named.prepared, execute, parsed)?;
-                portal.meter.runs = Some(named.runs.clone());
-                portal.statement.executed = Some(Box::new((named.prepared.clone(), values)));
+                portal.statement.executed = Some(Box::new((HeldStatement::of_session(named), values)));
                 let plan = self.lock_plan(&mut portal.statement)?;
                 return self.start_with_plan(name, portal, plan, Some(limit)).map(|()| None);
             }
-            Statement::Call(_) => self.run_call(&prepared, parsed, parameters.clone()),
+            Statement::Call(_) => self.run_call(prepared, parsed, parameters.clone()),
             Statement::Do(code) => {
                 Nested::in_session(self, parsed)?.run_do(code, &parsed.source).and_then(|()| done("DO"))
             }
@@ -128,8 +127,8 @@ impl Session {
         if plan.reads_ranges {
             portal.statement.prepared.note_range_read();
         }
-        if let Some(runs) = &portal.meter.runs {
-            runs.note(&plan);
+        if let Some(named) = portal.statement.planned().0.named() {
+            named.runs.note(&plan);
         }
         if plan.lists_portals {
             self.show_running_portal(name, portal);

@@ -142,6 +142,8 @@ impl SessionContext {
             connection: _,
             // These are derived, or end with the transaction.
             server: _,
+            resources: _,
+            clock: _,
             interrupt: _,
             lock_space: _,
             is_on_replica: _,

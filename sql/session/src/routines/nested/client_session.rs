@@ -1,5 +1,7 @@
 //! [`ClientSession`]: the calls that a DO or CALL of the client makes to the client's session.
 
+use std::sync::Arc;
+
 use alluvium_base::error::Result;
 use alluvium_syntax::ast::ParsedStatement;
 
@@ -31,7 +33,7 @@ pub(crate) trait ClientSession: Send {
     fn restart_transaction(&mut self, commit: bool, chain: bool) -> Result<()>;
 
     /// The statement that PREPARE or the protocol has made under a name.
-    fn named_statement(&self, name: &str) -> Result<NamedStatement>;
+    fn named_statement(&self, name: &str) -> Result<Arc<NamedStatement>>;
 
     /// Captures the unnamed portal for `pg_cursors`.
     fn list_portals(&self);

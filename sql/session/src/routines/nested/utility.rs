@@ -109,7 +109,7 @@ impl Nested<'_> {
             }
             Statement::Explain(explain) => {
                 let executed = explained_execute(explain).map(|execute| self.executed(execute, parsed)).transpose()?;
-                let executed = executed.map(|(named, values)| (named.prepared, values));
+                let executed = executed.map(|(named, values)| (named.prepared.clone(), values));
                 let rows = runner.explain(explain, parsed, parameters, executed, false)?;
                 return Ok(NestedRows::listed(result_columns(parsed)?, rows));
             }
@@ -153,7 +153,7 @@ impl Nested<'_> {
         &self,
         execute: &Execute,
         parsed: &ParsedStatement,
-    ) -> Result<(NamedStatement, Arc<[Datum]>)> {
+    ) -> Result<(Arc<NamedStatement>, Arc<[Datum]>)> {
         let named = match &self.session {
             Some(session) => session.named_statement(&execute.name.name)?,
             None => self.runner.context.sql_statement(&execute.name.name)?,
