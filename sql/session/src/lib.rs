@@ -22,7 +22,7 @@
 //! |---|---|
 //! | `format` | the small enumerations of the protocol |
 //! | `plans` | prepared statements, their plans and the plan cache |
-//! | `features` | the types that hold a session's state: portals, cursors, notices, advisory locks and exported snapshots |
+//! | `features` | the types that hold a session's state: settings, portals, cursors, notices, advisory locks and exported snapshots |
 //! | `context` | [`Server`], [`Service`], and [`SessionContext`], which holds the features by lifetime |
 //! | `runner` | [`Runner`], which plans and runs statements, checks constraints and fires triggers |
 //! | `routines` | the calls of routines, and the statements in their bodies |
@@ -55,6 +55,8 @@
 //!   an open query of the same session reads gets 55006.
 //! - Sessions share one plan cache. An entry is used only while its text, parameter types, role, search path, settings
 //!   and the version of each relation are unchanged (`sql/session/src/plans/cache.rs`).
+//! - A session keeps a decision about a statement only for one epoch, which any DDL, change of role or SET of a built-in setting ends
+//!   (`sql/session/src/context/environment.rs`). Privileges are checked and tables are locked for each execution.
 //! - A plan records the catalog lookups that made it (`sql/planner/src/dependencies.rs`), including statistics and
 //!   names that were not found. It is checked against the catalog of the session that uses it, so uncommitted DDL,
 //!   rollback and replicas need no invalidation messages.
@@ -109,6 +111,7 @@ pub use context::service::{
 pub use features::exported_snapshots::SnapshotExports;
 pub use features::notices::Notice;
 pub use features::portal::Columns;
+pub use features::settings::{OptionalFeature, SessionSettings, SettingsGuard};
 pub use format::{Format, Severity, TransactionStatus};
 pub use functions::sequences::setval;
 pub use plans::kinds::dml_of;

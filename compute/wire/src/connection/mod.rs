@@ -470,12 +470,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     None => backend::no_data(&mut self.output),
                 }
             }
-            Frontend::Describe { target: Target::Portal, name } => match self.session.describe_portal(name)? {
-                Some((columns, formats)) => {
-                    backend::row_description(&mut self.output, &columns, &formats, self.encoding)?
+            Frontend::Describe { target: Target::Portal, name } => {
+                let encoding = self.encoding;
+                let has_columns = self.session.write_description(
+                    name,
+                    &mut self.output,
+                    !encoding.is_foreign(),
+                    |output, columns, formats| backend::row_description(output, columns, formats, encoding),
+                )?;
+                if !has_columns {
+                    backend::no_data(&mut self.output);
                 }
-                None => backend::no_data(&mut self.output),
-            },
+            }
             Frontend::Close { target: Target::Statement, name } => {
                 self.session.close_statement(name);
                 backend::close_complete(&mut self.output);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::store::InterruptReason;
-use alluvium_session::{SessionContext, TransactionStatus};
+use alluvium_session::{OptionalFeature, SessionContext, TransactionStatus};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -39,7 +39,13 @@ impl Drop for Timer {
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Starts a timer for the statement timeout, if one is set.
+    #[inline]
     pub(super) fn statement_timer(&self) -> Option<Timer> {
+        if self.session.context().uses(OptionalFeature::StatementTimeout) { self.start_statement_timer() } else { None }
+    }
+
+    #[inline(never)]
+    fn start_statement_timer(&self) -> Option<Timer> {
         let context = self.session.context();
         let limit_ms = context.settings().typed().statement_timeout_ms;
         (limit_ms > 0).then(|| {
@@ -59,6 +65,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Returns the milliseconds for which the session may still wait for its client, or 0 for no limit, and the error to report then.
     pub(super) fn idle_limit(&mut self) -> (u64, fn() -> SqlError) {
         let context = self.session.context();
+        if !context.uses(OptionalFeature::IdleTimeout) {
+            return (0, idle_session_timeout);
+        }
         let settings = context.settings();
         let typed = settings.typed();
         let (limit_ms, too_long): (u64, fn() -> SqlError) = match self.session.transaction_status() {

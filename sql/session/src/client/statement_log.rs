@@ -12,6 +12,7 @@ use alluvium_syntax::{Disclosure, StatementText, without_semicolon};
 use super::Session;
 use super::log_event::{LogEvent, MAX_LOGGED_BYTES, Phase, clipped};
 use crate::features::portal::Portal;
+use crate::features::settings::OptionalFeature;
 use crate::format::Severity;
 
 /// A message of the client whose duration and failure can be logged.
@@ -124,8 +125,14 @@ impl Session {
         }
     }
 
+    /// Returns the settings of the statement log. Those for lock waits and logins are valid only while that log is on.
+    #[inline]
     fn log_settings(&self) -> LogSettings {
-        self.context.settings().typed().log
+        if self.context.uses(OptionalFeature::StatementLog) {
+            self.context.settings().typed().log
+        } else {
+            LogSettings::default()
+        }
     }
 
     fn class_of(&self, statement: &Statement) -> StatementClass {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use alluvium_base::log_writes::LogWrites;
 use alluvium_monitoring::plan_history::{RecordedPlan, TOO_LARGE, Uses, clipped};
 use alluvium_monitoring::statement_statistics::{Call, Shaped};
-use alluvium_settings::TrackedStatements;
 use alluvium_types::Datum;
 
 use super::Session;
 use crate::context::SessionContext;
 use crate::context::service::EarlyExecution;
 use crate::features::portal::BoundStatement;
+use crate::features::settings::OptionalFeature;
 use crate::plans::prepared::{CachedPlan, HeldStatement};
 use crate::plans::templates::Instance;
 
@@ -60,7 +60,7 @@ impl Session {
         call: Call,
     ) {
         let context = &self.context;
-        if context.settings().typed().tracked_statements == TrackedStatements::None {
+        if context.uses(OptionalFeature::Untracked) {
             return;
         }
         let call = Call { role: context.role(), database: context.database, ..call };
@@ -163,7 +163,7 @@ fn plan_id(plan: &CachedPlan, statement: &Shaped) -> i64 {
 #[cold]
 pub(crate) fn record_plan(context: &Arc<SessionContext>, sent: &BoundStatement, plan: &CachedPlan) {
     let (planned, _) = sent.planned();
-    if planned.unchecked || context.settings().typed().tracked_statements == TrackedStatements::None {
+    if planned.unchecked || context.uses(OptionalFeature::Untracked) {
         return;
     }
     let history = &context.server.statements.plans;

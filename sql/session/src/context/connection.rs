@@ -22,6 +22,7 @@ use super::service::SessionExtensions;
 use crate::features::advisory_locks::AdvisoryLocks;
 use crate::features::notices::Notices;
 use crate::features::portals::Portals;
+use crate::features::settings::SessionSettings;
 use crate::plans::named::NamedStatements;
 use crate::plans::validated::ValidatedPlans;
 
@@ -29,7 +30,7 @@ use crate::plans::validated::ValidatedPlans;
 /// moves with the session to another compute.
 pub struct ConnectionState {
     /// The settings, with the values that a rollback would restore.
-    pub settings: Mutex<Settings>,
+    pub settings: SessionSettings,
     /// The values that the session has taken from sequences.
     pub(crate) sequences: Mutex<SequenceSession>,
     /// The definitions of temporary objects, and on top of them the catalog changes of the running transaction.
@@ -70,7 +71,7 @@ impl ConnectionState {
             Inbox::new(interrupt.clone(), server.new_spill_space(), server.clock.clone(), server.channels.limits());
         Self {
             past: PastState::new(&settings),
-            settings: Mutex::new(settings),
+            settings: SessionSettings::new(settings),
             sequences: Mutex::default(),
             changes: Mutex::default(),
             temporary: TemporaryObjects::new(activity.process),

@@ -84,7 +84,7 @@ impl SessionContext {
     /// Returns the session state that planning reads. The caller passes the catalog that it has just obtained, which
     /// saves a lookup.
     pub(crate) fn environment_in(&self, catalog: &Catalog) -> Arc<PlanEnvironment> {
-        let changes = self.settings().changes();
+        let changes = self.connection.settings.changes();
         let has_temporary = self.connection.temporary.is_used();
         let known = self.caches.environment.lock();
         if (known.changes, known.has_temporary) == (changes, has_temporary)
@@ -94,6 +94,16 @@ impl SessionContext {
         }
         drop(known);
         self.environment()
+    }
+
+    /// Returns a number that rises with every change of a built-in setting, of the role or of the committed catalog. A decision about
+    /// a client's statement holds while the number stays the same. There is none while the session has a catalog of its own.
+    #[inline]
+    pub(crate) fn decision_epoch(&self) -> Option<u64> {
+        let changes = self.connection.changes.lock();
+        let has_own_catalog = !changes.is_empty() || changes.is_pinned() || self.connection.temporary.is_used();
+        // Neither term ever falls, so the sum changes with each of them.
+        (!has_own_catalog).then(|| self.server.store.catalog_version() + self.connection.settings.changes())
     }
 
     /// Invalidates the plan environment, so that it is recomputed when it is next needed.

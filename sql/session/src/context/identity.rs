@@ -17,7 +17,7 @@ use super::frames::{FrameKind, FrameRole};
 impl SessionContext {
     /// Returns the OID of the role whose privileges apply (`current_user`).
     pub fn role(&self) -> Oid {
-        self.statement.frames.role().map_or_else(|| self.settings().typed().role.oid, |frame| frame.role.oid)
+        self.statement.frames.role().map_or_else(|| self.connection.settings.role(), |frame| frame.role.oid)
     }
 
     /// OID of the role that the session belongs to (`session_user`).

@@ -20,6 +20,7 @@ use super::connection::ConnectionState;
 use super::mobility::CommitKind;
 use super::transaction::TransactionState;
 use crate::features::portal::Portal;
+use crate::features::settings::OptionalFeature;
 
 /// A point to which a transaction and the state of its session can return.
 pub struct Savepoint {
@@ -53,7 +54,9 @@ impl SessionContext {
         let timer = state.take().and_then(|replaced| replaced.timer);
         *state = Some(TransactionState { timer, ..TransactionState::new(handle, now_us) });
         drop(state);
-        self.follow_transaction_timeout();
+        if self.uses(OptionalFeature::TransactionTimeout) {
+            self.follow_transaction_timeout();
+        }
     }
 
     /// Lets the services add their writes to a transaction in which no statement of the user runs any more. `on_commit` does the
@@ -109,7 +112,7 @@ impl SessionContext {
             }
         };
         // Notifications are passed on by the session that has waited for their commit.
-        let is_asynchronous = announcing.is_none() && !self.settings().typed().synchronous_commit;
+        let is_asynchronous = announcing.is_none() && self.uses(OptionalFeature::AsynchronousCommit);
         if is_asynchronous {
             handle.allow_asynchronous_commit();
         }

@@ -50,7 +50,7 @@ use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::StatementText;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use self::checked_trees::CheckedTrees;
 use self::connection::{Caches, ConnectionState};
@@ -60,6 +60,7 @@ use self::statement::StatementState;
 use self::timeouts::TimerSource;
 use self::transaction::TransactionState;
 use crate::features::portal::{EarlierEval, Portal};
+use crate::features::settings::{OptionalFeature, SettingsGuard};
 use crate::plans::prepared::NamedStatement;
 
 /// The session state that is shared by everything that runs for the session.
@@ -136,8 +137,14 @@ impl SessionContext {
 
     /// Locks the settings. A caller that changes them calls [`SessionContext::settings_changed`] afterwards.
     #[inline]
-    pub fn settings(&self) -> MutexGuard<'_, Settings> {
+    pub fn settings(&self) -> SettingsGuard<'_> {
         self.connection.settings.lock()
+    }
+
+    /// Returns whether the settings turn an optional feature on. This takes no lock.
+    #[inline]
+    pub fn uses(&self, feature: OptionalFeature) -> bool {
+        self.connection.settings.uses(feature)
     }
 
     /// Returns the state that a service (a crate that extends the server) keeps in this session. The state is created
@@ -165,6 +172,9 @@ impl SessionContext {
 
     /// Returns `work_mem` in bytes, and the session's temporary files, limited by the current `temp_file_limit`.
     pub fn work_space(&self) -> (usize, Arc<SpillSpace>) {
+        if !self.uses(OptionalFeature::TemporaryFileLimit) {
+            return (self.connection.settings.work_mem_bytes(), Arc::clone(&self.connection.spill_space));
+        }
         let settings = self.settings();
         let typed = settings.typed();
         let limited =
@@ -218,7 +228,7 @@ impl SessionContext {
 
     /// Runs a routine. Settings that it changes apply to the rest of the calling statement.
     pub(crate) fn with_formats_followed<T>(&self, caller: &EvalContext, run: impl FnOnce() -> T) -> T {
-        let before = self.settings().changes();
+        let before = self.connection.settings.changes();
         let result = run();
         let settings = self.settings();
         if settings.changes() != before {
@@ -231,7 +241,7 @@ impl SessionContext {
     /// settings have not changed.
     pub(crate) fn renew_eval_context(self: &Arc<Self>, earlier: Option<EarlierEval>) -> Arc<EvalContext> {
         let Some(EarlierEval { mut eval, settings_changes }) = earlier else { return self.eval_context() };
-        let has_same_settings = self.settings().changes() == settings_changes;
+        let has_same_settings = self.connection.settings.changes() == settings_changes;
         let Some(unused) = Arc::get_mut(&mut eval).filter(|_| has_same_settings) else { return self.eval_context() };
         let (started, now) = self.timestamps_us();
         unused.set_timestamps(started, now);

@@ -8,3 +8,4 @@ pub(crate) mod exported_snapshots;
 pub(crate) mod notices;
 pub(crate) mod portal;
 pub(crate) mod portals;
+pub(crate) mod settings;

@@ -24,7 +24,7 @@ pub(crate) type Decoded<T> = Result<T, DecodeError>;
 impl NamedStatement {
     /// Encodes a statement that has a name.
     pub fn encode(&self) -> Vec<u8> {
-        let Self { prepared, prepared_us, from_sql, runs: _, instance: _, example_hints: _ } = self;
+        let Self { prepared, prepared_us, from_sql, runs: _, instance: _, example_hints: _, point_work: _ } = self;
         let mut out = vec![u8::from(*from_sql)];
         put_varint(&mut out, prepared_us.cast_unsigned());
         put_bytes(&mut out, prepared.source().as_bytes());
@@ -46,7 +46,15 @@ impl NamedStatement {
         let count = input.varint()?.checked_sub(1);
         let columns = count.map(|count| (0..count).map(|_| read_column(input)).collect()).transpose()?;
         let prepared = Arc::new(Prepared { parameters, columns, ..Prepared::new(parse(source, text, from_sql)?) });
-        Ok(Self { prepared, prepared_us, from_sql, runs: Arc::default(), instance: None, example_hints: None })
+        Ok(Self {
+            prepared,
+            prepared_us,
+            from_sql,
+            runs: Arc::default(),
+            instance: None,
+            example_hints: None,
+            point_work: Default::default(),
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Prepared statements: parsed once, planned when needed, planned anew when what they were planned with has changed.
 
+use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -62,6 +63,8 @@ pub struct Prepared {
     /// Whether the statement stands for all statements of a template, and so cannot be planned.
     pub(crate) is_template: bool,
     pub(crate) shaped: OnceLock<Shaped>,
+    /// The RowDescription message for `columns` in text format and UTF-8, once a portal has been described.
+    pub(crate) row_description: OnceLock<Box<[u8]>>,
 }
 
 /// The plan from which a statement's description was taken. It outlives the compiled plan when the statement is planned again.
@@ -213,6 +216,29 @@ pub(crate) struct NamedStatement {
     pub instance: Option<Arc<Instance>>,
     /// The parameter types of the Parse message, if the statement's first portal is to be the example for a template.
     pub example_hints: Option<Arc<[u32]>>,
+    pub point_work: PointWork,
+}
+
+/// The record that a statement is point work whatever its values are, so that its plan need not be looked up to schedule it.
+#[derive(Default)]
+pub(crate) struct PointWork(AtomicU64);
+
+impl PointWork {
+    /// Returns whether the record was made in this epoch.
+    pub fn holds_in(&self, epoch: NonZeroU64) -> bool {
+        self.0.load(Ordering::Relaxed) == epoch.get()
+    }
+
+    pub fn record(&self, epoch: NonZeroU64) {
+        self.0.store(epoch.get(), Ordering::Relaxed);
+    }
+}
+
+/// A handle is copied only in order to change it, so the copy has no record.
+impl Clone for PointWork {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
 }
 
 impl NamedStatement {
@@ -313,6 +339,7 @@ impl Prepared {
             long_executions: AtomicU32::new(0),
             is_template: false,
             shaped: OnceLock::new(),
+            row_description: OnceLock::new(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod barriers;
 mod ddl_owner;
+mod decisions;
 mod estimates;
 mod join_batches;
 mod load_memory;

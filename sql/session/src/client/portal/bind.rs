@@ -70,7 +70,7 @@ impl Session {
             if prepared.has_custom_parameters() {
                 self.transaction()?;
             }
-            let settings_changes = self.context.settings().changes();
+            let settings_changes = self.context.connection.settings.changes();
             let eval = self.context.eval_context();
             let decode = |(position, value): (usize, &Option<&[u8]>)| {
                 let Some(bytes) = value else { return Ok(Datum::Null) };

@@ -119,7 +119,7 @@ impl Session {
     /// Makes a started portal compute and show its further rows with the present settings. The client has been told of a new
     /// `client_encoding` or `DateStyle`, and reads the rows accordingly.
     fn follow_settings(&self, portal: &mut Portal) {
-        let changes = Some(self.context.settings().changes());
+        let changes = Some(self.context.connection.settings.changes());
         // A routine that has read the cursor may have left its own settings in it.
         if std::mem::replace(&mut portal.settings_changes, changes) == changes
             && !matches!(portal.state, State::Cursor(_))

@@ -162,7 +162,7 @@ impl Session {
         }
         portal.state = state;
         portal.number = self.context.connection.portals.take_number();
-        portal.settings_changes = Some(self.context.settings().changes());
+        portal.settings_changes = Some(self.context.connection.settings.changes());
         Ok(())
     }
 

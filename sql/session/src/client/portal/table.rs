@@ -111,10 +111,38 @@ impl Session {
             running.or_else(|| self.unnamed_portal().and_then(listing_of_unnamed));
     }
 
-    /// Handles a Describe message for a portal. Returns the portal's columns and their formats.
+    /// Returns a portal's columns and their formats.
     pub fn describe_portal(&self, name: &str) -> Result<Option<(Arc<[OutputColumn]>, Vec<Format>)>> {
         let describe = |portal: &Portal| portal.columns().map(|columns| (columns.clone(), portal.formats.clone()));
         self.peek_portal(name, describe).ok_or_else(|| missing_portal(name))
+    }
+
+    /// Appends the description of a portal to `output`, and returns false if it has no columns. `encode` writes the message. Its result
+    /// is kept with the statement for later portals if the columns are in text format and `is_utf8`.
+    #[inline]
+    pub fn write_description(
+        &self,
+        name: &str,
+        output: &mut Vec<u8>,
+        is_utf8: bool,
+        encode: impl FnOnce(&mut Vec<u8>, &[OutputColumn], &[Format]) -> Result<()>,
+    ) -> Result<bool> {
+        let write = |portal: &Portal| {
+            let Some(columns) = portal.columns() else { return Ok(false) };
+            let kept = &portal.statement.prepared.row_description;
+            let is_usual = is_utf8 && portal.formats.is_empty() && portal.other_columns.is_none();
+            if let Some(message) = kept.get().filter(|_| is_usual) {
+                output.extend_from_slice(message);
+                return Ok(true);
+            }
+            let start = output.len();
+            encode(output, columns, &portal.formats)?;
+            if is_usual {
+                kept.get_or_init(|| output[start..].into());
+            }
+            Ok(true)
+        };
+        self.peek_portal(name, write).unwrap_or_else(|| Err(missing_portal(name)))
     }
 
     /// Handles a Close message for a portal. A missing portal is not an error.

@@ -161,7 +161,7 @@ impl<'s> Nested<'s> {
         snapshot: Snapshot,
         session: Option<&'s mut (dyn ClientSession + 'static)>,
     ) -> Self {
-        let seen = (runner.context.settings().changes(), runner.context.catalog().ok());
+        let seen = (runner.context.connection.settings.changes(), runner.context.catalog().ok());
         let eval = eval_context(&runner, started_us, &snapshot, seen.1.as_ref());
         let row_type_history = CallHistory::begin(&runner.context.statement.row_type_history);
         Self {
@@ -212,7 +212,7 @@ impl<'s> Nested<'s> {
             changed = true;
         }
         let context = &self.runner.context;
-        let now = (context.settings().changes(), context.catalog().ok());
+        let now = (context.connection.settings.changes(), context.catalog().ok());
         let is_new_catalog = now.1.as_ref().map(Arc::as_ptr) != self.seen.1.as_ref().map(Arc::as_ptr);
         if is_new_catalog && let (Some(before), Some(after)) = (&self.seen.1, &now.1) {
             self.row_type_history.record(before, after);

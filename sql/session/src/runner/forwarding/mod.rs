@@ -32,6 +32,7 @@ use self::messages::{
 };
 use super::Runner;
 use crate::context::host::{PoolCall, ReadPool};
+use crate::features::settings::OptionalFeature;
 use crate::plans::prepared::CachedPlan;
 
 /// The assumed size of a value, for the estimate of a result's size.
@@ -93,6 +94,9 @@ impl Runner {
     /// Returns whether the settings ask for a plan to be forwarded. Otherwise it returns the reason, unless forwarding is off.
     #[inline]
     pub(crate) fn wants_to_forward(&self, plan: &CachedPlan) -> Result<(), Option<&'static str>> {
+        if !self.context.uses(OptionalFeature::Forwarding) {
+            return Err(None);
+        }
         let settings = self.context.settings();
         match settings.typed().forward {
             EngineUse::Off => Err(None),
