@@ -45,6 +45,7 @@ impl Drop for Metrics {
 
 fn publish(engine: &Engine) {
     counter!("alluvium_compute_commits_total").absolute(engine.sequencer.commits());
+    counter!("alluvium_compute_sequencer_held_us_total").absolute(engine.sequencer.held_time().as_micros() as u64);
     // Counted where they happen; this makes the series exist before the first one.
     counter!("alluvium_compute_serialization_failures_total").increment(0);
     counter!("alluvium_compute_relinked_commits_total").absolute(engine.relinked_commits.load(Ordering::Relaxed));

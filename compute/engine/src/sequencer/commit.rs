@@ -11,7 +11,6 @@ use alluvium_storage::btree::{self, Depth, Location, Prepared};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
-use parking_lot::MutexGuard;
 use smallvec::SmallVec;
 
 use super::staged::Staged;
@@ -278,7 +277,7 @@ impl Sequencer {
 
     pub(super) fn commit_inside(
         &self,
-        inner: &mut MutexGuard<'_, Inner>,
+        inner: &mut Inner,
         commit: &Commit,
         copies: &mut [CopiedPage],
         staged: &mut Staged<'_>,

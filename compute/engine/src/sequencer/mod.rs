@@ -20,6 +20,7 @@ mod catalog_history;
 pub(crate) mod changed_keys;
 mod commit;
 mod feed;
+mod lock;
 mod newest;
 mod rebuilt;
 mod recent_writes;
@@ -32,6 +33,7 @@ mod writer;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::CatalogDelta;
@@ -44,12 +46,13 @@ use bytes::Bytes;
 pub(crate) use commit::{Commit, CommitMode, CommitTree};
 use hashbrown::HashMap;
 pub(crate) use newest::Since;
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 pub(crate) use rebuilt::{RebuiltLeaf, RebuiltLeaves};
 pub(crate) use trees::PageRun;
 
 use self::catalog_history::CatalogHistory;
 use self::changed_keys::{ChangedKeys, Watcher};
+use self::lock::{Held, TimedLock};
 use self::recent_writes::RecentWrites;
 use self::sparse_leaves::SparseLeaves;
 use crate::cache::{CacheError, Change, PageCache, ReplacedVersion};
@@ -67,12 +70,9 @@ pub(crate) const FROM_1970_TO_2000_US: i64 = 946_684_800_000_000;
 /// The number of remembered attached trees at which those that every snapshot sees are forgotten.
 const ATTACHED_LIMIT: usize = 1024;
 
-/// The number of attempts to take the sequencer lock before a thread sleeps. They take about 4 µs.
-const LOCK_TRIES: u32 = 10;
-
 /// The component that applies commits to the pages, one at a time, and encodes them for the log.
 pub(crate) struct Sequencer {
-    inner: Mutex<Inner>,
+    inner: TimedLock<Inner>,
     /// Taken before `inner` is released, so that groups reach the shipper in order.
     sending: Mutex<()>,
     feed: Mutex<feed::FeedTail>,
@@ -223,7 +223,7 @@ impl Sequencer {
             catalog_history: CatalogHistory::new(end),
         };
         Self {
-            inner: Mutex::new(inner),
+            inner: TimedLock::new(inner),
             sending: Mutex::new(()),
             feed: Mutex::default(),
             clock,
@@ -261,17 +261,22 @@ impl Sequencer {
     /// Every durable commit was recorded before it released the sequencer's lock. Implements
     /// `CatalogVersions::catalog_changes`.
     pub(crate) fn catalog_changes(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta> {
-        self.lock_inner().catalog_history.between(after, until)
+        self.inner.lock().catalog_history.between(after, until)
     }
 
     pub(crate) fn commits(&self) -> u64 {
         self.commits.load(Ordering::Relaxed)
     }
 
+    /// Returns an estimate of the total time for which the sequencer lock has been held.
+    pub(crate) fn held_time(&self) -> Duration {
+        self.inner.held_time()
+    }
+
     /// Takes the sequencer lock, which allows reading and changing the state above the sealed LSN.
-    pub(crate) fn enter(&self) -> Result<MutexGuard<'_, Inner>> {
+    pub(crate) fn enter(&self) -> Result<Held<'_, Inner>> {
         self.shipper.check()?;
-        let inner = self.lock_inner();
+        let inner = self.inner.lock();
         if inner.applying {
             // The previous holder has panicked between its first record and the stamp. Its pages are half changed.
             drop(inner);
@@ -280,23 +285,9 @@ impl Sequencer {
         Ok(inner)
     }
 
-    /// Takes the sequencer lock, spinning briefly first. Most commits hold it for a microsecond or two, which is less
-    /// than the cost of sleeping and waking.
-    fn lock_inner(&self) -> MutexGuard<'_, Inner> {
-        for _ in 0..LOCK_TRIES {
-            if let Some(inner) = self.inner.try_lock() {
-                return inner;
-            }
-            for _ in 0..16 {
-                std::hint::spin_loop();
-            }
-        }
-        self.inner.lock()
-    }
-
     /// Makes all further batches fail with `error`, and returns the end of the last batch. Applied batches are still shipped.
     pub(crate) fn refuse_batches(&self, error: SqlError) -> Lsn {
-        self.lock_inner().refusal = Some(error);
+        self.inner.lock().refusal = Some(error);
         self.positions.applied()
     }
 
@@ -310,24 +301,19 @@ impl Sequencer {
 
     /// Releases the sequencer's lock, and sends the applied commits to the log if a flush is due. Waking the log
     /// shipper may take a system call.
-    fn leave(&self, inner: MutexGuard<'_, Inner>) {
+    fn leave(&self, inner: Held<'_, Inner>) {
         self.leave_as(inner, CommitMode::Synchronous, drop);
     }
 
     /// Like [`Sequencer::leave`], but hands the lock to a waiting thread. A caller that enters again at once would
     /// otherwise keep commits out for as long as it has work.
-    fn leave_to_waiter(&self, inner: MutexGuard<'_, Inner>) {
-        self.leave_as(inner, CommitMode::Synchronous, MutexGuard::unlock_fair);
+    fn leave_to_waiter(&self, inner: Held<'_, Inner>) {
+        self.leave_as(inner, CommitMode::Synchronous, Held::unlock_fair);
     }
 
     /// Releases the sequencer after a commit, and ships the applied batches if due. Depending on `mode`, the commit's
     /// thread may write the group itself.
-    fn leave_as<'a>(
-        &self,
-        mut inner: MutexGuard<'a, Inner>,
-        mode: CommitMode,
-        unlock: impl FnOnce(MutexGuard<'a, Inner>),
-    ) {
+    fn leave_as<'a>(&self, mut inner: Held<'a, Inner>, mode: CommitMode, unlock: impl FnOnce(Held<'a, Inner>)) {
         let _stop_on_panic = StopOnPanic::new(&self.shipper);
         let mut replaced = std::mem::take(&mut inner.replaced);
         match self.close_group(&mut inner) {

@@ -22,7 +22,7 @@ impl Sequencer {
         assert!(applied <= batch.end_lsn, "a batch that ends at {} is replayed after {applied}", batch.end_lsn);
         let mut replaced = Vec::new();
         {
-            let mut inner = self.lock_inner();
+            let mut inner = self.inner.lock();
             let Inner { changes, replaced: made, .. } = &mut *inner;
             let guard = reclamation::pin();
             let residency = self.cache.hold_residency();
@@ -50,7 +50,7 @@ impl Sequencer {
             }
             // Replay returns at once with its next batch, so eviction and readers of the catalog must get the locks first.
             crate::sync::MutexGuard::unlock_fair(residency);
-            parking_lot::MutexGuard::unlock_fair(inner);
+            inner.unlock_fair();
         }
         self.recent_writes.note_upkeep(batch.end_lsn);
         self.positions.set_applied(batch.end_lsn);

@@ -230,7 +230,7 @@ impl Sequencer {
 
     /// Notes that a dropped tree has been freed.
     fn forget_dropped(&self, tree: TreeId) {
-        let mut inner = self.lock_inner();
+        let mut inner = self.inner.lock();
         inner.freed_trees.push_back(tree);
         if inner.freed_trees.len() > FREED_TREES_KEPT
             && let Some(oldest) = inner.freed_trees.pop_front()
