@@ -14,6 +14,7 @@ use alluvium_storage::Lsn;
 use crossbeam_utils::CachePadded;
 
 use crate::sync::AtomicU64;
+use crate::threads;
 
 /// Slots of the first segment. Each further one has twice as many as the one before.
 const FIRST_SLOTS: usize = 64;
@@ -26,8 +27,8 @@ const UNUSED: u64 = u64::MAX;
 type Slot = Arc<CachePadded<AtomicU64>>;
 
 thread_local! {
-    /// The number of the slot that this thread claimed last.
-    static LAST_SLOT: Cell<usize> = const { Cell::new(0) };
+    /// The number of the slot that this thread claimed last. Threads start at different slots.
+    static LAST_SLOT: Cell<usize> = Cell::new(threads::stripe() % FIRST_SLOTS);
 }
 
 /// All registered snapshots.

@@ -5,9 +5,10 @@
 //! a [`Scheduler`] runs ([`run`]) asks that one; all others wait for the operating system. Nothing else differs: a hot path
 //! that does not wait does not come by.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Condvar, MutexGuard};
@@ -23,13 +24,28 @@ pub trait Scheduler: Send + Sync {
     fn spawn(&self, name: &'static str, body: Box<dyn FnOnce() + Send>);
 }
 
+/// The number of parts into which state is divided so that threads write to different cache lines.
+pub(crate) const STRIPES: usize = 128;
+
+/// The number of threads that have been given a stripe.
+static STRIPED_THREADS: AtomicUsize = AtomicUsize::new(0);
+
 thread_local! {
     static SCHEDULER: RefCell<Option<Arc<dyn Scheduler>>> = const { RefCell::new(None) };
+    static STRIPE: Cell<usize> = Cell::new(1 + STRIPED_THREADS.fetch_add(1, Ordering::Relaxed) % (STRIPES - 1));
+}
+
+/// Returns the calling thread's stripe, which is below [`STRIPES`]. Another thread may have the same one.
+#[inline]
+pub(crate) fn stripe() -> usize {
+    STRIPE.get()
 }
 
 /// Runs `body` on this thread, which belongs to `scheduler` from then on.
 pub fn run(scheduler: Arc<dyn Scheduler>, body: impl FnOnce()) {
     SCHEDULER.with(|current| *current.borrow_mut() = Some(scheduler));
+    // A simulated run must not depend on the number of threads that the process has had before.
+    STRIPE.set(0);
     body();
 }
 

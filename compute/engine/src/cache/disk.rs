@@ -26,7 +26,7 @@ impl PageCache {
         self.counters.reads.waited(0, began.elapsed());
         self.counters.reads.fetched(Tier::Disk, 1);
         statistics::charge(Tier::Disk, 1);
-        Ok(Some(PinnedPage::new(self.pool.clone(), frame)))
+        Ok(Some(PinnedPage::new(self, frame)))
     }
 
     /// Returns the disk cache's entry for the page version that is valid at `at`.

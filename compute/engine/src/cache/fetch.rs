@@ -94,7 +94,7 @@ impl PageCache {
             let (frame, tier) = self.fetch(page, at, claim, &take)?;
             self.counters.reads.fetched(tier, 1);
             statistics::charge(tier, 1);
-            return Ok(PinnedPage::new(self.pool.clone(), frame));
+            return Ok(PinnedPage::new(self, frame));
         }
     }
 
@@ -103,12 +103,17 @@ impl PageCache {
         let guard = reclamation::pin();
         let frame = self.find(page, at, &guard)?;
         self.pool.pin(frame);
+        self.count_read(frame);
+        Some(PinnedPage::new(self, frame))
+    }
+
+    /// Counts the read of a page that is in memory. The first read of a prefetched page counts for the tier that supplied it.
+    pub(super) fn count_read(&self, frame: Frame) {
         let prefetched_from = &self.pool.header(frame).prefetched_from;
         match prefetched_from.load(Ordering::Relaxed) {
             0 => self.counters.reads.hit(),
             _ => statistics::charge(Tier::ALL[usize::from(prefetched_from.swap(0, Ordering::Relaxed))], 1),
         }
-        Some(PinnedPage::new(self.pool.clone(), frame))
     }
 
     /// Claims the pages that are not being fetched yet; `None` if all are.
@@ -388,7 +393,7 @@ impl PageCache {
                 if let Some(frame) = self.current(page, &guard) {
                     self.pool.header(frame).touch();
                     self.pool.pin(frame);
-                    return Ok(PinnedPage::new(self.pool.clone(), frame));
+                    return Ok(PinnedPage::new(self, frame));
                 }
             }
             self.wait_until_fetchable(page, Lsn(u64::MAX))?;

@@ -55,6 +55,7 @@ use alluvium_pagecache::disk::DiskCache;
 use alluvium_pageserver_api::client::PageClient;
 use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
 use alluvium_storage::{BranchId, Lsn, PageNo, TreeId};
+use crossbeam_utils::CachePadded;
 pub(crate) use directory::MAX_PAGES;
 use directory::{Bucket, Directory};
 pub(crate) use error::{CacheError, tree_error};
@@ -64,7 +65,7 @@ use last_changes::LastChanges;
 use lower::LowerTiers;
 pub(crate) use pool::Frame;
 use pool::{CURRENT, FramePool, PENDING, frames_of};
-pub(crate) use reader::{GuardedReader, PinnedPage, SealedPage, SnapshotReader};
+pub(crate) use reader::{GuardedReader, PinnedPage, ScanReader, SealedPage, SnapshotReader};
 use statistics::ReadTotals;
 pub(crate) use statistics::thread_reads;
 use tokio::runtime::Handle;
@@ -75,6 +76,7 @@ use self::reclamation::Guard;
 use self::tiers::{MemoryScale, TierConfig};
 use crate::positions::Positions;
 use crate::snapshot::{Snapshot, Snapshots};
+use crate::sync::striped::{LocalArc, StripedArc};
 use crate::sync::{Mutex, MutexGuard};
 
 /// The least number of changed pages whose LSNs are remembered exactly after they have left memory (8 GiB of pages).
@@ -83,9 +85,12 @@ const MIN_REMEMBERED_CHANGES: usize = 1 << 20;
 const OVERDRAFT_SHARE: u32 = 32;
 const MIN_OVERDRAFT_FRAMES: u32 = 16;
 
-/// The page cache, which holds versions of pages by LSN in a bounded amount of memory.
+/// The page cache, which holds versions of pages by LSN in a bounded amount of memory. The fields that commits write are padded, so
+/// that they share no cache line with those that every reader needs.
 pub(crate) struct PageCache {
     pool: Arc<FramePool>,
+    /// The references to `pool` that pins and copies hold.
+    pool_stripes: StripedArc<FramePool>,
     directory: Directory,
     /// Upper bounds on the LSNs of the changes that are not in memory. No other lock is taken under those of this table.
     last_changes: LastChanges,
@@ -101,7 +106,7 @@ pub(crate) struct PageCache {
     flights: Flights,
     working_set: WorkingSet,
     /// The superseded page versions that garbage collection has not examined yet.
-    replaced: Mutex<Vec<Replaced>>,
+    replaced: CachePadded<Mutex<Vec<Replaced>>>,
     /// The superseded page versions that garbage collection had to keep. Only the eviction thread waits for this lock, and no other
     /// lock of the cache is held when it is taken.
     collector: parking_lot::Mutex<eviction::Collector>,
@@ -109,7 +114,7 @@ pub(crate) struct PageCache {
     feed_pages: Mutex<VecDeque<(TreeId, PageNo)>>,
     /// The lock that keeps the pages of a prepared batch in memory until it is applied. It is held while current
     /// versions are evicted, and by a batch from its preparation until its pages get their LSN.
-    residency: Mutex<()>,
+    residency: CachePadded<Mutex<()>>,
     /// Where the eviction clock's hand is.
     hand: AtomicU32,
     /// Pages fetched and pages evicted so far: the measure of a fetched page's age.
@@ -129,6 +134,7 @@ pub(crate) struct PageCache {
 }
 
 /// Totals for metrics.
+#[repr(align(128))]
 pub(crate) struct Counters {
     pub(crate) reads: ReadTotals,
     pub(crate) evictions: AtomicU64,
@@ -182,8 +188,10 @@ impl PageCache {
             created.inspect_err(|error| tracing::warn!(%error, "this compute node runs without a disk cache")).ok()
         });
         let lower = Arc::new(LowerTiers::new(config.branch, positions.clone(), config.client, disk));
+        let pool = Arc::new(pool);
         Self {
-            pool: Arc::new(pool),
+            pool_stripes: StripedArc::new(pool.clone()),
+            pool,
             directory: Directory::new(most_frames),
             last_changes,
             positions,
@@ -195,10 +203,10 @@ impl PageCache {
             runtime: config.runtime,
             flights: Flights::default(),
             working_set: WorkingSet::new(),
-            replaced: Mutex::new(Vec::new()),
+            replaced: CachePadded::new(Mutex::new(Vec::new())),
             collector: parking_lot::Mutex::default(),
             feed_pages: Mutex::new(VecDeque::new()),
-            residency: Mutex::new(()),
+            residency: CachePadded::new(Mutex::new(())),
             hand: AtomicU32::new(0),
             turnover: AtomicU64::new(0),
             retiring: Arc::default(),
@@ -588,7 +596,7 @@ impl PageCache {
         let made = self.pool.take()?;
         // SAFETY: just taken, so there is no other reference.
         unsafe { self.pool.page_mut(made) }.clone_from(content);
-        Some(CopiedPage { page, source, lsn, made: Some(made), pool: self.pool.clone() })
+        Some(CopiedPage { page, source, lsn, made: Some(made), pool: self.pool_stripes.local() })
     }
 }
 
@@ -609,7 +617,7 @@ pub(crate) struct CopiedPage {
     source: Frame,
     lsn: Lsn,
     made: Option<Frame>,
-    pool: Arc<FramePool>,
+    pool: LocalArc<FramePool>,
 }
 
 impl CopiedPage {

@@ -18,6 +18,7 @@ use alluvium_base::system;
 use alluvium_storage::page::prefetch::{prefetch, prefetch_at};
 use alluvium_storage::page::{PAGE_SIZE_BYTES, PREFETCH_BYTES, Page};
 use alluvium_storage::{Lsn, PageNo};
+use crossbeam_utils::CachePadded;
 
 use super::region::Region;
 use super::surplus::Surplus;
@@ -108,10 +109,11 @@ pub(crate) struct FramePool {
     most: u32,
     /// Frames there is address space for: the highest limit and its reserve.
     capacity: u32,
-    free: Mutex<FreeFrames>,
+    /// Padded, like the next field, because commits write it and every reader needs the fields above.
+    free: CachePadded<Mutex<FreeFrames>>,
     /// The number of available frames, readable without the lock. It is `free.frames.len()` plus the never-used frames
     /// below the limit.
-    available: AtomicU32,
+    available: CachePadded<AtomicU32>,
 }
 
 struct FreeFrames {
@@ -159,7 +161,15 @@ impl FramePool {
             surplus: Surplus::new(system_page_bytes),
             has_surplus: false,
         });
-        Self { pages, headers, limit: AtomicU32::new(limit), most, capacity, free, available: AtomicU32::new(limit) }
+        Self {
+            pages,
+            headers,
+            limit: AtomicU32::new(limit),
+            most,
+            capacity,
+            free: CachePadded::new(free),
+            available: CachePadded::new(AtomicU32::new(limit)),
+        }
     }
 
     /// Returns the number of frames that may be in use, not counting the reserve.

@@ -1,6 +1,8 @@
 //! Pages at one LSN, as trees read them.
 
+use std::cell::Cell;
 use std::ops::Deref;
+use std::ptr::NonNull;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -11,17 +13,18 @@ use alluvium_storage::{Lsn, PageNo};
 use super::pool::{Frame, FramePool};
 use super::{CacheError, PageCache};
 use crate::cache::reclamation::{self, Guard};
+use crate::sync::striped::LocalArc;
 
 /// A page version that is pinned in memory, for use by a cursor or across a wait.
 pub(crate) struct PinnedPage {
-    pool: Arc<FramePool>,
+    pool: LocalArc<FramePool>,
     frame: Frame,
 }
 
 impl PinnedPage {
     /// Wraps a frame that is already pinned, and takes ownership of that pin.
-    pub(super) fn new(pool: Arc<FramePool>, frame: Frame) -> Self {
-        Self { pool, frame }
+    pub(super) fn new(cache: &PageCache, frame: Frame) -> Self {
+        Self { pool: cache.pool_stripes.local(), frame }
     }
 }
 
@@ -42,6 +45,15 @@ enum Hold {
     Pin(#[allow(dead_code)] PinnedPage),
 }
 
+impl PageRef<'_> {
+    /// Wraps the pin of a version at or below the sealed LSN.
+    fn pinned(pin: PinnedPage) -> Self {
+        // SAFETY: a sealed version never changes; the reference lives no longer than the pin beside it.
+        let page = unsafe { pin.pool.page(pin.frame) };
+        Self { page, _hold: Hold::Pin(pin) }
+    }
+}
+
 impl Deref for PageRef<'_> {
     type Target = Page;
 
@@ -52,16 +64,32 @@ impl Deref for PageRef<'_> {
 }
 
 /// A pinned page version that can no longer change.
-pub(crate) struct SealedPage(PinnedPage);
+pub(crate) struct SealedPage {
+    /// The page's address. A scan needs it for every row.
+    page: NonNull<Page>,
+    _pin: PinnedPage,
+}
+
+// SAFETY: the pointer stands for a shared reference to a page that does not change.
+unsafe impl Send for SealedPage {}
+// SAFETY: as above.
+unsafe impl Sync for SealedPage {}
+
+impl SealedPage {
+    /// Wraps the pin of a version at or below the sealed LSN.
+    fn new(pin: PinnedPage) -> Self {
+        // SAFETY: a sealed version never changes, and the pin keeps its frame.
+        Self { page: NonNull::from(unsafe { pin.pool.page(pin.frame) }), _pin: pin }
+    }
+}
 
 impl Deref for SealedPage {
     type Target = Page;
 
     #[inline]
     fn deref(&self) -> &Page {
-        // SAFETY: made by `SnapshotReader` only, of versions at or below the sealed boundary, which never
-        // change; the pin keeps the frame.
-        unsafe { self.0.pool.page(self.0.frame) }
+        // SAFETY: as in `new`.
+        unsafe { self.page.as_ref() }
     }
 }
 
@@ -139,7 +167,7 @@ impl PageReader for GuardedReader<'_> {
 
     fn page_owned(&self, page: PageNo) -> Result<SealedPage, CacheError> {
         match self.cache.pin_version(page, self.at) {
-            Some(pin) => Ok(SealedPage(pin)),
+            Some(pin) => Ok(SealedPage::new(pin)),
             None => self.missing(page),
         }
     }
@@ -171,14 +199,78 @@ impl PageReader for SnapshotReader {
     type Owned = SealedPage;
 
     fn page(&self, page: PageNo) -> Result<PageRef<'_>, CacheError> {
-        let pin = self.cache.load(page, self.at)?;
-        // SAFETY: it holds `at`, so it is sealed; the reference lives no longer than the pin beside it.
-        let page = unsafe { pin.pool.page(pin.frame) };
-        Ok(PageRef { page, _hold: Hold::Pin(pin) })
+        self.cache.load(page, self.at).map(PageRef::pinned)
     }
 
     fn page_owned(&self, page: PageNo) -> Result<SealedPage, CacheError> {
-        Ok(SealedPage(self.cache.load(page, self.at)?))
+        self.cache.load(page, self.at).map(SealedPage::new)
+    }
+
+    fn prefetch(&self, pages: &mut dyn Iterator<Item = PageNo>) {
+        self.cache.prefetch(pages, self.at);
+    }
+
+    fn long_scans(&self) -> Option<&LongScans> {
+        Some(&self.cache.long_scans)
+    }
+
+    fn prefetch_leaves(&self, leaves: &[PageNo]) -> usize {
+        self.cache.prefetch_leaves(leaves, self.at)
+    }
+
+    fn load(&self, pages: &[PageNo]) -> Result<(), CacheError> {
+        self.cache.load_batch(pages, self.at)
+    }
+}
+
+/// The reader of a statement's cursor. It reads as a [`SnapshotReader`] does, but a seek writes neither to the cache's reference count
+/// nor to the frames of the inner pages, which all scans of a tree share.
+pub(crate) struct ScanReader {
+    cache: LocalArc<PageCache>,
+    at: Lsn,
+    /// Whether the cursor is on its way from the root to its first leaf.
+    is_descending: Cell<bool>,
+}
+
+impl ScanReader {
+    pub(crate) fn new(cache: LocalArc<PageCache>, at: Lsn) -> Self {
+        debug_assert!(at <= cache.positions.sealed());
+        Self { cache, at, is_descending: Cell::new(false) }
+    }
+
+    pub(crate) fn cache(&self) -> &LocalArc<PageCache> {
+        &self.cache
+    }
+
+    /// Protects the pages before the next leaf by epoch guards instead of pins. A thread must not block under a guard, so the
+    /// caller must release each page before it requests the next. The seek of a cursor does that, but its step to another leaf
+    /// does not.
+    pub(crate) fn begin_descent(&self) {
+        self.is_descending.set(true);
+    }
+}
+
+impl PageReader for ScanReader {
+    type Error = CacheError;
+    type Ref<'a> = PageRef<'a>;
+    type Owned = SealedPage;
+
+    fn page(&self, page: PageNo) -> Result<PageRef<'_>, CacheError> {
+        if self.is_descending.get() {
+            debug_assert!(!reclamation::is_pinned(), "a descent holds a page while it requests page {page}");
+            let guard = reclamation::pin();
+            if let Some(frame) = self.cache.find(page, self.at, &guard) {
+                self.cache.count_read(frame);
+                // SAFETY: it holds `at`, so it is sealed; the reference lives no longer than the guard beside it.
+                return Ok(PageRef { page: unsafe { self.cache.pool.page(frame) }, _hold: Hold::Guard(guard) });
+            }
+        }
+        self.cache.load(page, self.at).map(PageRef::pinned)
+    }
+
+    fn page_owned(&self, page: PageNo) -> Result<SealedPage, CacheError> {
+        self.is_descending.set(false);
+        self.cache.load(page, self.at).map(SealedPage::new)
     }
 
     fn prefetch(&self, pages: &mut dyn Iterator<Item = PageNo>) {

@@ -49,11 +49,14 @@ use crate::private::temporary::TemporaryStore;
 use crate::sequencer::Sequencer;
 use crate::snapshot::Snapshots;
 use crate::standby::Standby;
+use crate::sync::striped::StripedArc;
 use crate::threads;
 
 /// One compute: the primary of its branch until another takes the next epoch, or a read replica.
 pub struct Compute {
     engine: Arc<Engine>,
+    /// The references to `engine` that transactions hold.
+    engine_stripes: StripedArc<Engine>,
     log: Arc<dyn LogClient>,
     /// The reader of receipts. `None` on a replica.
     receipts: Option<Arc<ReceiptReader>>,
@@ -126,14 +129,17 @@ fn assemble_around(
     let runtime = Handle::current();
     let (shipper, groups) = Shipper::new(positions.clone());
     let sequencer = Arc::new(Sequencer::new(cache.clone(), positions.clone(), shipper.clone(), config.clock.clone()));
+    let spilling = Spilling::new(&config);
     let engine = Engine {
-        spilling: Spilling::new(&config),
+        spilling_stripes: StripedArc::new(spilling.clone()),
+        spilling,
         temporary: TemporaryStore::new(&config),
         config,
         runtime,
         positions,
         snapshots,
         earlier_changes: EarlierChanges::new(cache.opened_at()),
+        cache_stripes: StripedArc::new(cache.clone()),
         cache,
         sequencer,
         shipper,
@@ -241,7 +247,17 @@ impl Compute {
             _metrics: Metrics::start(&engine),
             _eviction: eviction,
         };
-        Ok(Arc::new(Self { engine, log, receipts: Some(Arc::new(receipts)), running: Mutex::new(Some(running)) }))
+        Ok(Self::new(engine, log, Some(Arc::new(receipts)), running))
+    }
+
+    fn new(
+        engine: Arc<Engine>,
+        log: Arc<dyn LogClient>,
+        receipts: Option<Arc<ReceiptReader>>,
+        running: Running,
+    ) -> Arc<Self> {
+        let engine_stripes = StripedArc::new(engine.clone());
+        Arc::new(Self { engine, engine_stripes, log, receipts, running: Mutex::new(Some(running)) })
     }
 
     /// Makes a read replica the primary: takes the next epoch, applies the log to its end, and goes on with a warm cache. All
@@ -339,7 +355,7 @@ impl Compute {
             _metrics: Metrics::start(&engine),
             _eviction: eviction,
         };
-        let replica = Arc::new(Self { engine, log, receipts: None, running: Mutex::new(Some(running)) });
+        let replica = Self::new(engine, log, None, running);
         // The log may end within a batch that its writer never finished.
         let caught_up = replica.engine.shipper.wait_durable(status.durable_lsn);
         let _ = timeout(CATCH_UP_WITHIN, caught_up).await;

@@ -38,7 +38,7 @@ const REPLICAS_WITHIN: Duration = Duration::from_secs(2);
 
 impl Store for Compute {
     fn begin(&self, options: TransactionOptions, interrupt: Arc<Interrupt>) -> Result<Arc<dyn Transaction>> {
-        Ok(Arc::new(EngineTransaction::begin(self.engine.clone(), options, interrupt)?))
+        Ok(Arc::new(EngineTransaction::begin(self.engine_stripes.local(), options, interrupt)?))
     }
 
     fn drop_temporary_trees(&self, session: &Interrupt) {

@@ -42,6 +42,7 @@ use crate::private::temporary::TemporaryStore;
 use crate::sequencer::Sequencer;
 use crate::snapshot::Snapshots;
 use crate::standby::Standby;
+use crate::sync::striped::StripedArc;
 
 /// The shared state of one compute.
 pub(crate) struct Engine {
@@ -50,6 +51,8 @@ pub(crate) struct Engine {
     pub(crate) positions: Arc<Positions>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) cache: Arc<PageCache>,
+    /// The references to `cache` that cursors hold.
+    pub(crate) cache_stripes: StripedArc<PageCache>,
     pub(crate) earlier_changes: EarlierChanges,
     pub(crate) sequencer: Arc<Sequencer>,
     pub(crate) shipper: Arc<Shipper>,
@@ -70,6 +73,8 @@ pub(crate) struct Engine {
     /// The oldest LSN that a transaction may read.
     pub(crate) history_start: AtomicU64,
     pub(crate) spilling: Arc<Spilling>,
+    /// The references to `spilling` that transactions hold.
+    pub(crate) spilling_stripes: StripedArc<Spilling>,
     pub(crate) temporary: TemporaryStore,
     pub(crate) reclaim: Arc<ReclaimQueue>,
     pub(crate) next_owner: AtomicU64,

@@ -13,6 +13,7 @@ use alluvium_storage::page::pending_frees::PendingFree;
 use crate::cache::SnapshotReader;
 use crate::engine::Engine;
 use crate::feed::segments::{self, Segment};
+use crate::sync::striped::LocalArc;
 use crate::transaction::EngineTransaction;
 
 /// The [`ChangeFeed`] of a compute.
@@ -100,7 +101,8 @@ impl ChangeFeed for Feed {
     }
 
     fn append(&self, change: NewChange<'_>) -> Result<Lsn> {
-        let transaction = EngineTransaction::begin(self.0.clone(), TransactionOptions::default(), Arc::default())?;
+        let engine = LocalArc::new(self.0.clone());
+        let transaction = EngineTransaction::begin(engine, TransactionOptions::default(), Arc::default())?;
         transaction.commit_standalone(change)
     }
 }

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use alluvium_storage::spill::{FreeBytes, SpillSpace};
+use crossbeam_utils::CachePadded;
 
 use crate::cache::tiers::MemoryScale;
 use crate::config::{ComputeConfig, SpillBound};
+use crate::sync::striped::LocalArc;
 
 /// The maximum granularity of memory reservations, so that not every write updates the shared total.
 const PIECE_BYTES: usize = 64 << 10;
@@ -30,7 +32,7 @@ pub(crate) struct Spilling {
     all_limit_bytes: usize,
     scale: MemoryScale,
     piece_bytes: usize,
-    used_bytes: AtomicUsize,
+    used_bytes: CachePadded<AtomicUsize>,
 }
 
 impl Spilling {
@@ -45,7 +47,7 @@ impl Spilling {
             limit_bytes: config.transaction_limit_bytes,
             piece_bytes: (config.transaction_limit_bytes / 4).clamp(1, PIECE_BYTES),
             all_limit_bytes: config.transactions_limit_bytes.max(config.transaction_limit_bytes),
-            used_bytes: AtomicUsize::new(0),
+            used_bytes: CachePadded::default(),
         })
     }
 
@@ -65,13 +67,18 @@ impl Spilling {
 
 /// One transaction's memory reservation, which is released on drop.
 pub(crate) struct Charge {
-    spilling: Arc<Spilling>,
+    spilling: LocalArc<Spilling>,
     bytes: usize,
 }
 
 impl Charge {
-    pub(crate) fn new(spilling: &Arc<Spilling>) -> Self {
-        Self { spilling: spilling.clone(), bytes: 0 }
+    pub(crate) fn new(spilling: LocalArc<Spilling>) -> Self {
+        Self { spilling, bytes: 0 }
+    }
+
+    /// Returns the limits against which the reservation is made.
+    pub(crate) fn spilling(&self) -> &Spilling {
+        &self.spilling
     }
 
     /// Returns whether at least `bytes` are already reserved.
@@ -118,6 +125,6 @@ impl Charge {
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        self.spilling.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.shrink(0);
     }
 }

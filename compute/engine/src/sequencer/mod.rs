@@ -44,6 +44,7 @@ use alluvium_storage::{Lsn, PageNo, TreeId};
 pub(crate) use attach::{Attached, LargeBatch, RelinkedTrees};
 use bytes::Bytes;
 pub(crate) use commit::{Commit, CommitMode, CommitTree};
+use crossbeam_utils::CachePadded;
 use hashbrown::HashMap;
 pub(crate) use newest::Since;
 use parking_lot::{Condvar, Mutex};
@@ -70,11 +71,12 @@ pub(crate) const FROM_1970_TO_2000_US: i64 = 946_684_800_000_000;
 /// The number of remembered attached trees at which those that every snapshot sees are forgotten.
 const ATTACHED_LIMIT: usize = 1024;
 
-/// The component that applies commits to the pages, one at a time, and encodes them for the log.
+/// The component that applies commits to the pages, one at a time, and encodes them for the log. The fields that every
+/// commit writes are padded, because every statement reads some of the others.
 pub(crate) struct Sequencer {
     inner: TimedLock<Inner>,
     /// Taken before `inner` is released, so that groups reach the shipper in order.
-    sending: Mutex<()>,
+    sending: CachePadded<Mutex<()>>,
     feed: Mutex<feed::FeedTail>,
     /// The clock for commit times.
     clock: WallClock,
@@ -82,7 +84,7 @@ pub(crate) struct Sequencer {
     pub(crate) positions: Arc<Positions>,
     pub(crate) shipper: Arc<Shipper>,
     /// Bytes applied and not yet shipped, for backpressure without the lock.
-    unshipped_bytes: AtomicU64,
+    unshipped_bytes: CachePadded<AtomicU64>,
     /// Held while checking for room, so that no waiter misses [`Sequencer::shipped`].
     waiting: Mutex<()>,
     /// The condition that is signalled when everything applied has been shipped.
@@ -94,7 +96,7 @@ pub(crate) struct Sequencer {
     schema_version: AtomicU64,
     pub(crate) catalog_tree: TreeId,
     pub(crate) pending_frees_tree: TreeId,
-    commits: AtomicU64,
+    commits: CachePadded<AtomicU64>,
     recent_writes: RecentWrites,
     /// The trees attached since startup, each with its commit LSN. An older snapshot reads such a tree as empty, even
     /// if its pages already existed, as after a bulk load.
@@ -224,20 +226,20 @@ impl Sequencer {
         };
         Self {
             inner: TimedLock::new(inner),
-            sending: Mutex::new(()),
+            sending: CachePadded::default(),
             feed: Mutex::default(),
             clock,
             cache,
             positions,
             shipper,
-            unshipped_bytes: AtomicU64::new(0),
+            unshipped_bytes: CachePadded::default(),
             waiting: Mutex::new(()),
             shipped: Condvar::new(),
             catalog_version: AtomicU64::new(end.0),
             schema_version: AtomicU64::new(end.0),
             catalog_tree: alluvium_storage::page::meta::CATALOG_TREE,
             pending_frees_tree: alluvium_storage::page::meta::PENDING_FREES_TREE,
-            commits: AtomicU64::new(0),
+            commits: CachePadded::default(),
             recent_writes: RecentWrites::new(end),
             attached: Mutex::new(HashMap::new()),
             last_attached: AtomicU64::new(end.0),

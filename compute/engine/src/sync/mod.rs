@@ -9,6 +9,7 @@ mod checked;
 mod epochs;
 #[cfg(test)]
 pub(crate) mod model;
+pub(crate) mod striped;
 
 #[cfg(not(test))]
 pub(crate) use {

@@ -162,7 +162,7 @@ impl Locks {
     /// The reservations, which are released together with the locks.
     pub fn reservations(&mut self, engine: &Engine) -> &mut Reservations {
         let owner = self.owner;
-        let new = || Box::new(Reservations::new(engine.reservations.clone(), owner, engine.spilling.clone()));
+        let new = || Box::new(Reservations::new(engine.reservations.clone(), owner, engine.spilling_stripes.local()));
         self.reservations.get_or_insert_with(new)
     }
 

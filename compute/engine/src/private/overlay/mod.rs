@@ -42,6 +42,7 @@ use self::layer::Layer;
 pub(crate) use self::layer::entry_bytes;
 use super::runs::{Runs, Sequence, SpilledRun};
 use super::spilling::{Charge, Spilling};
+use crate::sync::striped::LocalArc;
 use crate::writes::{TreeWrites, Write, Writes, spilled_key};
 
 /// A range that includes the start of every segment.
@@ -75,12 +76,11 @@ pub(crate) struct Overlay {
     /// Memory of all layers.
     bytes: usize,
     charge: Charge,
-    spilling: Arc<Spilling>,
 }
 
 /// Statements and savepoints.
 impl Overlay {
-    pub(crate) fn new(spilling: Arc<Spilling>) -> Self {
+    pub(crate) fn new(spilling: LocalArc<Spilling>) -> Self {
         Self {
             sequence: 0,
             statements: SmallVec::new(),
@@ -90,8 +90,7 @@ impl Overlay {
             layers: SmallVec::new(),
             spare: HashMap::new(),
             bytes: 0,
-            charge: Charge::new(&spilling),
-            spilling,
+            charge: Charge::new(spilling),
         }
     }
 
@@ -370,7 +369,7 @@ impl Overlay {
         if self.charge.grow(self.bytes + added) {
             return Ok(());
         }
-        let Some(space) = self.space() else { return Err(self.spilling.too_large()) };
+        let Some(space) = self.space() else { return Err(self.charge.spilling().too_large()) };
         self.spill(&space)?;
         // One write may be longer than the memory of all.
         self.charge.force(added);
@@ -379,7 +378,7 @@ impl Overlay {
 
     /// Returns the transaction's spill space, or `None` on a compute without a spill directory.
     fn space(&mut self) -> Option<Arc<SpillSpace>> {
-        self.space = self.space.take().or_else(|| self.spilling.new_space());
+        self.space = self.space.take().or_else(|| self.charge.spilling().new_space());
         self.space.clone()
     }
 

@@ -18,6 +18,7 @@ use crate::dependency::Observed;
 use crate::lock::OwnerId;
 use crate::positions::Positions;
 use crate::private::spilling::Spilling;
+use crate::sync::striped::LocalArc;
 use crate::writes::Write;
 
 /// The number of mutexes over which the trees are striped.
@@ -67,7 +68,7 @@ pub(crate) struct Reservations {
 }
 
 impl Reservations {
-    pub(crate) fn new(table: Arc<ReservationTable>, owner: OwnerId, spilling: Arc<Spilling>) -> Self {
+    pub(crate) fn new(table: Arc<ReservationTable>, owner: OwnerId, spilling: LocalArc<Spilling>) -> Self {
         Self {
             table,
             holder: Arc::new(Holder { owner, values: Mutex::new(Overlay::new(spilling)) }),

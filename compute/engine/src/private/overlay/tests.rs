@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::{ALL, LOAD_BATCH_BYTES, LOAD_BYTES, Overlay};
 use crate::ComputeConfig;
 use crate::private::spilling::Spilling;
+use crate::sync::striped::LocalArc;
 use crate::writes::Write;
 
 const TREE: TreeId = TreeId(PageNo(100));
@@ -27,7 +28,7 @@ fn a_load_in_key_order_extends_a_run_of_its_own_statement() {
     let directory = tempfile::tempdir().expect("a directory");
     let spill_directory = Some(directory.path().to_owned());
     let config = ComputeConfig { spill_directory, ..ComputeConfig::new(BranchId(1), 1 << 30) };
-    let mut overlay = Overlay::new(Spilling::new(&config));
+    let mut overlay = Overlay::new(LocalArc::new(Spilling::new(&config)));
     let batches = LOAD_BYTES / LOAD_BATCH_BYTES + 4;
     let load = overlay.begin_statement();
     for batch in 0..batches {

@@ -17,6 +17,7 @@ use super::{Registration, Size, StackCursor};
 use crate::blocking::blocking;
 use crate::private::overlay::entry_bytes;
 use crate::private::spilling::{Charge, Spilling};
+use crate::sync::striped::LocalArc;
 use crate::writes::{TreeWrites, Write, Writes, spilled_key};
 
 /// The committed rows of a session's temporary trees, stored as a log-structured merge tree.
@@ -76,7 +77,7 @@ pub(super) struct Flush {
 
 impl SessionTrees {
     pub(super) fn new(spilling: &Arc<Spilling>) -> Self {
-        let charge = Charge::new(spilling);
+        let charge = Charge::new(LocalArc::new(spilling.clone()));
         let space = spilling.new_space();
         Self { trees: BTreeMap::new(), segments: Vec::new(), memory_bytes: 0, charge, space }
     }

@@ -14,28 +14,28 @@ use bytes::Bytes;
 
 pub(super) use self::ranges::RangesCursor;
 use crate::cache::tree_reads::required;
-use crate::cache::{CacheError, PageCache, SnapshotReader};
+use crate::cache::{CacheError, PageCache, ScanReader};
+use crate::sync::striped::LocalArc;
 use crate::writes::{Write, WritesCursor};
 
 /// Committed rows of a range at one LSN.
 struct Base {
-    cache: Arc<PageCache>,
     tree: TreeId,
     at: Lsn,
-    cursor: btree::Cursor<SnapshotReader>,
+    cursor: btree::Cursor<ScanReader>,
     started: bool,
 }
 
 impl Base {
-    fn new(cache: &Arc<PageCache>, tree: TreeId, at: Lsn) -> Self {
-        let cursor = btree::Cursor::new(SnapshotReader::new(cache.clone(), at), tree);
-        Base { cache: cache.clone(), tree, at, cursor, started: false }
+    fn new(cache: LocalArc<PageCache>, tree: TreeId, at: Lsn) -> Self {
+        let cursor = btree::Cursor::new(ScanReader::new(cache, at), tree);
+        Base { tree, at, cursor, started: false }
     }
 
     /// Steps to the next row of the range; false at its end.
     fn step(&mut self, range: &KeyRange, direction: Direction) -> Result<bool> {
         let outcome = self.move_cursor(range, direction);
-        let on_row = required(&self.cache, self.tree, self.at, outcome)?;
+        let on_row = required(self.cursor.reader().cache(), self.tree, self.at, outcome)?;
         Ok(on_row && within(self.cursor.key(), range, direction))
     }
 
@@ -47,6 +47,7 @@ impl Base {
                 Direction::Backward => self.cursor.previous_row_until(&range.lower),
             }
         } else {
+            self.cursor.reader().begin_descent();
             match direction {
                 Direction::Forward => match &range.lower {
                     Bound::Included(key) => self.cursor.seek_at_or_above(key),
@@ -66,7 +67,7 @@ impl Base {
 /// Visits the committed rows of a range, to find keys worth prefetching. Implements
 /// [`alluvium_base::store::Statement::peek`].
 pub(super) fn peek(
-    cache: &Arc<PageCache>,
+    cache: LocalArc<PageCache>,
     tree: TreeId,
     at: Lsn,
     range: &KeyRange,
@@ -125,7 +126,7 @@ impl MergeCursor {
     /// Opens a cursor. `base_at` is the LSN at which committed rows are read, or `None` for a tree without committed
     /// rows.
     pub(super) fn new(
-        cache: &Arc<PageCache>,
+        cache: LocalArc<PageCache>,
         tree: TreeId,
         base_at: Option<Lsn>,
         overlay: Option<WritesCursor>,
@@ -256,6 +257,6 @@ impl Cursor for MergeCursor {
                 Direction::Backward => rest.upper = start,
             }
         }
-        peek(&base.cache, base.tree, base.at, &rest, self.direction, visit)
+        peek(base.cursor.reader().cache().clone(), base.tree, base.at, &rest, self.direction, visit)
     }
 }

@@ -18,7 +18,8 @@ use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
 
 use crate::cache::tree_reads::required;
-use crate::cache::{CacheError, PageCache, SealedPage, SnapshotReader};
+use crate::cache::{CacheError, PageCache, ScanReader, SealedPage};
+use crate::sync::striped::LocalArc;
 
 /// The leaves that are prefetched together: first their headers, and one group later their entries. All headers fall into the same few
 /// sets of the CPU's caches, so many more would evict each other.
@@ -46,8 +47,7 @@ struct Level {
 
 /// A cursor over the committed rows of many keys and short ranges, with one descent for all of them.
 pub(in crate::transaction) struct RangesCursor {
-    cache: Arc<PageCache>,
-    reader: SnapshotReader,
+    reader: ScanReader,
     tree: TreeId,
     at: Lsn,
     ranges: Arc<RangeBatch>,
@@ -70,10 +70,14 @@ pub(in crate::transaction) struct RangesCursor {
 }
 
 impl RangesCursor {
-    pub(in crate::transaction) fn new(cache: &Arc<PageCache>, tree: TreeId, at: Lsn, ranges: Arc<RangeBatch>) -> Self {
+    pub(in crate::transaction) fn new(
+        cache: LocalArc<PageCache>,
+        tree: TreeId,
+        at: Lsn,
+        ranges: Arc<RangeBatch>,
+    ) -> Self {
         Self {
-            cache: cache.clone(),
-            reader: SnapshotReader::new(cache.clone(), at),
+            reader: ScanReader::new(cache, at),
             tree,
             at,
             is_started: ranges.is_empty(),
@@ -117,7 +121,7 @@ impl RangesCursor {
         if *loaded > 0 {
             return Ok(true);
         }
-        let batch = self.cache.batch_pages();
+        let batch = self.reader.cache().batch_pages();
         let is_empty = visits.is_empty();
         while is_empty && self.levels[level].visits.len() < batch && self.fill(level + 1)? {
             let Visit { page, ranges, .. } = self.pop(level + 1);
@@ -126,7 +130,7 @@ impl RangesCursor {
         }
         let Level { visits, loaded } = &mut self.levels[level];
         let pages = || visits.iter().take(batch).map(|visit| visit.page);
-        if !self.cache.glance(pages().map(|page| (page, ())), self.at, |(), _| {}) {
+        if !self.reader.cache().glance(pages().map(|page| (page, ())), self.at, |(), _| {}) {
             self.reader.load(&pages().collect::<Vec<_>>())?;
         }
         *loaded = visits.len().min(batch);
@@ -163,7 +167,8 @@ impl RangesCursor {
 
     /// Prefetches the headers of three groups of leaves and the entries of two, as far as that has not been done.
     fn prefetch_leaves(&mut self) {
-        let Self { cache, at, ranges, levels, prefetched, .. } = self;
+        let Self { reader, at, ranges, levels, prefetched, .. } = self;
+        let cache = reader.cache();
         let visits = &mut levels[0].visits;
         let ends = [3, 2].map(|groups| visits.len().min(groups * GROUP_LEAVES));
         let [headers, entries] = std::mem::replace(prefetched, ends);
@@ -184,7 +189,7 @@ impl RangesCursor {
     /// Visits the first leaves of the queue, as far as they are in memory.
     fn peek_leaves(&self, count: usize, mut each: impl FnMut(&Visit, &Page)) {
         let visits = self.levels.first().into_iter().flat_map(|leaves| &leaves.visits).take(count);
-        self.cache.glance(visits.map(|visit| (visit.page, visit)), self.at, |visit, page| {
+        self.reader.cache().glance(visits.map(|visit| (visit.page, visit)), self.at, |visit, page| {
             if page.is_leaf() {
                 each(visit, page);
             }
@@ -195,7 +200,7 @@ impl RangesCursor {
     #[cold]
     fn load_values(&self, leaf: &Page) -> Result<(), CacheError> {
         let mut keys = vec![self.key.clone()];
-        let batch = self.cache.batch_pages();
+        let batch = self.reader.cache().batch_pages();
         let mut add = |leaf: &Page, slots: Range<usize>| {
             for slot in slots.filter(|slot| leaf.raw_value(*slot).1).take(batch.saturating_sub(keys.len())) {
                 let mut key = Vec::new();
@@ -209,7 +214,7 @@ impl RangesCursor {
             visit.ranges.clone().for_each(|range| add(leaf, slots_of(leaf, self.ranges.get(range))));
         });
         keys.sort_unstable();
-        self.cache.load_paths(&[(self.tree, keys.iter().map(Vec::as_slice).collect())], self.at, Depth::Values)
+        self.reader.cache().load_paths(&[(self.tree, keys.iter().map(Vec::as_slice).collect())], self.at, Depth::Values)
     }
 
     /// Prefetches the whole value that follows a row of a range, so that it arrives while that row is used.
@@ -243,7 +248,7 @@ impl RangesCursor {
         self.later_slots.start += 1;
         leaf.read_key(self.slot, &mut self.key);
         if let EntryValue::Overflow(reference) = leaf.value(self.slot) {
-            if !self.cache.glance(std::iter::once((reference.first, ())), self.at, |(), _| {}) {
+            if !self.reader.cache().glance(std::iter::once((reference.first, ())), self.at, |(), _| {}) {
                 self.load_values(leaf)?;
             }
             btree::read_overflow(&self.reader, self.tree, reference, self.assembled.insert(Vec::new()))?;
@@ -291,7 +296,7 @@ impl Cursor for RangesCursor {
         self.levels = Vec::new();
         self.leaf = None;
         self.later_slots = 0..0;
-        required(&self.cache, self.tree, self.at, outcome).map(|_| false)
+        required(self.reader.cache(), self.tree, self.at, outcome).map(|_| false)
     }
 
     fn key(&self) -> &[u8] {
@@ -310,6 +315,13 @@ impl Cursor for RangesCursor {
         let Some(last) = last.filter(|_| !self.ranges.only_firsts) else { return Ok(()) };
         let lower = Excluded(Bytes::copy_from_slice(&self.key));
         let upper = Included(Bytes::copy_from_slice(last));
-        super::peek(&self.cache, self.tree, self.at, &KeyRange { lower, upper }, Direction::Forward, visit)
+        super::peek(
+            self.reader.cache().clone(),
+            self.tree,
+            self.at,
+            &KeyRange { lower, upper },
+            Direction::Forward,
+            visit,
+        )
     }
 }

@@ -53,7 +53,7 @@ impl EngineTransaction {
     fn write_body(&self, state: &mut State, queue: &mut ChangeQueue) -> Result<()> {
         let sequencer = &self.engine.sequencer;
         let mut own = OwnTree::new(sequencer.create_tree()?);
-        let mut sink = PageSink::new(self.engine.clone(), self.shared.interrupt.clone());
+        let mut sink = PageSink::new(Arc::clone(&self.engine), self.shared.interrupt.clone());
         let loaded = queue.load_body(own.tree, &mut sink);
         let outcome = loaded.and_then(|loaded| sequencer.attach_loaded(own.tree, &loaded.attach_op(), sink.last_run()));
         for page in sink.numbers(0, sink.allocated()).into_iter().chain([own.tree.0]) {

@@ -6,6 +6,8 @@
 //!
 //! The uncommitted writes of a transaction are in no page. A tree that has such writes is therefore copied row by row.
 
+use std::sync::Arc;
+
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{BulkPush, Direction, KeyRange, StatementId, StatementReads, Statements, TreeLifecycle};
 use alluvium_storage::btree::{self, PageReader};
@@ -96,7 +98,7 @@ impl EngineTransaction {
 
     /// Copies a tree of several pages into an empty tree. Returns the LSN from which the copy can be read.
     fn fill(&self, reader: &SnapshotReader, original: TreeId, copy: TreeId) -> Result<Lsn> {
-        let mut sink = PageSink::of_tree(self.engine.clone(), self.shared.clone(), copy);
+        let mut sink = PageSink::of_tree(Arc::clone(&self.engine), self.shared.clone(), copy);
         let root = btree::copy_tree(reader, original, &mut sink, copy)?;
         sink.attach(&RedoOp::image_of(&root))
     }

@@ -51,11 +51,12 @@ use crate::private::overlay::reservations::Reservations;
 use crate::sequencer::{Commit, CommitMode, CommitTree, PageRun};
 use crate::serializable::{Participant, Span, Target};
 use crate::snapshot::Snapshot;
+use crate::sync::striped::LocalArc;
 use crate::writes::{TreeWrites, Write, Writes};
 
 /// The engine's transaction, as the SQL layer holds it.
 pub(crate) struct EngineTransaction {
-    engine: Arc<Engine>,
+    engine: LocalArc<Engine>,
     options: TransactionOptions,
     /// Whether SET TRANSACTION READ ONLY is in effect.
     read_only: AtomicBool,
@@ -80,12 +81,16 @@ pub(crate) struct EngineTransaction {
 }
 
 impl EngineTransaction {
-    pub(crate) fn begin(engine: Arc<Engine>, options: TransactionOptions, interrupt: Arc<Interrupt>) -> Result<Self> {
+    pub(crate) fn begin(
+        engine: LocalArc<Engine>,
+        options: TransactionOptions,
+        interrupt: Arc<Interrupt>,
+    ) -> Result<Self> {
         engine.shipper.lone_session.begins(interrupt.process());
         let lsn = engine.positions.durable();
         let owner = engine.owner_of(&interrupt);
         let state = State {
-            overlay: Overlay::new(engine.spilling.clone()),
+            overlay: Overlay::new(engine.spilling_stripes.local()),
             locks: Locks::new(owner),
             trees: Trees::default(),
             ages: Default::default(),
@@ -791,7 +796,7 @@ impl TreeLifecycle for EngineTransaction {
             own.load = Some(number);
             state.loads += 1;
         }
-        Ok(Box::new(Loader::new(self.engine.clone(), self.shared.clone(), tree)))
+        Ok(Box::new(Loader::new(Arc::clone(&self.engine), self.shared.clone(), tree)))
     }
 }
 

@@ -326,7 +326,8 @@ impl StatementReads for EngineTransaction {
         });
         let overlay = overlay.transpose()?;
         let interrupt = self.shared.interrupt.clone();
-        let open = |range| MergeCursor::new(&self.engine.cache, tree, at, overlay, range, direction, interrupt);
+        let cache = self.engine.cache_stripes.local();
+        let open = |range| MergeCursor::new(cache, tree, at, overlay, range, direction, interrupt);
         Ok(match recorder {
             None => Box::new(open(range)),
             Some((participant, at)) => {
@@ -357,7 +358,7 @@ impl StatementReads for EngineTransaction {
                 participant.read(Target::Rows(tree), span, at)?;
             }
         }
-        Ok(Some(Box::new(RangesCursor::new(&self.engine.cache, tree, at, Arc::clone(ranges)))))
+        Ok(Some(Box::new(RangesCursor::new(self.engine.cache_stripes.local(), tree, at, Arc::clone(ranges)))))
     }
 
     fn note_read_of_copy(&self, id: StatementId, tree: TreeId) {
@@ -496,7 +497,7 @@ impl StatementPages for EngineTransaction {
         visit: &mut PeekVisitor<'_>,
     ) -> Result<()> {
         let at = self.read_ahead_base_of(id, tree)?;
-        at.map_or(Ok(()), |at| cursor::peek(&self.engine.cache, tree, at, range, direction, visit))
+        at.map_or(Ok(()), |at| cursor::peek(self.engine.cache_stripes.local(), tree, at, range, direction, visit))
     }
 
     fn sample_leaves(&self, id: StatementId, tree: TreeId, choice: LeafChoice<'_>) -> Result<Option<LeafSample>> {

@@ -24,6 +24,7 @@ mod retired_trees;
 mod round_trips;
 mod scattered;
 mod serializable;
+mod shared_counts;
 mod temporary;
 mod undurable;
 
