@@ -593,7 +593,7 @@ impl PageCache {
         if !content.is_leaf() {
             return None;
         }
-        let made = self.pool.take()?;
+        let made = self.pool.take_stocked()?;
         // SAFETY: just taken, so there is no other reference.
         unsafe { self.pool.page_mut(made) }.clone_from(content);
         Some(CopiedPage { page, source, lsn, made: Some(made), pool: self.pool_stripes.local() })
@@ -641,7 +641,7 @@ impl CopiedPage {
 impl Drop for CopiedPage {
     fn drop(&mut self) {
         if let Some(made) = self.made.take() {
-            self.pool.give_back(made);
+            self.pool.restock(made);
         }
     }
 }

@@ -19,10 +19,12 @@ use alluvium_storage::page::prefetch::{prefetch, prefetch_at};
 use alluvium_storage::page::{PAGE_SIZE_BYTES, PREFETCH_BYTES, Page};
 use alluvium_storage::{Lsn, PageNo};
 use crossbeam_utils::CachePadded;
+use smallvec::SmallVec;
 
 use super::region::Region;
 use super::surplus::Surplus;
 use crate::sync::{AtomicU32, AtomicU64, Mutex, MutexGuard};
+use crate::threads::{self, STRIPES};
 
 /// A frame's index; never zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -39,6 +41,13 @@ const CHUNK_FRAMES: u32 = 256;
 /// The most free frames that are kept pre-faulted while untouched frames remain (16 MiB). A load that fills the
 /// cache uses a few of them during each pause of the eviction thread.
 const AHEAD_FRAMES: usize = 2048;
+/// The number of frames that a thread takes at once for the copies of its commits.
+pub(super) const STOCK_FRAMES: usize = 8;
+/// The limit from which threads keep stocks (128 MiB). All stocks together then have at most a sixteenth of the frames.
+pub(super) const MIN_STOCKED_LIMIT: u32 = (16 * STRIPES * STOCK_FRAMES) as u32;
+
+/// The frames that one thread has taken in advance. They count as in use.
+type Stock = parking_lot::Mutex<SmallVec<Frame, STOCK_FRAMES>>;
 
 /// Metadata of a frame's page. All atomics: readers walk chains while others change them.
 #[repr(align(64))]
@@ -109,11 +118,15 @@ pub(crate) struct FramePool {
     most: u32,
     /// Frames there is address space for: the highest limit and its reserve.
     capacity: u32,
-    /// Padded, like the next field, because commits write it and every reader needs the fields above.
+    /// One stock for each stripe of threads, or none if the pool can never be large enough. The lock of a stock precedes `free`.
+    stocks: Box<[CachePadded<Stock>]>,
+    /// Padded, like the next fields, because commits write it and every reader needs the fields above.
     free: CachePadded<Mutex<FreeFrames>>,
     /// The number of available frames, readable without the lock. It is `free.frames.len()` plus the never-used frames
     /// below the limit.
     available: CachePadded<AtomicU32>,
+    /// A copy of `free.in_use` that is readable without the lock.
+    in_use: CachePadded<std::sync::atomic::AtomicU32>,
 }
 
 struct FreeFrames {
@@ -161,14 +174,17 @@ impl FramePool {
             surplus: Surplus::new(system_page_bytes),
             has_surplus: false,
         });
+        let stocks = if most >= MIN_STOCKED_LIMIT { STRIPES } else { 0 };
         Self {
             pages,
             headers,
             limit: AtomicU32::new(limit),
             most,
             capacity,
+            stocks: (0..stocks).map(|_| CachePadded::new(Stock::new(SmallVec::new()))).collect(),
             free: CachePadded::new(free),
             available: CachePadded::new(AtomicU32::new(limit)),
+            in_use: CachePadded::default(),
         }
     }
 
@@ -190,7 +206,19 @@ impl FramePool {
             self.pages.advise_huge_pages(limit as usize * PAGE_SIZE_BYTES);
         }
         self.limit.store(limit, Ordering::Relaxed);
-        self.available.store(limit.saturating_sub(free.in_use), Ordering::Relaxed);
+        self.publish(&free);
+        drop(free);
+        if limit < MIN_STOCKED_LIMIT {
+            for stock in &self.stocks {
+                self.release(&std::mem::take(&mut *stock.lock()));
+            }
+        }
+    }
+
+    /// Updates the counts that are read without the lock.
+    fn publish(&self, free: &FreeFrames) {
+        self.in_use.store(free.in_use, Ordering::Relaxed);
+        self.available.store(self.limit().saturating_sub(free.in_use), Ordering::Relaxed);
     }
 
     /// Returns the memory of free frames to the system while more frames have memory than a lowered limit allows.
@@ -220,7 +248,7 @@ impl FramePool {
 
     /// Frames that [`FramePool::take_reserved`] could give now.
     pub(crate) fn available_reserved(&self) -> u32 {
-        with_reserve(self.limit()).saturating_sub(self.free.lock().in_use)
+        with_reserve(self.limit()).saturating_sub(self.in_use.load(Ordering::Relaxed))
     }
 
     /// Takes a frame for the caller's exclusive use. Its contents are unspecified. Returns `None` if the pool is at its
@@ -235,8 +263,35 @@ impl FramePool {
         self.take_below(with_reserve(self.limit()))
     }
 
+    /// Returns the calling thread's stock, unless the pool is too small for stocks.
+    fn stock(&self) -> Option<&Stock> {
+        (self.limit() >= MIN_STOCKED_LIMIT).then(|| &*self.stocks[threads::stripe()])
+    }
+
+    /// Takes a frame like [`FramePool::take`], but from the thread's stock, so that few commits take the pool's lock.
+    pub(super) fn take_stocked(&self) -> Option<Frame> {
+        let Some(stock) = self.stock() else { return self.take() };
+        let mut stock = stock.lock();
+        if stock.is_empty() {
+            let mut free = self.free.lock();
+            stock.extend((0..STOCK_FRAMES).map_while(|_| self.take_from(&mut free, self.limit())));
+        }
+        stock.pop()
+    }
+
+    /// Frees a frame like [`FramePool::give_back`], but into the thread's stock if that has room.
+    pub(super) fn restock(&self, frame: Frame) {
+        match self.stock().map(|stock| stock.lock()).filter(|stock| stock.len() < STOCK_FRAMES) {
+            Some(mut stock) => stock.push(frame),
+            None => self.give_back(frame),
+        }
+    }
+
     fn take_below(&self, limit: u32) -> Option<Frame> {
-        let mut free = self.free.lock();
+        self.take_from(&mut self.free.lock(), limit)
+    }
+
+    fn take_from(&self, free: &mut FreeFrames, limit: u32) -> Option<Frame> {
         if free.in_use >= limit {
             return None;
         }
@@ -257,7 +312,7 @@ impl FramePool {
         }
         let frame = free.frames.pop()?;
         free.in_use += 1;
-        self.available.store(self.limit().saturating_sub(free.in_use), Ordering::Relaxed);
+        self.publish(free);
         Some(Frame(frame))
     }
 
@@ -303,7 +358,7 @@ impl FramePool {
         let mut free = self.free.lock();
         free.frames.extend(frames.iter().map(|frame| frame.0));
         free.in_use -= u32::try_from(frames.len()).expect("at most all frames");
-        self.available.store(self.limit().saturating_sub(free.in_use), Ordering::Relaxed);
+        self.publish(&free);
     }
 
     /// Gives back frames that were unlinked at least one epoch ago; those still pinned follow later.
@@ -338,7 +393,7 @@ impl FramePool {
     #[inline]
     pub(super) fn header(&self, frame: Frame) -> &FrameHeader {
         debug_assert!(frame.0 != 0 && frame.0 <= self.capacity);
-        // SAFETY: frames are made by `take_below` only, with indexes up to `capacity`, for which the region has
+        // SAFETY: frames are made by `take_from` only, with indexes up to `capacity`, for which the region has
         // room; zeroed memory is a valid header, whose fields are all atomics.
         unsafe { self.headers.base().cast::<FrameHeader>().add(frame.0 as usize).as_ref() }
     }

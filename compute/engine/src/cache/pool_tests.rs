@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use alluvium_base::system;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 
-use super::pool::{Frame, FramePool};
+use super::pool::{Frame, FramePool, MIN_STOCKED_LIMIT, STOCK_FRAMES};
 use super::surplus::Surplus;
 
 const FRAMES: u32 = 256;
@@ -70,4 +70,22 @@ fn a_run_counts_as_released_only_if_the_system_has_taken_it() {
         surplus.take_run(&mut free);
     }
     assert_eq!((free, surplus.released_frames()), (vec![4, 5, 7, 2, 3], 0));
+}
+
+#[test]
+fn a_stock_is_bounded_and_returns_to_a_pool_that_shrinks() {
+    let pool = FramePool::new(MIN_STOCKED_LIMIT as usize * PAGE_SIZE_BYTES, 0);
+    let in_use = || (pool.limit() - pool.available()) as usize;
+    let reserve = pool.available_reserved();
+    let taken: BTreeSet<u32> = (0..=STOCK_FRAMES).map(|_| pool.take_stocked().expect("room").0).collect();
+    assert_eq!((taken.len(), in_use()), (STOCK_FRAMES + 1, 2 * STOCK_FRAMES));
+    assert_eq!((reserve - pool.available_reserved()) as usize, in_use());
+    taken.into_iter().for_each(|index| pool.restock(Frame(index)));
+    assert_eq!(in_use(), STOCK_FRAMES);
+    pool.set_limit(FRAMES);
+    assert_eq!(in_use(), 0);
+    let frame = pool.take_stocked().expect("room");
+    assert_eq!(in_use(), 1, "a small pool has no stocks");
+    pool.restock(frame);
+    assert_eq!(in_use(), 0);
 }
