@@ -627,6 +627,11 @@ impl CopiedPage {
         unsafe { self.pool.page_mut(self.made.expect("the copy has not been used")) }
     }
 
+    /// Returns the first LSN of the version that was copied.
+    pub(crate) fn source_lsn(&self) -> Lsn {
+        self.lsn
+    }
+
     /// Whether the version that was copied is still the current one.
     pub(crate) fn is_of_current(&self, cache: &PageCache, guard: &Guard) -> bool {
         cache.current(self.page, guard) == Some(self.source) && self.pool.header(self.source).lsn() == self.lsn

@@ -4,7 +4,7 @@
 //!   outside   locate the leaves (fetching what is missing) · copy those that will need a copy ·
 //!             stage the writes that fit into the copies
 //!   inside    prepare every tree: all pages there, all limits kept · apply, which emits records ·
-//!             link the staged leaves · stamp the pages with the batch's end · seal the group if the log can take one
+//!             link or replay the staged leaves · stamp the pages with the batch's end · seal the group if the log can take one
 //!   outside   hand the group to the shipper · give replaced versions to the collector · release locks
 //! ```
 //!
@@ -26,6 +26,7 @@ mod rebuilt;
 mod recent_writes;
 pub(crate) mod sparse_leaves;
 mod staged;
+mod staged_leaf;
 mod standby;
 mod trees;
 mod undurable;

@@ -2,22 +2,24 @@
 //!
 //! Each tree is descended once, for all its keys. The writes of a leaf are then applied to a private copy of it, if they change no other
 //! page. Inside the sequencer, such a *staged* leaf is only validated, logged and linked. The other writes are applied inside: those that
-//! split or merge their leaf, long values, and those whose leaf another commit has changed. They too need no descent, unless a page
-//! above their leaf has changed.
+//! split or merge their leaf, long values, and those whose leaf another commit has changed, except for
+//! [single updates](super::staged_leaf). They too need no descent, unless a page above their leaf has changed.
 
 use std::ops::Range;
 
-use alluvium_storage::btree::{self, Depth, LeafRecords, LeafRun, Located, Location, Prepared};
+use alluvium_storage::btree::{self, Depth, LeafRun, Located, Location, PageReader, Prepared};
+use alluvium_storage::page::MAX_INLINE_VALUE_BYTES;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use smallvec::SmallVec;
 
 use super::commit::{Copies, refused};
+use super::staged_leaf::{LeafWrites, StagedLeaf};
 use super::writer::{BatchWriter, NewestReader};
-use super::{Commit, Sequencer, SequencerError};
-use crate::cache::{CopiedPage, PageCache, reclamation};
+use super::{Commit, CommitTree, Sequencer, SequencerError};
+use crate::cache::{PageCache, reclamation};
 
-/// The number of writes from which a commit applies them to its copies. Fewer writes do not justify the bookkeeping.
-const MIN_STAGED_WRITES: usize = 8;
+/// The most writes of a commit whose lists need no allocation.
+const FEW_WRITES: usize = 8;
 /// The part of the page cache (1/n) that the copies of one commit may take, if that is more than [`MIN_COPIES`]. Further leaves are
 /// copied inside the sequencer.
 const COPIES_SHARE: usize = 16;
@@ -26,8 +28,8 @@ const MIN_COPIES: usize = 256;
 /// A commit's writes, divided among their leaves.
 pub(super) struct Staged<'c> {
     /// The keys of all trees. `values` has an element for each.
-    keys: SmallVec<&'c [u8], MIN_STAGED_WRITES>,
-    values: SmallVec<Option<&'c [u8]>, MIN_STAGED_WRITES>,
+    keys: SmallVec<&'c [u8], FEW_WRITES>,
+    values: SmallVec<Option<&'c [u8]>, FEW_WRITES>,
     /// The parts of the trees that have been added, in the order of the writes.
     parts: SmallVec<Part, 4>,
 }
@@ -39,8 +41,7 @@ struct Part {
     at: Lsn,
     /// The leaf, unless it is unknown or its path has changed.
     located: Option<Located>,
-    /// The copy to which the writes have been applied, with their records.
-    staged: Option<(CopiedPage, LeafRecords)>,
+    staged: Option<StagedLeaf>,
 }
 
 impl<'c> Staged<'c> {
@@ -52,9 +53,9 @@ impl<'c> Staged<'c> {
             values: SmallVec::with_capacity(count),
             parts: SmallVec::new(),
         };
-        for tree in &commit.trees {
-            staged.keys.extend(tree.pairs().map(|(key, _)| key));
-            staged.values.extend(tree.pairs().map(|(_, value)| value));
+        for (key, value) in commit.trees.iter().flat_map(CommitTree::pairs) {
+            staged.keys.push(key);
+            staged.values.push(value);
         }
         staged
     }
@@ -101,24 +102,31 @@ impl<'c> Staged<'c> {
         let most = (cache.capacity_pages() as usize / COPIES_SHARE).max(MIN_COPIES);
         let count = self.parts.len().min(most);
         cache.collect_before_copies(count);
+        // The guards of the leaves nest in this one, which saves a memory barrier for each. No frame is freed while it lasts.
+        let _guard = (count <= FEW_WRITES).then(reclamation::pin);
         for number in 0..count {
             if let Some(Part { located: Some(next), .. }) = self.parts.get(number + 1) {
                 cache.prefetch_header(next.leaf);
             }
             let part = &mut self.parts[number];
-            let Some(mut copy) = part.located.as_ref().and_then(|located| cache.copy_ahead(located.leaf)) else {
+            let Some(leaf) = part.located.as_ref().map(|located| located.leaf) else { continue };
+            let values = &self.values[part.writes.clone()];
+            let writes = LeafWrites { tree: part.tree, keys: &self.keys[part.writes.clone()], values };
+            let has_long_value = values.iter().flatten().any(|value| value.len() > MAX_INLINE_VALUE_BYTES);
+            let Some(mut copy) = cache.copy_ahead(leaf) else {
+                // Without spare frames, the leaf is probably not hot, and would be copied twice.
+                if !has_long_value && cache.spare_frames() > 0 {
+                    part.staged = StagedLeaf::for_replay(cache, leaf, part.at, writes);
+                }
                 continue;
             };
-            let leaf = copy.page;
-            let keys = &self.keys[part.writes.clone()];
-            let values = &self.values[part.writes.clone()];
             let may_become_empty = values.len() == copy.content().slot_count() && values.iter().all(Option::is_none);
-            if self.keys.len() < MIN_STAGED_WRITES || may_become_empty {
+            if has_long_value || may_become_empty {
                 copies.push(copy);
-            } else if let Some(records) = btree::write_within_leaf(part.tree, leaf, copy.content(), keys, values) {
-                part.staged = Some((copy, records));
-            } else {
-                drop(copy);
+                continue;
+            }
+            part.staged = StagedLeaf::on_copy(copy, writes);
+            if part.staged.is_none() {
                 copies.extend(cache.copy_ahead(leaf));
             }
         }
@@ -141,9 +149,10 @@ impl<'c> Staged<'c> {
             self.unstage();
             prepared = self.prepare_rest(writer)?;
         }
-        sequencer.check_room_with(&prepared, self.values.contains(&None), writer.feed_pages)?;
-        for (copy, records) in self.parts.iter_mut().flat_map(|part| &mut part.staged) {
-            writer.install(copy, records);
+        let replays = self.staged_leaves().filter(|staged| staged.needs_replay()).count();
+        sequencer.check_room_with(&prepared, self.values.contains(&None), writer.feed_pages + replays)?;
+        for staged in self.parts.iter_mut().flat_map(|part| &mut part.staged) {
+            staged.apply(writer)?;
         }
         for (parts, prepared) in self.unfinished_trees().zip(&prepared) {
             btree::apply_sorted(writer, prepared, self.rest(parts).map(|(key, value, _)| (key, value)))?;
@@ -151,19 +160,33 @@ impl<'c> Staged<'c> {
         Ok(())
     }
 
-    /// Forgets the paths that have changed. Gives up a staged leaf if it has changed, or if the tree no longer leads all its keys there.
+    fn staged_leaves(&self) -> impl Iterator<Item = &StagedLeaf> {
+        self.parts.iter().flat_map(|part| &part.staged)
+    }
+
+    /// Forgets the paths that have changed. Gives up a staged leaf if its records do not fit its newest version, or if the tree no
+    /// longer leads all its keys there.
     fn validate(&mut self, cache: &PageCache) {
         let guard = reclamation::pin();
         let reader = NewestReader::new(cache, &guard);
         for part in &mut self.parts {
             part.located.take_if(|located| !located.inner_pages().all(|page| cache.unchanged_since(page, part.at)));
-            part.staged.take_if(|(copy, _)| !copy.is_of_current(cache, &guard));
-            if part.located.is_none() {
+            let Some(staged) = &mut part.staged else { continue };
+            staged.drop_stale_copy(cache, &guard);
+            let keys = &self.keys[part.writes.clone()];
+            let is_valid = if staged.needs_replay() {
+                let writes = LeafWrites { tree: part.tree, keys, values: &self.values[part.writes.clone()] };
+                part.located.is_some()
+                    && reader.page(staged.leaf).is_ok_and(|newest| staged.can_replay_on(newest, cache, writes))
+            } else if part.located.is_none() {
                 // A leaf has been split, merged or freed below one of the inner pages. Usually it was another leaf.
-                part.staged.take_if(|(copy, _)| {
-                    let now = btree::locate(&reader, part.tree, &self.keys[part.writes.clone()], Depth::InnerPages);
-                    !now.is_ok_and(|now| matches!(&now.runs[..], [run] if run.located.leaf == copy.page))
-                });
+                let now = btree::locate(&reader, part.tree, keys, Depth::InnerPages);
+                now.is_ok_and(|now| matches!(&now.runs[..], [run] if run.located.leaf == staged.leaf))
+            } else {
+                true
+            };
+            if !is_valid {
+                part.staged = None;
             }
         }
     }
@@ -173,8 +196,7 @@ impl<'c> Staged<'c> {
         if self.parts.iter().all(|part| part.located.is_some() || part.staged.is_some()) {
             return false;
         }
-        let mut staged: Vec<PageNo> =
-            self.parts.iter().flat_map(|part| &part.staged).map(|(copy, _)| copy.page).collect();
+        let mut staged: Vec<PageNo> = self.staged_leaves().map(|staged| staged.leaf).collect();
         staged.sort_unstable();
         prepared.iter().flat_map(Prepared::leaf_pages).any(|leaf| staged.binary_search(&leaf).is_ok())
     }
@@ -214,7 +236,6 @@ mod tests {
     use alluvium_storage::BranchId;
 
     use super::*;
-    use crate::sequencer::CommitTree;
     use crate::testing::{MemoryLog, ReplayPages};
     use crate::writes::{Write, Writes};
     use crate::{Compute, ComputeConfig};
@@ -230,6 +251,11 @@ mod tests {
 
     /// Stages `own` over full leaves, lets `other` commit first, and returns the number of writes that stayed outside.
     fn check(own: &Rows, other: &Rows) -> usize {
+        check_after(&Rows::new(), own, other)
+    }
+
+    /// Does the same as [`check`], after `open` has been applied and left for a later group.
+    fn check_after(open: &Rows, own: &Rows, other: &Rows) -> usize {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let log = Arc::new(MemoryLog::default());
         let pages = Arc::new(ReplayPages::new(log.clone()));
@@ -241,6 +267,13 @@ mod tests {
         let first: Rows = (0..64).map(|row| (row * 100, Some(950))).collect();
         let at = sequencer.commit(&commit_of(tree, &first)).unwrap().unwrap();
         engine.block_durable(at).unwrap();
+        let _protected = engine.cache.protect(at);
+        if !open.is_empty() {
+            let commit = commit_of(tree, open);
+            let mut staged = Staged::new(&commit);
+            sequencer.gather(&commit, &mut staged).unwrap();
+            sequencer.commit_inside(&mut sequencer.enter().unwrap(), &commit, &mut [], &mut staged).unwrap();
+        }
 
         let commit = commit_of(tree, own);
         let mut staged = Staged::new(&commit);
@@ -252,7 +285,7 @@ mod tests {
         let lsn = outcome.unwrap();
         engine.block_durable(lsn).unwrap();
 
-        let expected: BTreeMap<_, _> = first.iter().chain(other).chain(own).copied().collect();
+        let expected: BTreeMap<_, _> = first.iter().chain(open).chain(other).chain(own).copied().collect();
         for (key, bytes) in expected {
             let row = sequencer.get_newest(tree, &key.to_be_bytes()).unwrap().wait_until_visible(&**engine).unwrap();
             assert_eq!(row.map(|row| row.len()), bytes, "{key}");
@@ -300,10 +333,26 @@ mod tests {
     }
 
     #[test]
-    fn very_small_commits_are_not_staged() {
-        for (count, staged) in [(MIN_STAGED_WRITES - 1, 0), (MIN_STAGED_WRITES, MIN_STAGED_WRITES)] {
-            let own = std::iter::once((0, Some(10))).chain((10_000..).map(|key| (key, None))).take(count).collect();
-            assert_eq!(check(&own, &vec![(9000, None)]), staged, "{count}");
+    fn a_single_update_is_replayed_while_its_row_is_unchanged() {
+        let own = vec![(100, Some(10))];
+        assert_eq!(check(&own, &vec![(9000, None)]), 1, "the copy is valid");
+        assert_eq!(check(&own, &vec![(0, Some(10)), (200, None)]), 1, "other rows have changed");
+        assert_eq!(check(&own, &vec![(100, Some(20))]), 0, "the row has changed");
+        assert_eq!(check(&own, &vec![(100, None)]), 0, "another row has the slot and the same value");
+        assert_eq!(check(&own, &vec![(0, None)]), 0, "the row has another slot");
+        assert_eq!(check(&vec![(101, Some(10))], &vec![(0, Some(10))]), 0, "an insertion is not replayed");
+        // For some of these lengths, the leaf has room for either update, but not for both.
+        for bytes in (1000..1600).step_by(100) {
+            check(&vec![(100, Some(bytes))], &vec![(0, Some(bytes))]);
+        }
+    }
+
+    #[test]
+    fn a_single_update_is_staged_for_a_leaf_of_the_open_group() {
+        let own = vec![(100, Some(10))];
+        assert_eq!(check_after(&vec![(0, Some(10))], &own, &vec![(9000, None)]), 1);
+        for open in [(100, Some(20)), (100, None), (0, None), (1, Some(950))] {
+            check_after(&vec![open], &own, &vec![(9000, None)]);
         }
     }
 }
