@@ -13,7 +13,7 @@ use alluvium_storage::{Lsn, TreeId};
 
 use super::eviction::Collector;
 use super::tests::{PAGE, cache, changed, runtime};
-use super::{CopiedPage, Frame, GuardedReader, PageCache, reclamation};
+use super::{CopiedPage, Frame, GuardedReader, PageCache, ReplacedVersions, reclamation};
 use crate::sync::model::{self, race};
 
 const FRAMES: u32 = 16;
@@ -46,7 +46,7 @@ fn commit(cache: &PageCache, lsn: u64, mut copy: Option<CopiedPage>) -> Option<u
         cache.newest_page(PAGE, &guard)?;
         let page = cache.change(PAGE, false, |source, lsn| copy.as_mut()?.of(source, lsn), &mut changes, &guard);
         let before = page.expect("it stays in memory").lsn().0;
-        cache.stamp(&changes, Lsn(lsn), &mut Vec::new());
+        cache.stamp(&changes, Lsn(lsn), &mut ReplacedVersions::new());
         before
     };
     cache.positions.set_applied(Lsn(lsn));

@@ -66,6 +66,7 @@ use lower::LowerTiers;
 pub(crate) use pool::Frame;
 use pool::{CURRENT, FramePool, PENDING, frames_of};
 pub(crate) use reader::{GuardedReader, PinnedPage, ScanReader, SealedPage, SnapshotReader};
+use smallvec::SmallVec;
 use statistics::ReadTotals;
 pub(crate) use statistics::thread_reads;
 use tokio::runtime::Handle;
@@ -515,7 +516,7 @@ impl PageCache {
     ///
     /// # Safety
     /// The caller holds the sequencer, under the guard of the changes, and has no reference to their pages.
-    pub(crate) unsafe fn stamp(&self, changes: &[Change], lsn: Lsn, replaced: &mut Vec<ReplacedVersion>) {
+    pub(crate) unsafe fn stamp(&self, changes: &[Change], lsn: Lsn, replaced: &mut ReplacedVersions) {
         for change in changes {
             // SAFETY: as in `change`.
             unsafe { self.pool.page_mut(change.frame) }.set_lsn(lsn);
@@ -561,7 +562,7 @@ impl PageCache {
     }
 
     /// Hands replaced versions to the collector; called outside the sequencer.
-    pub(crate) fn collect_later(&self, replaced: &mut Vec<ReplacedVersion>) {
+    pub(crate) fn collect_later(&self, replaced: &mut ReplacedVersions) {
         if replaced.is_empty() {
             return;
         }
@@ -610,6 +611,9 @@ pub(crate) struct Change {
 
 /// A page version that a newer version has superseded.
 pub(crate) struct ReplacedVersion(Replaced);
+
+/// The versions that a batch has superseded. Those of a small commit need no allocation inside the sequencer.
+pub(crate) type ReplacedVersions = SmallVec<ReplacedVersion, 8>;
 
 /// A copy of a page's current version, made outside the sequencer. Its frame is released if the copy is not used.
 pub(crate) struct CopiedPage {

@@ -18,7 +18,7 @@ use tokio::runtime::Runtime;
 use super::eviction::{Collector, MAX_EXAMINED_PER_COPY, MIN_COPIES_TO_COLLECT};
 use super::lower::Route;
 use super::pool::FramePool;
-use super::{CacheConfig, CacheError, PageCache};
+use super::{CacheConfig, CacheError, PageCache, ReplacedVersions};
 use crate::TierConfig;
 use crate::cache::reclamation;
 use crate::positions::Positions;
@@ -76,7 +76,7 @@ pub(super) fn fetch_colliding_page(cache: &PageCache) -> PageNo {
 pub(super) fn changed(cache: &PageCache, lsn: u64) {
     let guard = reclamation::pin();
     let mut changes = Vec::new();
-    let mut replaced = Vec::new();
+    let mut replaced = ReplacedVersions::new();
     // SAFETY: the test is alone.
     unsafe {
         cache.change(PAGE, true, |_, _| None, &mut changes, &guard).expect("room");
@@ -189,7 +189,7 @@ fn eviction_remembers_the_last_change_and_spares_the_undurable() {
     // SAFETY: the test is alone.
     unsafe {
         cache.change(PAGE, true, |_, _| None, &mut changes, &guard).expect("room");
-        cache.stamp(&changes, Lsn(400), &mut Vec::new());
+        cache.stamp(&changes, Lsn(400), &mut ReplacedVersions::new());
     }
     drop(guard);
     cache.positions.set_applied(Lsn(400));
@@ -264,7 +264,7 @@ fn within_a_group_a_page_is_copied_once() {
     let batch = |lsn: u64| {
         let guard = reclamation::pin();
         let mut changes = Vec::new();
-        let mut replaced = Vec::new();
+        let mut replaced = ReplacedVersions::new();
         // SAFETY: the test is alone.
         unsafe {
             cache.change(PAGE, false, |_, _| None, &mut changes, &guard).expect("room");

@@ -13,6 +13,7 @@ use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use super::recent_writes::KeySlots;
 use super::staged::Staged;
 use super::writer::{BatchWriter, ChangedPages};
 use super::{Inner, Sequencer, SequencerError};
@@ -29,7 +30,7 @@ const SMOOTHED_STEP_US: u64 = 1_000_000;
 
 /// The bounds of the limit on applied log that has not been shipped. Within them, the limit is an eighth of the page
 /// cache. Beyond the limit, commits wait outside the sequencer.
-const UNSHIPPED_LIMITS_BYTES: (u64, u64) = (4 << 20, 32 << 20);
+pub(super) const UNSHIPPED_LIMITS_BYTES: (u64, u64) = (4 << 20, 32 << 20);
 /// Longest batch that we make; consumers refuse more.
 pub(super) const BATCH_LIMIT_BYTES: usize = (alluvium_storage::batch::MAX_BATCH_BYTES / 2) as usize;
 
@@ -39,6 +40,7 @@ pub(crate) struct CommitTree {
     pub(crate) writes: Writes,
     /// Memory of the writes, less those on disk.
     pub(crate) bytes: usize,
+    pub(super) key_slots: KeySlots,
 }
 
 /// Overhead of a write beyond its key and value.
@@ -48,7 +50,7 @@ impl CommitTree {
     pub(crate) fn new(writes: Writes) -> Self {
         let each = writes.in_memory().into_iter().flat_map(TreeWrites::iter);
         let bytes = each.map(|(key, write)| key.len() + write.bytes() + WRITE_BYTES).sum();
-        Self { tree: writes.tree(), writes, bytes }
+        Self { tree: writes.tree(), key_slots: KeySlots::of(&writes), writes, bytes }
     }
 
     /// Returns the writes, which must all be in memory. That holds for writes that are applied one by one.

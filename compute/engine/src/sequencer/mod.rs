@@ -57,7 +57,7 @@ use self::changed_keys::{ChangedKeys, Watcher};
 use self::lock::{Held, TimedLock};
 use self::recent_writes::RecentWrites;
 use self::sparse_leaves::SparseLeaves;
-use crate::cache::{CacheError, Change, PageCache, ReplacedVersion};
+use crate::cache::{CacheError, Change, PageCache, ReplacedVersions};
 use crate::log::shipper::{CANNOT_WRITE, Group, GroupSource, Shipper, StopOnPanic};
 use crate::positions::Positions;
 use crate::serializable::Tracker;
@@ -88,7 +88,7 @@ pub(crate) struct Sequencer {
     unshipped_bytes: CachePadded<AtomicU64>,
     /// Held while checking for room, so that no waiter misses [`Sequencer::shipped`].
     waiting: Mutex<()>,
-    /// The condition that is signalled when everything applied has been shipped.
+    /// The condition that is signalled when a large group has been shipped.
     shipped: Condvar,
     /// LSN of the newest applied commit that wrote to the catalog tree.
     catalog_version: AtomicU64,
@@ -123,7 +123,7 @@ pub(crate) struct Inner {
     freed: Vec<PageNo>,
     /// Leaves whose records the open batch logs without a new version in memory.
     unapplied: Vec<PageNo>,
-    replaced: Vec<ReplacedVersion>,
+    replaced: ReplacedVersions,
     last_commit_time_us: u64,
     /// End of the newest commit that must be durable before it is visible.
     last_synchronous: Lsn,
@@ -216,7 +216,7 @@ impl Sequencer {
             changes: Vec::new(),
             freed: Vec::new(),
             unapplied: Vec::new(),
-            replaced: Vec::new(),
+            replaced: ReplacedVersions::new(),
             last_commit_time_us: 0,
             last_synchronous: end,
             applying: false,
@@ -360,8 +360,11 @@ impl Sequencer {
         inner.gathered = 0;
         self.positions.set_shipped(end_lsn);
         self.unshipped_bytes.store(0, Ordering::Relaxed);
-        drop(self.waiting.lock());
-        self.shipped.notify_all();
+        // No commit waits for a smaller group.
+        if bytes as u64 >= commit::UNSHIPPED_LIMITS_BYTES.0 {
+            drop(self.waiting.lock());
+            self.shipped.notify_all();
+        }
         let bytes = alluvium_base::supervision::unsupervised(|| group_bytes(buffer, &mut inner.spare));
         let (versions_made, _) = self.cache.versions_made();
         Some(Group { start_lsn, end_lsn, bytes, cuts, versions_made })

@@ -12,8 +12,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_storage::{Lsn, TreeId};
 use foldhash::quality::FixedState;
+use smallvec::SmallVec;
 
 use super::Commit;
+use crate::writes::Writes;
 
 /// The number of hash slots for keys. It is a power of two, far above the usual number of keys in commits that are not
 /// yet durable.
@@ -22,6 +24,25 @@ const KEY_SLOTS: usize = 1 << 15;
 const TREE_SLOTS: usize = 1 << 8;
 /// The most keys of one tree that a commit notes one by one. More would fill the slots, and hold the sequencer for long.
 const MAX_LISTED_KEYS: usize = 1 << 10;
+
+/// Returns the numbers of a key's slots.
+#[inline]
+fn slots_of(tree: TreeId, key: &[u8]) -> [u16; 2] {
+    const { assert!(KEY_SLOTS <= 1 << u16::BITS) };
+    let hash = FixedState::default().hash_one((tree, key));
+    [hash, hash >> 32].map(|bits| (bits as usize % KEY_SLOTS) as u16)
+}
+
+/// The slots of the keys that a commit writes to one tree. They are computed outside the sequencer.
+pub(super) struct KeySlots(Option<SmallVec<[u16; 2], 4>>);
+
+impl KeySlots {
+    /// Lists the slots, unless the writes are on disk or too many.
+    pub(super) fn of(writes: &Writes) -> Self {
+        let listed = writes.in_memory().filter(|listed| listed.len() <= MAX_LISTED_KEYS);
+        Self(listed.map(|listed| listed.keys().map(|key| slots_of(writes.tree(), key)).collect()))
+    }
+}
 
 /// The last writes of keys. Only the sequencer's holder changes the slots, and it does so before the commit can be read.
 pub(super) struct RecentWrites {
@@ -41,12 +62,6 @@ impl RecentWrites {
     }
 
     #[inline]
-    fn key_slots(&self, tree: TreeId, key: &[u8]) -> [&AtomicU64; 2] {
-        let hash = FixedState::default().hash_one((tree, key));
-        [hash, hash >> 32].map(|bits| &self.keys[bits as usize % KEY_SLOTS])
-    }
-
-    #[inline]
     fn tree_slot(&self, tree: TreeId) -> &AtomicU64 {
         &self.trees[FixedState::default().hash_one(tree) as usize % TREE_SLOTS]
     }
@@ -54,10 +69,10 @@ impl RecentWrites {
     /// Notes a commit that ends at `lsn`. The caller holds the sequencer, so LSNs arrive in order and a plain store is enough.
     pub(super) fn note(&self, commit: &Commit, lsn: Lsn) {
         for written in &commit.trees {
-            match written.writes.in_memory().filter(|writes| writes.len() <= MAX_LISTED_KEYS) {
-                Some(writes) => {
-                    for slot in writes.keys().flat_map(|key| self.key_slots(written.tree, key)) {
-                        slot.store(lsn.0, Ordering::Release);
+            match &written.key_slots.0 {
+                Some(slots) => {
+                    for slot in slots.as_flattened() {
+                        self.keys[usize::from(*slot)].store(lsn.0, Ordering::Release);
                     }
                 }
                 None => self.tree_slot(written.tree).store(lsn.0, Ordering::Release),
@@ -77,7 +92,7 @@ impl RecentWrites {
     /// An LSN after which no commit has written a key. To bound a value that was read, call it after the read.
     #[inline]
     pub(super) fn last_write(&self, tree: TreeId, key: &[u8]) -> Lsn {
-        let [first, second] = self.key_slots(tree, key).map(|slot| slot.load(Ordering::Acquire));
+        let [first, second] = slots_of(tree, key).map(|slot| self.keys[usize::from(slot)].load(Ordering::Acquire));
         Lsn(first.min(second)).max(self.last_write_of_tree(tree))
     }
 

@@ -8,7 +8,7 @@ use alluvium_storage::batch::{Batch, CatalogKeys};
 use alluvium_storage::record::redo::redo;
 
 use super::{Inner, Sequencer};
-use crate::cache::reclamation;
+use crate::cache::{ReplacedVersions, reclamation};
 
 impl Sequencer {
     /// Applies a batch to the pages that are in memory, and notes of the others that they have changed. Readers see
@@ -20,7 +20,7 @@ impl Sequencer {
         // The order is checked before any page changes, because a page cannot return to its former version.
         let applied = self.positions.applied();
         assert!(applied <= batch.end_lsn, "a batch that ends at {} is replayed after {applied}", batch.end_lsn);
-        let mut replaced = Vec::new();
+        let mut replaced = ReplacedVersions::new();
         {
             let mut inner = self.inner.lock();
             let Inner { changes, replaced: made, .. } = &mut *inner;
