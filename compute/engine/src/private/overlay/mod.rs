@@ -26,7 +26,6 @@ pub(crate) mod reservations;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -189,9 +188,11 @@ impl Overlay {
         self.statements.clear();
         self.release(SavepointId(0));
         self.merge_layers();
-        let mut trees: BTreeSet<TreeId> = self.layers.iter().flat_map(Layer::trees).chain(self.runs.trees()).collect();
-        trees.remove(&NESTED_WRITERS);
-        trees.into_iter().filter_map(|tree| self.tree_within(ALL, tree)).collect()
+        let all = self.layers.iter().flat_map(Layer::trees).chain(self.runs.trees());
+        let mut trees: SmallVec<TreeId, 16> = all.filter(|tree| *tree != NESTED_WRITERS).collect();
+        trees.sort_unstable();
+        trees.dedup();
+        trees.iter().filter_map(|tree| self.tree_within(ALL, *tree)).collect()
     }
 
     /// Drops everything.

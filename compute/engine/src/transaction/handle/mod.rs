@@ -65,6 +65,8 @@ pub(crate) struct EngineTransaction {
     reads_history: AtomicBool,
     /// Whether the commit may become visible before it is durable.
     is_asynchronous: AtomicBool,
+    /// A copy of `State::finished`, which spares the drop of a finished transaction the lock.
+    has_finished: AtomicBool,
     owner: OwnerId,
     /// The snapshot registration of one open statement, or of the last statement. Other open statements have their own.
     snapshot: Snapshot,
@@ -115,6 +117,7 @@ impl EngineTransaction {
             commit_lsn: OnceLock::new(),
             reads_history: AtomicBool::new(false),
             is_asynchronous: AtomicBool::new(false),
+            has_finished: AtomicBool::new(false),
             owner,
             snapshot: engine.snapshots.register(lsn),
             dependencies: Dependencies::new(interrupt.clone()),
@@ -216,6 +219,7 @@ impl EngineTransaction {
             assert!(lsn <= applied, "locks are released for the commit at {lsn}, but the pages end at {applied}");
         }
         state.finished = true;
+        self.has_finished.store(true, Ordering::Relaxed);
         if let Some(participant) = &self.serializable {
             participant.leave();
         }
@@ -235,7 +239,6 @@ impl EngineTransaction {
 
     fn abort(&self, state: &mut State) {
         if state.finished {
-            // Every transaction comes here when it is dropped, also after its commit.
             return;
         }
         self.depend_on_cause_of_failure();
@@ -954,7 +957,8 @@ impl Transaction for EngineTransaction {
 
 impl Drop for EngineTransaction {
     fn drop(&mut self) {
-        let mut state = self.shared.state.lock();
-        self.abort(&mut state);
+        if !*self.has_finished.get_mut() {
+            self.rollback();
+        }
     }
 }
