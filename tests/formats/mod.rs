@@ -4,6 +4,7 @@
 
 mod cluster;
 mod refused;
+mod text;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -39,6 +40,14 @@ impl Server for Program {
     }
 }
 
+fn unpack(archive: &Path) -> TempDir {
+    let unpacked = tempfile::tempdir().expect("a temporary directory");
+    let mut tar = Command::new("tar");
+    tar.args(["--no-same-owner", "--touch", "-xJf"]).arg(archive).arg("-C").arg(unpacked.path());
+    succeeded("tar", tar.output().expect("tar starts"));
+    unpacked
+}
+
 /// The folder of a version, and a fresh copy of its archive's contents.
 struct Stored {
     folder: PathBuf,
@@ -48,10 +57,7 @@ struct Stored {
 impl Stored {
     fn of(version: &str) -> Stored {
         let folder = repository().join("tests/formats").join(version);
-        let unpacked = tempfile::tempdir().expect("a temporary directory");
-        let mut tar = Command::new("tar");
-        tar.args(["--no-same-owner", "--touch", "-xJf"]).arg(folder.join("data.tar.xz")).arg("-C").arg(unpacked.path());
-        succeeded("tar", tar.output().expect("tar starts"));
+        let unpacked = unpack(&folder.join("data.tar.xz"));
         Stored { folder, unpacked }
     }
 

@@ -7,6 +7,8 @@ use crate::server::Server;
 
 /// The label by which `--skip` accepts a target that compares text in another way.
 pub(crate) const LABEL: &str = "locale";
+/// The advice for a database with the first text version.
+pub(crate) const CONVERT: &str = "convert it with ALTER DATABASE … TEXT_VERSION 2";
 /// The locale of the C library that sorts by bytes, and knows the letters of Unicode.
 const UNICODE: &str = "C.UTF-8";
 
@@ -37,6 +39,13 @@ fn sorts_by_bytes(name: &str) -> bool {
     matches!(normal(name).as_str(), "c" | "c.utf8")
 }
 
+/// Returns whether a database is one of Alluvium that still treats text as version 0.5.0 did.
+pub(crate) fn has_first_text_version(server: &mut Server) -> Result<bool> {
+    let has_function = "SELECT 1 WHERE pg_catalog.to_regproc('pg_catalog.alluvium_text_version') IS NOT NULL";
+    Ok(server.is_alluvium
+        && (!server.exists(has_function)? || server.exists("SELECT 1 WHERE pg_catalog.alluvium_text_version() = 1")?))
+}
+
 impl Locale {
     /// Reads the locale that a database reports.
     pub fn read(server: &mut Server) -> Result<Self> {
@@ -53,16 +62,20 @@ impl Locale {
     /// difference that remains. This is the only place that knows how Alluvium's locales differ from their names.
     pub fn for_target(source: &mut Server) -> Result<(Self, Option<String>)> {
         let mut locale = Self::read(source)?;
-        if !source.is_alluvium {
+        if !has_first_text_version(source)? {
             return Ok((locale, None));
         }
-        // Alluvium knows the letters of Unicode even under the locale C.
+        // That version knows the letters of Unicode even under the locale C, and a server of 0.5.0 does not report it.
         if normal(&locale.ctype) == "c" {
             UNICODE.clone_into(&mut locale.ctype);
         }
-        // Alluvium sorts by ICU under such a name, but maps case as the C library does. No provider of PostgreSQL does both.
-        let difference = (locale.provider == Provider::Libc && !sorts_by_bytes(&locale.collate))
-            .then(|| format!("{} sorts spaces and punctuation in another order in PostgreSQL", locale.collate));
+        let is_linguistic = match locale.provider {
+            Provider::Libc => !sorts_by_bytes(&locale.collate),
+            Provider::Builtin(_) => false,
+            Provider::Icu { .. } => true,
+        };
+        let difference = is_linguistic
+            .then(|| format!("the source sorts text or jsonb in another order than PostgreSQL; {CONVERT}"));
         Ok((locale, difference))
     }
 

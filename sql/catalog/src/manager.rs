@@ -492,8 +492,7 @@ impl Catalog {
         let owner = BOOTSTRAP_ROLE_OID;
         for (database, name) in [(POSTGRES_DATABASE_OID, "postgres"), (TEMPLATE_DATABASE_OID, "template1")] {
             let template = database == TEMPLATE_DATABASE_OID;
-            let locale = if template { super::Locale::of_template() } else { super::Locale::default() };
-            put(0, Object::Database(Database { template, locale, ..Database::new(database, name, owner) }))?;
+            put(0, Object::Database(Database { template, ..Database::new(database, name, owner) }))?;
             put(database, Object::Schema(Schema::public()))?;
         }
         Ok(())

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use alluvium_base::error::Result;
 use alluvium_base::qualifiers::NameKind;
 use alluvium_catalog::{Catalog, Oid, RelationVersion, Table};
+use alluvium_types::collation::TextVersion;
 use alluvium_types::text::ObjectName;
 use alluvium_types::{BaseType, DataType};
 use parking_lot::Mutex;
@@ -57,6 +58,8 @@ pub struct PlanDependencies {
     routines: u64,
     /// The catalog in which the plan was made, if the plan has values of named row types. Other plans do not keep it alive.
     row_types: Option<Arc<Catalog>>,
+    /// The text version of the database. It decides collators and the values of folded constants.
+    text_version: TextVersion,
     /// The last catalog in which the dependencies were found to be unchanged.
     equal_catalog: Mutex<Weak<Catalog>>,
     /// The address of `equal_catalog`, which is read without the mutex. The weak reference prevents another catalog
@@ -109,7 +112,8 @@ impl PlanDependencies {
         let equal_catalog = Mutex::new(Arc::downgrade(catalog));
         let equal_address = AtomicUsize::new(Arc::as_ptr(catalog).addr());
         let row_types = has_named_rows(&planned.plan).then(|| Arc::clone(catalog));
-        Self { environment, relations, reads, types, routines, row_types, equal_catalog, equal_address }
+        let text_version = catalog.text_version();
+        Self { environment, relations, reads, types, routines, text_version, row_types, equal_catalog, equal_address }
     }
 
     /// Returns the catalog that has the row types of the plan. This is `present`, unless that has changed since the plan was last
@@ -139,6 +143,7 @@ impl PlanDependencies {
         let same = !self.reads.catalog
             && !catalog.is_past()
             && self.types.is_none_or(|version| version == catalog.types_version())
+            && self.text_version == catalog.text_version()
             && self.routines == catalog.routines_version(&self.reads.functions)
             && self.relations.iter().all(|used| UsedRelation::observe(used.oid, catalog, path) == *used)
             && self

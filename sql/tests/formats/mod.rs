@@ -29,6 +29,8 @@ const VERIFIER: &str = "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$WG5d8oPm3Otc
 const NEWEST: &str = "database";
 /// The rows of the same script in version 0.4.0. They have other transaction IDs, because DDL took none.
 const RELEASED: &str = "database-0.4.0";
+/// The rows of version 0.5.0, whose databases have the first text version.
+const FIRST_TEXT_VERSION: &str = "database-0.5.0";
 
 /// Every type, as primary key, indexed both ways, NULL and not; every kind of object.
 fn script() -> Vec<String> {
@@ -141,7 +143,9 @@ fn a_database_of_every_type_and_object() {
     let mut session = connect(&open(&store));
     script().iter().for_each(|statement| drop(query(&mut session, statement)));
     read(NEWEST, &golden(&with_fixed_secrets(Dump::of(&*store))), &mut session);
-    read(RELEASED, &Dump::parse(&stored(RELEASED)), &mut session);
+    for name in [RELEASED, FIRST_TEXT_VERSION] {
+        read(name, &Dump::parse(&stored(name)), &mut session);
+    }
 }
 
 /// A new server on golden rows finds what `session`, which made such rows just now, finds.
@@ -210,7 +214,7 @@ fn catalog_rows_that_are_cut_or_newer_are_refused() {
 
 #[test]
 fn an_older_catalog_is_refused_untouched() {
-    let mut older = Dump::parse(&stored(NEWEST));
+    let mut older = Dump::parse(&stored(FIRST_TEXT_VERSION));
     let catalog_tree = older.catalog_tree();
     older.rows.iter_mut().filter(|row| row.tree == catalog_tree).for_each(|row| row.value[0] -= 1);
     let store = older.restore();

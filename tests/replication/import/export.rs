@@ -65,7 +65,7 @@ fn an_aborted_export_leaves_nothing() {
     let before = export.source_definitions();
     run(
         export.source,
-        "CREATE DATABASE words; CREATE DATABASE english TEMPLATE template0 LOCALE 'en_US.UTF-8';
+        "CREATE DATABASE words;
          \\connect words
          CREATE TABLE people (name text PRIMARY KEY); INSERT INTO people VALUES ('Émile');
          CREATE TEXT SEARCH DICTIONARY short (TEMPLATE = simple, STOPWORD_LIST = 'a')",
@@ -76,17 +76,13 @@ fn an_aborted_export_leaves_nothing() {
         let output = export.command(arguments).env("ALLUVIUM_EXPORT_FROM", from(database)).output().expect("it starts");
         (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
     };
-    for (database, finding) in
-        [("english", "unsupported: locale"), ("words", "unsupported: TEXT SEARCH DICTIONARY public.short")]
-    {
-        let (has_passed, text) = output(database, &["--check"]);
-        assert!(!has_passed && text.contains(finding), "{text}");
-    }
+    let (has_passed, text) = output("words", &["--check"]);
+    assert!(!has_passed && text.contains("unsupported: TEXT SEARCH DICTIONARY public.short"), "{text}");
     let (has_begun, text) = output("words", &["--skip-unsupported"]);
     assert!(has_begun, "{text}");
     assert_eq!(export.at_target("SELECT count(*) FROM people WHERE name ILIKE 'émile'"), "1");
     assert!(output("words", &["abort"]).0);
-    run(export.source, "DROP DATABASE words; DROP DATABASE english");
+    run(export.source, "DROP DATABASE words");
 
     export.fails(&[&START[..], &["--source-route", "port=1"]].concat(), &["could not connect"]);
     let elsewhere = format!("postgres://postgres@{}/template1", export.target);

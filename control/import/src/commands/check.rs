@@ -238,6 +238,9 @@ impl<'a> Check<'a> {
         if target.exists(objects)? {
             self.add(Level::Error, "target", "the database is not empty; name a new one");
         }
+        if locale::has_first_text_version(&mut target)? {
+            self.add(Level::Error, "target", &format!("the database has the text version 1; {}", locale::CONVERT));
+        }
         let present = Locale::read(&mut target)?;
         if !present.answers_like(&wanted) {
             self.other_locale(&format!("the target's database has {present}; a new one would get {wanted}"));

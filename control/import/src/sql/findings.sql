@@ -60,12 +60,16 @@ UNION ALL SELECT 'warning', 'DOMAIN ' || contypid::regtype,
         'has a NOT VALID constraint; during reverse replication, an update that keeps a value that breaks it is refused'
     FROM pg_constraint WHERE contypid <> 0 AND NOT convalidated
 UNION ALL SELECT 'warning', 'locale', format(
-        '%s of the C library becomes the locale of ICU, which sorts spaces and punctuation before letters instead of ignoring them', datcollate)
+        '%s of the C library is imitated with ICU, which sorts some symbols and scripts in another order', datcollate)
     FROM pg_database d WHERE datname = current_database() AND coalesce(to_jsonb(d) ->> 'datlocprovider', 'c') = 'c'
         AND datcollate !~* '^(C|POSIX)(\.|$)'
+UNION ALL SELECT 'warning', 'EXTENSION citext', 'ignores the case of all letters, whereas the locale C knows only those of ASCII'
+    FROM pg_database d, pg_extension WHERE datname = current_database() AND extname = 'citext'
+        AND coalesce(to_jsonb(d) ->> 'datlocprovider', 'c') = 'c' AND datctype IN ('C', 'POSIX')
 UNION ALL SELECT 'warning', name, format(
-        'stores text search vectors in %I; a few words have other stems in Alluvium, so compute them anew after the cutover', attname)
+        'stores text search vectors in %I; a few words have other stems in PostgreSQL 18 than at the source, so compute them anew after the cutover', attname)
     FROM imported JOIN pg_attribute ON attrelid = oid WHERE atttypid = 'tsvector'::regtype AND NOT attisdropped AND attinhcount = 0
+        AND ts_lexize('pg_catalog.english_stem', 'added') = '{ad}'
 UNION ALL SELECT 'warning', label, 'relies on the order of ctid, which in Alluvium is not the order in which rows were written'
     FROM (SELECT 'FUNCTION ' || oid::regprocedure, prosrc FROM pg_proc WHERE oid >= 16384 AND prosrc ~* 'ctid'
         UNION ALL SELECT 'VIEW ' || oid::regclass, pg_get_viewdef(oid) FROM pg_class WHERE relkind IN ('v', 'm')

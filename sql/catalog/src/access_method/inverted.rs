@@ -6,7 +6,7 @@
 use alluvium_base::error::Result;
 use alluvium_base::store::{KeyBatch, KeyRange, Statement};
 use alluvium_types::functions::Intrinsic;
-use alluvium_types::functions::extensions::trigram::greatest_similarity;
+use alluvium_types::functions::extensions::trigram::{Measure, ascii_words, greatest_similarity};
 use alluvium_types::{BaseType, Category, DataType, Datum};
 use bytes::Bytes;
 
@@ -26,6 +26,12 @@ const EMPTY_TERM: &[u8] = &[];
 #[derive(Debug)]
 pub(super) struct Inverted;
 
+/// Returns the text whose trigrams decide the similarity of a value, if that differs from the value.
+fn for_similarity(key: &KeyColumn, value: &Datum) -> Option<Datum> {
+    let is_reduced = key.has_ascii_trigrams && class(key) == TermClass::Trigrams;
+    value.as_str().filter(|text| is_reduced && !text.is_ascii()).map(|text| Datum::text(ascii_words(text)))
+}
+
 impl AccessMethod for Inverted {
     fn put_entries(
         &self,
@@ -37,6 +43,12 @@ impl AccessMethod for Inverted {
         let start = out.len();
         for (at, (key, value)) in keys.iter().zip(values).enumerate() {
             let mut terms = class(key).terms(value, key.data_type)?;
+            // Patterns are searched by the trigrams of Unicode in every locale, so these stay.
+            if let Some(reduced) = for_similarity(key, value) {
+                terms.extend(TermClass::Trigrams.terms(&reduced, key.data_type)?);
+                terms.sort_unstable();
+                terms.dedup();
+            }
             if terms.is_empty() && !value.is_null() && key.lists_empty_values && class(key).searches_empty_values() {
                 terms.push(EMPTY_TERM.to_vec());
             }
@@ -137,7 +149,8 @@ impl AccessMethod for Inverted {
             TermClass::Scalar => return scalar_neighbours::search(index, distance),
             _ => {}
         }
-        let wanted = TermClass::Trigrams.terms(&distance.value, distance.value_type)?;
+        let reduced = for_similarity(&index.keys[distance.column], &distance.value);
+        let wanted = TermClass::Trigrams.terms(reduced.as_ref().unwrap_or(&distance.value), distance.value_type)?;
         let trigrams = wanted.len();
         let search = TermSearch::Any(wanted.into_iter().map(TermSearch::Term).collect());
         let Some(keys) = open_all(index, &[(distance.column, search)])? else { return Ok(None) };
@@ -155,7 +168,8 @@ fn term_search(index: IndexReader<'_>, condition: &IndexCondition<Datum>) -> Res
         Intrinsic::RegexMatch if key.data_type.base == BaseType::Citext => Intrinsic::RegexIMatch,
         operator => operator,
     };
-    class(key).search(operator, &condition.value, condition.value_type, index.eval)
+    let reduced = Measure::of_operator(operator).and_then(|_| for_similarity(key, &condition.value));
+    class(key).search(operator, reduced.as_ref().unwrap_or(&condition.value), condition.value_type, index.eval)
 }
 
 /// Returns the key prefix that all index entries of a term share.

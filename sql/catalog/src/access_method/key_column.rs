@@ -24,6 +24,8 @@ pub struct KeyColumn {
     pub class: Option<&'static OperatorClass>,
     /// See [`Index::lists_empty_values`].
     pub lists_empty_values: bool,
+    /// See [`Index::has_ascii_trigrams`].
+    pub has_ascii_trigrams: bool,
 }
 
 impl KeyColumn {
@@ -85,6 +87,7 @@ impl Table {
             collator: index.collator(at).cloned(),
             class: OperatorClass::of_column(index, self, at),
             lists_empty_values: index.lists_empty_values,
+            has_ascii_trigrams: index.has_ascii_trigrams,
         });
         columns.collect()
     }
@@ -114,6 +117,7 @@ impl Table {
             collator: None,
             class: None,
             lists_empty_values: false,
+            has_ascii_trigrams: false,
         })
     }
 }

@@ -6,7 +6,7 @@ mod built_in;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::QualifiedName;
-use alluvium_types::collation::{Collator, VERSION, builtin, case, locale};
+use alluvium_types::collation::{Collator, TextSemantics, TextVersion, VERSION, builtin, case, locale};
 use alluvium_types::functions::strings::collation::is_collatable;
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{BaseType, DataType};
@@ -20,6 +20,9 @@ pub const DEFAULT: Oid = 100;
 
 /// The OID of the collation "C".
 pub const C: Oid = 950;
+
+/// The locale of the C library that has the letters of Unicode and no language.
+const UNICODE_CTYPE: &str = "C.UTF-8";
 
 /// `pg_collation.collprovider`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,9 +92,13 @@ impl Rules {
         Ok(Self { collator: None, case: Some(builtin::locale(locale)?) })
     }
 
-    fn of_libc(collate: &str, ctype: &str) -> Result<Self> {
-        let collator = (!locale::is_bytewise(collate)).then(|| Collator::new(collate, true)).transpose()?;
-        Ok(Self { collator, case: Some(case::rules_of(ctype)).filter(|rules| case::is_turkic(rules)) })
+    fn of_libc(collate: &str, ctype: &str, version: TextVersion) -> Result<Self> {
+        let collator = match version {
+            _ if locale::is_bytewise(collate) => None,
+            TextVersion::First => Some(Collator::new(collate, true)?),
+            TextVersion::Second => Some(Collator::of_libc(collate)?),
+        };
+        Ok(Self { collator, case: case_of_libc(ctype) })
     }
 
     /// The collator, if texts with different bytes can be equal under it.
@@ -100,22 +107,28 @@ impl Rules {
     }
 }
 
+/// Returns the case mapping rules of a locale of the C library, as in [`Rules::case`].
+fn case_of_libc(ctype: &str) -> Option<&'static str> {
+    match locale::is_ascii(ctype) {
+        true => Some(case::ASCII),
+        false => Some(case::rules_of(ctype)).filter(|rules| case::is_turkic(rules)),
+    }
+}
+
 impl Collation {
     /// Returns the behaviour of a collation other than the default collation. Fails with 22023 or 0A000 if the locale
     /// has no collator.
-    pub fn rules(&self) -> Result<Rules> {
+    pub fn rules(&self, version: TextVersion) -> Result<Rules> {
         if self.provider == Provider::Icu {
             return Rules::of_icu(&self.locale, self.deterministic);
         }
         if self.provider == Provider::Builtin {
             return Rules::of_builtin(&self.locale);
         }
-        let rules = Rules::of_libc(&self.locale, &self.ctype)?;
-        Ok(if matches!(self.ctype.as_str(), "C" | "POSIX") {
-            Rules { case: Some(case::ASCII), ..rules }
-        } else {
-            rules
-        })
+        // The first version recognizes these names only in capitals.
+        let is_unicode =
+            version == TextVersion::First && locale::is_ascii(&self.ctype) && !matches!(&*self.ctype, "C" | "POSIX");
+        Rules::of_libc(&self.locale, if is_unicode { UNICODE_CTYPE } else { &self.ctype }, version)
     }
 
     /// Returns the current version of the collation, or `None` if it has no versions.
@@ -153,8 +166,31 @@ impl Locale {
         match &self.provided {
             Some(ProvidedLocale::Icu(name)) => Rules::of_icu(name, true),
             Some(ProvidedLocale::Builtin(name)) => Rules::of_builtin(name),
-            None => Rules::of_libc(&self.collate, &self.ctype),
+            None => Rules::of_libc(&self.collate, self.effective_ctype(), self.text_version),
         }
+    }
+
+    /// `pg_database.datctype`. In the first text version, the locale `C` has the letters of Unicode.
+    pub fn effective_ctype(&self) -> &str {
+        let is_unicode = self.text_version == TextVersion::First && locale::is_ascii(&self.ctype);
+        if is_unicode { UNICODE_CTYPE } else { &self.ctype }
+    }
+
+    /// Returns the locale in the current text version. It keeps its letters.
+    pub fn converted(&self) -> Self {
+        Self { ctype: self.effective_ctype().to_owned(), text_version: TextVersion::CURRENT, ..self.clone() }
+    }
+
+    /// Returns the behaviour of the functions that take no collation.
+    pub fn text_semantics(&self) -> TextSemantics {
+        let ctype = self.effective_ctype();
+        let case = match &self.provided {
+            Some(ProvidedLocale::Icu(name)) => Some(case::rules_of(name)),
+            Some(ProvidedLocale::Builtin(name)) => Some(name.as_str()),
+            None if ctype == UNICODE_CTYPE => None,
+            None => case_of_libc(ctype),
+        };
+        TextSemantics::new(self.text_version, locale::is_ascii(ctype), case)
     }
 
     /// Returns the version of the locale, or `None` if it has no versions.
@@ -268,8 +304,27 @@ impl Catalog {
     pub fn collation_rules(&self, oid: Oid) -> Result<Rules> {
         match oid {
             DEFAULT => self.database(self.database_oid()).map_or(Ok(Rules::default()), |own| own.locale.rules()),
-            _ => self.collation(oid).ok_or_else(|| undefined(&oid.to_string()))?.rules(),
+            _ => self.collation(oid).ok_or_else(|| undefined(&oid.to_string()))?.rules(self.text_version()),
         }
+    }
+
+    /// Returns the text version of this database.
+    pub fn text_version(&self) -> TextVersion {
+        self.database(self.database_oid()).map_or(TextVersion::CURRENT, |own| own.locale.text_version)
+    }
+
+    /// Returns the behaviour of the functions that take no collation in this database.
+    pub fn text_semantics(&self) -> TextSemantics {
+        self.database(self.database_oid()).map_or(TextSemantics::DEFAULT, |own| own.locale.text_semantics())
+    }
+
+    /// Returns the collator that orders the values of a type under a collation, or `None` if they are ordered by their bytes. The
+    /// strings in `jsonb` follow the default collation, although that type has no collation.
+    pub fn collator_of(&self, data_type: DataType, collation: Option<Oid>) -> Result<Option<Collator>> {
+        if data_type.base == BaseType::Jsonb && self.text_version() > TextVersion::First {
+            return self.collation_rules(DEFAULT)?.collator.map(|collator| collator.of_documents()).transpose();
+        }
+        collation.map_or(Ok(None), |oid| Ok(self.collation_rules(oid)?.collator))
     }
 
     /// `pg_type.typcollation`; `None` for a type without one.

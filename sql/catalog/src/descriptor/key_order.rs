@@ -32,10 +32,9 @@ impl Table {
 impl Catalog {
     /// Returns whether a table's rows are stored by a primary key whose order is not that of its bytes.
     pub fn needs_order_index(&self, table: &Table) -> bool {
-        let columns = table.primary_key.iter().flat_map(|key| &key.columns);
-        let mut collations = columns.filter_map(|at| self.column_collation(&table.columns[*at]));
-        !table.is_partitioned()
-            && collations.any(|oid| self.collation_rules(oid).is_ok_and(|rules| rules.collator.is_some()))
+        let columns = table.primary_key.iter().flat_map(|key| &key.columns).map(|at| &table.columns[*at]);
+        let mut collators = columns.map(|column| self.collator_of(column.data_type, self.column_collation(column)));
+        !table.is_partitioned() && collators.any(|found| matches!(found, Ok(Some(_))))
     }
 }
 

@@ -427,6 +427,9 @@ pub struct Index {
     /// Whether an array or a `tsquery` without terms has an entry, under the empty term. The indexes of version 0.4.0 have none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lists_empty_values: bool,
+    /// Whether a text also has entries for the trigrams that the locale `C` finds in it. Searches by similarity use those.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_ascii_trigrams: bool,
     /// The index's expressions and predicate, bound on first use.
     #[serde(skip)]
     pub program: super::Derived,
@@ -836,7 +839,7 @@ impl Database {
             owner,
             allow_connections: true,
             template: false,
-            locale: Locale::default(),
+            locale: Locale::current(),
             shares_oids: false,
             captures_all: false,
             has_login_triggers: false,

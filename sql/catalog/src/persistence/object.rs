@@ -8,6 +8,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::{PageNo, TreeId};
 use alluvium_types::DataType;
 use alluvium_types::codec::Shape;
+use alluvium_types::collation::TextVersion;
 use alluvium_types::text_search::objects::TextSearchObject;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,10 @@ const FORMAT_VERSION: u8 = 10;
 /// The format version of the row of a table whose indexes version 0.4.0 would maintain wrongly. That version refuses the row. The
 /// layout is that of [`FORMAT_VERSION`].
 const NEWER_INDEXES_VERSION: u8 = 11;
+
+/// The format version of the row of a database with the second text version, whose indexes version 0.5.0 would maintain wrongly.
+/// That version refuses the row. The layout is that of [`FORMAT_VERSION`].
+const NEWER_TEXT_VERSION: u8 = 12;
 
 /// The maximum length of the body of a catalog row. A longer body is refused both when written and when read.
 const MAX_BODY_BYTES: usize = 64 << 20;
@@ -241,6 +246,7 @@ impl Object {
     fn format_version(&self) -> u8 {
         match self {
             Object::Table(table) if table.indexes.iter().any(|index| index.lists_empty_values) => NEWER_INDEXES_VERSION,
+            Object::Database(database) if database.locale.text_version > TextVersion::First => NEWER_TEXT_VERSION,
             _ => FORMAT_VERSION,
         }
     }
@@ -314,9 +320,9 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
         let message = format!("the catalog has format {version}: dump it with the release that wrote it, and restore");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    if version != FORMAT_VERSION && version != NEWER_INDEXES_VERSION {
+    if !(FORMAT_VERSION..=NEWER_TEXT_VERSION).contains(&version) {
         return Err(corrupt(format!(
-            "format version {version} of {key:?}, this program reads up to {NEWER_INDEXES_VERSION}"
+            "format version {version} of {key:?}, this program reads up to {NEWER_TEXT_VERSION}"
         )));
     }
     let length = u32::from_be_bytes([a, b, c, d]) as usize;

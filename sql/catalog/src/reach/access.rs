@@ -87,7 +87,7 @@ pub trait SessionAccess: SnapshotAccess + SystemInformation {
     fn require_unrestricted(&self, action: &str) -> Result<()>;
     /// Returns the OID of the extension whose script is running, if any.
     fn scripted_extension(&self) -> Option<Oid>;
-    /// Waits a few seconds for the sessions of another database to end, terminating them if `force`. Returns how many remain.
+    /// Waits a few seconds for the other sessions of a database to end, terminating them if `force`. Returns how many remain.
     fn vacate_database(&self, database: Oid, force: bool) -> Result<usize>;
     /// Passes a request to the service that has registered its type. Returns `None` if no service has done so.
     /// [`ReachesSession::ask_service`](super::ReachesSession::ask_service) is the typed form of this method.

@@ -1,8 +1,10 @@
 //! Properties of tables, columns and databases that the catalogs show and dumps carry. Only `n_distinct` and REPLICA IDENTITY have an effect.
 
+use alluvium_types::collation::TextVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::Oid;
+use crate::descriptor::is_default;
 
 /// The ALTER COLUMN options that do not affect the column's values, such as the statistics target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,22 +74,26 @@ impl ReplicaIdentity {
 #[allow(missing_docs)]
 pub struct Locale {
     pub collate: String,
+    /// The name as it was given. See [`Locale::effective_ctype`].
     pub ctype: String,
     /// The provider and its locale, unless the provider is `libc`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provided: Option<crate::collation::ProvidedLocale>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub text_version: TextVersion,
 }
 
 impl Locale {
-    /// The locale of `template1`. Some programs refuse any name but `C`. It behaves as the default does, because the case of letters
-    /// never comes from the C library: PostgreSQL 17 reports the same names for its built-in locale `C.UTF-8` after `initdb --locale=C`.
-    pub(crate) fn of_template() -> Self {
-        Self { collate: "C".to_owned(), ctype: "C".to_owned(), provided: None }
+    /// The locale of a new database that names none.
+    pub fn current() -> Self {
+        Self { text_version: TextVersion::CURRENT, ..Self::default() }
     }
 }
 
+/// The locale of a catalog row that names none.
 impl Default for Locale {
     fn default() -> Self {
-        Self { collate: "C.UTF-8".to_owned(), ctype: "C.UTF-8".to_owned(), provided: None }
+        let name = || "C.UTF-8".to_owned();
+        Self { collate: name(), ctype: name(), provided: None, text_version: TextVersion::First }
     }
 }

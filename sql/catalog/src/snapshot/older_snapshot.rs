@@ -478,8 +478,10 @@ fn compares_alike(now: &Table, then: &Table) -> bool {
 /// Returns a table descriptor that has the current columns, but reads the trees that the table had at the snapshot.
 fn over_old_trees(now: &Arc<Table>, then: &Table) -> Table {
     let old_index = |index: &Arc<Index>| {
-        // A rebuild after an upgrade of the collators makes other keys.
-        let old = then.index(index.oid).filter(|old| old.valid && old.collator_version == index.collator_version)?;
+        // A rebuild after an upgrade of the collators or of the text version makes other keys.
+        let has_same_keys =
+            |old: &Index| old.collator_version == index.collator_version && old.collators == index.collators;
+        let old = then.index(index.oid).filter(|old| old.valid && has_same_keys(old))?;
         Some(Arc::new(Index {
             tree: old.tree,
             method: old.method,

@@ -64,7 +64,7 @@ fn pg_database(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
             datcollversion: database.locale.version(),
             datistemplate: database.template, datallowconn: database.allow_connections,
             datconnlimit: database.connection_limit, datfrozenxid: 2u32, datminmxid: 1u32,
-            dattablespace: DEFAULT_TABLESPACE, datcollate: &database.locale.collate, datctype: &database.locale.ctype,
+            dattablespace: DEFAULT_TABLESPACE, datcollate: &database.locale.collate, datctype: database.locale.effective_ctype(),
             dathasloginevt: database.has_login_triggers);
     }
     Ok(())

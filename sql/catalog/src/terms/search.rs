@@ -286,7 +286,10 @@ impl TermClass {
                 if operator == I::HasAnyKey { TermSearch::any(terms) } else { TermSearch::all(terms) }
             }
             (Self::Trigrams, I::Like | I::ILike, pattern) => TermSearch::all(
-                trigram::of_pattern(pattern.as_str().unwrap_or_default()).iter().map(of_trigram).collect(),
+                trigram::of_pattern(pattern.as_str().unwrap_or_default(), operator == I::ILike)
+                    .iter()
+                    .map(of_trigram)
+                    .collect(),
             ),
             (Self::Trigrams, I::RegexMatch | I::RegexIMatch, pattern) => {
                 let required = required_trigrams(pattern.as_str().unwrap_or_default(), operator == I::RegexIMatch)?;

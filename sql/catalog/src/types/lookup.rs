@@ -37,6 +37,10 @@ impl TypeLookup for Catalog {
         self.database(self.database_oid()).map(|database| database.name.as_str())
     }
 
+    fn text_semantics(&self) -> alluvium_types::collation::TextSemantics {
+        Catalog::text_semantics(self)
+    }
+
     fn extension_qualifier(&self, name: &str, search_path: &[String]) -> Option<&str> {
         Catalog::extension_qualifier(self, name, search_path)
     }

@@ -9,7 +9,7 @@ use alluvium_catalog::{Database, Locale, Schema, class};
 use alluvium_syntax::ast::{
     AlterDatabase, CreateDatabase, DatabaseAction, DatabaseOption, DropDatabase, Literal, ObjectAction,
 };
-use alluvium_types::collation::{builtin, locale};
+use alluvium_types::collation::{TextVersion, builtin, locale};
 
 use crate::drop::missing;
 use crate::security::role::{connection_limit, note_option};
@@ -138,9 +138,6 @@ fn locale(work: &DdlTransaction<'_>, option: &str, name: String) -> Result<Strin
         work.warning_of(SqlState::FEATURE_NOT_SUPPORTED, format!("{option} \"{name}\" {difference}"))
     };
     match name.to_lowercase().replace('-', "").as_str() {
-        "c" | "posix" if option != "LC_COLLATE" => {
-            warn("orders by bytes, but case and character classes follow Unicode")
-        }
         "c" | "posix" | "c.utf8" => {}
         _ if locale::is_libc_name(&name) => {}
         // Another encoding, as in `English_United States.1252` from Windows.
@@ -183,7 +180,7 @@ fn template(work: &mut DdlTransaction<'_>, options: &[DatabaseOption]) -> Result
 }
 
 /// 55006 unless the sessions in a database end within a few seconds. `force` terminates them.
-fn require_unused(work: &DdlTransaction<'_>, database: &Database, force: bool) -> Result<()> {
+pub(super) fn require_unused(work: &DdlTransaction<'_>, database: &Database, force: bool) -> Result<()> {
     let sessions = match work.context.eval.session()?.vacate_database(database.oid, force)? {
         0 => return Ok(()),
         1 => "is 1 other session".to_owned(),
@@ -204,12 +201,12 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDatabase) 
     let mut database = Database::new(work.allocate_unique_oid()?, name, work.context.role);
     let template = template(work, &statement.options)?;
     if let Some(template) = &template {
-        database.locale = template.locale.clone();
+        database.locale = template.locale.converted();
     }
     options(work, &statement.options, &mut database)?;
     work.require_new_owner(database.owner, 0)?;
     if let Some(template) = &template {
-        require_template_locale(work, template, &database.locale)?;
+        follow_template(work, template, &mut database.locale)?;
     }
     match template {
         Some(template) => {
@@ -221,13 +218,20 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDatabase) 
     work.put(Object::Database(database))
 }
 
-/// Fails with 22023 if the new database would compare text differently from the template, whose tables and types depend
-/// on its locale.
-fn require_template_locale(work: &DdlTransaction<'_>, template: &Database, new: &Locale) -> Result<()> {
+/// Gives a new database the text version of a template with tables or types, because these depend on it. Fails with 22023 if
+/// the database would compare text differently from such a template.
+fn follow_template(work: &DdlTransaction<'_>, template: &Database, new: &mut Locale) -> Result<()> {
     let inside = work.context.manager.committed(template.oid)?;
-    if new.rules()? == template.locale.rules()?
-        || inside.tables().next().is_none() && inside.custom_types().next().is_none()
-    {
+    if inside.tables().next().is_none() && inside.custom_types().next().is_none() {
+        return Ok(());
+    }
+    let own = template.locale.converted();
+    if new.rules()? == own.rules()? && new.text_semantics() == own.text_semantics() {
+        new.text_version = template.locale.text_version;
+        if new.text_version != TextVersion::CURRENT {
+            let message = format!("the database has the text version {} of its template", new.text_version as u8);
+            work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+        }
         return Ok(());
     }
     let new = new.name();
@@ -293,6 +297,12 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDatabase) ->
         DatabaseAction::Setting(clause) => super::stored_settings::change(work, &mut database.settings, clause)?,
         DatabaseAction::RefreshCollationVersion => {
             work.notice(SqlState::SUCCESSFUL_COMPLETION, "version has not changed")
+        }
+        DatabaseAction::Options(given)
+            if let [option] = &given[..]
+                && option.name.name == "text_version" =>
+        {
+            return super::text_version::convert(work, database, option.value.as_ref());
         }
         DatabaseAction::Options(given) => {
             options(work, given, &mut database)?;

@@ -11,3 +11,4 @@ pub(crate) mod stored_extension;
 pub(crate) mod stored_settings;
 pub(crate) mod system;
 pub(crate) mod template;
+mod text_version;

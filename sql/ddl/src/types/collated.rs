@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::collation::Rules;
 use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Column, FIRST_USER_OID, Index, IndexColumn, IndexMethod, Oid, Table};
 use alluvium_planner::binder::{OutputCollation, collation_over_row};
@@ -107,11 +106,6 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// The behaviour of a collation, if there is one.
-    pub fn rules_of(&self, collation: Option<Oid>) -> Result<Rules> {
-        collation.map_or(Ok(Rules::default()), |oid| self.catalog.collation_rules(oid))
-    }
-
     /// Whether values of a column can be equal although their bytes differ, because of a collation.
     pub fn is_nondeterministic(&self, column: &Column) -> bool {
         self.has_nondeterministic(column.data_type, column.collation)
@@ -136,7 +130,7 @@ impl DdlTransaction<'_> {
             }
             let written = index.collations.iter().find(|(of, _)| *of == at).map(|(_, oid)| Some(*oid));
             let collation = written.map_or_else(|| self.own_key_collation(table, index, column), Ok)?;
-            let Some(collator) = self.rules_of(collation)?.collator else { continue };
+            let Some(collator) = self.catalog.collator_of(data_type, collation)? else { continue };
             let class = index.classes.iter().find(|(of, _)| *of == at).map(|(_, class)| class);
             let pattern = class.filter(|class| class.ends_with("_pattern_ops"));
             if let Some(class) = pattern.filter(|_| !collator.is_deterministic()) {
@@ -154,6 +148,7 @@ impl DdlTransaction<'_> {
         }
         index.collator_version = if collators.is_empty() { String::new() } else { VERSION.to_owned() };
         index.collators = collators;
+        index.has_ascii_trigrams = !index.is_by_value() && self.catalog.text_semantics().has_ascii_letters();
         Ok(())
     }
 

@@ -124,7 +124,7 @@ fn from_options(work: &DdlTransaction<'_>, options: &[Definition]) -> Result<Col
         deterministic,
         version: None,
     };
-    new.rules()?;
+    new.rules(alluvium_types::collation::TextVersion::CURRENT)?;
     Ok(Collation { version: value(version)?.or_else(|| new.actual_version().map(str::to_owned)), ..new })
 }
 

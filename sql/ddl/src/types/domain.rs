@@ -154,7 +154,7 @@ fn free_name(domain: &Domain, name: &str) -> String {
 }
 
 /// Binds a condition over VALUE. Fails if its collations conflict.
-fn bind_condition(work: &DdlTransaction<'_>, domain: &Domain, condition: &Definition) -> Result<Expr> {
+pub(crate) fn bind_condition(work: &DdlTransaction<'_>, domain: &Domain, condition: &Definition) -> Result<Expr> {
     let columns = domain_scope(domain.data_type);
     let columns = ScalarColumns { relation: "", columns: &columns };
     bind_scalar(&condition.expression(None)?, columns, &[], Some(DataType::BOOL), &work.plan_context())
@@ -252,7 +252,7 @@ pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDomain) -> R
 impl DdlTransaction<'_> {
     /// Validates the existing values in columns of a domain against a new constraint. The constraint is a condition
     /// over VALUE, or NOT NULL.
-    fn validate_domain(&mut self, domain: &CustomType, condition: Option<&Definition>) -> Result<()> {
+    pub(crate) fn validate_domain(&mut self, domain: &CustomType, condition: Option<&Definition>) -> Result<()> {
         let tables: Vec<Arc<Table>> = self.tables_containing(domain.oid).cloned().collect();
         // A writer that passed the statement could store a value that obeys the condition only at its time or in its session.
         let bound = condition.zip(domain.domain()).map(|(condition, own)| bind_condition(self, own, condition));

@@ -46,7 +46,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, name: QualifiedName, written
         return Err(SqlError::unsupported("SUBTYPE_OPCLASS or CANONICAL of a range type"));
     }
     let collation = collation.map_or(Ok(None), |name| checked_collation(work, name, subtype))?;
-    if work.rules_of(collation.or_else(|| work.catalog.type_collation(subtype)))?.collator.is_some() {
+    if work.catalog.collator_of(subtype, collation.or_else(|| work.catalog.type_collation(subtype)))?.is_some() {
         return Err(
             SqlError::unsupported("a range type that is not ordered by bytes").with_hint("Add COLLATION = \"C\".")
         );

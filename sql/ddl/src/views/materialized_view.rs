@@ -97,7 +97,7 @@ pub(crate) fn refresh(work: &mut DdlTransaction<'_>, statement: &Refresh) -> Res
 }
 
 /// Plans or runs the query of a view with the rights of its owner, and with the search path of maintenance operations.
-fn as_owner<'a, T>(
+pub(crate) fn as_owner<'a, T>(
     work: &mut DdlTransaction<'a>,
     owner: Oid,
     run: impl FnOnce(&mut DdlTransaction<'a>) -> Result<T>,

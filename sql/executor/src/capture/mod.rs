@@ -219,7 +219,7 @@ fn compile_filter(
     if !move_columns(&mut expr, &by.root.positions_in(table)) {
         return Err(SqlError::internal("a partition lacks a column of its parent"));
     }
-    Ok(Some((by.publication.actions, RowProgram::new(&[expr])?)))
+    Ok(Some((by.publication.actions, RowProgram::new(&[expr], eval)?)))
 }
 
 /// Remaps the column positions of an expression. Returns false if a column has no new position.

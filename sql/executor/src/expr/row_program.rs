@@ -19,9 +19,9 @@ pub(crate) struct RowProgram {
 }
 
 impl RowProgram {
-    /// Compiles expressions that hold no subquery.
-    pub(crate) fn new(exprs: &[Expr]) -> Result<Self> {
-        Self::in_session(exprs, Arc::new(EvalContext::detached()))
+    /// Compiles expressions that hold no subquery. Of `eval`, they keep only the behaviour of text.
+    pub(crate) fn new(exprs: &[Expr], eval: &EvalContext) -> Result<Self> {
+        Self::in_session(exprs, Arc::new(eval.without_catalog()?))
     }
 
     /// Compiles expressions without subqueries that depend on a session's settings, such as conversions of times to

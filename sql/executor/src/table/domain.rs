@@ -23,7 +23,7 @@ fn program(domain: &Domain, eval: &EvalContext) -> Result<std::sync::Arc<(RowPro
             bind_scalar(&check.expression.expression(None)?, columns, &[], Some(DataType::BOOL), &context)
         };
         let conditions = domain.checks.iter().map(bind).collect::<Result<Vec<_>>>()?;
-        Ok((RowProgram::new(&conditions)?, BuiltInCalls::of(&conditions)))
+        Ok((RowProgram::new(&conditions, eval)?, BuiltInCalls::of(&conditions)))
     })
 }
 

@@ -14,7 +14,7 @@ use crate::format::Severity;
 
 /// Time between two checks for the end of a session.
 const POLL_MS: u64 = 10;
-/// The time to wait for the sessions of a database to end, as in PostgreSQL. A client that has just disconnected may
+/// The time to wait for the other sessions of a database to end, as in PostgreSQL. A client that has just disconnected may
 /// still have a session.
 const VACATE_MS: u64 = 5_000;
 
@@ -96,7 +96,9 @@ pub(crate) fn vacate(context: &SessionContext, database: Oid, force: bool) -> Re
             return Ok(sessions.len());
         }
     }
-    await_end(context, VACATE_MS, |session| session.database_oid == database)
+    await_end(context, VACATE_MS, |session| {
+        session.database_oid == database && session.process != context.activity.process
+    })
 }
 
 fn await_end(context: &SessionContext, wait_ms: u64, is_awaited: impl Fn(&SessionActivity) -> bool) -> Result<usize> {

@@ -76,10 +76,7 @@ fn put(value: &Datum, data_type: DataType, out: &mut Vec<u8>) -> Result<()> {
         | (B::Timestamptz, Datum::Timestamptz(value)) => key::put_i64(out, *value),
         (B::Interval, Datum::Interval(value)) => key::put_i128(out, value.span_us()),
         (B::Uuid, Datum::Uuid(value)) => key::put_fixed(out, value.as_slice()),
-        (B::Jsonb | B::Hstore, Datum::Jsonb(value)) => match value.root().as_array() {
-            Some(items) if items.is_empty() => out.push(JSON_EMPTY),
-            _ => put_json(value.root(), out)?,
-        },
+        (B::Jsonb | B::Hstore, Datum::Jsonb(value)) => put_document(value.root(), &put_string, out)?,
         (B::PgLsn, Datum::PgLsn(value)) | (B::Enum, Datum::Enum(value)) => key::put_u64(out, *value),
         (B::Timetz, Datum::Timetz(..)) => {
             let (utc_us, west) = value.timetz_key();
@@ -179,11 +176,48 @@ const JSON_OBJECT: u8 = 8;
 
 /// Appends a document in the order of jsonb; equal documents give the same bytes. Fails with XX001 if it is damaged.
 pub fn put_json(value: JsonRef<'_>, out: &mut Vec<u8>) -> Result<()> {
+    put_nested(value, &put_string, out)
+}
+
+/// Returns the key of a document whose strings and names are ordered by the sort keys that `sort_key` makes.
+pub(crate) fn collated_json(value: JsonRef<'_>, sort_key: &dyn Fn(&str) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
+    let mut key = Vec::new();
+    put_document(
+        value,
+        &|text: &str, out: &mut Vec<u8>| sort_key(text).map(|own| key::put_bytes(out, &own)),
+        &mut key,
+    )?;
+    Ok(key)
+}
+
+fn put_string(text: &str, out: &mut Vec<u8>) -> Result<()> {
+    key::put_bytes(out, text.as_bytes());
+    Ok(())
+}
+
+/// Appends a whole document. Only at the top does the empty array sort before everything.
+fn put_document(
+    value: JsonRef<'_>,
+    put_text: &impl Fn(&str, &mut Vec<u8>) -> Result<()>,
+    out: &mut Vec<u8>,
+) -> Result<()> {
+    if value.as_array().is_some_and(|items| items.is_empty()) {
+        out.push(JSON_EMPTY);
+        return Ok(());
+    }
+    put_nested(value, put_text, out)
+}
+
+fn put_nested(
+    value: JsonRef<'_>,
+    put_text: &impl Fn(&str, &mut Vec<u8>) -> Result<()>,
+    out: &mut Vec<u8>,
+) -> Result<()> {
     match value.read()? {
         Json::Null => out.push(JSON_NULL),
         Json::String(text) => {
             out.push(JSON_STRING);
-            key::put_bytes(out, text.as_bytes());
+            put_text(text, out)?;
         }
         Json::Number(number) => {
             out.push(JSON_NUMBER);
@@ -193,14 +227,14 @@ pub fn put_json(value: JsonRef<'_>, out: &mut Vec<u8>) -> Result<()> {
         Json::Array(items) => {
             out.push(JSON_ARRAY);
             key::put_u32(out, items.len() as u32);
-            items.iter().try_for_each(|item| put_json(item, out))?;
+            items.iter().try_for_each(|item| put_nested(item, put_text, out))?;
         }
         Json::Object(map) => {
             out.push(JSON_OBJECT);
             key::put_u32(out, map.len() as u32);
             for (name, item) in map.iter() {
-                key::put_bytes(out, name.as_bytes());
-                put_json(item, out)?;
+                put_text(name, out)?;
+                put_nested(item, put_text, out)?;
             }
         }
     }

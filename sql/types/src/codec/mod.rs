@@ -13,6 +13,7 @@ mod shape;
 mod tests;
 
 use alluvium_base::error::{SqlError, SqlState};
+pub(crate) use key::collated_json;
 pub use key::{decode_key, encode_key, key_is_exact, put_json, skip_key};
 pub use range::decode_row as decode_ranges;
 pub(crate) use row::decode_short_numeric;

@@ -10,11 +10,13 @@ use std::sync::LazyLock;
 
 use icu_collator::CollatorBorrowed;
 
+use super::libc;
+
 /// The languages whose rules change neither the weights of ASCII characters nor those of their sequences.
 pub(super) const LANGUAGES: [&str; 10] = ["de", "en", "es", "fr", "id", "it", "nl", "pl", "pt", "und"];
 
 /// The byte between two levels of a key.
-const LEVEL_SEPARATOR: u8 = 1;
+pub(super) const LEVEL_SEPARATOR: u8 = 1;
 /// The secondary and tertiary weight of a small letter without an accent.
 const COMMON: u8 = 5;
 /// The longest run of common weights that one byte of the secondary level stands for.
@@ -82,33 +84,63 @@ impl AsciiWeights {
         }
     }
 
+    /// Compares two texts without the characters that glibc [ignores](libc::is_ignored). Returns `None` unless both are ASCII.
+    #[inline]
+    pub(super) fn compare_words(&self, left: &[u8], right: &[u8]) -> Option<Ordering> {
+        if !left.is_ascii() || !right.is_ascii() {
+            return None;
+        }
+        let by = |weight: fn(Weights) -> u32| self.of_words(left).map(weight).cmp(self.of_words(right).map(weight));
+        Some(by(|weights| weights.primary).then_with(|| by(|weights| weights.tertiary.into())))
+    }
+
+    #[inline]
+    fn of_words(&self, text: &[u8]) -> impl Iterator<Item = Weights> + Clone {
+        text.iter().filter(|byte| !libc::is_ignored(**byte)).filter_map(|byte| self.of(*byte))
+    }
+
+    /// Appends the sort key by which [`AsciiWeights::compare_words`] orders. Returns false, and appends nothing, unless the text is ASCII.
+    pub(super) fn write_key_of_words(&self, text: &str, key: &mut Vec<u8>) -> bool {
+        if text.is_ascii() {
+            write_levels(self.of_words(text.as_bytes()), key);
+        }
+        text.is_ascii()
+    }
+
     /// Appends the sort key of a text. Returns false, and appends nothing, if the table lacks one of its characters.
     pub(super) fn write_key(&self, text: &str, key: &mut Vec<u8>) -> bool {
         if !text.bytes().all(|byte| self.of(byte).is_some()) {
             return false;
         }
-        let weights = text.bytes().filter_map(|byte| self.of(byte));
-        for Weights { mut primary, .. } in weights.clone() {
-            while primary != 0 {
-                key.push(primary.to_be_bytes()[0]);
-                primary <<= 8;
-            }
-        }
-        key.push(LEVEL_SEPARATOR);
-        write_run(text.len(), SECONDARY_RUN, true, key);
-        key.push(LEVEL_SEPARATOR);
-        let mut run = 0;
-        for Weights { tertiary, .. } in weights {
-            if tertiary == COMMON {
-                run += 1;
-            } else {
-                write_run(std::mem::take(&mut run), TERTIARY_RUN, false, key);
-                key.push(tertiary);
-            }
-        }
-        write_run(run, TERTIARY_RUN, true, key);
+        write_levels(text.bytes().filter_map(|byte| self.of(byte)), key);
         true
     }
+}
+
+/// Appends the three levels of the sort key of some characters.
+#[inline]
+fn write_levels(weights: impl Iterator<Item = Weights> + Clone, key: &mut Vec<u8>) {
+    let mut count = 0;
+    for Weights { mut primary, .. } in weights.clone() {
+        count += 1;
+        while primary != 0 {
+            key.push(primary.to_be_bytes()[0]);
+            primary <<= 8;
+        }
+    }
+    key.push(LEVEL_SEPARATOR);
+    write_run(count, SECONDARY_RUN, true, key);
+    key.push(LEVEL_SEPARATOR);
+    let mut run = 0;
+    for Weights { tertiary, .. } in weights {
+        if tertiary == COMMON {
+            run += 1;
+        } else {
+            write_run(std::mem::take(&mut run), TERTIARY_RUN, false, key);
+            key.push(tertiary);
+        }
+    }
+    write_run(run, TERTIARY_RUN, true, key);
 }
 
 /// Appends a run of `count` common weights, compressed as in Unicode Technical Standard #10. At the end of a level, a longer

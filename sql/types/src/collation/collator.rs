@@ -11,8 +11,8 @@ use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVa
 use icu_collator::{CollatorBorrowed, CollatorPreferences};
 use serde::{Deserialize, Serialize};
 
-use super::ascii::AsciiWeights;
-use super::locale;
+use super::ascii::{AsciiWeights, LEVEL_SEPARATOR};
+use super::{libc, locale};
 use crate::Datum;
 use crate::text::characters;
 
@@ -38,13 +38,26 @@ struct State {
 
 /// The first collators that the process has opened, each with its locale as it was written. Every statement that is bound in a database
 /// asks for the same collator, so reading them takes no lock. Any further collator is opened each time.
-static OPENED: [OnceLock<(String, Collator)>; 8] = [const { OnceLock::new() }; 8];
+static OPENED: [OnceLock<(String, Collator)>; 16] = [const { OnceLock::new() }; 16];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Settings {
     /// A BCP 47 language tag.
     locale: String,
     deterministic: bool,
+    #[serde(flatten)]
+    variant: Variant,
+}
+
+/// The deviations of a collator from ICU's comparison of texts. The collators of 0.5.0 have none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Variant {
+    /// Whether spaces, punctuation and symbols only break ties, as in [`libc`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    libc: bool,
+    /// Whether a `jsonb` value has a sort key too. An `hstore` has the same representation, and must not get one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    documents: bool,
 }
 
 impl Collator {
@@ -52,24 +65,40 @@ impl Collator {
     /// `deterministic`, texts are equal only if their bytes are equal. Fails with 22023 for an invalid locale, and with
     /// 0A000 for a keyword that ICU4X does not support.
     pub fn new(written: &str, deterministic: bool) -> Result<Self> {
+        Self::shared(written, deterministic, Variant::default())
+    }
+
+    /// Creates the collator that sorts as a locale of glibc does. Errors as for [`Collator::new`].
+    pub fn of_libc(written: &str) -> Result<Self> {
+        Self::shared(written, true, Variant { libc: true, documents: false })
+    }
+
+    /// Returns the collator that orders `jsonb` values, and compares their strings as this one does.
+    pub fn of_documents(&self) -> Result<Self> {
+        let Settings { locale, deterministic, variant } = &self.0.settings;
+        Self::shared(locale, *deterministic, Variant { documents: true, ..*variant })
+    }
+
+    fn shared(written: &str, deterministic: bool, variant: Variant) -> Result<Self> {
+        let is_alike = |known: &Self| known.is_deterministic() == deterministic && known.0.settings.variant == variant;
         for slot in &OPENED {
             match slot.get() {
-                Some((locale, known)) if locale == written && known.is_deterministic() == deterministic => {
+                Some((locale, known)) if locale == written && is_alike(known) => {
                     return Ok(known.clone());
                 }
                 Some(_) => {}
                 None => {
-                    let new = Self::open(written, deterministic)?;
+                    let new = Self::open(written, deterministic, variant)?;
                     // If another thread has taken the slot meanwhile, a later call takes the next one.
                     slot.get_or_init(|| (written.to_owned(), new.clone()));
                     return Ok(new);
                 }
             }
         }
-        Self::open(written, deterministic)
+        Self::open(written, deterministic, variant)
     }
 
-    fn open(written: &str, deterministic: bool) -> Result<Self> {
+    fn open(written: &str, deterministic: bool, variant: Variant) -> Result<Self> {
         let tag = locale::language_tag(written);
         let invalid = || {
             let message = format!("could not open collator for locale \"{written}\"");
@@ -77,6 +106,10 @@ impl Collator {
         };
         let parsed = icu_locale_core::Locale::try_from_str(&tag).map_err(|_| invalid())?;
         let mut options = CollatorOptions::default();
+        if variant.libc {
+            options.alternate_handling = Some(AlternateHandling::Shifted);
+            options.max_variable = Some(MaxVariable::Symbol);
+        }
         for (key, value) in locale::keywords(&tag) {
             match (key, value) {
                 ("ks", "level1") => options.strength = Some(Strength::Primary),
@@ -104,7 +137,7 @@ impl Collator {
         }
         let icu = CollatorBorrowed::try_new(CollatorPreferences::from(&parsed), options).map_err(|_| invalid())?;
         let ascii = AsciiWeights::of_locale(&tag);
-        Ok(Self(Arc::new(State { settings: Settings { locale: tag, deterministic }, icu, ascii })))
+        Ok(Self(Arc::new(State { settings: Settings { locale: tag, deterministic, variant }, icu, ascii })))
     }
 
     /// Whether texts are equal only if their bytes are.
@@ -139,7 +172,21 @@ impl Collator {
         if left.len().max(right.len()) > PIECE_BYTES {
             return None;
         }
+        if self.0.settings.variant.libc {
+            return self.compare_as_libc(left, right);
+        }
         self.0.ascii.and_then(|ascii| ascii.compare(left, right)).or_else(|| self.compare_by_icu(left, right))
+    }
+
+    fn compare_as_libc(&self, left: &[u8], right: &[u8]) -> Option<Ordering> {
+        let by_table = self.0.ascii.and_then(|ascii| ascii.compare_words(left, right));
+        if by_table.is_some_and(Ordering::is_ne) {
+            return by_table;
+        }
+        let left = str::from_utf8(left).ok()?;
+        let right = str::from_utf8(right).ok()?;
+        let order = by_table.unwrap_or_else(|| self.0.icu.compare(left, right));
+        Some(order.then_with(|| libc::compare(left, right)).then_with(|| left.cmp(right)))
     }
 
     fn compare_by_icu(&self, left: &[u8], right: &[u8]) -> Option<Ordering> {
@@ -149,24 +196,43 @@ impl Collator {
 
     /// Returns the sort key of a text, or `None` for any other value. This is ICU's sort key, which contains no zero
     /// byte. A deterministic collator appends a zero byte and the text. Only a supervised statement can get an error:
-    /// 53200, or its pending interrupt.
+    /// 53200, or its pending interrupt. A collator [of documents](Collator::of_documents) also has a key for `jsonb`.
     pub fn key(&self, value: &Datum) -> Result<Option<Bytes>> {
         if let Datum::Collated(collated) = value {
             return Ok(Some(collated.key.clone()));
         }
-        let Some(text) = compared_text(value) else { return Ok(None) };
-        let key_bytes = if text.len() <= PIECE_BYTES { text.len() * 5 / 2 + 8 } else { self.measure_key(&text)? };
+        let key = match value {
+            Datum::Jsonb(document) if self.0.settings.variant.documents => {
+                Some(crate::codec::collated_json(document.root(), &|text| self.key_of_text(text))?)
+            }
+            _ => compared_text(value).map(|text| self.key_of_text(&text)).transpose()?,
+        };
+        Ok(key.map(Bytes::from))
+    }
+
+    fn key_of_text(&self, text: &str) -> Result<Vec<u8>> {
+        let is_libc = self.0.settings.variant.libc;
+        let key_bytes = if text.len() <= PIECE_BYTES { text.len() * 5 / 2 + 8 } else { self.measure_key(text)? };
+        let key_bytes = key_bytes + if is_libc { text.len() + 1 } else { 0 };
         // The library collects the later levels of a key in buffers of its own.
         let _reserved = memory::reserve(2 * key_bytes)?;
         let mut key = Vec::with_capacity(key_bytes);
-        if !self.0.ascii.is_some_and(|ascii| ascii.write_key(&text, &mut key)) {
-            let Ok(()) = self.0.icu.write_sort_key_to(&text, &mut key);
+        let by_table = |ascii: &AsciiWeights| match is_libc {
+            true => ascii.write_key_of_words(text, &mut key),
+            false => ascii.write_key(text, &mut key),
+        };
+        if !self.0.ascii.is_some_and(by_table) {
+            let Ok(()) = self.0.icu.write_sort_key_to(text, &mut key);
+        }
+        if is_libc {
+            key.push(LEVEL_SEPARATOR);
+            key.extend(libc::weights(text));
         }
         if self.is_deterministic() {
             key.push(0);
             key.extend_from_slice(text.as_bytes());
         }
-        Ok(Some(key.into()))
+        Ok(key)
     }
 
     /// Returns the approximate size of the sort key of a long text. One character can have dozens of bytes in a key,
@@ -215,7 +281,11 @@ impl Eq for Collator {}
 
 impl std::fmt::Debug for Collator {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}{}", self.0.settings.locale, if self.is_deterministic() { "" } else { " (nondeterministic)" })
+        // The text identifies a constant rule, so it must differ between collators.
+        let Settings { locale, deterministic, variant } = &self.0.settings;
+        let marks = [(!deterministic, "nondeterministic"), (variant.libc, "libc"), (variant.documents, "jsonb")];
+        f.write_str(locale)?;
+        marks.iter().filter(|(is_set, _)| *is_set).try_for_each(|(_, mark)| write!(f, " ({mark})"))
     }
 }
 
@@ -229,6 +299,7 @@ impl TryFrom<Settings> for Collator {
     type Error = String;
 
     fn try_from(settings: Settings) -> std::result::Result<Self, String> {
-        Self::new(&settings.locale, settings.deterministic).map_err(|error| error.message().to_owned())
+        Self::shared(&settings.locale, settings.deterministic, settings.variant)
+            .map_err(|error| error.message().to_owned())
     }
 }

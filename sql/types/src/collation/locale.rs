@@ -75,3 +75,8 @@ pub fn is_libc_name(name: &str) -> bool {
     name.split_once(['_', '-']).is_some_and(|(language, region)| is_word(language, 3) && is_word(region, 2))
         && encoding.replace('-', "").eq_ignore_ascii_case("utf8")
 }
+
+/// Whether a locale of the C library knows only ASCII characters.
+pub fn is_ascii(name: &str) -> bool {
+    name.eq_ignore_ascii_case("C") || name.eq_ignore_ascii_case("POSIX")
+}

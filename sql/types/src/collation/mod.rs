@@ -8,8 +8,10 @@ mod ascii;
 pub mod builtin;
 pub mod case;
 mod collator;
+mod libc;
 pub mod like;
 pub mod locale;
+mod semantics;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +21,7 @@ use alluvium_base::error::Result;
 use alluvium_base::supervision::Polled;
 use bytes::Bytes;
 pub use collator::{Collator, UNICODE_VERSION, VERSION};
+pub use semantics::{TextSemantics, TextVersion};
 
 use crate::{Array, BaseType, DataType, Datum, Record};
 

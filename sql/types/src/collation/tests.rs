@@ -45,6 +45,70 @@ fn the_keys_of_ascii_are_those_of_the_library() {
 }
 
 #[test]
+fn a_locale_of_the_c_library_sorts_as_glibc_does() {
+    // The order of glibc 2.36 under en_US.UTF-8.
+    let sorted = [
+        "",
+        " ",
+        "-",
+        "--",
+        "$",
+        "$1",
+        "1",
+        "a",
+        "a ",
+        "a$b",
+        "a£b",
+        "a€b",
+        "a 1",
+        "a1",
+        " ab",
+        "a  b",
+        "a b",
+        "a b-",
+        "a b.",
+        "a'b",
+        "a+b",
+        "a-b",
+        "a-b.",
+        "a.b",
+        "a_b",
+        "a©b",
+        "a°b",
+        "a’b",
+        "ab",
+        "ab ",
+        "ab-",
+        "ab.",
+        "a B",
+        "aB",
+        "A b",
+        "Ab",
+        "á b",
+        "áb",
+        "Dean",
+        "de la Cruz",
+        "Delgado",
+        "De Witt",
+    ]
+    .map(Datum::text);
+    // The second locale has no table for ASCII.
+    for locale in ["en_US.UTF-8", "sw_KE.UTF-8"] {
+        let opened = Collator::of_libc(locale).unwrap();
+        let collator: Collator = serde_json::from_str(&serde_json::to_string(&opened).unwrap()).unwrap();
+        assert_ne!(collator, Collator::new(locale, true).unwrap());
+        for (at, left) in sorted.iter().enumerate() {
+            let key = collator.key(left).unwrap().unwrap();
+            assert_eq!(Collator::text_of_key(&key), left.as_str());
+            for right in &sorted[at + 1..] {
+                assert!(collator.compare(left, right).unwrap().is_lt(), "{left:?} and {right:?} in {locale}");
+                assert!(key < collator.key(right).unwrap().unwrap(), "the keys of {left:?} and {right:?} in {locale}");
+            }
+        }
+    }
+}
+
+#[test]
 fn texts_compare_as_their_keys_do() {
     let parts = ["", "n", "N", "o", "c", "h", "-", "0", "10", "é", "\u{303}", "\u{1}", "ก", "เ"];
     let pairs = parts.iter().flat_map(|a| parts.iter().map(move |b| Datum::text(format!("{a}{b}"))));

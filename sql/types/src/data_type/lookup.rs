@@ -28,6 +28,8 @@ pub trait TypeLookup: Any + Send + Sync {
     fn qualified_type_name(&self, oid: u32, search_path: &[String]) -> Option<String>;
     /// Returns the name of the database that the catalog describes.
     fn current_database(&self) -> Option<&str>;
+    /// Returns the behaviour of text in that database.
+    fn text_semantics(&self) -> crate::collation::TextSemantics;
     /// Returns the schema of an extension if it is not in the search path, so that names must be qualified.
     fn extension_qualifier(&self, name: &str, search_path: &[String]) -> Option<&str>;
     /// Returns the user-defined text search configuration or dictionary with this OID.

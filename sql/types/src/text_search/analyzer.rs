@@ -11,19 +11,26 @@ use super::query_parser::Part;
 use super::vector::{self, MAX_POSITIONS};
 use super::{MAX_LEXEME_BYTES, Operand, Operator};
 use crate::Datum;
+use crate::collation::TextSemantics;
 use crate::extension::text_search::TSVECTOR;
 use crate::functions::ValueContext;
 
 /// A text analyzer: a text search configuration with the dictionaries that it has loaded so far.
 pub(super) struct Analyzer<'a> {
     pub context: &'a ValueContext,
+    pub semantics: TextSemantics,
     mappings: &'a Mappings,
     lexizers: SmallVec<(u32, Lexizer<'a>), 4>,
 }
 
 impl<'a> Analyzer<'a> {
     pub fn new(configuration: u32, context: &'a ValueContext) -> Result<Self> {
-        Ok(Self { context, mappings: objects::mappings(configuration, context)?, lexizers: SmallVec::new() })
+        Ok(Self {
+            context,
+            semantics: context.text_semantics()?,
+            mappings: objects::mappings(configuration, context)?,
+            lexizers: SmallVec::new(),
+        })
     }
 
     /// The dictionaries for a type of token.
@@ -35,7 +42,7 @@ impl<'a> Analyzer<'a> {
         if let Some((_, known)) = self.lexizers.iter().find(|(oid, _)| *oid == dictionary) {
             return Ok(*known);
         }
-        let lexizer = objects::dictionary(dictionary, self.context)?.lexizer()?;
+        let lexizer = objects::dictionary(dictionary, self.context)?.lexizer(self.semantics)?;
         self.lexizers.push((dictionary, lexizer));
         Ok(lexizer)
     }
@@ -58,7 +65,7 @@ impl<'a> Analyzer<'a> {
     /// Returns the tokens of a text. Tokens that are too long for a lexeme are skipped with a notice.
     pub fn tokens<'t>(&self, text: &'t str) -> impl Iterator<Item = (TokenType, &'t str)> + use<'a, 't> {
         let context = self.context;
-        Tokens::new(text).filter(move |(_, token)| {
+        Tokens::new(text, self.semantics).filter(move |(_, token)| {
             if token.len() > MAX_LEXEME_BYTES {
                 let notice = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "word is too long to be indexed");
                 let detail = format!("Words longer than {} characters are ignored.", MAX_LEXEME_BYTES + 1);

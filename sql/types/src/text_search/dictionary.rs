@@ -4,16 +4,17 @@ use std::sync::{Arc, LazyLock, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use hashbrown::{HashMap, HashSet};
-use rust_stemmers::{Algorithm, Stemmer};
+use rust_stemmers::Algorithm;
 use serde::{Deserialize, Serialize};
 
-use super::invalid_parameter;
 use super::word_lists::{STOP_WORD_LIST, SYNONYM_LIST, WordLists};
+use super::{invalid_parameter, snowball};
+use crate::collation::{TextSemantics, TextVersion};
 use crate::functions::extensions::unaccent::unaccent;
 use crate::functions::strings::string::lower;
 
-/// The languages that have a stemmer, with the OIDs of their configurations. The OID of a language's dictionary is one
-/// less.
+/// The languages that have a stemmer, with their stemmers of the first text version and the OIDs of their configurations. The OID of a
+/// language's dictionary is one less.
 pub(super) const LANGUAGES: &[(&str, Algorithm, u32)] = &[
     ("arabic", Algorithm::Arabic, 13_152),
     ("danish", Algorithm::Danish, 13_160),
@@ -117,12 +118,40 @@ pub(super) enum Outcome {
     Prefix(String),
 }
 
+/// The stemmer of a language in a text version.
+#[derive(Clone, Copy)]
+enum Stemmer {
+    First(Algorithm),
+    Second(snowball::Stemmer),
+}
+
+impl Stemmer {
+    fn of(language: &str, version: TextVersion) -> Option<Self> {
+        let (name, algorithm, _) = LANGUAGES.iter().find(|(known, ..)| known.eq_ignore_ascii_case(language))?;
+        match version {
+            TextVersion::First => Some(Self::First(*algorithm)),
+            TextVersion::Second => snowball::Stemmer::of(name).map(Self::Second),
+        }
+    }
+
+    fn stem(self, word: &str) -> String {
+        let by_crate = |algorithm, word: &str| rust_stemmers::Stemmer::create(algorithm).stem(word).into_owned();
+        match self {
+            // Later releases of Snowball fold this letter.
+            Self::First(Algorithm::Russian) => by_crate(Algorithm::Russian, &word.replace('ё', "е")),
+            Self::First(algorithm) => by_crate(algorithm, word),
+            Self::Second(stemmer) => stemmer.stem(word),
+        }
+    }
+}
+
 /// A text search dictionary with parsed options, ready to turn tokens into lexemes.
 #[derive(Clone, Copy)]
 pub(super) struct Lexizer<'a> {
     template: Template,
     stop_words: Option<&'static StopWords>,
-    stemmer: Option<Algorithm>,
+    semantics: TextSemantics,
+    stemmer: Option<Stemmer>,
     /// Whether words other than stop words are recognized.
     accepts: bool,
     is_case_sensitive: bool,
@@ -154,13 +183,20 @@ impl Dictionary {
 
     /// Checks the options.
     pub fn validate(&self) -> Result<()> {
-        self.lexizer().map(drop)
+        self.lexizer(TextSemantics::DEFAULT).map(drop)
     }
 
-    pub(super) fn lexizer(&self) -> Result<Lexizer<'_>> {
+    pub(super) fn lexizer(&self, semantics: TextSemantics) -> Result<Lexizer<'_>> {
         let template = self.template;
-        let mut lexizer =
-            Lexizer { template, stop_words: None, stemmer: None, accepts: true, is_case_sensitive: false, lists: None };
+        let mut lexizer = Lexizer {
+            template,
+            semantics,
+            stop_words: None,
+            stemmer: None,
+            accepts: true,
+            is_case_sensitive: false,
+            lists: None,
+        };
         let mut has_list = false;
         for (at, (name, value)) in self.options.iter().enumerate() {
             let shown = match (template, name.as_str()) {
@@ -185,11 +221,10 @@ impl Dictionary {
                     "Accept"
                 }
                 (Template::Snowball, "language") => {
-                    let found = LANGUAGES.iter().find(|(known, ..)| known.eq_ignore_ascii_case(value));
+                    let found = Stemmer::of(value, semantics.version());
                     let message =
                         || format!("no Snowball stemmer available for language \"{value}\" and encoding \"UTF8\"");
-                    lexizer.stemmer =
-                        Some(found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message()))?.1);
+                    lexizer.stemmer = Some(found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message()))?);
                     "Language"
                 }
                 (Template::Unaccent, "rules") if value == "unaccent" => "Rules",
@@ -235,7 +270,7 @@ fn unsupported_file(kind: &str, name: &str, option: &str) -> SqlError {
         .with_hint(format!("The server reads no files. Give the contents of the file in the option {option}."))
 }
 
-/// Converts a word to lower case.
+/// Converts a word of a list to lower case.
 pub(super) fn fold_case(word: &str) -> String {
     // The one letter whose lower case is two characters in Unicode and one in the C library.
     if word.contains('İ') { lower(&word.replace('İ', "i")) } else { lower(word) }
@@ -246,23 +281,23 @@ impl Lexizer<'_> {
         if self.template == Template::Unaccent {
             return Some(unaccent(token)).filter(|plain| plain != token).map_or(Outcome::Unknown, Outcome::Filtered);
         }
-        let word = if self.is_case_sensitive { token.to_owned() } else { fold_case(token) };
+        // The lists are parsed once for all locales, so a token is looked up in them by their own case mapping.
+        let listed = || if self.is_case_sensitive { token.to_owned() } else { fold_case(token) };
         if self.template == Template::Synonym {
-            return match self.lists.and_then(|lists| lists.synonyms.get(&word)) {
+            return match self.lists.and_then(|lists| lists.synonyms.get(&listed())) {
                 Some(synonym) if synonym.is_prefix => Outcome::Prefix(synonym.lexeme.clone()),
                 Some(synonym) => Outcome::Lexeme(synonym.lexeme.clone()),
                 None => Outcome::Unknown,
             };
         }
-        let is_listed = self.lists.is_some_and(|lists| lists.stop_words.contains(&word));
+        let word = self.semantics.fold(token);
+        let is_listed = self.lists.is_some_and(|lists| lists.stop_words.contains(&listed()));
         if word.is_empty() || is_listed || self.stop_words.is_some_and(|list| list.contains(word.as_str())) {
             return Outcome::StopWord;
         }
         match self.stemmer.filter(|_| word.len() <= MAX_STEMMED_BYTES) {
-            Some(algorithm) => {
-                // Later releases of Snowball fold this letter.
-                let word = if algorithm == Algorithm::Russian { word.replace('ё', "е") } else { word };
-                let stem = Stemmer::create(algorithm).stem(&word).into_owned();
+            Some(stemmer) => {
+                let stem = stemmer.stem(&word);
                 Outcome::Lexeme(if stem.is_empty() { word } else { stem })
             }
             None if self.accepts => Outcome::Lexeme(word),

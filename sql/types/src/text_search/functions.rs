@@ -98,7 +98,9 @@ pub(crate) const OF_VECTORS: &[ScalarFunction] = &[
     scalar("ts_rank_cd", &[REALS, V, Q, T::INT4], T::FLOAT4, |_, args| ranked(rank::by_covers, args)),
     scalar("get_current_ts_config", &[], CONFIG, |context, _| objects::current(context).map(Datum::Oid)).stable(),
     scalar("ts_lexize", &[DICTIONARY, T::TEXT], TEXTS, |context, args| {
-        lexemes(objects::dictionary(oid(&args[0])?, context)?.lexizer()?.lexize(string(&args[1])?))
+        lexemes(
+            objects::dictionary(oid(&args[0])?, context)?.lexizer(context.text_semantics()?)?.lexize(string(&args[1])?),
+        )
     }),
 ];
 
@@ -365,7 +367,7 @@ fn ranked(rank: fn(&Weights, Vector<'_>, Query<'_>, i32) -> Result<f32>, args: &
 
 /// The word that a dictionary makes of a text, if it makes one.
 pub(crate) fn filtered(dictionary: u32, text: &str, context: &ValueContext) -> Result<Option<String>> {
-    Ok(match objects::dictionary(dictionary, context)?.lexizer()?.lexize(text) {
+    Ok(match objects::dictionary(dictionary, context)?.lexizer(context.text_semantics()?)?.lexize(text) {
         Outcome::Lexeme(word) | Outcome::Prefix(word) | Outcome::Filtered(word) => Some(word),
         Outcome::Unknown | Outcome::StopWord => None,
     })
@@ -435,10 +437,10 @@ fn token_types(_: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
     })
 }
 
-fn tokens(_: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
+fn tokens(context: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
     strictly(args, || {
         require_parser(&args[0])?;
-        let tokens = Tokens::new(string(&args[1])?);
+        let tokens = Tokens::new(string(&args[1])?, context.text_semantics()?);
         tokens.map_polled(|(kind, token)| vec![Datum::Int4(kind.id().into()), Datum::text(token)]).collect()
     })
 }
@@ -447,7 +449,7 @@ fn tokens(_: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
 fn debug(configuration: u32, document: &str, context: &ValueContext) -> Result<Vec<Row>> {
     let mut analyzer = Analyzer::new(configuration, context)?;
     let mut rows = Vec::new();
-    for (kind, token) in Tokens::new(document) {
+    for (kind, token) in Tokens::new(document, analyzer.semantics) {
         poll()?;
         let dictionaries = analyzer.dictionaries(kind);
         let mut found = [Datum::Null, Datum::Null];

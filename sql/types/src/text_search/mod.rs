@@ -17,6 +17,7 @@ pub(crate) mod query;
 pub(crate) mod query_parser;
 mod rank;
 mod rewrite;
+mod snowball;
 pub mod statistics;
 #[cfg(test)]
 mod tests;

@@ -48,6 +48,7 @@ token_types! {
 
 use TokenType as T;
 
+use crate::collation::TextSemantics;
 use crate::text::characters;
 
 impl TokenType {
@@ -63,6 +64,7 @@ type Found = (TokenType, usize);
 /// The tokens of a text.
 pub struct Tokens<'a> {
     text: &'a str,
+    letters: Letters,
     at: usize,
     /// The parts of the last token.
     parts: VecDeque<(TokenType, &'a str)>,
@@ -89,7 +91,7 @@ impl<'a> Iterator for Tokens<'a> {
             '<' => self.tag(start + 1).map(|end| (T::Tag, end)),
             _ if self.in_script => None,
             '0'..='9' => Some(self.digits_first(start)),
-            _ if is_letter(first) => Some(self.host_or_email(start).unwrap_or_else(|| self.word(start))),
+            _ if self.letters.is_letter(first) => Some(self.host_or_email(start).unwrap_or_else(|| self.word(start))),
             '-' | '+' => self.signed(start),
             '&' => self.entity(start + 1).map(|end| (T::Entity, end)),
             '~' | '/' => self.path(start),
@@ -97,7 +99,7 @@ impl<'a> Iterator for Tokens<'a> {
             _ => None,
         };
         let (kind, end) = found.unwrap_or_else(|| {
-            let begins = |next: char| is_alphanumeric(next) || matches!(next, '-' | '+' | '&' | '/');
+            let begins = |next: char| self.letters.is_alphanumeric(next) || matches!(next, '-' | '+' | '&' | '/');
             (T::Blank, self.end_of(start + first.len_utf8(), |next| next != '<' && (self.in_script || !begins(next))))
         });
         self.at = self.at.max(end);
@@ -105,21 +107,32 @@ impl<'a> Iterator for Tokens<'a> {
     }
 }
 
-fn is_alphanumeric(character: char) -> bool {
-    character.is_ascii_digit() || is_letter(character)
+/// The characters that count as letters.
+#[derive(Clone, Copy, PartialEq)]
+enum Letters {
+    Unicode,
+    /// The locale `C` cannot classify characters beyond ASCII, and PostgreSQL's parser takes them all for letters.
+    AllBeyondAscii,
 }
 
-/// Returns whether a character is a letter. As in the C library, non-ASCII decimal digits count as letters.
-fn is_letter(character: char) -> bool {
-    static DIGIT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\p{Nd}").expect("the pattern is valid"));
-    let is_digit = || matches!(DIGIT.is_match(character.encode_utf8(&mut [0; 4])), Ok(true));
-    characters::is_alphabetic(character) || !character.is_ascii() && character.is_numeric() && is_digit()
-}
+impl Letters {
+    fn is_alphanumeric(self, character: char) -> bool {
+        character.is_ascii_digit() || self.is_letter(character)
+    }
 
-/// Returns whether a character is a letter, a digit or a combining mark.
-fn continues_word(character: char) -> bool {
-    is_alphanumeric(character)
-        || !character.is_ascii() && CanonicalCombiningClassMapBorrowed::new().get_u8(character) != 0
+    /// Returns whether a character is a letter. As in the C library, non-ASCII decimal digits count as letters.
+    fn is_letter(self, character: char) -> bool {
+        static DIGIT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\p{Nd}").expect("the pattern is valid"));
+        let is_digit = || matches!(DIGIT.is_match(character.encode_utf8(&mut [0; 4])), Ok(true));
+        characters::is_alphabetic(character)
+            || !character.is_ascii() && (self == Self::AllBeyondAscii || character.is_numeric() && is_digit())
+    }
+
+    /// Returns whether a character is a letter, a digit or a combining mark.
+    fn continues_word(self, character: char) -> bool {
+        self.is_alphanumeric(character)
+            || !character.is_ascii() && CanonicalCombiningClassMapBorrowed::new().get_u8(character) != 0
+    }
 }
 
 /// Chooses among three token types, depending on whether the word has only ASCII letters, has other letters, or
@@ -138,9 +151,10 @@ fn begins_file_name(byte: u8) -> bool {
 
 impl<'a> Tokens<'a> {
     /// Starts at the beginning of a text.
-    pub fn new(text: &'a str) -> Self {
+    pub fn new(text: &'a str, semantics: TextSemantics) -> Self {
+        let letters = if semantics.has_ascii_letters() { Letters::AllBeyondAscii } else { Letters::Unicode };
         let parts = VecDeque::new();
-        Self { text, at: 0, parts, in_script: false, no_host_before: 0, no_path: 0..0, no_comment_end: false }
+        Self { text, letters, at: 0, parts, in_script: false, no_host_before: 0, no_path: 0..0, no_comment_end: false }
     }
 
     /// The byte at an offset; 0 at the end.
@@ -191,14 +205,14 @@ impl<'a> Tokens<'a> {
         let found = self.exponent(end).or_else(|| self.host_or_email(start)).or_else(|| self.fraction(end));
         match found {
             Some(found) => found,
-            None if self.text[end..].starts_with(continues_word) => self.word(start),
+            None if self.text[end..].starts_with(|next| self.letters.continues_word(next)) => self.word(start),
             None => (self.byte(end) == b'/').then(|| self.path(end)).flatten().unwrap_or((T::Unsigned, end)),
         }
     }
 
     /// Scans a word, or a longer token that begins with one.
     fn word(&mut self, start: usize) -> Found {
-        let end = self.end_of(start, continues_word);
+        let end = self.end_of(start, |next| self.letters.continues_word(next));
         let kind = classify(&self.text[start..end], [T::AsciiWord, T::Word, T::NumWord]);
         let longer = match (self.byte(end), kind) {
             (b'-', _) => self.compound(start, end),
@@ -216,10 +230,11 @@ impl<'a> Tokens<'a> {
     fn compound(&mut self, start: usize, first_end: usize) -> Option<Found> {
         let text = self.text;
         let mut end = first_end;
-        let continues =
-            |tokens: &Self, at: usize| tokens.byte(at) == b'-' && text[at + 1..].starts_with(is_alphanumeric);
+        let continues = |tokens: &Self, at: usize| {
+            tokens.byte(at) == b'-' && text[at + 1..].starts_with(|next| tokens.letters.is_alphanumeric(next))
+        };
         while continues(self, end) {
-            let part_end = self.end_of(end + 1, continues_word);
+            let part_end = self.end_of(end + 1, |next| self.letters.continues_word(next));
             if self.digits(end + 1) == Some(part_end) {
                 break;
             }
@@ -327,7 +342,9 @@ impl<'a> Tokens<'a> {
     /// Returns the end offset of an XML name.
     fn name(&self, at: usize) -> Option<usize> {
         let begins = self.byte(at).is_ascii_alphabetic() || matches!(self.byte(at), b':' | b'_');
-        begins.then(|| self.end_of(at, |next| is_alphanumeric(next) || matches!(next, ':' | '_' | '.' | '-')))
+        begins.then(|| {
+            self.end_of(at, |next| self.letters.is_alphanumeric(next) || matches!(next, ':' | '_' | '.' | '-'))
+        })
     }
 
     /// Returns the end offset of an entity that continues at `at`, after its `&`.

@@ -36,6 +36,6 @@ proptest! {
 
     #[test]
     fn the_parser_takes_any_text(text in "[a1é./@:<>&;!#'\"~_ \\\\-]{0,30}") {
-        prop_assert!(super::parser::Tokens::new(&text).all(|(_, token)| !token.is_empty()));
+        prop_assert!(super::parser::Tokens::new(&text, crate::collation::TextSemantics::DEFAULT).all(|(_, token)| !token.is_empty()));
     }
 }

@@ -1,9 +1,11 @@
 //! PARTITION BY, and the restrictions on a partitioned table.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::{KeyPart, KeySource, PartitionKey, PartitionStrategy, Table};
+use alluvium_catalog::{KeyPart, KeySource, Oid, PartitionKey, PartitionStrategy, Table};
 use alluvium_executor::table::require_immutable;
 use alluvium_syntax::ast::{self, ExprKind, IndexElement, PartitionBy};
+use alluvium_types::DataType;
+use alluvium_types::collation::Collator;
 use alluvium_types::functions::has_partition_hash;
 
 use super::{error, invalid, wrong_kind};
@@ -103,12 +105,40 @@ impl DdlTransaction<'_> {
             .transpose()?;
         let class = class.flatten();
         let collation = effective.filter(|_| inherited.ok() != Some(effective));
-        let is_ordered = strategy == PartitionStrategy::Range && class.is_none();
-        let collator = self.rules_of(effective)?.collator.filter(|collator| is_ordered || !collator.is_deterministic());
+        let collator = self.bound_collator(strategy, data_type, effective, class.is_some())?;
         if strategy == PartitionStrategy::Hash && collator.is_some() {
             return Err(SqlError::unsupported("hash partitioning under a nondeterministic collation"));
         }
         Ok(KeyPart { source, data_type, collation, collator, class })
+    }
+
+    /// Returns the collator by which the bounds of a part of a key are compared.
+    fn bound_collator(
+        &self,
+        strategy: PartitionStrategy,
+        data_type: DataType,
+        collation: Option<Oid>,
+        has_class: bool,
+    ) -> Result<Option<Collator>> {
+        let is_ordered = strategy == PartitionStrategy::Range && !has_class;
+        let collator = self.catalog.collator_of(data_type, collation)?;
+        Ok(collator.filter(|collator| is_ordered || !collator.is_deterministic()))
+    }
+
+    /// Returns a table's partition key with the collators that a new one would get.
+    pub(crate) fn recollated_key(&self, table: &Table, key: &PartitionKey) -> Result<PartitionKey> {
+        let mut key = key.clone();
+        for part in &mut key.parts {
+            let inherited = || match &part.source {
+                KeySource::Column(at) => Ok(self.catalog.column_collation(&table.columns[*at])),
+                KeySource::Expression(own) => {
+                    self.expression_collation(own, table, part.data_type, "partition expression")
+                }
+            };
+            let collation = if part.collation.is_some() { part.collation } else { inherited()? };
+            part.collator = self.bound_collator(key.strategy, part.data_type, collation, part.class.is_some())?;
+        }
+        Ok(key)
     }
 
     /// Refuses the constraints and options that a partitioned table cannot have.

@@ -47,7 +47,13 @@ impl BTree {
             let reads = [&key.columns[..], &key.include[..]].concat();
             let exprs = Vec::from_iter(reads.iter().map(|column| column_of(table, *column)));
             let types = exprs.iter().map(|expr| expr.data_type()).collect();
-            all.push(Self { name: key.name.clone(), program: RowProgram::new(&exprs)?, types, reads, is_plain: true });
+            all.push(Self {
+                name: key.name.clone(),
+                program: RowProgram::new(&exprs, eval)?,
+                types,
+                reads,
+                is_plain: true,
+            });
         }
         all.retain(|index| index.types.iter().any(|data_type| data_type.length() < 0));
         Ok(all)
@@ -65,7 +71,7 @@ impl BTree {
         let is_read = |column: &usize| index.include.contains(column) || index_reads(index, table, *column, eval);
         Ok(Self {
             name: index.name.clone(),
-            program: RowProgram::new(&exprs)?,
+            program: RowProgram::new(&exprs, eval)?,
             types,
             reads: (0..table.columns.len()).filter(is_read).collect(),
             is_plain: bound.lowered.is_empty(),

@@ -25,6 +25,8 @@ pub(super) enum Derivation {
     /// The expression's type is not collatable.
     #[default]
     None,
+    /// The expression is a `jsonb` value or an array of them, whose strings have a collator. It passes on no collation.
+    Document,
     Known(Oid, Strength),
     /// The operands have these two conflicting implicit collations.
     Conflict(Oid, Oid),
@@ -60,6 +62,7 @@ impl Derivation {
     pub fn merge(self, other: Self) -> Result<Self, (Oid, Oid)> {
         Ok(match (self, other) {
             (Self::None, one) | (one, Self::None) => one,
+            (Self::Document, one) | (one, Self::Document) => one,
             (Self::Row(left), Self::Row(right)) => {
                 Self::Row(left.into_iter().zip(right).map(|(left, right)| left.merge(right)).collect::<Result<_, _>>()?)
             }

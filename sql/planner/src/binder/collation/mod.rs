@@ -60,6 +60,11 @@ pub(super) fn may_hold_text(data_type: DataType) -> bool {
     is_collatable(data_type) || data_type.base == BaseType::Record
 }
 
+/// Whether the order of a type's values may depend on a collation.
+fn may_be_collated(data_type: DataType) -> bool {
+    may_hold_text(data_type) || data_type.base == BaseType::Jsonb
+}
+
 /// Returns whether an expression is the marker call that attaches a collation to a value. The first argument of the
 /// call is the value.
 pub(super) fn is_marker(scalar: &Scalar) -> bool {
@@ -122,7 +127,7 @@ impl Binder<'_> {
     pub(super) fn awaits_collation(&self, call: &Scalar) -> bool {
         self.has_collations
             && matches!(call, Scalar::Call { function, args, .. }
-                if args.iter().any(|arg| may_hold_text(arg.data_type())) && function.collation_use().is_some())
+                if args.iter().any(|arg| may_be_collated(arg.data_type())) && function.collation_use().is_some())
     }
 
     /// Applies the collations in a complete query, and returns the collations of its output columns. The list is empty

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::collation::{self, Rules};
 use alluvium_catalog::{Catalog, Oid};
-use alluvium_types::collation::{Rule, case, key_type};
+use alluvium_types::collation::{Collator, Rule, TextVersion, case, key_type};
 use alluvium_types::functions::framework::operand::{OPERAND, WITH_OPERAND};
 use alluvium_types::functions::strings::collated_search;
 use alluvium_types::functions::strings::collation::{
@@ -20,7 +20,7 @@ use alluvium_types::{BaseType, DataType, Datum};
 use hashbrown::{HashMap, HashSet};
 
 use super::derivation::{Derivation, Strength};
-use super::{MARKER, OutputCollation, catalog_of, may_hold_text};
+use super::{MARKER, OutputCollation, catalog_of, may_be_collated, may_hold_text};
 use crate::PlanContext;
 use crate::binder::expressions::constant;
 use crate::binder::{Columns, fold_cast};
@@ -50,6 +50,8 @@ pub(super) struct Pass<'a> {
     /// The collation derived from the arguments of each inlined function whose body is being visited.
     pub calls: HashMap<Oid, Derivation>,
     rules: HashMap<Oid, Rules>,
+    /// The collator of `jsonb`, once it has been asked for.
+    documents: Option<Option<Collator>>,
     /// The first error. The visitors of the tree cannot return one.
     failure: Option<SqlError>,
 }
@@ -105,6 +107,7 @@ impl<'a> Pass<'a> {
             operands,
             calls: HashMap::new(),
             rules,
+            documents: None,
             failure: None,
         }
     }
@@ -130,6 +133,7 @@ impl<'a> Pass<'a> {
     fn rules(&mut self, derived: &Derivation) -> Rules {
         let oid = match derived {
             Derivation::Known(oid, _) if !derived.is_system() => *oid,
+            Derivation::Known(oid, _) if self.catalog.text_semantics().has_ascii_letters() => *oid,
             _ => return Rules::default(),
         };
         if !self.rules.contains_key(&oid) {
@@ -137,6 +141,14 @@ impl<'a> Pass<'a> {
             self.rules.insert(oid, rules);
         }
         self.rules[&oid].clone()
+    }
+
+    fn document_collator(&mut self) -> Option<Collator> {
+        if self.documents.is_none() {
+            let found = self.catalog.collator_of(DataType::JSONB, None);
+            self.documents = Some(found.map_err(|error| self.fail(error)).unwrap_or_default());
+        }
+        self.documents.clone().flatten()
     }
 
     /// Returns the rules by which a pattern is matched. In a database with a linguistic locale, a name has only the letters of ASCII.
@@ -154,7 +166,7 @@ impl<'a> Pass<'a> {
             Derivation::Conflict(..) => OutputCollation::Indeterminate,
             _ if derived.is_system() && self.rules(&Derivation::DEFAULT).collator.is_none() => OutputCollation::OfType,
             Derivation::Known(oid, _) => OutputCollation::Derived(*oid),
-            Derivation::None | Derivation::Row(_) => OutputCollation::OfType,
+            Derivation::None | Derivation::Document | Derivation::Row(_) => OutputCollation::OfType,
         }
     }
 
@@ -163,6 +175,9 @@ impl<'a> Pass<'a> {
         if data_type.custom != 0 && may_hold_text(data_type) {
             // The plan now depends on the user-defined types.
             self.context.eval.types();
+        }
+        if data_type.base == BaseType::Jsonb && self.document_collator().is_some() {
+            return Derivation::Document;
         }
         if data_type.base == BaseType::Record {
             let Some(fields) = self.catalog.field_collations(data_type).filter(|_| self.may_descend()) else {
@@ -220,7 +235,8 @@ impl<'a> Pass<'a> {
             let rules: Vec<_> = fields.iter().map(|field| self.rule(field, need)).collect();
             return rules.iter().any(Option::is_some).then_some(Rule::Row(rules));
         }
-        let collator = self.rules(derived).collator;
+        let collator =
+            if *derived == Derivation::Document { self.document_collator() } else { self.rules(derived).collator };
         collator.filter(|collator| need == Need::Order || !collator.is_deterministic()).map(Rule::Text)
     }
 
@@ -235,6 +251,12 @@ impl<'a> Pass<'a> {
         if need == Need::Equality && operand.data_type().base == BaseType::Citext {
             return false;
         }
+        // The type decides this, because a function may have passed on the derivation of other arguments.
+        let derived = match (operand.data_type().base, derived) {
+            (BaseType::Jsonb, _) => &Derivation::Document,
+            (_, Derivation::Document) => &Derivation::None,
+            _ => derived,
+        };
         let Some(rule) = self.rule(derived, need) else { return false };
         let name = derived.chosen().and_then(|oid| self.catalog.collation_name(oid, self.context.search_path));
         let rule = Scalar::Literal { value: rule.constant(name.as_deref()), data_type: DataType::BYTEA };
@@ -246,7 +268,7 @@ impl<'a> Pass<'a> {
 
     /// Replaces the operands that hold text with their sort keys. Returns whether they were replaced.
     fn keys<'s>(&mut self, operands: impl IntoIterator<Item = &'s mut Scalar>, input: &Derivation, need: Need) -> bool {
-        let is_text = |operand: &&mut Scalar| may_hold_text(operand.data_type()) || operand.data_type().is_unknown();
+        let is_text = |operand: &&mut Scalar| may_be_collated(operand.data_type()) || operand.data_type().is_unknown();
         operands.into_iter().filter(is_text).fold(false, |any, operand| self.key(operand, input, need) | any)
     }
 
@@ -275,6 +297,7 @@ impl<'a> Pass<'a> {
             }
             Scalar::Quantified { expr, operator, array, .. } => {
                 let input = self.scalars([&mut **expr, &mut **array]);
+                self.follow_provider(operator, &input);
                 self.operands(operator, vec![&mut **expr, &mut **array], &input);
                 input
             }
@@ -338,7 +361,7 @@ impl<'a> Pass<'a> {
             let own = self.declared(result, None);
             return if own == Derivation::DEFAULT { self.result(input, result) } else { own };
         }
-        let has_text = args.iter().any(|arg| may_hold_text(arg.data_type()));
+        let has_text = args.iter().any(|arg| may_be_collated(arg.data_type()));
         match function.collation_use().filter(|_| has_text) {
             Some(CollationUse::Name) if is_collatable(args[0].data_type()) => {
                 let oid = if let Derivation::Known(oid, _) = input { Some(oid) } else { None };
@@ -362,7 +385,8 @@ impl<'a> Pass<'a> {
                 *scalar = like
             }
             _ => {
-                if self.operands(function, args.iter_mut().collect(), &input) && may_hold_text(result) {
+                self.follow_provider(function, &input);
+                if self.operands(function, args.iter_mut().collect(), &input) && may_be_collated(result) {
                     *data_type = key_type(result);
                     *scalar = key_value(take(scalar), result);
                 }
@@ -518,6 +542,17 @@ impl<'a> Pass<'a> {
         Some(if keeps_original { Scalar::And(vec![wider, exact]) } else { exact })
     }
 
+    /// Makes ILIKE map case as the provider of its collation does.
+    fn follow_provider(&mut self, function: &mut FunctionRef, input: &Derivation) {
+        if matches!(function.intrinsic(), Some(Intrinsic::ILike | Intrinsic::NotILike))
+            && self.catalog.text_version() > TextVersion::First
+            && !function.args().contains(&DataType::CITEXT)
+            && let Some(variant) = self.pattern_rules(input).case.and_then(|rules| function.caseless_under(rules))
+        {
+            *function = variant;
+        }
+    }
+
     fn subquery(&mut self, Subquery { kind, query, output, .. }: &mut Subquery) -> Derivation {
         self.relation(query);
         let SubqueryKind::Quantified { left, operators, .. } = kind else {
@@ -529,6 +564,7 @@ impl<'a> Pass<'a> {
             let other = self.column(*id).weakened(Strength::Implicit);
             let input = self.merge(own, other);
             let mut read = self.columns.scalar(*id);
+            self.follow_provider(operator, &input);
             self.operands(operator, vec![value, &mut read], &input);
             if !matches!(read, Scalar::Column { .. }) {
                 *id = self.columns.add(read.data_type(), &self.columns.name(*id));

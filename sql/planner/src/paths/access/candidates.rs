@@ -274,6 +274,7 @@ fn index_key(operand: &Scalar, class: Option<&'static OperatorClass>) -> IndexKe
         collator,
         class,
         lists_empty_values: true,
+        has_ascii_trigrams: false,
     };
     IndexKey { expr: expr.clone(), column, is_never_null: false, is_repeat: false }
 }

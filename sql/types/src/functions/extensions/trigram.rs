@@ -3,6 +3,7 @@
 //! A word is a run of letters and digits in lower case, with two blanks before it and one behind: "cat" has the trigrams
 //! "  c", " ca", "cat" and "at ".
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use alluvium_base::error::{Result, SqlError};
@@ -67,8 +68,8 @@ static FUNCTIONS: &[ScalarFunction] = &[
     scalar("show_limit", &[], T::FLOAT4, |context, _| Ok(Datum::Float4(Measure::Whole.threshold(context)? as f32)))
         .stable(),
     session(SessionFunction::SetLimit, &[T::FLOAT4], T::FLOAT4).volatile(),
-    scalar("show_trgm", &[T::TEXT], T::array_of(BaseType::Text), |_, args| {
-        let found = trigrams(string(&args[0])?)?;
+    scalar("show_trgm", &[T::TEXT], T::array_of(BaseType::Text), |context, args| {
+        let found = trigrams(&visible(&args[0], context)?)?;
         let texts = found.iter().map(|trigram| Datum::text(trigram.iter().collect::<String>()));
         Ok(Parts::collect(texts.map(Ok))?.into_list(T::TEXT))
     }),
@@ -135,8 +136,8 @@ impl Measure {
     }
 
     fn of(self, a: &Datum, b: &Datum, context: &ValueContext) -> Result<f32> {
-        let a = string(a)?;
-        let b = string(b)?;
+        let a = &visible(a, context)?;
+        let b = &visible(b, context)?;
         match self {
             Self::Whole => similarity(a, b),
             Self::Word | Self::StrictWord => word_similarity(a, b, self == Self::StrictWord, context),
@@ -150,6 +151,18 @@ impl Measure {
     fn distance(self, a: &Datum, b: &Datum, context: &ValueContext) -> Result<Datum> {
         Ok(Datum::Float4(1.0 - self.of(a, b, context)?))
     }
+}
+
+/// Returns a text as the locale `C` divides it into words: each character beyond ASCII becomes a blank.
+pub fn ascii_words(text: &str) -> String {
+    text.replace(|character: char| !character.is_ascii(), " ")
+}
+
+/// Returns a text without the letters that the database's locale lacks.
+fn visible<'a>(text: &'a Datum, context: &ValueContext) -> Result<Cow<'a, str>> {
+    let text = string(text)?;
+    let is_reduced = !text.is_ascii() && context.text_semantics()?.has_ascii_letters();
+    Ok(if is_reduced { ascii_words(text).into() } else { text.into() })
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
@@ -197,8 +210,8 @@ fn add(word: &str, starts: bool, ends: bool, found: &mut impl Extend<Trigram>) {
     found.extend(padded.windows(3).map(|window| [window[0], window[1], window[2]]));
 }
 
-/// Returns the trigrams that a text must contain to match a LIKE pattern.
-pub fn of_pattern(pattern: &str) -> BTreeSet<Trigram> {
+/// Returns the trigrams that a text must contain to match a pattern of LIKE, or of ILIKE under any provider.
+pub fn of_pattern(pattern: &str, ignores_case: bool) -> BTreeSet<Trigram> {
     /// A character of the pattern, or a wildcard.
     #[derive(Clone, Copy, PartialEq)]
     enum Part {
@@ -217,7 +230,12 @@ pub fn of_pattern(pattern: &str) -> BTreeSet<Trigram> {
             '\\' => chars.next().unwrap_or('\\'),
             char => char,
         };
-        parts.push(if characters::is_alphanumeric(char) { Part::Letter(char) } else { Part::Other });
+        parts.push(match char {
+            // The full case mapping has two forms of sigma, and adds a combining dot to `İ`. Trigrams do neither.
+            'Σ' | 'σ' | 'ς' | 'İ' | '\u{307}' if ignores_case => Part::Wildcard,
+            _ if characters::is_alphanumeric(char) => Part::Letter(char),
+            _ => Part::Other,
+        });
     }
     let mut found = BTreeSet::new();
     let mut at = 0;
@@ -318,7 +336,8 @@ mod tests {
     #[test]
     fn every_text_that_matches_a_pattern_has_the_trigrams_of_the_pattern() {
         let check = |pattern: &str, expected: &[&str]| {
-            let found: Vec<String> = of_pattern(pattern).iter().map(|trigram| trigram.iter().collect()).collect();
+            let found: Vec<String> =
+                of_pattern(pattern, false).iter().map(|trigram| trigram.iter().collect()).collect();
             assert_eq!(found, expected, "{pattern}");
         };
         check("%foobar%", &["bar", "foo", "oba", "oob"]);

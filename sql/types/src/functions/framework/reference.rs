@@ -330,6 +330,9 @@ impl FunctionRef {
     /// Returns the built-in operator that is true where this one is false, and false where it is true.
     pub fn negator(&self) -> Option<Self> {
         let negated = self.intrinsic()?.negator()?;
+        if let Some(variant) = crate::functions::strings::collation::caseless_negator(self) {
+            return Some(variant);
+        }
         let namesakes = super::registry::operators(negated.symbol()?);
         namesakes.iter().find(|other| other.args() == self.args() && other.intrinsic() == Some(negated)).cloned()
     }

@@ -74,6 +74,27 @@ fn map_case(args: &[Datum], map: fn(&str, &str) -> String) -> Result<Datum> {
     Ok(Datum::text(map(string(&args[0])?, string(&args[1])?)))
 }
 
+/// ILIKE and NOT ILIKE under the full case mapping of Unicode, and under that of ASCII. The planner knows them by their symbols.
+static CASELESS_MATCHES: [[ScalarFunction; 2]; 2] = [
+    [
+        caseless("~~*", |_, args| is_caseless_match(args, case::ROOT).map(Datum::Bool)),
+        caseless("!~~*", |_, args| is_caseless_match(args, case::ROOT).map(|found| Datum::Bool(!found))),
+    ],
+    [
+        caseless("~~*", |_, args| is_caseless_match(args, case::ASCII).map(Datum::Bool)),
+        caseless("!~~*", |_, args| is_caseless_match(args, case::ASCII).map(|found| Datum::Bool(!found))),
+    ],
+];
+
+const fn caseless(symbol: &'static str, eval: fn(&ValueContext, &[Datum]) -> Result<Datum>) -> ScalarFunction {
+    ScalarFunction { operator: true, ..scalar(symbol, &[T::TEXT; 2], T::BOOL, eval) }
+}
+
+fn is_caseless_match(args: &[Datum], rules: &str) -> Result<bool> {
+    let lower = |arg: &Datum| arg.as_str().map(|text| case::lower(text, rules)).ok_or_else(|| unexpected(arg));
+    crate::functions::operators::text::like(&lower(&args[0])?, &lower(&args[1])?)
+}
+
 /// The signatures of the collation functions. The binder answers `pg_collation_for` itself wherever the type does not
 /// decide it.
 pub static FUNCTIONS: &[ScalarFunction] = &[typed("pg_collation_for", &[ANY], T::TEXT, |context, _, types| {
@@ -159,10 +180,25 @@ impl<F: Builtin> FunctionRef<F> {
 }
 
 impl FunctionRef {
+    /// Returns the form of ILIKE or NOT ILIKE for some case mapping rules. Returns `None` for any other function, and if the
+    /// function already follows the rules.
+    pub fn caseless_under(&self, rules: &str) -> Option<Self> {
+        let intrinsic = self.intrinsic().filter(|found| matches!(found, Intrinsic::ILike | Intrinsic::NotILike))?;
+        let pair = &CASELESS_MATCHES[usize::from(rules == case::ASCII)];
+        (rules != case::SIMPLE && !case::is_turkic(rules))
+            .then(|| Self::builtin(&pair[usize::from(intrinsic == Intrinsic::NotILike)]))
+    }
+
     /// Returns whether the function maps case by the rules that its second argument names.
     pub fn is_case_mapping(&self) -> bool {
         [&LOWER, &UPPER, &CASEFOLD, &INITCAP].into_iter().any(|function| self.is(function))
     }
+}
+
+/// Returns the negator of a function that [`FunctionRef::caseless_under`] has returned. Its symbol would lead to other rules.
+pub(crate) fn caseless_negator(function: &FunctionRef) -> Option<FunctionRef> {
+    let mut pairs = CASELESS_MATCHES.iter().flat_map(|[plain, negated]| [(plain, negated), (negated, plain)]);
+    pairs.find(|(own, _)| function.is(own)).map(|(_, other)| FunctionRef::builtin(other))
 }
 
 impl AggregateRef {

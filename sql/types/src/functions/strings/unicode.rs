@@ -17,6 +17,10 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("is_normalized", &[T::TEXT, T::TEXT], T::BOOL, is_normalized),
     scalar("unicode_version", &[], T::TEXT, |_, _| Ok(Datum::text(UNICODE_VERSION))),
     scalar("icu_unicode_version", &[], T::TEXT, |_, _| Ok(Datum::text(crate::collation::UNICODE_VERSION))),
+    scalar("alluvium_text_version", &[], T::INT4, |context, _| {
+        Ok(Datum::Int4(context.text_semantics()?.version() as i32))
+    })
+    .stable(),
     scalar("unicode_assigned", &[T::TEXT], T::BOOL, |_, args| {
         Ok(Datum::Bool(string(&args[0])?.chars().all(is_assigned)))
     }),

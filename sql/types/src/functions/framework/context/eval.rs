@@ -124,6 +124,10 @@ impl EvalContext {
         })
     }
 
+    pub(super) fn with_text_semantics(self, semantics: crate::collation::TextSemantics) -> Self {
+        Self(ValueContext { text_semantics: Some(semantics), ..self.0 })
+    }
+
     /// Returns a copy that asks the session for its catalog again, and so sees the changes of the running statement.
     pub fn with_newest_types(&self) -> Self {
         Self(ValueContext { known_catalog: OnceLock::new(), first_catalog: OnceLock::new(), ..self.0.clone() })

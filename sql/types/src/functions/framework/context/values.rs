@@ -8,6 +8,7 @@ use alluvium_base::interrupt::Interrupt;
 use alluvium_base::store::Statement;
 
 use super::{Dispatcher, EvalContext, Lookups, ValueSetting, VectorSettings};
+use crate::collation::TextSemantics;
 use crate::data_type::custom::Elements;
 use crate::datetime::DateStyle;
 use crate::functions::{FormatSettings, Formats, Reach};
@@ -39,6 +40,8 @@ pub struct ValueContext {
     pub(super) known_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
     /// The catalog with which the statement has begun: see [`ValueContext::first_types`].
     pub(super) first_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
+    /// The behaviour of text, in a context that belongs to a database but must not hold its catalog.
+    pub(super) text_semantics: Option<TextSemantics>,
     pub(super) source: Source,
     pub(super) purpose: Purpose,
     /// Whether the primary has forwarded the query to this compute.
@@ -87,6 +90,7 @@ impl ValueContext {
             scratch: Default::default(),
             known_catalog: OnceLock::new(),
             first_catalog: OnceLock::new(),
+            text_semantics: None,
             source,
             purpose: Purpose::Execution,
             is_forwarded: false,
@@ -119,6 +123,20 @@ impl ValueContext {
     /// concurrent commits.
     pub fn types(&self) -> Option<&dyn TypeLookup> {
         self.known_catalog.get_or_init(|| self.newest_types()).as_deref()
+    }
+
+    /// Returns the behaviour of text in the context's database. A context that belongs to no database has that of a new one.
+    pub fn text_semantics(&self) -> Result<TextSemantics> {
+        match (self.types(), &self.source) {
+            (Some(catalog), _) => Ok(catalog.text_semantics()),
+            (None, Source::Detached(_)) => Ok(self.text_semantics.unwrap_or(TextSemantics::DEFAULT)),
+            (None, Source::Session(_)) => Err(SqlError::internal("the text version of the database cannot be read")),
+        }
+    }
+
+    /// Returns a context that has neither a session nor a catalog, but treats text as this one does. The catalog can cache it.
+    pub fn without_catalog(&self) -> Result<EvalContext> {
+        Ok(EvalContext::detached().with_text_semantics(self.text_semantics()?))
     }
 
     /// Records the catalog with which the statement begins. A statement that runs within another one, and shares its context, keeps the
