@@ -307,7 +307,7 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
             let value = match text {
                 "error" => MessageLevel::Error,
                 "warning" => MessageLevel::Warning,
-                "notice" => MessageLevel::Notice,
+                "notice" | "info" => MessageLevel::Notice,
                 "log" => MessageLevel::Log,
                 _ => MessageLevel::Debug,
             };
@@ -350,6 +350,9 @@ fn check_word(definition: &Definition, words: &[&str], value: &str) -> Result<St
     let canonical = match parse_bool(value) {
         Some(true) => "on",
         Some(false) => "off",
+        // PostgreSQL accepts these two levels of messages without listing them.
+        None if words.contains(&"debug2") && value.trim().eq_ignore_ascii_case("debug") => "debug2",
+        None if words.contains(&"debug2") && value.trim().eq_ignore_ascii_case("info") => return Ok("info".to_owned()),
         None => value.trim(),
     };
     match words.iter().find(|word| word.eq_ignore_ascii_case(canonical)) {

@@ -353,13 +353,18 @@ impl Namespace {
                 ));
             }
         }
+        self.extend(other);
+        Ok(())
+    }
+
+    /// Adds names that may repeat an alias. A reference to such an alias is then ambiguous.
+    pub fn extend(&mut self, other: Namespace) {
         if self.merged.is_some() || other.merged.is_some() {
             let mut merged = self.visible();
             merged.extend(other.visible());
             self.merged = Some(merged);
         }
         self.items.extend(other.items);
-        Ok(())
     }
 }
 

@@ -96,8 +96,11 @@ impl Binder<'_> {
                 ast::JoinKind::Full => JoinKind::Full,
             };
             let level = Level::default();
-            let left_names = names.clone();
-            let around = Scope { namespace: &left_names, parent: lateral, level: &level, clause: Clause::From };
+            // The earlier entries of this FROM list are on the same query level as the left side, so neither hides the other.
+            let earlier = lateral.filter(|lateral| parent.is_none_or(|parent| !std::ptr::eq(*lateral, parent)));
+            let mut left_names = earlier.map(|earlier| earlier.namespace.clone()).unwrap_or_default();
+            left_names.extend(names.clone());
+            let around = Scope { namespace: &left_names, parent, level: &level, clause: Clause::From };
             let sees_left = !matches!(kind, JoinKind::Right | JoinKind::Full);
             let factor = self.joins(&join.right, if sees_left { Some(&around) } else { lateral }, parent);
             let (mut right, mut right_names) =

@@ -127,13 +127,13 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
         name: "generate_subscripts",
         args: &[ANY, T::INT4],
         columns: &[("generate_subscripts", T::INT4)],
-        body: TableBody::Plain(|_, args| {
-            if args.iter().any(Datum::is_null) {
-                return Ok(Box::new(std::iter::empty()));
-            }
-            let (length, lower) = dimension(args)?.unwrap_or((0, 1));
-            Ok(Box::new((0..length as i32).map(move |index| Ok(vec![Datum::Int4(lower + index)]))))
-        }),
+        body: TableBody::Plain(subscripts),
+    },
+    TableFunction {
+        name: "generate_subscripts",
+        args: &[ANY, T::INT4, T::BOOL],
+        columns: &[("generate_subscripts", T::INT4)],
+        body: TableBody::Plain(subscripts),
     },
     TableFunction {
         name: "string_to_table",
@@ -148,6 +148,18 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[
         body: TableBody::Plain(cut_to_table),
     },
 ];
+
+/// Returns the subscripts of a dimension, in descending order if the third argument is true.
+fn subscripts(_: &ValueContext, args: &[Datum]) -> Result<FunctionRows> {
+    if args.iter().any(Datum::is_null) {
+        return Ok(Box::new(std::iter::empty()));
+    }
+    let (length, lower) = dimension(args)?.unwrap_or((0, 1));
+    let length = length as i32;
+    let is_reversed = matches!(args.get(2), Some(Datum::Bool(true)));
+    let offsets = (0..length).map(move |index| if is_reversed { length - 1 - index } else { index });
+    Ok(Box::new(offsets.map(move |offset| Ok(vec![Datum::Int4(lower + offset)]))))
+}
 
 /// array_fill: an array of one value, with its lengths and perhaps its lower bounds.
 fn fill(_: &ValueContext, args: &[Datum], types: &[T]) -> Result<Datum> {

@@ -206,6 +206,9 @@ fn to_char_interval(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
 const CALENDAR: [&str; 14] =
     ["AD", "BC", "A.D.", "B.C.", "MONTH", "MON", "DAY", "DY", "D", "ID", "TZ", "TZH", "TZM", "OF"];
 
+/// Template patterns for which PostgreSQL takes the fields of an interval for a date, with results that have no meaning.
+const DAY_COUNTS: [&str; 7] = ["IYYY", "IYY", "IY", "I", "IW", "IDDD", "J"];
+
 fn print(parts: &Parts, template: &str) -> Result<Datum> {
     if template.is_empty() {
         return Ok(Datum::Null);
@@ -219,6 +222,12 @@ fn print(parts: &Parts, template: &str) -> Result<Datum> {
                 let message = "invalid format specification for an interval value";
                 let error = SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message);
                 return Err(error.with_hint("Intervals are not tied to specific calendar dates."));
+            }
+            Piece::Field { name, .. } if parts.days.is_none() && DAY_COUNTS.contains(&name) => {
+                let error = SqlError::unsupported(format!("the pattern {name} for an interval value"));
+                return Err(
+                    error.with_hint("Intervals have no ISO week or Julian day. Put literal text in double quotes.")
+                );
             }
             Piece::Field { name, written, fill, ordinal } => {
                 let start = out.len();
@@ -272,8 +281,8 @@ fn field(parts: &Parts, name: &str, written: &str, fill: bool, out: &mut String)
     let twelve = if parts.hour % 12 == 0 { 12 } else { parts.hour % 12 };
     let afternoon = parts.hour % 24 >= 12;
     match name {
-        // Only here the sign does not count in the width.
-        "HH" | "HH12" => put(out, twelve, 2 + usize::from(twelve < 0)),
+        // The sign does not count in the width of hours, minutes, seconds, years and months.
+        "HH" | "HH12" => put(out, twelve, 2 + usize::from(parts.hour < 0)),
         "HH24" => put(out, parts.hour, 2 + usize::from(parts.hour < 0)),
         "MI" => put(out, parts.minute, 2 + usize::from(parts.minute < 0)),
         "SS" => put(out, parts.second, 2 + usize::from(parts.second < 0)),
@@ -290,14 +299,14 @@ fn field(parts: &Parts, name: &str, written: &str, fill: bool, out: &mut String)
         "A.M." | "P.M." => out.push_str(&all_case(if afternoon { "P.M." } else { "A.M." }, written)),
         "BC" | "AD" => out.push_str(&all_case(if parts.year > 0 { "AD" } else { "BC" }, written)),
         "B.C." | "A.D." => out.push_str(&all_case(if parts.year > 0 { "A.D." } else { "B.C." }, written)),
-        "YYYY" => put(out, year, 4),
-        "YYY" => put(out, year % 1_000, 3),
-        "YY" => put(out, year % 100, 2),
+        "YYYY" => put(out, year, 4 + usize::from(year < 0)),
+        "YYY" => put(out, year % 1_000, 3 + usize::from(year < 0)),
+        "YY" => put(out, year % 100, 2 + usize::from(year < 0)),
         "Y" => put(out, year % 10, 1),
         "Y,YYY" => out.push_str(&format!("{},{:03}", year / 1_000, year % 1_000)),
         "IYYY" | "IYY" | "IY" | "I" => {
-            let iso = if dated { i64::from(iso_week(days).0) } else { year };
-            let iso = if iso > 0 || !dated { iso } else { 1 - iso };
+            let iso = i64::from(iso_week(days).0);
+            let iso = if iso > 0 { iso } else { 1 - iso };
             match name {
                 "IYYY" => put(out, iso, 4),
                 "IYY" => put(out, iso % 1_000, 3),
@@ -314,7 +323,7 @@ fn field(parts: &Parts, name: &str, written: &str, fill: bool, out: &mut String)
             // Here a minus takes no place.
             put(out, century, 2 + usize::from(century < 0));
         }
-        "MM" => put(out, parts.month, 2),
+        "MM" => put(out, parts.month, 2 + usize::from(parts.month < 0)),
         "MONTH" if parts.month > 0 => put_name(out, cased(MONTHS[parts.month as usize - 1], written), 9),
         "MON" if parts.month > 0 => out.push_str(&cased(&MONTHS[parts.month as usize - 1][..3], written)),
         "RM" if parts.month != 0 || parts.year != 0 => {
@@ -346,7 +355,7 @@ fn field(parts: &Parts, name: &str, written: &str, fill: bool, out: &mut String)
         "W" => put(out, (parts.day - 1) / 7 + 1, 1),
         "WW" if dated => put(out, (i64::from(day_of_year(civil_from_timestamp(days * DAY_US).0)) - 1) / 7 + 1, 2),
         "IW" if dated => put(out, iso_week(days).1.into(), 2),
-        "Q" if parts.month > 0 => put(out, (parts.month - 1) / 3 + 1, 1),
+        "Q" if parts.month != 0 => put(out, (parts.month - 1) / 3 + 1, 1),
         "J" if dated => put(out, julian_day(days), 1),
         "TZ" => {
             if let Some((_, abbreviation)) = &parts.zone {

@@ -183,7 +183,8 @@ mod float8 {
                 "a negative number raised to a non-integer power yields a complex result",
             ));
         }
-        check(base.powf(exponent), base.is_finite() && exponent.is_finite(), base == 0.0)
+        let finite = base.is_finite() && exponent.is_finite();
+        check(base.powf(exponent), finite, base == 0.0 || !finite)
     }
     pub fn square_root(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
         match args[0].as_f64() {
