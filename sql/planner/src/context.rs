@@ -72,7 +72,7 @@ pub struct PlannedStatement {
     /// Whether the statement may write or lock rows, including through DML inside WITH. Read-only transactions reject
     /// such statements.
     pub writes: bool,
-    /// Whether the statement may write, and depends on the order of `ctid`, which is not PostgreSQL's order.
+    /// Whether the statement depends on the order of `ctid`, which is not PostgreSQL's order. Its rows must not be stored.
     pub orders_by_ctid: bool,
     /// The access methods that were enabled when the plan was made.
     pub scans: ScanMethods,

@@ -85,6 +85,7 @@ use alluvium_base::error::Result;
 use alluvium_base::store::TableLockMode;
 use alluvium_syntax::ast::Dml;
 use alluvium_types::{DataType, Datum};
+pub use binder::tid_order::write_in_ctid_order;
 pub use context::{PlanContext, PlannedStatement, RowEstimate, StatementKind};
 pub use explain::format::ExplainFormat;
 pub use explain::outline::{fingerprint, outline};

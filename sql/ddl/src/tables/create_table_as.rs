@@ -17,6 +17,19 @@ use super::options::table_options;
 use crate::indexes::build::RowOrder;
 use crate::transaction::DdlTransaction;
 
+/// The plan of a query whose rows are stored in a table or a materialized view.
+pub(crate) struct SourcePlan {
+    pub plan: Arc<Plan>,
+    orders_by_ctid: bool,
+}
+
+impl SourcePlan {
+    /// Fails with 0A000 if the order of `ctid` may have chosen the row that the plan has returned. A query without rows may thus run.
+    pub fn admit_row(&self) -> Result<()> {
+        if self.orders_by_ctid { Err(alluvium_planner::write_in_ctid_order()) } else { Ok(()) }
+    }
+}
+
 /// The query of CREATE TABLE AS or CREATE MATERIALIZED VIEW.
 pub(crate) fn source_query(statement: &CreateTableAs) -> Result<&Query> {
     match &statement.source {
@@ -41,15 +54,15 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     else {
         return Ok(None);
     };
-    let plan = work.snapshot_plan(query, work.context.creator)?;
+    let source = work.snapshot_plan(query, work.context.creator)?;
     let oid = work.allocate_oid_in(schema)?;
     let mut table = work.new_table(oid, schema, name)?;
     table.owner = work.context.creator;
     table.marks.is_unlogged = statement.persistence == Persistence::Unlogged;
     table.options = table_options(&statement.storage)?;
     work.keep_on_commit(&table, statement.storage.on_commit)?;
-    check_column_count(statement, plan.columns.len())?;
-    for (at, output) in plan.columns.iter().enumerate() {
+    check_column_count(statement, source.plan.columns.len())?;
+    for (at, output) in source.plan.columns.iter().enumerate() {
         let name = statement.columns.get(at).map_or(&output.name, |column| &column.name);
         let data_type = if output.data_type.is_unknown() { DataType::TEXT } else { output.data_type };
         work.require_type_usage(data_type)?;
@@ -60,7 +73,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     work.prepare_storage(&mut table)?;
     let table = Arc::new(table);
     work.capture_definition(&table, statement)?;
-    let rows = statement.with_data.then(|| work.fill(&table, plan)).transpose()?;
+    let rows = statement.with_data.then(|| work.fill(&table, source)).transpose()?;
     work.put_table(Table::clone(&table))?;
     Ok(rows)
 }
@@ -68,7 +81,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
 impl DdlTransaction<'_> {
     /// Plans a query with the privileges of `role`. It locks the objects that the query reads until the transaction
     /// ends, and advances to the newest snapshot.
-    fn locked_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
+    fn locked_plan(&mut self, query: &Query, role: Oid) -> Result<SourcePlan> {
         let statement = Dml::Query(Box::new(query.clone()));
         let planned = self.plan_query(&statement)?;
         self.catalog.require_access(role, &planned.access)?;
@@ -88,7 +101,7 @@ impl DdlTransaction<'_> {
 
     /// Plans a query and locks what it reads, like `locked_plan`. Under REPEATABLE READ, the current step reads at the
     /// transaction's snapshot.
-    pub fn snapshot_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
+    pub fn snapshot_plan(&mut self, query: &Query, role: Oid) -> Result<SourcePlan> {
         let plan = self.locked_plan(query, role)?;
         let transaction = &**self.context.transaction;
         if transaction.options().isolation.is_by_statement() {
@@ -108,26 +121,27 @@ impl DdlTransaction<'_> {
     }
 
     /// Plans a query as the session would plan it on its own, for either engine.
-    fn plan_to_run(&self, plan: impl FnOnce(PlanContext<'_>) -> Result<PlannedStatement>) -> Result<Arc<Plan>> {
+    fn plan_to_run(&self, plan: impl FnOnce(PlanContext<'_>) -> Result<PlannedStatement>) -> Result<SourcePlan> {
         let planned = match self.context.runner {
             Some(runner) => Arc::clone(runner).plan_as_query(self.plan_context(), Box::new(plan)),
             None => plan(self.plan_context()),
         };
-        Ok(planned?.plan)
+        planned.map(|planned| SourcePlan { plan: planned.plan, orders_by_ctid: planned.orders_by_ctid })
     }
 
     /// Writes a plan's rows into a table whose trees this transaction created. Returns the number of rows.
-    pub fn fill(&mut self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {
-        self.filling(table, |work| work.write_rows(table, plan))
+    pub fn fill(&mut self, table: &Arc<Table>, source: SourcePlan) -> Result<u64> {
+        self.filling(table, |work| work.write_rows(table, source))
     }
 
-    fn write_rows(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {
+    fn write_rows(&self, table: &Arc<Table>, source: SourcePlan) -> Result<u64> {
         let capture = self.capture_of_new(table)?;
         let mut rows = 0u64;
         self.rewrite(table, RowOrder::Unknown, |visit| {
-            let mut execution = self.execute(plan)?;
+            let mut execution = self.execute(source.plan.clone())?;
             let mut row = Row::new();
             while execution.next(&mut row)? {
+                source.admit_row()?;
                 rows += 1;
                 visit(&rows.to_be_bytes(), &row, None)?;
                 if let Some(capture) = &capture {

@@ -9,11 +9,11 @@ use alluvium_catalog::Table;
 use alluvium_executor::entry_sorter::{EntrySorter, SortedEntries};
 use alluvium_executor::table::{RowCodec, TableAccess};
 use alluvium_executor::{Reservation, Spool};
-use alluvium_planner::plan::Plan;
 use alluvium_types::codec::encode_value;
 use alluvium_types::{Datum, Row};
 use foldhash::quality::FixedState;
 
+use crate::tables::create_table_as::SourcePlan;
 use crate::transaction::DdlTransaction;
 
 /// A hash of a row's stored form.
@@ -67,7 +67,7 @@ impl Lookahead {
 impl DdlTransaction<'_> {
     /// Makes a table's rows equal to the result of a plan. Deletes the rows that the plan does not return, and inserts
     /// the missing rows.
-    pub(crate) fn change_rows(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<()> {
+    pub(crate) fn change_rows(&self, table: &Arc<Table>, source: SourcePlan) -> Result<()> {
         self.context.manager.require_same_rows(table, &**self.context.transaction)?;
         let memory = || Reservation::new(self.context.operator_memory, self.context.work_mem_bytes);
         let sorter = || EntrySorter::within(memory(), &self.context.spill_space);
@@ -78,10 +78,11 @@ impl DdlTransaction<'_> {
         let mut new = sorter();
         self.for_each_decoded(table, &decoders, &mut |key, row, _| old.push(&digest(row), key))?;
         let mut new_rows = Spool::within(memory(), &self.context.spill_space);
-        let mut execution = self.execute(plan)?;
+        let mut execution = self.execute(source.plan.clone())?;
         let mut row = Row::new();
         let mut count = 0u64;
         while execution.next(&mut row)? {
+            source.admit_row()?;
             new.push(&digest(&row), &count.to_be_bytes())?;
             new_rows.push(std::mem::take(&mut row))?;
             count += 1;

@@ -15,7 +15,7 @@ mod names;
 mod origin;
 pub(crate) mod queries;
 mod row_security;
-mod tid_order;
+pub(crate) mod tid_order;
 mod variables;
 pub(crate) mod writes;
 
@@ -175,7 +175,7 @@ pub struct Bound {
     pub kind: StatementKind,
     /// Whether the statement may write or lock rows.
     pub writes: bool,
-    /// Whether the statement may write, and depends on the order of `ctid`.
+    /// Whether the statement depends on the order of `ctid`.
     pub orders_by_ctid: bool,
     /// How many CTE ids are in use.
     pub ctes: usize,
@@ -325,8 +325,7 @@ impl<'c> Binder<'c> {
         let mut orders_by_ctid = false;
         if !self.named_ctids.is_empty() {
             tid_order::refuse_block_conditions(&mut query.rel)?;
-            orders_by_ctid = self.writes
-                && tid_order::orders_tids(&mut query.rel)
+            orders_by_ctid = tid_order::orders_tids(&mut query.rel)
                 && tid_order::reads_keyed_rows(&mut query.rel, &self.named_ctids, &self.context.catalog);
         }
         Ok(Bound {

@@ -3,6 +3,8 @@
 //! In PostgreSQL, `ctid` mostly follows the order in which rows were written, and applications use that to keep the oldest of
 //! several duplicates. Row ids have that order too, but primary keys do not, so such a statement would change other rows.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::{Catalog, Table};
 use alluvium_types::BaseType;
@@ -11,14 +13,105 @@ use alluvium_types::functions::{Comparison, FunctionRef, Intrinsic};
 use crate::logical::rel::{Rel, WindowFunction};
 use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar, SubqueryKind};
 
+/// Returns the error for a statement that chooses the rows that it writes by the order of `ctid`.
+#[cold]
+pub fn write_in_ctid_order() -> SqlError {
+    SqlError::unsupported("a write that depends on the order of ctid")
+        .with_detail("A ctid follows the primary key of its row, and not the order in which rows were written.")
+        .with_hint("Choose the rows by a column, such as the primary key or a timestamp.")
+}
+
+/// The columns of a statement whose values are computed from tids.
+#[derive(Default)]
+struct Lineage {
+    /// The columns that are computed from a tid in any way, such as its text.
+    derived: BTreeSet<ColumnId>,
+    /// Those among them that have passed through the cast to `point`.
+    numbers: BTreeSet<ColumnId>,
+    /// The output columns of each WITH query.
+    ctes: BTreeMap<usize, Vec<ColumnId>>,
+}
+
+/// Returns whether an expression reads one of `columns`, directly or as the result of a subquery.
+fn reads(scalar: &Scalar, columns: &BTreeSet<ColumnId>) -> bool {
+    scalar.any(&|part| match part {
+        Scalar::Column { id, .. } => columns.contains(id),
+        Scalar::Subquery(subquery) if !matches!(subquery.kind, SubqueryKind::Exists { .. }) => {
+            subquery.output.iter().any(|id| columns.contains(id))
+        }
+        _ => false,
+    })
+}
+
+impl Lineage {
+    fn of(rel: &mut Rel) -> Self {
+        let mut lineage = Self::default();
+        // A WITH query is visited after the references to it, so one pass is not enough.
+        loop {
+            let known = lineage.size();
+            rel.for_each_rel_mut(&mut |rel| lineage.follow(rel));
+            if lineage.size() == known {
+                return lineage;
+            }
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.derived.len() + self.numbers.len() + self.ctes.len()
+    }
+
+    fn is_derived(&self, scalar: &Scalar) -> bool {
+        scalar.any(&has_tid) || reads(scalar, &self.derived)
+    }
+
+    fn has_numbers(&self, scalar: &Scalar) -> bool {
+        let takes_numbers = |part: &Scalar| matches!(part, Scalar::Cast { expr, to, .. } if to.base == BaseType::Point && self.is_derived(expr));
+        scalar.any(&takes_numbers) || reads(scalar, &self.numbers)
+    }
+
+    fn follow(&mut self, rel: &Rel) {
+        match rel {
+            Rel::Map { exprs, .. } => exprs.iter().for_each(|(id, value)| self.compute(*id, value)),
+            Rel::Values { rows, columns } => {
+                rows.iter().flat_map(|row| columns.iter().zip(row)).for_each(|(id, value)| self.compute(*id, value));
+            }
+            Rel::Aggregate { keys, aggregates, .. } => {
+                keys.iter().for_each(|(id, value)| self.compute(*id, value));
+                for (id, call) in aggregates {
+                    call.args.iter().for_each(|value| self.compute(*id, value));
+                }
+            }
+            Rel::SetOp { left_columns, right_columns, columns, .. } => {
+                self.copy(left_columns, columns);
+                self.copy(right_columns, columns);
+            }
+            Rel::With { ctes, .. } => self.ctes.extend(ctes.iter().map(|cte| (cte.id, cte.output.clone()))),
+            Rel::Cte { id, columns, .. } => self.copy(&self.ctes.get(id).cloned().unwrap_or_default(), columns),
+            _ => {}
+        }
+    }
+
+    fn compute(&mut self, id: ColumnId, value: &Scalar) {
+        self.derived.extend(self.is_derived(value).then_some(id));
+        self.numbers.extend(self.has_numbers(value).then_some(id));
+    }
+
+    fn copy(&mut self, from: &[ColumnId], to: &[ColumnId]) {
+        for (from, to) in from.iter().zip(to) {
+            self.derived.extend(self.derived.contains(from).then_some(*to));
+            self.numbers.extend(self.numbers.contains(from).then_some(*to));
+        }
+    }
+}
+
 /// Fails with 0A000 if a condition reads the numbers of a tid, as `(ctid::text::point)[0] < 100` does. They are unrelated to the size of
 /// the table, so a job that visits all its blocks would miss rows.
 pub(super) fn refuse_block_conditions(rel: &mut Rel) -> Result<()> {
-    let takes_numbers = |scalar: &Scalar| matches!(scalar, Scalar::Cast { expr, to, .. } if to.base == BaseType::Point && expr.any(&has_tid));
+    let lineage = Lineage::of(rel);
     let mut found = false;
     rel.for_each_rel_mut(&mut |rel| {
         if let Rel::Filter { predicates: conditions, .. } | Rel::Join { on: conditions, .. } = &*rel {
-            found |= conditions.iter().any(|condition| condition.any(&takes_numbers));
+            found |= conditions.iter().any(|condition| lineage.has_numbers(condition));
         }
     });
     if found {

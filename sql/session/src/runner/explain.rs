@@ -120,7 +120,7 @@ impl Runner {
         let planned_us = clock();
         if options.analyze {
             if plan.planned.orders_by_ctid && plan.compiled.writes_rows() {
-                return Err(super::write_in_ctid_order());
+                return Err(alluvium_planner::write_in_ctid_order());
             }
             self.context.note_work(true, plan.locks_rows);
             let _tables = self.use_tables_of(plan);

@@ -99,9 +99,10 @@ impl Runner {
         let finished = execution.run_out()?;
         // A migration that removes duplicates may run if there are none. The count does not include the writes in WITH.
         if plan.planned.orders_by_ctid
+            && plan.planned.writes
             && (finished.rows_affected() != Some(0) || matches!(plan.compiled.plan().node, Node::With { .. }))
         {
-            return Err(write_in_ctid_order());
+            return Err(alluvium_planner::write_in_ctid_order());
         }
         execution.complete()?;
         Ok(Source::Finished(finished))
@@ -153,12 +154,4 @@ impl Runner {
         let outside = || SqlError::unsupported("calling a function outside of a transaction");
         Ok(Self { transaction: context.transaction().ok_or_else(outside)?, context })
     }
-}
-
-/// The error for a statement that chooses the rows that it writes by the order of `ctid`.
-#[cold]
-fn write_in_ctid_order() -> SqlError {
-    SqlError::unsupported("a write that depends on the order of ctid")
-        .with_detail("A ctid follows the primary key of its row, and not the order in which rows were written.")
-        .with_hint("Choose the rows by a column, such as the primary key or a timestamp.")
 }
