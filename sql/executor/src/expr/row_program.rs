@@ -16,6 +16,9 @@ pub(crate) struct RowProgram {
     codes: Vec<CompiledExpr>,
     shape: Shape,
     eval: Arc<EvalContext>,
+    /// Whether a function may get the abbreviation of a time zone. It must then see the session's zone, in order to refuse an
+    /// abbreviation that has another meaning there.
+    may_abbreviate_zone: bool,
 }
 
 impl RowProgram {
@@ -28,16 +31,17 @@ impl RowProgram {
     /// text.
     pub(crate) fn in_session(exprs: &[Expr], eval: Arc<EvalContext>) -> Result<Self> {
         let (codes, shape) = compile::compile_exprs(exprs, &eval)?;
-        Ok(Self { codes, shape, eval })
+        Ok(Self { codes, shape, eval, may_abbreviate_zone: exprs.iter().any(may_abbreviate_zone) })
     }
 
-    /// Calls `run` with the expressions and a context to evaluate them in. Only user-defined functions and domains need the `caller`.
+    /// Calls `run` with the expressions and a context to evaluate them in. Only user-defined functions, domains and abbreviated zones
+    /// need the `caller`.
     pub(crate) fn run<T>(
         &self,
         caller: &EvalContext,
         run: impl FnOnce(&[CompiledExpr], &Context) -> Result<T>,
     ) -> Result<T> {
-        if self.shape.routines.is_some() || self.shape.checks_domains {
+        if self.shape.routines.is_some() || self.shape.checks_domains || self.may_abbreviate_zone {
             return self.run_with(caller, run);
         }
         run(&self.codes, &Context::detached(&self.eval, &self.shape))
@@ -93,6 +97,23 @@ impl RowExpr {
         let context = Context::detached(&self.0.eval, &self.0.shape);
         run(&|row| self.0.codes[0].eval(row, &context))
     }
+}
+
+fn may_abbreviate_zone(expr: &Expr) -> bool {
+    let zone = match expr {
+        Expr::Call { function, args, .. } => match function.name() {
+            "timezone" => args.first(),
+            "date_trunc" | "date_add" | "date_subtract" => args.get(2),
+            _ => None,
+        },
+        _ => None,
+    };
+    let mut found = zone.is_some_and(|zone| match zone {
+        Expr::Literal { value: Datum::Text(name), .. } => !name.contains('/') && !name.eq_ignore_ascii_case("utc"),
+        other => other.data_type().base != BaseType::Interval,
+    });
+    expr.for_each_child(&mut |child| found |= may_abbreviate_zone(child));
+    found
 }
 
 fn has_custom_type(expr: &Expr) -> bool {
