@@ -566,7 +566,31 @@ impl Sink {
             None if error.state() == SqlState::UNIQUE_VIOLATION => self.place(),
             None => format!("{}: \"{}\"", self.place(), shown(line)),
         };
+        let is_unexplained = error.code().starts_with("22") && error.fields().hint.is_none();
+        let error = match self.likely_cause(line).filter(|_| is_unexplained) {
+            Some(cause) => error.with_hint(cause),
+            None => error,
+        };
         with_context(error, place)
+    }
+
+    /// Returns a hint for a bad line of an object that was probably saved in another dialect than the statement expects.
+    fn likely_cause(&self, line: &[u8]) -> Option<String> {
+        let options = &self.parser.options;
+        match options.format {
+            // The data of a client gets PostgreSQL's messages.
+            _ if self.files.is_empty() => None,
+            CopyFormat::Json => None,
+            _ if line.trim_ascii().is_empty() => {
+                Some("The line is blank, and COPY takes every line for a row.".to_owned())
+            }
+            _ if self.parser.columns.len() == 1 || line.contains(&options.delimiter) => None,
+            _ => {
+                let others = [(b';', "';'"), (b'\t', "E'\\t'"), (b'|', "'|'"), (b',', "','")];
+                let (_, literal) = others.into_iter().find(|(other, _)| line.contains(other))?;
+                Some(format!("The line lacks the delimiter. The file may need the option DELIMITER {literal}."))
+            }
+        }
     }
 
     /// An error before a line was complete.

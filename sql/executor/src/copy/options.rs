@@ -204,7 +204,16 @@ impl CopyOptions {
     /// The options of a COPY whose object or pattern has this name. Without FORMAT, the name's ending gives the format.
     pub fn of_objects(options: &[UtilityOption], from: bool, name: &str) -> Result<Self> {
         let format = names::format_of(name).unwrap_or_default();
-        Self::read(Given { is_for_objects: true, format, ..Given::default() }, options, from)
+        let options = Self::read(Given { is_for_objects: true, format, ..Given::default() }, options, from)?;
+        // Some writers name the codec of the pages in this way, so such a file can be read.
+        if !from
+            && options.format == CopyFormat::Parquet
+            && !matches!(names::compression_of(name), Ok(Compression::None))
+        {
+            return Err(SqlError::unsupported("compressing a whole Parquet file")
+                .with_hint("Its pages are compressed already. Use a name that ends in .parquet."));
+        }
+        Ok(options)
     }
 
     /// Returns the compression of the object with this name. Parquet compresses its pages, whatever the name says.

@@ -7,7 +7,7 @@
 //! | floating-point numbers | numeric, by their shortest exact text; otherwise as other primitive types |
 //! | other primitive types | any type with an assignment cast from their counterpart; json and jsonb |
 //! | lists | arrays, with a dimension for each level; json and jsonb |
-//! | structs and maps | json and jsonb |
+//! | structs, maps and VARIANT | json and jsonb |
 //!
 //! String types, and types such as `vector`, take the JSON text of a nested value. Nanoseconds are rounded to microseconds.
 
@@ -32,8 +32,12 @@ use arrow::datatypes::{
 use super::shape::{Leaf, Shape};
 
 /// 2000-01-01, from which PostgreSQL counts: in days from 1970-01-01, and as a Julian day.
-const EPOCH_DAYS: i64 = 10_957;
+pub(super) const EPOCH_DAYS: i64 = 10_957;
 const EPOCH_JULIAN_DAY: i64 = 2_451_545;
+/// 1582-10-15 and 1900-01-01, in days from 2000-01-01. From these days on, the dates and the instants of Spark's legacy calendar are
+/// those of the Gregorian one.
+const FIRST_SAFE_DATE: i32 = -152_384;
+const FIRST_SAFE_DAY_OF_INSTANTS: i64 = -36_524;
 
 fn is(of: DataType, base: BaseType) -> bool {
     !of.array && of.base == base
@@ -48,13 +52,14 @@ fn counterpart(leaf: Leaf, to: DataType) -> DataType {
     match leaf {
         Leaf::Null | Leaf::Text => DataType::TEXT,
         Leaf::Json => DataType::JSON,
-        Leaf::Bytes => DataType::BYTEA,
+        Leaf::Bytes | Leaf::VariantMetadata => DataType::BYTEA,
+        Leaf::Int128 { .. } => DataType::NUMERIC,
         Leaf::Uuid => DataType::UUID,
         Leaf::Interval | Leaf::Duration(_) => DataType::INTERVAL,
         // The file does not say whether it is an instant in UTC or a local time.
-        Leaf::Int96 if is(to, BaseType::Timestamptz) => DataType::TIMESTAMPTZ,
-        Leaf::Int96 => DataType::TIMESTAMP,
-        Leaf::Plain(of) => of,
+        Leaf::Int96 { .. } if is(to, BaseType::Timestamptz) => DataType::TIMESTAMPTZ,
+        Leaf::Int96 { .. } => DataType::TIMESTAMP,
+        Leaf::Plain(of) | Leaf::Legacy(of) => of,
     }
 }
 
@@ -90,10 +95,11 @@ pub(super) fn type_name(shape: &Shape) -> String {
         Shape::List(item) => format!("list of {}", type_name(item)),
         Shape::Struct(_) => "struct".to_owned(),
         Shape::Map(_) => "map".to_owned(),
+        Shape::Variant(_) => "variant".to_owned(),
     }
 }
 
-fn is_null(shape: &Shape, array: &dyn Array, row: usize) -> bool {
+pub(super) fn is_null(shape: &Shape, array: &dyn Array, row: usize) -> bool {
     matches!(shape, Shape::Leaf(Leaf::Null)) || array.is_null(row)
 }
 
@@ -116,6 +122,9 @@ pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, 
         Shape::Leaf(leaf) if !is_json(to) => {
             let from = counterpart(*leaf, to);
             let value = primitive(*leaf, array, row, from)?;
+            if matches!(leaf, Leaf::Legacy(_) | Leaf::Int96 { is_legacy: true }) {
+                refuse_shifted(&value)?;
+            }
             match value {
                 _ if from == to => Ok(value),
                 // The cast keeps only 6 or 15 digits, which would lose the cents of 12345.67.
@@ -136,6 +145,24 @@ pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, 
         _ if is(to, BaseType::Jsonb) => document(shape, array, row, eval).map(Datum::Jsonb),
         _ => text::parse(&json_text(&document(shape, array, row, eval)?)?, to, eval),
     }
+}
+
+/// Fails with 0A000 for a value of Spark's legacy calendar that would get another date or time here. Spark's own reader does the same.
+fn refuse_shifted(value: &Datum) -> Result<()> {
+    let is_shifted = match value {
+        Datum::Date(days) => *days < FIRST_SAFE_DATE,
+        Datum::Timestamp(us) | Datum::Timestamptz(us) => *us < FIRST_SAFE_DAY_OF_INSTANTS * DAY_US,
+        _ => false,
+    };
+    if is_shifted {
+        let hint = "Write the file again with Spark 3.1 or later, with spark.sql.parquet.datetimeRebaseModeInWrite and \
+            int96RebaseModeInWrite set to CORRECTED.";
+        return Err(SqlError::unsupported(
+            "a date before 1582-10-15 or a timestamp before 1900 in Spark's legacy calendar",
+        )
+        .with_hint(hint));
+    }
+    Ok(())
 }
 
 /// Visits the items of nested lists in order, and notes the length of each level. 2202E unless the lists of a level are equally long.
@@ -162,7 +189,7 @@ fn flatten(
     items.try_for_each(|item| flatten(list.values().as_ref(), item, level + 1, levels, lengths, visit))
 }
 
-fn span(offsets: &[i32], row: usize) -> Range<usize> {
+pub(super) fn span(offsets: &[i32], row: usize) -> Range<usize> {
     offsets[row] as usize..offsets[row + 1] as usize
 }
 
@@ -173,7 +200,7 @@ fn json_text(document: &Jsonb) -> Result<String> {
 }
 
 /// A value as `to_jsonb` would give it. The keys of a map become strings.
-fn document(shape: &Shape, array: &dyn Array, row: usize, eval: &EvalContext) -> Result<Jsonb> {
+pub(super) fn document(shape: &Shape, array: &dyn Array, row: usize, eval: &EvalContext) -> Result<Jsonb> {
     supervision::poll()?;
     // The parts can be far larger than the arrays that they are made of: each item of a list repeats the names of a struct.
     let mut parts_bytes = 0;
@@ -199,6 +226,7 @@ fn document(shape: &Shape, array: &dyn Array, row: usize, eval: &EvalContext) ->
             let pairs = fields.map(|((name, field), column)| Ok((name.clone(), part(field, column, row, name.len())?)));
             object(pairs)?
         }
+        Shape::Variant(fields) => super::variant::document(fields, array, row, eval)?,
         Shape::Map(entry) => {
             let map = array.as_map();
             let pairs = span(map.value_offsets(), row).map(|at| {
@@ -212,12 +240,12 @@ fn document(shape: &Shape, array: &dyn Array, row: usize, eval: &EvalContext) ->
     })
 }
 
-fn object(pairs: impl Iterator<Item = Result<(String, Jsonb)>>) -> Result<Jsonb> {
+pub(super) fn object(pairs: impl Iterator<Item = Result<(String, Jsonb)>>) -> Result<Jsonb> {
     let pairs = pairs.collect::<Result<Vec<_>>>()?;
     Draft::object(pairs.iter().map(|(key, value)| (key.as_str(), value.root())))?.build()
 }
 
-fn bytes(array: &dyn Array, row: usize) -> &[u8] {
+pub(super) fn bytes(array: &dyn Array, row: usize) -> &[u8] {
     match array.as_binary_opt::<i32>() {
         Some(binary) => binary.value(row),
         None => array.as_fixed_size_binary().value(row),
@@ -238,6 +266,11 @@ fn microseconds(value: i64, unit: TimeUnit) -> Option<i64> {
     }
 }
 
+/// Converts a time since 1970 to the microseconds of a timestamp.
+pub(super) fn since_2000(value: i64, unit: TimeUnit) -> Result<i64> {
+    check_timestamp(microseconds(value, unit).and_then(|us| us.checked_sub(EPOCH_DAYS * DAY_US)))
+}
+
 fn out_of_range(name: &str) -> SqlError {
     SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("{name} out of range"))
 }
@@ -255,9 +288,7 @@ fn primitive(leaf: Leaf, array: &dyn Array, row: usize, of: DataType) -> Result<
     let since_1970 = |value: i64, unit: TimeUnit| match value {
         i64::MAX => Ok(timestamp(i64::MAX)),
         _ if value == -i64::MAX => Ok(timestamp(i64::MIN)),
-        _ => {
-            check_timestamp(microseconds(value, unit).and_then(|us| us.checked_sub(EPOCH_DAYS * DAY_US))).map(timestamp)
-        }
+        _ => since_2000(value, unit).map(timestamp),
     };
     let time = |value: i64, unit: TimeUnit| {
         let us = microseconds(value, unit).filter(|us| (0..=DAY_US).contains(us));
@@ -265,13 +296,19 @@ fn primitive(leaf: Leaf, array: &dyn Array, row: usize, of: DataType) -> Result<
     };
     let interval = |months, days, microseconds| Datum::Interval(Interval { months, days, microseconds });
     Ok(match (leaf, array.data_type()) {
-        (Leaf::Bytes, _) => Datum::Bytea(bytes::Bytes::copy_from_slice(bytes(array, row))),
+        (Leaf::Bytes | Leaf::VariantMetadata, _) => Datum::Bytea(bytes::Bytes::copy_from_slice(bytes(array, row))),
         (Leaf::Uuid, _) => Datum::Uuid(part(array, row, 0)),
         (Leaf::Interval, _) => {
             let [months, days] = [0, 4].map(|at| i32::from_le_bytes(part(array, row, at)));
             interval(months, days, i64::from(u32::from_le_bytes(part(array, row, 8))) * 1_000)
         }
-        (Leaf::Int96, _) => {
+        (Leaf::Int128 { is_signed: true }, _) => {
+            Datum::Numeric(Numeric::new(i128::from_le_bytes(part(array, row, 0)), 0))
+        }
+        (Leaf::Int128 { is_signed: false }, _) => {
+            Datum::Numeric(Numeric::parse(&u128::from_le_bytes(part(array, row, 0)).to_string())?)
+        }
+        (Leaf::Int96 { .. }, _) => {
             let days = i64::from(i32::from_le_bytes(part(array, row, 8))) - EPOCH_JULIAN_DAY;
             let of_day = microseconds(i64::from_le_bytes(part(array, row, 0)), TimeUnit::Nanosecond);
             timestamp(check_timestamp(days.checked_mul(DAY_US).and_then(|us| us.checked_add(of_day?)))?)

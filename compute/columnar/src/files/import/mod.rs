@@ -18,6 +18,7 @@ mod shape;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod variant;
 
 use std::collections::VecDeque;
 use std::sync::Arc;

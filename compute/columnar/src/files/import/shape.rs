@@ -17,6 +17,22 @@ pub(super) enum Shape {
     Struct(Vec<(String, Shape)>),
     /// Keys and values.
     Map(Box<[Shape; 2]>),
+    /// The fields of a group of the type VARIANT.
+    Variant(Vec<(String, Shape)>),
+}
+
+/// The meaning that a file gives a primitive column outside of the column's own Parquet type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Declared {
+    Nothing,
+    Duration(TimeUnit),
+    Int128 {
+        is_signed: bool,
+    },
+    /// The dictionary of the keys of a VARIANT.
+    VariantMetadata,
+    /// Spark has counted the column's dates in the Julian calendar before 1582.
+    LegacyCalendar,
 }
 
 /// The meaning of a primitive column.
@@ -30,7 +46,16 @@ pub(super) enum Leaf {
     Uuid,
     Interval,
     /// A timestamp of Spark, Hive or Impala.
-    Int96,
+    Int96 {
+        is_legacy: bool,
+    },
+    /// A date or an instant in Spark's legacy calendar. Holds the corresponding SQL type.
+    Legacy(alluvium_types::DataType),
+    /// An integer of Polars, in little-endian order.
+    Int128 {
+        is_signed: bool,
+    },
+    VariantMetadata,
     /// An integer that Arrow's metadata declares a duration.
     Duration(TimeUnit),
     /// A column that its Arrow type describes completely. Holds the corresponding SQL type.
@@ -57,7 +82,6 @@ pub(super) fn as_bytes(of: &TypePtr) -> parquet::errors::Result<TypePtr> {
 /// Fails with 0A000 if a column has a logical type whose meaning is not implemented. Its physical parts would be wrong values.
 pub(super) fn refuse_unknown_meaning(of: &Type) -> Result<()> {
     let name = match of.get_basic_info().logical_type_ref() {
-        Some(LogicalType::Variant(_)) => "VARIANT".to_owned(),
         Some(LogicalType::File) => "FILE".to_owned(),
         Some(LogicalType::_Unknown { field_id }) => format!("number {field_id}"),
         _ if of.is_group() => return of.get_fields().iter().try_for_each(|field| refuse_unknown_meaning(field)),
@@ -66,28 +90,13 @@ pub(super) fn refuse_unknown_meaning(of: &Type) -> Result<()> {
     Err(SqlError::unsupported(format!("the Parquet type {name} of column \"{}\"", of.name())))
 }
 
-/// Appends the types of the primitive columns within a type, in the order of the file.
-pub(super) fn leaf_types(of: &DataType, leaves: &mut Vec<DataType>) {
-    match of {
-        DataType::Struct(fields) => fields.iter().for_each(|field| leaf_types(field.data_type(), leaves)),
-        DataType::List(item)
-        | DataType::LargeList(item)
-        | DataType::ListView(item)
-        | DataType::LargeListView(item)
-        | DataType::FixedSizeList(item, _)
-        | DataType::Map(item, _) => leaf_types(item.data_type(), leaves),
-        DataType::Dictionary(_, value) => leaf_types(value, leaves),
-        other => leaves.push(other.clone()),
-    }
-}
-
 impl Shape {
     /// Determines the shape of a column from `read`, the type that the reader returns. `leaves` yields the primitive
-    /// columns of the original schema, each with the type that Arrow's metadata declares. Fails with 0A000 for a type
+    /// columns of the original schema, each with the meaning that the file declares. Fails with 0A000 for a type
     /// without an SQL counterpart.
-    pub(super) fn of<'a>(
+    pub(super) fn of(
         read: &DataType,
-        leaves: &mut dyn Iterator<Item = (&'a ColumnDescriptor, &'a DataType)>,
+        leaves: &mut dyn Iterator<Item = (&ColumnDescriptor, Declared)>,
     ) -> Result<Shape> {
         let unsupported = || SqlError::unsupported(format!("the Parquet type {read}"));
         Ok(match read {
@@ -95,7 +104,9 @@ impl Shape {
             DataType::Struct(fields) => {
                 let fields =
                     fields.iter().map(|field| Ok((field.name().clone(), Shape::of(field.data_type(), leaves)?)));
-                Shape::Struct(fields.collect::<Result<_>>()?)
+                let fields: Vec<_> = fields.collect::<Result<_>>()?;
+                let is_variant = fields.iter().any(|(_, field)| matches!(field, Shape::Leaf(Leaf::VariantMetadata)));
+                if is_variant { Shape::Variant(fields) } else { Shape::Struct(fields) }
             }
             DataType::Map(entry, _) => match entry.data_type() {
                 DataType::Struct(pair) if pair.len() == 2 => Shape::Map(Box::new([
@@ -113,17 +124,24 @@ impl Shape {
 }
 
 impl Leaf {
-    fn of(read: &DataType, column: &ColumnDescriptor, declared: &DataType) -> Option<Leaf> {
+    fn of(read: &DataType, column: &ColumnDescriptor, declared: Declared) -> Option<Leaf> {
         use alluvium_types::DataType as Sql;
+        let is_legacy = declared == Declared::LegacyCalendar;
         Some(match (read, column.converted_type()) {
             (DataType::Null, _) => Leaf::Null,
-            _ if column.physical_type() == Physical::INT96 => Leaf::Int96,
+            _ if column.physical_type() == Physical::INT96 => Leaf::Int96 { is_legacy },
             (_, ConvertedType::INTERVAL) => Leaf::Interval,
             (_, ConvertedType::UTF8 | ConvertedType::ENUM) => Leaf::Text,
             (_, ConvertedType::JSON) => Leaf::Json,
             (DataType::FixedSizeBinary(16), _) if column.logical_type_ref() == Some(&LogicalType::Uuid) => Leaf::Uuid,
+            (DataType::FixedSizeBinary(16), _) if let Declared::Int128 { is_signed } = declared => {
+                Leaf::Int128 { is_signed }
+            }
+            (DataType::Binary, _) if declared == Declared::VariantMetadata => Leaf::VariantMetadata,
+            (DataType::Date32, _) if is_legacy => Leaf::Legacy(Sql::DATE),
+            (DataType::Timestamp(_, Some(_)), _) if is_legacy => Leaf::Legacy(Sql::TIMESTAMPTZ),
             (DataType::Binary | DataType::FixedSizeBinary(_), _) => Leaf::Bytes,
-            (DataType::Int64, _) if let DataType::Duration(unit) = declared => Leaf::Duration(*unit),
+            (DataType::Int64, _) if let Declared::Duration(unit) = declared => Leaf::Duration(unit),
             _ => Leaf::Plain(match read {
                 DataType::Boolean => Sql::BOOL,
                 DataType::Int8 | DataType::UInt8 | DataType::Int16 => Sql::INT2,

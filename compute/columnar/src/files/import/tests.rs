@@ -9,10 +9,15 @@ use alluvium_jobs::Scheduler;
 use alluvium_node::testing::open_server;
 use alluvium_objects::RetryPolicy;
 use alluvium_session::{Server, Session};
-use arrow::array::{ArrayRef, Int64Array, ListArray, RecordBatch, StringArray};
+use arrow::array::{ArrayRef, Date32Array, Int64Array, ListArray, RecordBatch, StringArray};
 use arrow::datatypes::Int32Type;
 use parquet::arrow::ArrowWriter;
+use parquet::basic::LogicalType;
+use parquet::data_type::ByteArrayType;
+use parquet::file::metadata::KeyValue;
 use parquet::file::properties::WriterProperties;
+use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::types::Type;
 use tempfile::TempDir;
 
 use super::download::Download;
@@ -113,9 +118,91 @@ fn files_as_tools_save_them_give_their_rows_or_an_error() {
     let exported = block_on(bed.objects.get("exports/out.parquet")).unwrap();
     assert!(!exported.windows(12).any(|bytes| bytes == b"ARROW:schema"));
 
-    let schema = "message m { optional group a (VARIANT) { required binary metadata; required binary value; } }";
-    let schema = parquet::schema::parser::parse_message_type(schema).unwrap();
-    assert_eq!(shape::refuse_unknown_meaning(&schema).unwrap_err().code(), "0A000");
+    assert_eq!(try_run(&mut bed.session, "COPY t TO 'store://out.parquet.gz'").unwrap_err().code(), "0A000");
+
+    let unknown = Type::primitive_type_builder("a", parquet::basic::Type::BYTE_ARRAY)
+        .with_logical_type(Some(LogicalType::_Unknown { field_id: 99 }));
+    assert_eq!(shape::refuse_unknown_meaning(&unknown.build().unwrap()).unwrap_err().code(), "0A000");
+}
+
+#[test]
+fn the_error_for_another_dialect_names_it() {
+    let mut bed = Bed::new("CREATE TABLE t (a int, b int)");
+    for (content, hint) in [("1;2\n", "DELIMITER ';'"), ("1,2\n\n", "blank")] {
+        bed.put("a.csv", content);
+        let error = try_run(&mut bed.session, "COPY t FROM 'store://a.csv'").unwrap_err();
+        assert!(error.fields().hint.as_ref().is_some_and(|found| found.contains(hint)), "{error:?}");
+    }
+}
+
+/// A file of one row with a VARIANT `body` that is not shredded, and has no keys.
+fn variant_file(value: &[u8]) -> Vec<u8> {
+    let schema = "message m { required group body (VARIANT) { required binary metadata; required binary value; } }";
+    let schema = Arc::new(parquet::schema::parser::parse_message_type(schema).unwrap());
+    let mut writer = SerializedFileWriter::new(Vec::new(), schema, Arc::default()).unwrap();
+    let mut group = writer.next_row_group().unwrap();
+    for bytes in [&[1, 0, 0][..], value] {
+        let mut column = group.next_column().unwrap().unwrap();
+        column.typed::<ByteArrayType>().write_batch(&[bytes.to_vec().into()], None, None).unwrap();
+        column.close().unwrap();
+    }
+    group.close().unwrap();
+    writer.into_inner().unwrap()
+}
+
+#[test]
+fn a_variant_gives_its_document() {
+    let mut bed = Bed::new("CREATE TABLE t (body jsonb)");
+    // Each level is a list of one item, with offsets of two bytes.
+    let wrap = |inner: Vec<u8>| [&[0b111, 1, 0, 0][..], &(inner.len() as u16).to_le_bytes(), &inner].concat();
+    let nested = |depth| (0..depth).fold(vec![0], |inner, _| wrap(inner));
+    for value in [nested(variant::MAX_DEPTH + 1), vec![0b11, 9]] {
+        bed.put("bad.parquet", variant_file(&value));
+        bed.fails("FROM 'store://bad.parquet'", "22P04", "COPY t, file \"bad.parquet\", row 1, column body");
+    }
+    bed.put("deep.parquet", variant_file(&nested(variant::MAX_DEPTH)));
+    bed.run("COPY t FROM 'store://deep.parquet'; TRUNCATE t");
+
+    bed.put("shredded.parquet", include_bytes!("fixtures/variant.parquet"));
+    let documents = [
+        r#"{"day": "2026-01-02", "size": 1, "tags": ["x"], "price": 1.50}"#,
+        r#"{"more": {"a": null}, "size": "big"}"#,
+        "absent",
+        r#"[1.50, "2026-01-02", "2026-01-02T03:04:05", true]"#,
+    ];
+    assert_eq!(
+        bed.run("COPY t FROM 'store://shredded.parquet'; SELECT coalesce(body::text, 'absent') FROM t"),
+        documents
+    );
+}
+
+#[test]
+fn the_wide_integers_of_polars_are_numbers() {
+    let mut bed = Bed::new("CREATE TABLE t (signed numeric, unsigned numeric)");
+    bed.put("a.parquet", include_bytes!("fixtures/polars.parquet"));
+    let row = format!("({},{})", i128::MIN + 1, u128::MAX);
+    assert_eq!(bed.run("COPY t FROM 'store://a.parquet'; SELECT t::text FROM t"), [row]);
+}
+
+#[test]
+fn a_date_that_the_legacy_calendar_of_spark_shifts_is_refused() {
+    /// 1582-10-15, in days from 1970.
+    const FIRST_GREGORIAN_DAY: i32 = -141_427;
+    let mut bed = Bed::new("CREATE TABLE t (day date)");
+    let file = |key: &str, value: &str| {
+        let days: ArrayRef = Arc::new(Date32Array::from(vec![FIRST_GREGORIAN_DAY, FIRST_GREGORIAN_DAY - 1]));
+        let batch = RecordBatch::try_from_iter([("day", days)]).unwrap();
+        let mut writer = ArrowWriter::try_new(Vec::new(), batch.schema(), None).unwrap();
+        writer.append_key_value_metadata(KeyValue::new(format!("org.apache.spark.{key}"), value.to_owned()));
+        writer.write(&batch).unwrap();
+        writer.into_inner().unwrap()
+    };
+    for legacy in [file("legacyDateTime", ""), file("version", "2.4.8")] {
+        bed.put("a.parquet", legacy);
+        bed.fails("FROM 'store://a.parquet'", "0A000", "COPY t, file \"a.parquet\", row 2, column day");
+    }
+    bed.put("a.parquet", file("version", "3.0.0"));
+    assert_eq!(bed.run("COPY t FROM 'store://a.parquet'; TABLE t"), ["1582-10-15", "1582-10-14"]);
 }
 
 #[test]

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::memory;
-use parquet::arrow::ARROW_SCHEMA_META_KEY;
 use parquet::schema::types::TypePtr;
 
 use super::super::download::{Download, Object};
+use super::declared::Metadata;
 use super::thrift::{Kind, Reader, required};
 use super::{beyond_limit, invalid, schema};
 
@@ -22,8 +22,7 @@ const TRAILER_BYTES: u64 = 8;
 /// The parts of a footer that COPY needs.
 pub(super) struct Footer {
     pub(super) schema: TypePtr,
-    /// The schema that Arrow's writers add, in Base64.
-    pub(super) arrow_schema: Option<String>,
+    pub(super) metadata: Metadata,
     /// The sum of the rows of `groups`.
     pub(super) rows: u64,
     pub(super) groups: Vec<RowGroup>,
@@ -49,7 +48,7 @@ impl Footer {
         let range = range_in(object)?;
         let mut download = Download::start(object, range.clone(), range.end - range.start);
         let mut schema = None;
-        let mut arrow_schema = None;
+        let mut metadata = Metadata::default();
         let mut rows = None;
         let mut groups = Vec::new();
         let mut held_bytes = 0;
@@ -59,14 +58,14 @@ impl Footer {
             4 => reader.items(kind, |reader, kind| {
                 RowGroup::read(reader, kind, &mut held_bytes).map(|group| groups.push(group))
             }),
-            5 => reader.items(kind, |reader, kind| read_key_value(reader, kind, &mut arrow_schema)),
+            5 => reader.items(kind, |reader, kind| read_key_value(reader, kind, &mut metadata)),
             _ => reader.skip(kind),
         })?;
         let rows = required(rows, "num_rows")?;
         if rows != groups.iter().map(|group| group.rows).fold(0, u64::saturating_add) {
             return Err(invalid("The row counts of the row groups do not add up to that of the file."));
         }
-        Ok(Footer { schema: required(schema, "schema")?, arrow_schema, rows, groups })
+        Ok(Footer { schema: required(schema, "schema")?, metadata, rows, groups })
     }
 }
 
@@ -87,12 +86,16 @@ fn range_in(object: &Arc<Object>) -> Result<Range<u64>> {
     Ok(end - length..end)
 }
 
-/// Reads an entry of the application's metadata, and keeps its value if that is Arrow's schema.
-fn read_key_value(reader: &mut Reader<'_>, kind: Kind, arrow_schema: &mut Option<String>) -> Result<()> {
-    let mut is_wanted = false;
+/// Reads an entry of the application's metadata, and keeps it if it affects the meaning of a column.
+fn read_key_value(reader: &mut Reader<'_>, kind: Kind, metadata: &mut Metadata) -> Result<()> {
+    let mut key = String::new();
     reader.fields(kind, |reader, field, kind| match field {
-        1 => reader.text(kind).map(|key| is_wanted = key == ARROW_SCHEMA_META_KEY),
-        2 if is_wanted => reader.text(kind).map(|value| *arrow_schema = Some(value)),
+        1 => {
+            key = reader.text(kind)?;
+            metadata.note_key(&key);
+            Ok(())
+        }
+        2 if let Some(place) = metadata.place_of(&key) => reader.text(kind).map(|value| *place = Some(value)),
         _ => reader.skip(kind),
     })
 }

@@ -9,6 +9,7 @@
 
 mod budget;
 mod codec;
+mod declared;
 mod encodings;
 mod expansion;
 mod footer;
@@ -29,7 +30,6 @@ use alluvium_base::supervision;
 use alluvium_executor::copy::{AHEAD_BYTES, BadRow, CopyIn, FieldColumn, LineParser, partition_value};
 use alluvium_types::{Datum, text};
 use arrow::array::ArrayRef;
-use arrow::datatypes::DataType;
 use parquet::arrow::{FieldLevels, ProjectionMask, parquet_to_arrow_field_levels, parquet_to_arrow_schema};
 use parquet::file::metadata::{FileMetaData, ParquetMetaData};
 use parquet::schema::types::{SchemaDescPtr, SchemaDescriptor, Type};
@@ -39,18 +39,18 @@ use self::group::Group;
 use super::Queue;
 use super::convert::{is_convertible, type_name, value};
 use super::download::Object;
-use super::shape::{Shape, as_bytes, refuse_unknown_meaning};
+use super::shape::{Declared, Shape, as_bytes, refuse_unknown_meaning};
 
 fn beyond_limit(message: String) -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
 }
 
-fn invalid(reason: impl Display) -> SqlError {
+pub(super) fn invalid(reason: impl Display) -> SqlError {
     SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, "invalid Parquet file").with_detail(reason.to_string())
 }
 
 /// Calls a library, which may panic on some damaged files.
-fn guarded<T, E: Display>(call: impl FnOnce() -> Result<T, E>) -> Result<T> {
+pub(super) fn guarded<T, E: Display>(call: impl FnOnce() -> Result<T, E>) -> Result<T> {
     match std::panic::catch_unwind(AssertUnwindSafe(call)) {
         Ok(outcome) => outcome.map_err(invalid),
         Err(_) => Err(invalid("The data is damaged.")),
@@ -113,14 +113,14 @@ fn position_of(name: &str, names: &[&str]) -> Result<usize> {
 }
 
 impl Source {
-    /// Maps a COPY column to the top-level Parquet field `root`. `declared` has a type for each primitive column of
+    /// Maps a COPY column to the top-level Parquet field `root`. `declared` has an entry for each primitive column of
     /// `file`.
     fn new(
         position: usize,
         column: &FieldColumn,
         root: usize,
         file: &SchemaDescriptor,
-        declared: &[DataType],
+        declared: &[Declared],
     ) -> Result<Source> {
         refuse_unknown_meaning(&file.root_schema().get_fields()[root])?;
         let field = guarded(|| as_bytes(&file.root_schema().get_fields()[root]))?;
@@ -130,7 +130,7 @@ impl Source {
         let leaves = first_leaf..first_leaf + schema.num_columns();
         let read = guarded(|| parquet_to_arrow_schema(&schema, None))?;
         let read = read.fields().first().ok_or_else(empty_group)?;
-        let mut described = leaves.clone().map(|leaf| (&*file.columns()[leaf], &declared[leaf]));
+        let mut described = leaves.clone().map(|leaf| (&*file.columns()[leaf], declared[leaf]));
         let shape = Shape::of(read.data_type(), &mut described)?;
         if !is_convertible(&shape, column.data_type) {
             let to = column.data_type.builtin_name();
@@ -162,10 +162,7 @@ impl File {
         if footer.groups.iter().any(|group| group.chunks.len() != schema.num_columns()) {
             return Err(invalid("A row group does not have the columns of the schema.").into());
         }
-        let declared = schema::declared_types(&schema, footer.arrow_schema.take())?;
-        if declared.len() != schema.num_columns() {
-            return Err(empty_group().into());
-        }
+        let declared = declared::of_columns(&schema, &std::mem::take(&mut footer.metadata))?;
         let names: Vec<&str> = schema.root_schema().get_fields().iter().map(|field| field.name()).collect();
         let mut sources = Vec::new();
         let mut partitions = Vec::new();

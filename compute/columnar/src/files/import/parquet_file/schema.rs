@@ -5,16 +5,9 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_base::supervision;
-use arrow::datatypes::DataType;
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-use flatbuffers::VerifierOptions;
-use parquet::arrow::{ARROW_SCHEMA_META_KEY, parquet_to_arrow_schema};
 use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical};
-use parquet::file::metadata::KeyValue;
-use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
+use parquet::schema::types::{Type, TypePtr};
 
-use super::super::shape::leaf_types;
 use super::thrift::{Kind, Reader, required, variant};
 use super::{beyond_limit, guarded, invalid};
 
@@ -24,7 +17,7 @@ pub(super) const MAX_DEPTH: usize = 64;
 pub(super) const MAX_ELEMENTS: usize = 100_000;
 /// The memory limit for the paths of all schema elements together. It also limits Arrow's schema with each shared part
 /// expanded.
-const MAX_EXPANDED_BYTES: usize = 16 << 20;
+pub(super) const MAX_EXPANDED_BYTES: usize = 16 << 20;
 
 /// A group or a primitive column. The footer lists them in depth-first order.
 #[derive(Default)]
@@ -192,35 +185,4 @@ fn time_unit(reader: &mut Reader<'_>, kind: Kind) -> Result<TimeUnit> {
         reader.skip(kind)
     })?;
     required(unit, "unit")
-}
-
-/// The type of each primitive column, as Arrow's schema declares it if the file has one.
-pub(super) fn declared_types(schema: &SchemaDescriptor, arrow_schema: Option<String>) -> Result<Vec<DataType>> {
-    if let Some(encoded) = &arrow_schema {
-        check_arrow_schema(encoded)?;
-    }
-    let metadata = vec![KeyValue::new(ARROW_SCHEMA_META_KEY.to_owned(), arrow_schema)];
-    let mut declared = Vec::new();
-    for field in guarded(|| parquet_to_arrow_schema(schema, Some(&metadata)))?.fields() {
-        leaf_types(field.data_type(), &mut declared);
-    }
-    Ok(declared)
-}
-
-/// Fails if the embedded Arrow schema would expand too far. It is a FlatBuffer, whose parts can be shared, and the
-/// library copies a part for each reference, up to 2 GB.
-fn check_arrow_schema(encoded: &str) -> Result<()> {
-    /// The size of the marker and length that precede an encoded Arrow schema. Older writers omit them.
-    const PREFIX_BYTES: usize = 8;
-    if encoded.len() > MAX_EXPANDED_BYTES {
-        return Err(beyond_limit(format!(
-            "the Arrow schema of a Parquet file is longer than {MAX_EXPANDED_BYTES} bytes"
-        )));
-    }
-    let bytes = BASE64_STANDARD.decode(encoded).map_err(invalid)?;
-    let has_prefix = bytes.len() > PREFIX_BYTES && bytes.starts_with(&[0xff; 4]);
-    let message = &bytes[if has_prefix { PREFIX_BYTES } else { 0 }..];
-    let limits =
-        VerifierOptions { max_tables: 4 * MAX_ELEMENTS, max_apparent_size: MAX_EXPANDED_BYTES, ..Default::default() };
-    guarded(|| arrow::ipc::root_as_message_with_opts(&limits, message)).map(drop)
 }
