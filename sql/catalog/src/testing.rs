@@ -125,6 +125,7 @@ impl SessionAccess for Superuser {
     constant! {
         call(&Self, SessionFunction, &[Datum], &EvalContext) -> Result<Datum> = missing("calling a function of the session");
         new_row_version(&Self) -> Result<RowVersion> = Ok(RowVersion::FROZEN);
+        is_own_row(&Self, RowVersion) -> Result<bool> = Ok(true);
         note_removed_row(&Self, RowVersion) -> Result<()> = Ok(());
         open(Arc<Self>, SessionTable, &[Datum], &EvalContext) -> Result<FunctionRows> = missing("reading the session");
         pass_request(Arc<Self>, &dyn Any, &[Datum], &EvalContext) -> Result<Option<Box<dyn Any>>> = Ok(None);

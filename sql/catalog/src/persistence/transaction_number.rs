@@ -4,6 +4,9 @@
 //! or in the history of a branch. The outcomes of the latest transactions are kept in
 //! memory, so that a snapshot, which is an LSN, can be told in numbers. A snapshot that stays in use is translated before they are forgotten.
 //!
+//! A subtransaction that writes rows gets a number too, so that `xmin` changes with each savepoint. As in PostgreSQL, snapshots list
+//! only top-level transactions.
+//!
 //! A writer locks only the stripe of its session, and passes outcomes on in batches. The functions that read them lock all stripes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -60,6 +63,15 @@ struct Stripe {
     running: Vec<(u64, Arc<OnceLock<Lsn>>)>,
     /// The transaction outcomes that [`States`] does not have yet, as [`TransactionNumbers::end`] got them.
     ended: Vec<(u64, Option<Lsn>)>,
+    /// The ascending numbers of the subtransactions of each running transaction that has any.
+    subtransactions: BTreeMap<u64, Vec<u64>>,
+}
+
+/// A number that has just been taken from its block.
+#[derive(Clone, Copy)]
+struct Taken {
+    number: u64,
+    is_middle_of_block: bool,
 }
 
 struct Commit {
@@ -338,6 +350,32 @@ impl TransactionNumbers {
     /// [`TransactionNumbers::end`], and is never given out twice.
     pub fn allocate(&self, process: u32, source: NumberSource<'_>) -> Result<u64> {
         let commit = source.transaction.commit_lsn();
+        let taken = self.take(process, source, |stripe, number| stripe.running.push((number, commit)))?;
+        self.look_ahead_if_due(taken, source).inspect_err(|_| self.end(process, taken.number, None))
+    }
+
+    /// Allocates the ID of a subtransaction of the running transaction `top`. It has the outcome of that transaction.
+    pub fn allocate_within(&self, process: u32, top: u64, source: NumberSource<'_>) -> Result<u64> {
+        let note = |stripe: &mut Stripe, number| stripe.subtransactions.entry(top).or_default().push(number);
+        self.look_ahead_if_due(self.take(process, source, note)?, source)
+    }
+
+    /// Returns whether `writer` is the low half of the ID of a subtransaction of the running transaction `top`.
+    pub fn is_within(&self, process: u32, top: u64, writer: u32) -> bool {
+        let number = top + u64::from(writer.wrapping_sub(top as u32));
+        self.stripes.lock(process).subtransactions.get(&top).is_some_and(|own| own.binary_search(&number).is_ok())
+    }
+
+    fn look_ahead_if_due(&self, taken: Taken, source: NumberSource<'_>) -> Result<u64> {
+        if taken.is_middle_of_block {
+            self.look_ahead(source)?;
+        }
+        Ok(taken.number)
+    }
+
+    /// Takes the next number, and calls `note` with it before the stripe of the process is unlocked.
+    #[inline]
+    fn take(&self, process: u32, source: NumberSource<'_>, note: impl FnOnce(&mut Stripe, u64)) -> Result<Taken> {
         loop {
             let mut stripe = self.stripes.lock(process);
             let Some((number, end)) = self.block.take() else {
@@ -345,12 +383,8 @@ impl TransactionNumbers {
                 self.fill(source)?;
                 continue;
             };
-            stripe.running.push((number, commit));
-            drop(stripe);
-            if end - number == BLOCK / 2 {
-                self.look_ahead(source).inspect_err(|_| self.end(process, number, None))?;
-            }
-            return Ok(number);
+            note(&mut stripe, number);
+            return Ok(Taken { number, is_middle_of_block: end - number == BLOCK / 2 });
         }
     }
 
@@ -359,7 +393,13 @@ impl TransactionNumbers {
         let mut stripe = self.stripes.lock(process);
         stripe.running.retain(|(other, _)| *other != number);
         stripe.ended.push((number, commit));
-        if stripe.ended.len() == BATCH {
+        // A number that has no record counts as committed.
+        if let Some(within) = stripe.subtransactions.remove(&number)
+            && commit.is_none()
+        {
+            stripe.ended.extend(within.into_iter().map(|number| (number, None)));
+        }
+        if stripe.ended.len() >= BATCH {
             self.states.lock().record(&mut stripe);
         }
     }
@@ -376,14 +416,24 @@ impl TransactionNumbers {
 
     /// The answer of `pg_xact_status`; `None` if the outcome is no longer known.
     pub fn status(&self, number: u64, source: NumberSource<'_>) -> Result<Option<&'static str>> {
+        let number = self.top_level(number);
         let census = self.census(source)?;
         // A synchronous commit counts only when it is durable.
         census.status(number, source.store.visible_lsn())
     }
 
+    /// Returns the running transaction that has the subtransaction `number`, or else `number` itself.
+    fn top_level(&self, number: u64) -> u64 {
+        let find = |stripe: &Stripe| {
+            stripe.subtransactions.iter().find(|(_, within)| within.binary_search(&number).is_ok()).map(|(top, _)| *top)
+        };
+        self.stripes.lock_each().find_map(|stripe| find(&stripe)).unwrap_or(number)
+    }
+
     /// Describes the transactions for a replica that reads at the durable LSN `at`, with the status of `number` if one is given. Fails
     /// with 72000 if the commits after `at` are not all known.
     pub fn report(&self, at: Lsn, number: Option<u64>, source: NumberSource<'_>) -> Result<TransactionReport> {
+        let number = number.map(|number| self.top_level(number));
         let census = self.census(source)?;
         if census.states.forgotten > at.0 {
             return Err(too_old());
@@ -486,7 +536,7 @@ mod tests {
         for _ in 0..2 * OUTCOMES as u64 / BLOCK {
             let outcome = |number: u64| (number, (number != 50).then_some(Lsn(if number == 7 { 20 } else { number })));
             let ended = (census.next..census.next + BLOCK).map(outcome).collect();
-            census.states.record(&mut Stripe { running: Vec::new(), ended });
+            census.states.record(&mut Stripe { ended, ..Stripe::default() });
             census.next += BLOCK;
             census.preserve(&[at]);
         }

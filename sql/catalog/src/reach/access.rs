@@ -79,6 +79,8 @@ pub trait SessionAccess: SnapshotAccess + SystemInformation {
     /// The version of a row that the running transaction inserts. Its revision exceeds those of the
     /// [removed rows](Self::note_removed_row), so that a key that is used again gets another `ctid`.
     fn new_row_version(&self) -> Result<RowVersion>;
+    /// Returns whether the running transaction has written a version of a row, before or after any savepoint.
+    fn is_own_row(&self, version: RowVersion) -> Result<bool>;
     /// Notes that the running transaction deletes a row, or moves it to another key.
     fn note_removed_row(&self, version: RowVersion) -> Result<()>;
     /// Runs `run` with the rights of `owner`, as a security-restricted operation.

@@ -142,7 +142,7 @@ impl TableCapture {
         let wanted = tables.iter().filter(|table| table.wants(|actions| actions.truncate));
         let descriptions: Vec<&FeedDescription> = wanted.map(|table| &table.stored).collect();
         let Some(first) = tables.first().filter(|_| !descriptions.is_empty()) else { return Ok(()) };
-        let xid = eval.session()?.new_row_version()?.writer;
+        let xid = eval.session()?.new_row_version()?.origin;
         let bytes = encode_truncate(cascade, restart_identity);
         let message_bytes = tables.iter().map(|table| table.sizes.of_truncate()).sum();
         statement.capture(NewChange {
@@ -195,7 +195,7 @@ impl TableCapture {
     }
 
     fn queue(&self, bytes: &[u8], statement: &Statement, eval: &EvalContext) -> Result<()> {
-        let xid = eval.session()?.new_row_version()?.writer;
+        let xid = eval.session()?.new_row_version()?.origin;
         let message_bytes = self.sizes.of_row(bytes, &self.description)?;
         statement.capture(NewChange {
             database: self.database,

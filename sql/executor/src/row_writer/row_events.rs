@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::TriggerEvent;
-use alluvium_catalog::reach::ReachesCatalog;
+use alluvium_catalog::reach::{ReachesCatalog, ReachesSession};
 use alluvium_storage::row::RowVersion;
 use alluvium_types::Datum;
 
@@ -52,9 +52,10 @@ impl<'a> RowChange<'a> {
     }
 
     /// Returns whether the change updates a row that the same transaction has written.
-    fn is_rewrite(&self) -> bool {
-        let writer = |state: Option<RowState<'_>>| state?.stored.map(|(_, version)| version.writer);
-        writer(self.old).is_some_and(|old| Some(old) == writer(self.new))
+    fn is_rewrite(&self, cx: &Context) -> Result<bool> {
+        let version = |state: Option<RowState<'_>>| state?.stored.map(|(_, version)| version);
+        let Some((old, new)) = version(self.old).zip(version(self.new)) else { return Ok(false) };
+        Ok(old.writer == new.writer || cx.eval().session()?.is_own_row(old)?)
     }
 }
 
@@ -94,7 +95,7 @@ impl RowWriter {
     fn queue_references(&self, change: &RowChange<'_>, cx: &Context) -> Result<()> {
         let Some(new) = change.new.filter(|_| !self.access.table().foreign_keys.is_empty()) else { return Ok(()) };
         let row = WrittenRow { state: new, has_triggers: self.triggers.is_some() };
-        if !change.is_rewrite() {
+        if !change.is_rewrite(cx)? {
             return self.references.iter().try_for_each(|reference| cx.refer(reference, change.old_values(), row));
         }
         // The update makes the pending checks of the old version void, so its unchanged references are checked too.

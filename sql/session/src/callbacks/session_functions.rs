@@ -260,6 +260,10 @@ impl SessionAccess for SessionContext {
         self.row_version(None)
     }
 
+    fn is_own_row(&self, version: RowVersion) -> Result<bool> {
+        Ok(self.is_own_version(version))
+    }
+
     fn note_removed_row(&self, version: RowVersion) -> Result<()> {
         self.row_version(Some(version)).map(drop)
     }

@@ -33,6 +33,8 @@ pub struct Savepoint {
     deferred: DeferredMark,
     announcements: AnnouncementsMark,
     descriptors: u64,
+    /// The number of savepoints that enclose this one.
+    depth: usize,
 }
 
 impl Savepoint {
@@ -91,6 +93,8 @@ impl SessionContext {
             extensions,
             started_us: _,
             is_first_message: _,
+            subtransactions: _,
+            has_numbered_subtransaction: _,
             first_revision: _,
             is_heavy: _,
             holds_locks: _,
@@ -254,6 +258,8 @@ impl SessionContext {
             deferred,
             announcements,
             descriptors,
+            subtransactions,
+            has_numbered_subtransaction: _,
             started_us: _,
             is_first_message: _,
             timer: _,
@@ -267,7 +273,9 @@ impl SessionContext {
             last_load: _,
             extensions: _,
         } = &mut *state;
+        subtransactions.push(None);
         Savepoint {
+            depth: subtransactions.len() - 1,
             id: handle.savepoint(),
             is_read_only: handle.options().read_only,
             settings,
@@ -282,8 +290,18 @@ impl SessionContext {
 
     /// Undoes everything since a savepoint, which stays. The statements that have begun since then end.
     pub fn rollback_to(&self, savepoint: &Savepoint) {
-        let Savepoint { id, is_read_only, settings, catalog, portals, audit, deferred, announcements, descriptors } =
-            savepoint;
+        let Savepoint {
+            id,
+            is_read_only,
+            settings,
+            catalog,
+            portals,
+            audit,
+            deferred,
+            announcements,
+            descriptors,
+            depth,
+        } = savepoint;
         self.connection.portals.rollback_to(*portals);
         let mut state = self.running();
         if let Some(open) = &mut state.descriptors {
@@ -293,6 +311,8 @@ impl SessionContext {
             actions.rollback_to(*announcements);
         }
         state.deferred.rollback_to(*deferred);
+        state.subtransactions.truncate(*depth);
+        state.subtransactions.push(None);
         let handle = state.handle.clone();
         drop(state);
         handle.rollback_to(*id);
@@ -314,6 +334,7 @@ impl SessionContext {
     pub fn release(&self, savepoint: &Savepoint) {
         let handle = self.running().handle.clone();
         handle.release(savepoint.id);
+        self.running().subtransactions.truncate(savepoint.depth);
         self.deferred().release(savepoint.deferred);
         self.restore_access_mode(&*handle, savepoint.is_read_only);
     }

@@ -34,8 +34,12 @@ pub(super) struct TransactionState {
     pub is_first_message: bool,
     /// The timer for `transaction_timeout`, while that setting is not 0.
     pub timer: Option<RunningTimer>,
-    /// The value of `txid_current()`, and the `xmin` of the transaction's rows.
+    /// The value of `txid_current()`, and the `xmin` of the rows that the transaction writes outside of savepoints.
     pub number: Option<u64>,
+    /// The `xmin` for each open savepoint, the innermost last. It is assigned at the first write.
+    pub subtransactions: Vec<Option<u32>>,
+    /// Whether a subtransaction has been given an ID.
+    pub has_numbered_subtransaction: bool,
     /// The revision number in the row versions of the transaction's new rows, which is above those of the rows that it
     /// has removed.
     pub first_revision: u32,
@@ -67,6 +71,8 @@ impl TransactionState {
             is_first_message: true,
             timer: None,
             number: None,
+            subtransactions: Vec::new(),
+            has_numbered_subtransaction: false,
             first_revision: 0,
             is_heavy: false,
             holds_locks: false,
@@ -124,14 +130,43 @@ impl SessionContext {
         }
         let number = state.number;
         let revision = state.first_revision;
+        let innermost = state.subtransactions.last().copied();
         drop(state);
-        let writer = match number {
-            Some(number) => number as u32,
+        let top = match number {
+            Some(number) => number,
             // A replica cannot reserve numbers, and writes nothing that another session sees.
-            None if self.server.store.is_standby() => RowVersion::FROZEN.writer,
-            None => self.assign_transaction_number()? as u32,
+            None if self.server.store.is_standby() => return Ok(RowVersion { revision, ..RowVersion::FROZEN }),
+            None => self.assign_transaction_number()?,
         };
-        Ok(RowVersion { origin: writer, writer, revision })
+        let writer = match innermost {
+            None => top as u32,
+            Some(Some(writer)) => writer,
+            Some(None) => self.assign_subtransaction_number(top)?,
+        };
+        Ok(RowVersion { origin: top as u32, writer, revision })
+    }
+
+    /// Gives the innermost savepoint its `xmin`.
+    fn assign_subtransaction_number(&self, top: u64) -> Result<u32> {
+        let number =
+            self.with_numbers(|numbers, source| numbers.allocate_within(self.activity.process, top, source))?;
+        let mut state = self.running();
+        state.has_numbered_subtransaction = true;
+        *state.subtransactions.last_mut().expect("a savepoint is open") = Some(number as u32);
+        Ok(number as u32)
+    }
+
+    /// Returns whether the running transaction or one of its subtransactions has written a version.
+    pub(crate) fn is_own_version(&self, version: RowVersion) -> bool {
+        let state = self.running();
+        let Some(top) = state.number else {
+            return self.server.store.is_standby() && version.writer == RowVersion::FROZEN.writer;
+        };
+        let has_subtransactions = state.has_numbered_subtransaction;
+        drop(state);
+        version.writer == top as u32
+            || has_subtransactions
+                && self.server.catalogs.transactions().is_within(self.activity.process, top, version.writer)
     }
 
     /// Runs `work` with another value of `transaction_timestamp()`.

@@ -70,10 +70,9 @@ impl IndexAccess {
 
     /// Whether this transaction has written a row that has an entry in a range.
     fn has_own_row(&self, context: &RunContext<'_>, range: KeyRange) -> Result<bool> {
-        let own = context.eval.session()?.new_row_version()?.writer;
         self.find_row(context, range, |row_key| {
             let row = context.statement.get(context.table.tree, row_key)?.ok_or_else(|| self.dangling_entry())?;
-            Ok(version_of(&row)?.writer == own)
+            context.eval.session()?.is_own_row(version_of(&row)?)
         })
     }
 

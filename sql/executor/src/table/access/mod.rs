@@ -534,7 +534,7 @@ impl TableAccess {
         let Some(value) = statement.get_latest(index.tree(), entry)? else { return Ok(false) };
         let row_key = index.row_key(entry, &value)?;
         let Some(stored) = statement.get_latest(self.table.tree, row_key)? else { return Ok(false) };
-        if version_of(&stored)?.writer != self.new_version(context.eval)?.writer {
+        if !context.eval.session()?.is_own_row(version_of(&stored)?)? {
             return Ok(false);
         }
         let row = indexed_columns(index, &self.table, &stored, statement)?;
