@@ -37,6 +37,11 @@ pub(super) struct Matrix([Option<u8>; 9]);
 
 impl Matrix {
     pub fn of(a: &Part, b: &Part) -> Result<Self> {
+        Self::within(a, b, MAX_CANDIDATES)
+    }
+
+    /// Relates two shapes, unless more than `max_pairs` pairs of the pieces of their edges have boxes that overlap.
+    fn within(a: &Part, b: &Part, max_pairs: usize) -> Result<Self> {
         let outlines = [Outline::new(a)?, Outline::new(b)?];
         let items = estimate(&outlines[0], &outlines[1])?;
         let _reserved = memory::reserve(items * ITEM_BYTES)?;
@@ -44,7 +49,7 @@ impl Matrix {
             announce_long_work();
         }
         let inserted = vertices_to_insert(&outlines[0], &outlines[1])?;
-        let _reserved_pieces = memory::reserve(estimate_pieces(&outlines, &inserted)? * ITEM_BYTES)?;
+        let _reserved_pieces = memory::reserve(estimate_pieces(&outlines, &inserted, max_pairs)? * ITEM_BYTES)?;
         let (into_a, into_b) = inserted.split_at(inserted.len().min(outlines[0].edges.len()));
         let a = convert(a, into_a)?;
         let b = convert(b, into_b)?;
@@ -106,7 +111,7 @@ fn estimate(a: &Outline, b: &Outline) -> Result<usize> {
 
 /// Returns the number of edges after the vertices are inserted, or 54000 if `geo` would take too long for them. Edges that overlap
 /// are all divided at each crossing, so their pieces can have far more pairs than [`estimate`] has counted.
-fn estimate_pieces(outlines: &[Outline; 2], inserted: &[Vec<[f64; 2]>]) -> Result<usize> {
+fn estimate_pieces(outlines: &[Outline; 2], inserted: &[Vec<[f64; 2]>], max_pairs: usize) -> Result<usize> {
     if inserted.is_empty() {
         return Ok(0);
     }
@@ -125,7 +130,7 @@ fn estimate_pieces(outlines: &[Outline; 2], inserted: &[Vec<[f64; 2]>]) -> Resul
     let mut candidates = 0;
     let is_too_much = tree.any_pair(&tree, 0.0, &mut |_, _| {
         candidates += 1;
-        Ok(candidates > MAX_CANDIDATES)
+        Ok(candidates > max_pairs)
     })?;
     if pieces.len() > 1000 {
         announce_long_work();
@@ -173,4 +178,21 @@ fn convert(part: &Part, inserted: &[Vec<[f64; 2]>]) -> Result<Geometry> {
             MultiPolygon(leaves.iter().map(polygon).collect()).into()
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shape::Shape;
+
+    #[test]
+    fn too_many_pieces_of_overlapping_edges_are_refused() {
+        let part = |text: &str| Shape::load(&crate::formats::input(text).unwrap()).unwrap().part;
+        // The 41 edges have fewer than 1,700 pairs, whereas their pieces have more than 25,000.
+        let lines: Vec<_> = (1..=20).map(|x| format!("(0 0,1000 0),({x} -1,{x} 1)")).collect();
+        let comb = part(&format!("MULTILINESTRING({})", lines.join(",")));
+        let line = part("LINESTRING(0 0,1000 0)");
+        assert!(Matrix::within(&comb, &line, 10_000).is_err_and(|error| error.code() == "54000"));
+        assert!(Matrix::within(&comb, &line, 100_000).is_ok());
+    }
 }

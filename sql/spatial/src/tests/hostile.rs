@@ -109,13 +109,6 @@ fn too_many_crossings_are_refused() {
 }
 
 #[test]
-fn too_many_pieces_of_overlapping_edges_are_refused() {
-    let lines: Vec<_> = (1..=200).map(|x| format!("(0 0,1000 0),({x} -1,{x} 1)")).collect();
-    let comb = shape(&format!("MULTILINESTRING({})", lines.join(",")));
-    assert_eq!(code(plane::relate(&comb, &shape("LINESTRING(0 0,1000 0)"))), "54000");
-}
-
-#[test]
 fn unsupported_features_are_named() {
     let point = shape("SRID=4326;POINT(15 50)");
     let polygons = shape("SRID=4326;GEOMETRYCOLLECTION(POLYGON((0 0,1 0,1 1,0 0)),POLYGON((0 0,1 1,0 1,0 0)))");
