@@ -54,6 +54,11 @@ fn the_check_lists_every_obstacle_and_changes_nothing() {
     assert_eq!(import.source_definitions(), before);
     assert_eq!(run(import.target, &format!("{DATABASES}; SELECT to_regrole('shop') IS NULL")), "t");
 
+    import.role = "postgres";
+    run(import.target, "CREATE DATABASE app TEMPLATE template0 LOCALE 'en_US.UTF-8'");
+    import.fails(&["--check"], &["unsupported: locale", "add --skip 'locale'"]);
+    import.role = "legacy";
+
     run(import.target, "CREATE ROLE intruder; CREATE DATABASE alluvium_import OWNER intruder");
     import.fails(&["status"], &["must belong to a superuser"]);
 }

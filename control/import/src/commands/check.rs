@@ -224,7 +224,7 @@ impl<'a> Check<'a> {
     pub fn database(&mut self, registry: &mut Registry) -> Result<String> {
         let (wanted, difference) = Locale::for_target(&mut self.source)?;
         if let Some(difference) = difference {
-            self.other_locale(&difference);
+            self.other_locale(&difference, self.context.direction == Direction::Export);
         }
         if !registry.has_database()? {
             self.plan.database_options = Some(wanted.to_string());
@@ -243,17 +243,17 @@ impl<'a> Check<'a> {
         }
         let present = Locale::read(&mut target)?;
         if !present.answers_like(&wanted) {
-            self.other_locale(&format!("the target's database has {present}; a new one would get {wanted}"));
+            self.other_locale(&format!("the target's database has {present}; a new one would get {wanted}"), true);
         }
         Ok(present.to_string())
     }
 
-    /// Reports that the target compares text in another way. That stops an export, unless the user has accepted it.
-    fn other_locale(&mut self, message: &str) {
+    /// Reports that the target compares text in another way. If `stops` is true, the move goes on only if the user has accepted it.
+    fn other_locale(&mut self, message: &str, stops: bool) {
         let is_accepted = self.options.skipped.iter().any(|label| label == locale::LABEL);
-        self.findings.push(match self.context.direction {
-            Direction::Export if !is_accepted => Finding::to_be_named(locale::LABEL, message),
-            _ => Finding::new(Level::Warning, locale::LABEL, message),
+        self.findings.push(match stops && !is_accepted {
+            true => Finding::to_be_named(locale::LABEL, message),
+            false => Finding::new(Level::Warning, locale::LABEL, message),
         });
     }
 
