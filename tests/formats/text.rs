@@ -32,6 +32,9 @@ fn a_database_keeps_its_answers_until_it_is_converted() {
         "SELECT alluvium_text_version(), datctype, lower('É') FROM pg_database WHERE datname = current_database();";
     assert_eq!(run("fresh", letters), "2|C.UTF-8|é\n");
     assert_eq!(run("twin", QUESTIONS), OLD_ANSWERS);
+    run("postgres", "CREATE DATABASE only_ascii LOCALE 'C'");
+    let refusal = psql(program.address, &["-d", "only_ascii"], "CREATE EXTENSION citext");
+    assert!(String::from_utf8_lossy(&refusal.stderr).contains("citext in a database with LC_CTYPE C"));
     let converted = run("plain", &format!("{letters} ALTER DATABASE plain TEXT_VERSION 2; {letters}"));
     assert_eq!(converted, "1|C.UTF-8|é\n2|C.UTF-8|é\n");
 

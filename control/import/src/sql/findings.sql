@@ -63,7 +63,7 @@ UNION ALL SELECT 'warning', 'locale', format(
         '%s of the C library is imitated with ICU, which sorts some symbols and scripts in another order', datcollate)
     FROM pg_database d WHERE datname = current_database() AND coalesce(to_jsonb(d) ->> 'datlocprovider', 'c') = 'c'
         AND datcollate !~* '^(C|POSIX)(\.|$)'
-UNION ALL SELECT 'warning', 'EXTENSION citext', 'ignores the case of all letters, whereas the locale C knows only those of ASCII'
+UNION ALL SELECT 'warning', 'EXTENSION citext', 'is refused under the locale C: create the target''s database with C.UTF-8, and add --skip locale'
     FROM pg_database d, pg_extension WHERE datname = current_database() AND extname = 'citext'
         AND coalesce(to_jsonb(d) ->> 'datlocprovider', 'c') = 'c' AND datctype IN ('C', 'POSIX')
 UNION ALL SELECT 'warning', name, format(

@@ -222,6 +222,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDatabase) 
 /// the database would compare text differently from such a template.
 fn follow_template(work: &DdlTransaction<'_>, template: &Database, new: &mut Locale) -> Result<()> {
     let inside = work.context.manager.committed(template.oid)?;
+    inside.extensions().try_for_each(|found| super::extension::require_letters(&found.name, new.text_semantics()))?;
     if inside.tables().next().is_none() && inside.custom_types().next().is_none() {
         return Ok(());
     }

@@ -10,6 +10,7 @@ use alluvium_catalog::reach::ReachesCatalog;
 use alluvium_catalog::{Catalog, Extension, Oid, PG_CATALOG_OID, Privilege, class};
 use alluvium_settings::TRUSTED_EXTENSIONS;
 use alluvium_syntax::ast::{AlterExtension, CreateExtension, Ddl, ExtensionAction};
+use alluvium_types::collation::TextSemantics;
 use alluvium_types::functions::extensions::{AvailableExtension, Script};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::text::split_identifiers;
@@ -68,6 +69,15 @@ pub(super) fn no_installation_path(name: &str, version: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
+/// Fails with 0A000 if an extension would know other letters than in PostgreSQL. The keys of `citext` always fold those of Unicode.
+pub(super) fn require_letters(name: &str, semantics: TextSemantics) -> Result<()> {
+    if name == "citext" && semantics.has_ascii_letters() {
+        return Err(SqlError::unsupported("the extension citext in a database with LC_CTYPE C")
+            .with_hint("Create the database with the locale C.UTF-8."));
+    }
+    Ok(())
+}
+
 /// Returns the error for a version that no update leads to.
 pub(super) fn no_update_path(extension: &Extension, wanted: &str) -> SqlError {
     let Extension { name, version, .. } = extension;
@@ -109,6 +119,7 @@ fn install(work: &mut DdlTransaction<'_>, creation: &Creation<'_>, version: Opti
     if let Some(version) = version.filter(|version| *version != available.version) {
         return Err(no_installation_path(&name, version));
     }
+    require_letters(&name, work.catalog.text_semantics())?;
     available.requires.iter().try_for_each(|required| provide_required(work, required.name, Some(creation)))?;
     let database = work.catalog.database(work.context.database);
     let may_create =
