@@ -10,6 +10,8 @@ from commands import run
 LICENCE_FILE = re.compile(r"(licen[cs]e|unlicense|copying|copyright|notice)(?!.*\.(rs|py|sh)$)", re.IGNORECASE)
 # The terms of the data demand that each copy names its owner and the terms. Only the build uses the crate, so the list of crates lacks it.
 EPSG_NOTICE = Path(__file__).with_name("EPSG-NOTICE").read_text(encoding="utf-8")
+# The generated stemmers are in a crate of ours.
+SNOWBALL_LICENCE = Path(__file__).resolve().parents[2] / "sql/types/src/text_search/snowball/generated/COPYING"
 
 
 def linked_crates(triple):
@@ -30,11 +32,12 @@ def texts_of(crate):
 def collect(triple):
     """Returns the notice for the EPSG's data, a list of the crates, and each distinct text once."""
     lines = [EPSG_NOTICE, "Alluvium contains Rust's standard library (MIT OR Apache-2.0) and the following crates.", ""]
-    numbers = {}
+    numbers = {SNOWBALL_LICENCE.read_text(encoding="utf-8").strip(): 1}
     for crate in linked_crates(triple):
         own = sorted({numbers.setdefault(text, len(numbers) + 1) for text in texts_of(crate)})
         authors = ", ".join(crate["authors"]) or "its contributors"
         reference = f"texts {', '.join(map(str, own))}" if own else f"by {authors}; the crate includes no text"
         lines.append(f"{crate['name']} {crate['version']}: {crate['license']} ({reference})")
+    lines.append("The stemmers that Snowball has generated: BSD-3-Clause (text 1)")
     lines += [f"\n======== Text {number} ========\n\n{text}" for text, number in numbers.items()]
     return "\n".join(lines) + "\n"
