@@ -54,7 +54,7 @@ impl Session {
         let prepared = &*portal.statement.prepared;
         let parsed = prepared.parsed.as_ref().expect("an empty query has been answered");
         // The cursor of a FETCH, or the statement of an EXECUTE, may have been replaced since the Bind message.
-        if portal.other_columns != self.borrowed_columns(prepared) {
+        if self.borrowed_columns(prepared).is_some_and(|now| now.as_ref() != portal.columns()) {
             return Err(SqlError::result_type_changed());
         }
         if !matches!(parsed.ast, Statement::Transaction(_) | Statement::Set(_) | Statement::Execute(_)) {
