@@ -52,9 +52,11 @@ fn a_database_keeps_its_answers_until_it_is_converted() {
     let narrow = "BEGIN; CREATE TABLE bad (t text) PARTITION BY RANGE (t); CREATE TABLE narrow PARTITION OF bad FOR VALUES FROM ('a c') TO ('ab')";
     fails(narrow, "partition \"narrow\" would be empty");
 
+    let before = run("people", "SELECT pg_current_wal_flush_lsn()");
     let prepared = format!("PREPARE early AS SELECT 'a c' < 'ab'; EXECUTE early; {CONVERT}; EXECUTE early");
     assert_eq!(run("people", &prepared), "t\nf\n");
     assert_eq!(run("people", QUESTIONS), NEW_ANSWERS);
+    assert_eq!(run("people", &format!("SET alluvium.as_of = '{}'; {QUESTIONS}", before.trim())), OLD_ANSWERS);
     assert_eq!(run("people", "INSERT INTO town VALUES ('New York') RETURNING tableoid::regclass"), "town_late\n");
     assert_sound(&program);
     program.stop();

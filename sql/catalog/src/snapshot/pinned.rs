@@ -52,7 +52,11 @@ pub(crate) fn update_cluster(catalog: &mut Catalog, old: &Catalog, newest: &Cata
     catalog.parameter_acls = newest.parameter_acls.clone();
     catalog.insert(Object::SystemSettings(newest.system_settings().clone()));
     old.databases().for_each(|database| catalog.remove(ObjectKey::new(ObjectKind::Database, 0, database.oid)));
-    newest.databases().for_each(|database| catalog.insert(Object::Database(Database::clone(database))));
+    for database in newest.databases() {
+        // The snapshot's indexes and generated columns follow the text version of their time.
+        let locale = old.database(database.oid).unwrap_or(database).locale.clone();
+        catalog.insert(Object::Database(Database { locale, ..Database::clone(database) }));
+    }
 }
 
 pub(crate) fn update_privileges(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
