@@ -165,10 +165,10 @@ fn a_variant_gives_its_document() {
 
     bed.put("shredded.parquet", include_bytes!("fixtures/variant.parquet"));
     let documents = [
+        r#"[1.50, "2026-01-02", "2026-01-02T03:04:05", true]"#,
+        "absent",
         r#"{"day": "2026-01-02", "size": 1, "tags": ["x"], "price": 1.50}"#,
         r#"{"more": {"a": null}, "size": "big"}"#,
-        "absent",
-        r#"[1.50, "2026-01-02", "2026-01-02T03:04:05", true]"#,
     ];
     assert_eq!(
         bed.run("COPY t FROM 'store://shredded.parquet'; SELECT coalesce(body::text, 'absent') FROM t"),
@@ -202,7 +202,7 @@ fn a_date_that_the_legacy_calendar_of_spark_shifts_is_refused() {
         bed.fails("FROM 'store://a.parquet'", "0A000", "COPY t, file \"a.parquet\", row 2, column day");
     }
     bed.put("a.parquet", file("version", "3.0.0"));
-    assert_eq!(bed.run("COPY t FROM 'store://a.parquet'; TABLE t"), ["1582-10-15", "1582-10-14"]);
+    assert_eq!(bed.run("COPY t FROM 'store://a.parquet'; TABLE t"), ["1582-10-14", "1582-10-15"]);
 }
 
 #[test]
