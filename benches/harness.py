@@ -36,6 +36,11 @@ def record(name, **values):
             print(json.dumps({"name": name, **values}), file=file)
 
 
+def figure(value):
+    """Formats a figure of a table with about three digits."""
+    return "" if value is None else f"{value:,.0f}" if value >= 100 else f"{value:.1f}" if value >= 10 else f"{value:.2f}"
+
+
 def miss_target(message):
     """Reports a missed performance target. The benchmark then fails, unless it is a trial."""
     if not IS_TRIAL:

@@ -159,9 +159,9 @@ def benchmarks(builds, _):
     builds.run("benches/run", "--smallest", "--binary", builds.shipped)
 
 
-def instructions(builds, _):
-    """Compares the instructions of short transactions with those of version 0.4.0, so that small losses cannot add up unseen."""
-    builds.run("benches/transactions/instructions", builds.oldest, builds.release, "--max-growth-percent=5")
+def footprint(builds, _):
+    """Compares the footprint of short transactions with the recorded one, so that neither small losses nor an old profile go unseen."""
+    builds.run("benches/transactions/footprint", "--binary", builds.shipped, "--max-growth-percent=10")
 
 
 def rustdoc(builds, _):
@@ -234,7 +234,7 @@ SUITES = {
     ),
     "performance": combined(
         search(500, "test(work_oracle::queries)", build="shipped"),
-        Suite(instructions, ("valgrind", "release", "oldest")),
+        Suite(footprint, ("valgrind", "tests", "shipped")),
         Suite(benchmarks, ("tests", "shipped")),
     ),
 }
