@@ -2,19 +2,16 @@
 #
 #     docker build -f deploy/Dockerfile -t alluvium .
 #
-# The image is for the processor that builds it. The context must include .cargo, which sets the allocator's page size for ARM.
+# The image is for the processor that builds it. The context must include .cargo, which adds the profile to the build, and sets the
+# allocator's page size for ARM.
 ARG BUILD_IMAGE=docker.io/library/rust:1.100-bookworm
 FROM ${BUILD_IMAGE} AS build
-# The profile `release` is built sooner, and gives a slower program. See docs/internals/testing.md.
-ARG PROFILE=production
 WORKDIR /source
 COPY . .
 # COPY keeps modification times. Cargo would take the cached build of another clone for that of older files.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target,sharing=locked \
     find . -path ./target -prune -o -type f -exec touch {} + \
-    && if [ "$PROFILE" = production ]; then rustup component add llvm-tools && deploy/production/build; \
-    else cargo build --profile "$PROFILE" --locked --bin alluvium; fi \
-    && cp "target/$PROFILE/alluvium" /alluvium
+    && cargo build --release --locked --bin alluvium && cp target/release/alluvium /alluvium
 RUN mkdir -p /image/bin /image/tmp /image/etc/ssl/certs /mounts/data /mounts/all-secrets /mounts/secrets/cluster /mounts/secrets/store \
     /mounts/audit /mounts/access /mounts/secrets/clients /mounts/secrets/gateway /mounts/secrets/authorities /mounts/secrets/store-log \
     /mounts/secrets/store-pages /mounts/secrets/store-compute /mounts/secrets/store-control /mounts/secrets/encryption \

@@ -64,9 +64,8 @@ jobs:
           docker run --rm --volume "$PWD:/source" --workdir /source --env CARGO_TARGET_DIR=/target rust:1.100-bookworm bash -euc '
             apt-get update -qq
             apt-get install -y -qq --no-install-recommends npm python3-venv
-            rustup component add llvm-tools
             deploy/packages/build-binary
-            deploy/packages/build /target/production/alluvium'
+            deploy/packages/build /target/release/alluvium'
       - name: Pack the image
         run: docker save "alluvium:$VERSION" | gzip >"dist/alluvium-$VERSION-linux-$(uname -m)-image.tar.gz"
       - uses: actions/upload-artifact@v4

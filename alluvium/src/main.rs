@@ -24,6 +24,16 @@ use crate::roles::dev::temporary_options;
 #[global_allocator]
 static ALLOCATOR: Metered<tikv_jemallocator::Jemalloc> = Metered(tikv_jemallocator::Jemalloc);
 
+/// What `--version` prints. `deploy/production/rustc-wrapper` sets `profile_guided`.
+#[expect(unexpected_cfgs, reason = "Cargo does not know what the wrapper adds")]
+const LONG_VERSION: &str = if cfg!(profile_guided) {
+    concat!(env!("CARGO_PKG_VERSION"), " (profile-guided release build)")
+} else if cfg!(debug_assertions) {
+    concat!(env!("CARGO_PKG_VERSION"), " (debug build)")
+} else {
+    concat!(env!("CARGO_PKG_VERSION"), " (release build without a profile)")
+};
+
 /// A disaggregated, Postgres-compatible database engine.
 #[derive(Parser)]
 #[command(name = "alluvium", version, about)]
@@ -65,7 +75,7 @@ enum Command {
 
 /// The definition of the command line.
 fn command() -> clap::Command {
-    Arguments::command().mut_subcommands(|one| match one.get_name() {
+    Arguments::command().long_version(LONG_VERSION).mut_subcommands(|one| match one.get_name() {
         "ctl" => alluvium_ctl::arrange(one),
         "dev" => {
             options::short_help::shorten(one.mut_args(options::headings::group).mut_args(temporary_options::restrict))

@@ -112,7 +112,7 @@ services:
   # Creates the secrets that are missing. It prints none: they would stay in its log.
   make-secrets:
     <<: *secrets
-    build: {context: ../.., dockerfile: deploy/Dockerfile, args: {PROFILE: "${ALLUVIUM_BUILD_PROFILE:-production}"}}
+    build: {context: ../.., dockerfile: deploy/Dockerfile}
     profiles: []
     command: ctl secrets /all-secrets --quiet
 

@@ -27,7 +27,7 @@ class Release:
         # The version of glibc or of macOS.
         self.oldest_system = executable.oldest_system(is_local)
         self.version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
-        if (told := run(*self.command, "--version").strip()) != f"alluvium {self.version}":
+        if (told := run(*self.command, "-V").strip()) != f"alluvium {self.version}":
             sys.exit(f"{binary} is {told!r}, but this source tree has version {self.version}")
         self.time = int(os.environ.get("SOURCE_DATE_EPOCH", time.time()))
 

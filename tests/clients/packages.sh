@@ -16,7 +16,7 @@ deploy/packages/build small --local
 npm install --offline --no-audit --cache cache --prefix node ./dist/*.tgz
 dpkg-deb --extract dist/*.deb debian
 for program in python/bin/alluvium node/node_modules/.bin/alluvium debian/usr/bin/alluvium; do
-    [ "$(env -u ALLUVIUM_BINARY "$program" --version)" = "alluvium $VERSION" ]
+    [ "$(env -u ALLUVIUM_BINARY "$program" -V)" = "alluvium $VERSION" ]
 done
 for folder in python node debian; do
     grep -rq '^tokio [0-9]' "$folder" --include THIRD-PARTY-LICENSES

@@ -322,9 +322,8 @@ fn the_image_is_built_once_and_has_every_mount_point() {
 }
 
 #[test]
-fn compose_builds_the_production_profile_and_limits_every_log() {
+fn compose_limits_every_log() {
     let file = yaml(&read("compose/compose.yaml"));
-    assert_eq!(text(&file["services"]["make-secrets"]["build"]["args"]["PROFILE"]), "production");
     for (name, found) in file["services"].as_mapping().expect("services") {
         assert!(!found["logging"]["options"]["max-size"].is_null(), "{name:?} has no limit on its log");
     }

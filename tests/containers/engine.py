@@ -220,19 +220,17 @@ class Engine:
     def build(self, name, binary, build_image):
         """Builds the Dockerfile, around `binary` if there is one. Returns the names of the image and of its build image."""
         context = REPOSITORY
-        arguments = {}
         if binary:
-            arguments["PROFILE"] = "release"
             print(f"stand-in: the build image is not used; `cargo build` is replaced by a copy of {binary}")
             context = self.directory / f"{name}-context"
             (context / "deploy/packages").mkdir(parents=True)
             shutil.copy(REPOSITORY / "deploy/packages/EPSG-NOTICE", context / "deploy/packages")
             cargo = context / "cargo"
-            cargo.write_text('#!/bin/sh\nmkdir -p "target/$PROFILE" && cp /bin/alluvium "target/$PROFILE/"\n')
+            cargo.write_text('#!/bin/sh\nmkdir -p target/release && cp /bin/alluvium target/release/\n')
             cargo.chmod(0o755)
             tools = {tool: program(tool) for tool in BUILD_TOOLS}
             build_image = self.stand_in(f"{name}-build", {**tools, "cargo": cargo, "alluvium": binary.resolve()}, [])
-        return self.build_file(name, DOCKERFILE, context, {**arguments, "BUILD_IMAGE": build_image}), build_image
+        return self.build_file(name, DOCKERFILE, context, {"BUILD_IMAGE": build_image}), build_image
 
     def build_file(self, name, dockerfile, context, arguments):
         """Builds a Dockerfile, and returns the name of the image."""

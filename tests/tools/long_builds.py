@@ -103,15 +103,8 @@ class Builds:
     @cached_property
     def shipped(self):
         """The program as the packages hold it."""
-        subprocess.run([self.source / "tests/setup", "production"], check=True)
         self.run("deploy/packages/build-binary")
-        return Path(shutil.copy(self.target / "production/alluvium", FOLDER / "alluvium"))
-
-    @cached_property
-    def release(self):
-        """The program without profile-guided optimisation, whose machine code does not depend on a training."""
-        self.run("cargo", "build", "--locked", "--release")
-        return Path(shutil.copy(self.target / "release/alluvium", FOLDER / "alluvium-release"))
+        return Path(shutil.copy(self.target / "release/alluvium", FOLDER / "alluvium"))
 
     @cached_property
     def oldest(self):
