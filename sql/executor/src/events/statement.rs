@@ -5,11 +5,11 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_base::store::OpenStatement;
 use alluvium_catalog::reach::ReachesCatalog;
-use alluvium_catalog::{Oid, Table, Trigger, TriggerEvent};
+use alluvium_catalog::{ForeignKeyAction, Oid, Table, Trigger, TriggerEvent};
 use alluvium_types::functions::{EvalContext, FunctionRows, Volatility};
 use alluvium_types::{Row, RowType};
 
-use super::{Event, EventLog, QueuedTrigger, damaged};
+use super::{Event, EventLog, QueuedTrigger, TakenKey, damaged};
 use crate::spill::{RowBuffer, RowPosition};
 use crate::table::WrittenKey;
 use crate::trigger::Triggers;
@@ -41,7 +41,7 @@ pub struct StatementEvents {
     groups: Vec<Group>,
     /// The number of event groups created so far. A group covers one kind of change to one table.
     group_count: u32,
-    /// The statement, if a trigger function is not volatile and will read through it.
+    /// The statement, if a trigger function that is not volatile may read through it.
     statement: Option<OpenStatement>,
 }
 
@@ -102,6 +102,16 @@ impl StatementEvents {
     pub(crate) fn push_exclusion(&mut self, key: WrittenKey, exec: &ExecContext) -> Result<()> {
         let new = || EventLog::new(exec.work_mem_bytes, &exec.spill_space);
         self.exclusions.get_or_insert_with(new).push(Event::Unique(key))
+    }
+
+    /// Queues the check or the action for a referenced key that the statement has removed.
+    pub(crate) fn push_removed_key(&mut self, key: TakenKey, exec: &ExecContext) -> Result<()> {
+        // An action adds its AFTER triggers to this queue. They read through this statement, which will have finished by then.
+        if self.statement.is_none() && !matches!(key.action(), ForeignKeyAction::NoAction | ForeignKeyAction::Restrict)
+        {
+            self.statement = Some(exec.statement.hold()?);
+        }
+        self.log.push(Event::RemovedKey(key))
     }
 
     /// Removes and returns the pending exclusion constraint checks. They must run before the events that were queued

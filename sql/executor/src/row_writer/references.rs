@@ -287,7 +287,7 @@ impl Context {
                 old: values(old),
                 new: new.map(values),
             };
-            self.events().log_mut().push(Event::RemovedKey(key))?;
+            self.events().push_removed_key(key, self.exec())?;
         }
         Ok(())
     }
