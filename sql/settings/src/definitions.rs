@@ -412,7 +412,7 @@ const OWN: &[Definition] = &[
         "standard_conforming_strings",
         Kind::Bool,
         "on",
-        "When off, a backslash escapes in '…' as in E'…', except in the stored bodies of routines.",
+        "When off, a backslash escapes in '…' as in E'…'. A routine whose body would change fails (0A000).",
     )),
     timeout("statement_timeout", "Maximum duration of a statement (57014). 0 disables the timeout."),
     user(

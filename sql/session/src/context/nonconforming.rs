@@ -7,6 +7,7 @@ use alluvium_base::error::{SqlError, SqlState};
 use alluvium_types::Datum;
 
 use super::SessionContext;
+use crate::features::settings::OptionalFeature;
 use crate::format::Severity;
 
 impl SessionContext {
@@ -28,7 +29,7 @@ impl SessionContext {
     /// Returns whether `standard_conforming_strings = off` may make a backslash in this text an escape.
     #[inline]
     pub(crate) fn has_nonconforming_escapes(&self, text: &str) -> bool {
-        text.contains('\\') && self.settings().raw("standard_conforming_strings") == "off"
+        self.uses(OptionalFeature::NonconformingStrings) && text.contains('\\')
     }
 
     /// Adapts the result of a function such as `pg_get_viewdef` to the session's `standard_conforming_strings`. A dump

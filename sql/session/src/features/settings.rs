@@ -30,6 +30,8 @@ pub enum OptionalFeature {
     AsynchronousCommit,
     /// Statements are left out of `pg_stat_statements`.
     Untracked,
+    /// `standard_conforming_strings` is off.
+    NonconformingStrings,
 }
 
 /// The settings of a session.
@@ -61,7 +63,8 @@ impl Summary {
             | bit(OptionalFeature::Forwarding, typed.forward != EngineUse::Off)
             | bit(OptionalFeature::TemporaryFileLimit, typed.temp_file_limit_bytes.is_some())
             | bit(OptionalFeature::AsynchronousCommit, !typed.synchronous_commit)
-            | bit(OptionalFeature::Untracked, typed.tracked_statements == TrackedStatements::None);
+            | bit(OptionalFeature::Untracked, typed.tracked_statements == TrackedStatements::None)
+            | bit(OptionalFeature::NonconformingStrings, settings.raw("standard_conforming_strings") == "off");
         self.features.store(features, Ordering::Relaxed);
         self.role.store(typed.role.oid, Ordering::Relaxed);
         self.changes.store(settings.changes(), Ordering::Relaxed);

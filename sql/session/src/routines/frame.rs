@@ -1,6 +1,6 @@
 //! The frame of a routine: SECURITY DEFINER and SET clauses.
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Function;
 use alluvium_settings::Scope;
 
@@ -23,6 +23,9 @@ pub(crate) fn in_routine<T>(
         false => None,
     };
     let _frame = enter_routine(context, definer, &function.settings)?;
+    if context.has_nonconforming_escapes(&function.source) {
+        refuse_nonconforming_body(function)?;
+    }
     run()
 }
 
@@ -33,6 +36,17 @@ fn refuse_foreign_routine(context: &SessionContext, function: &Function) -> Resu
     if catalog.is_superuser(context.role()) && !catalog.is_superuser(function.owner) {
         return Err(alluvium_catalog::denied(function.kind.noun(), &function.name)
             .with_detail("The script of a trusted extension runs only routines that a superuser owns."));
+    }
+    Ok(())
+}
+
+/// Fails with 0A000 if `standard_conforming_strings = off` would change the meaning of a body. All sessions share its parsed form.
+#[cold]
+fn refuse_nonconforming_body(function: &Function) -> Result<()> {
+    if function.body.is_none() && alluvium_syntax::with_escape_strings(&function.source).is_some() {
+        let feature = "a backslash in a plain string of a routine with standard_conforming_strings = off";
+        let hint = format!("Give the routine {} the clause SET standard_conforming_strings = on.", function.name);
+        return Err(SqlError::unsupported(feature).with_hint(hint));
     }
     Ok(())
 }

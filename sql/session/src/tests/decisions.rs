@@ -59,6 +59,7 @@ fn a_feature_is_on_exactly_as_long_as_its_setting() {
         (OptionalFeature::Forwarding, "alluvium.forward = on"),
         (OptionalFeature::TemporaryFileLimit, "temp_file_limit = '1MB'"),
         (OptionalFeature::AsynchronousCommit, "synchronous_commit = off"),
+        (OptionalFeature::NonconformingStrings, "standard_conforming_strings = off"),
         (OptionalFeature::Untracked, "pg_stat_statements.track = 'none'"),
     ] {
         assert_eq!(query(&mut session, &format!("BEGIN; SET {setting}")), "SET", "{setting}");

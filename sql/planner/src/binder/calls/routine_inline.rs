@@ -155,9 +155,15 @@ impl Binder<'_> {
     fn inlinable_query(&self, function: &Function) -> Option<Box<ast::Query>> {
         let catalog = &self.context.catalog;
         let role = || self.context.eval.caller().map(|session| session.current_role());
+        // The call itself refuses a body to which this setting would give another meaning.
+        let is_nonconforming = || {
+            let setting = self.context.eval.caller().and_then(|session| session.setting("standard_conforming_strings"));
+            setting.is_ok_and(|value| value == "off")
+        };
         // An index matches the call, and not what it stands for.
         let is_candidate = self.inlining.calls_left > 0
             && is_transparent(function)
+            && !(function.source.contains('\\') && is_nonconforming())
             && !self.inlining.functions.contains(&function.oid)
             && (catalog.may_execute(PUBLIC_ROLE, function)
                 || role().is_ok_and(|role| catalog.may_execute(role, function)))
