@@ -22,6 +22,8 @@ CREATE INDEX ON document (data);
 INSERT INTO document SELECT to_jsonb(name), jsonb_build_object(name, 1.0) FROM unnest('{zoe,Bob,alice,Émile}'::text[]) name;
 SELECT key FROM document ORDER BY (key, 1);
 SELECT greatest('"a"'::jsonb, '"B"'), '["a"]'::jsonb < '["B"]', '[]'::jsonb < 'null';
+CREATE FUNCTION as_row(key jsonb) RETURNS record LANGUAGE plpgsql AS 'BEGIN RETURN ROW(key); END';
+SELECT key FROM document ORDER BY as_row(key);
 CREATE EXTENSION pg_trgm;
 CREATE TABLE street (name text);
 INSERT INTO street VALUES ('ΟΔΟΣ');

@@ -254,6 +254,10 @@ impl<'a> Pass<'a> {
         // The type decides this, because a function may have passed on the derivation of other arguments.
         let derived = match (operand.data_type().base, derived) {
             (BaseType::Jsonb, _) => &Derivation::Document,
+            // The fields of this row are unknown, and the collator of documents orders their texts too.
+            (BaseType::Record, _) if *derived == Derivation::DEFAULT && self.document_collator().is_some() => {
+                &Derivation::Document
+            }
             (_, Derivation::Document) => &Derivation::None,
             _ => derived,
         };
@@ -547,9 +551,16 @@ impl<'a> Pass<'a> {
         if matches!(function.intrinsic(), Some(Intrinsic::ILike | Intrinsic::NotILike))
             && self.catalog.text_version() > TextVersion::First
             && !function.args().contains(&DataType::CITEXT)
-            && let Some(variant) = self.pattern_rules(input).case.and_then(|rules| function.caseless_under(rules))
+            && let Some(rules) = self.pattern_rules(input).case
         {
-            *function = variant;
+            // `caseless_match` has rewritten a single match under these rules, which trigram indexes do not follow.
+            if case::is_turkic(rules) {
+                self.fail(
+                    SqlError::unsupported("ILIKE with ANY or ALL under a Turkic collation").with_hint("Use OR or AND."),
+                );
+            } else if let Some(variant) = function.caseless_under(rules) {
+                *function = variant;
+            }
         }
     }
 
