@@ -354,10 +354,21 @@ impl TransactionNumbers {
         self.look_ahead_if_due(taken, source).inspect_err(|_| self.end(process, taken.number, None))
     }
 
-    /// Allocates the ID of a subtransaction of the running transaction `top`. It has the outcome of that transaction.
+    /// Allocates the ID of a subtransaction of the running transaction `top`. Unless it is
+    /// [rolled back](Self::roll_back_within), it has the outcome of that transaction.
     pub fn allocate_within(&self, process: u32, top: u64, source: NumberSource<'_>) -> Result<u64> {
         let note = |stripe: &mut Stripe, number| stripe.subtransactions.entry(top).or_default().push(number);
         self.look_ahead_if_due(self.take(process, source, note)?, source)
+    }
+
+    /// Records the rollback of all but the first `kept` subtransactions that still count for the running transaction `top`.
+    pub fn roll_back_within(&self, process: u32, top: u64, kept: usize) {
+        let mut stripe = self.stripes.lock(process);
+        let undone = stripe.subtransactions.get_mut(&top).expect("the transaction has subtransactions").split_off(kept);
+        stripe.ended.extend(undone.into_iter().map(|number| (number, None)));
+        if stripe.ended.len() >= BATCH {
+            self.states.lock().record(&mut stripe);
+        }
     }
 
     /// Returns whether `writer` is the low half of the ID of a subtransaction of the running transaction `top`.

@@ -35,6 +35,7 @@ pub struct Savepoint {
     descriptors: u64,
     /// The number of savepoints that enclose this one.
     depth: usize,
+    numbered_subtransactions: usize,
 }
 
 impl Savepoint {
@@ -94,7 +95,7 @@ impl SessionContext {
             started_us: _,
             is_first_message: _,
             subtransactions: _,
-            has_numbered_subtransaction: _,
+            numbered_subtransactions: _,
             first_revision: _,
             is_heavy: _,
             holds_locks: _,
@@ -259,7 +260,7 @@ impl SessionContext {
             announcements,
             descriptors,
             subtransactions,
-            has_numbered_subtransaction: _,
+            numbered_subtransactions,
             started_us: _,
             is_first_message: _,
             timer: _,
@@ -276,6 +277,7 @@ impl SessionContext {
         subtransactions.push(None);
         Savepoint {
             depth: subtransactions.len() - 1,
+            numbered_subtransactions: *numbered_subtransactions,
             id: handle.savepoint(),
             is_read_only: handle.options().read_only,
             settings,
@@ -301,6 +303,7 @@ impl SessionContext {
             announcements,
             descriptors,
             depth,
+            numbered_subtransactions: kept,
         } = savepoint;
         self.connection.portals.rollback_to(*portals);
         let mut state = self.running();
@@ -313,8 +316,13 @@ impl SessionContext {
         state.deferred.rollback_to(*deferred);
         state.subtransactions.truncate(*depth);
         state.subtransactions.push(None);
+        let has_undone_ids = std::mem::replace(&mut state.numbered_subtransactions, *kept) > *kept;
+        let top = state.number.filter(|_| has_undone_ids);
         let handle = state.handle.clone();
         drop(state);
+        if let Some(top) = top {
+            self.server.catalogs.transactions().roll_back_within(self.activity.process, top, *kept);
+        }
         handle.rollback_to(*id);
         self.settings().rollback_to(settings);
         self.restore_access_mode(&*handle, *is_read_only);

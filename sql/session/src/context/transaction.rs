@@ -38,8 +38,8 @@ pub(super) struct TransactionState {
     pub number: Option<u64>,
     /// The `xmin` for each open savepoint, the innermost last. It is assigned at the first write.
     pub subtransactions: Vec<Option<u32>>,
-    /// Whether a subtransaction has been given an ID.
-    pub has_numbered_subtransaction: bool,
+    /// The number of subtransactions that have been given an ID and have not been rolled back.
+    pub numbered_subtransactions: usize,
     /// The revision number in the row versions of the transaction's new rows, which is above those of the rows that it
     /// has removed.
     pub first_revision: u32,
@@ -72,7 +72,7 @@ impl TransactionState {
             timer: None,
             number: None,
             subtransactions: Vec::new(),
-            has_numbered_subtransaction: false,
+            numbered_subtransactions: 0,
             first_revision: 0,
             is_heavy: false,
             holds_locks: false,
@@ -151,7 +151,7 @@ impl SessionContext {
         let number =
             self.with_numbers(|numbers, source| numbers.allocate_within(self.activity.process, top, source))?;
         let mut state = self.running();
-        state.has_numbered_subtransaction = true;
+        state.numbered_subtransactions += 1;
         *state.subtransactions.last_mut().expect("a savepoint is open") = Some(number as u32);
         Ok(number as u32)
     }
@@ -162,7 +162,7 @@ impl SessionContext {
         let Some(top) = state.number else {
             return self.server.store.is_standby() && version.writer == RowVersion::FROZEN.writer;
         };
-        let has_subtransactions = state.has_numbered_subtransaction;
+        let has_subtransactions = state.numbered_subtransactions > 0;
         drop(state);
         version.writer == top as u32
             || has_subtransactions
