@@ -20,7 +20,8 @@ pub fn read_within(source: impl Read, max_bytes: u64) -> Result<String> {
         let message = format!("line {line} is not valid {}; save the file as plain text in UTF-8", encoding.name());
         return Err(Error::new(ErrorKind::InvalidData, message));
     }
-    Ok(text.into_owned())
+    // Old Mac editors end each line with a carriage return alone.
+    Ok(if text.contains('\n') { text.into_owned() } else { text.replace('\r', "\n") })
 }
 
 #[cfg(test)]
@@ -29,7 +30,7 @@ mod tests {
 
     #[test]
     fn a_file_gives_its_text_or_names_its_bad_line() {
-        for saved in [&b"a\n\xc3\xa9"[..], b"\xef\xbb\xbfa\n\xc3\xa9", b"\xff\xfea\0\n\0\xe9\0"] {
+        for saved in [&b"a\n\xc3\xa9"[..], b"a\r\xc3\xa9", b"\xef\xbb\xbfa\n\xc3\xa9", b"\xff\xfea\0\n\0\xe9\0"] {
             assert_eq!(read_within(saved, 8).unwrap(), "a\né");
         }
         assert!(read_within(&b"a\n\xe9"[..], 8).unwrap_err().to_string().starts_with("line 2 is not valid UTF-8"));
