@@ -206,6 +206,8 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
     reader.run("status");
     let anonymous = program(&format!("ctl status --api {}", ctl.api), &[]);
     assert!(String::from_utf8_lossy(&anonymous.stderr).contains("pass --token-file"), "{anonymous:?}");
+    let empty = program(&format!("ctl status --api {} --token-file /dev/null", ctl.api), &[]);
+    assert!(String::from_utf8_lossy(&empty.stderr).contains("/dev/null is empty"), "{empty:?}");
     reader.refuses(&verify, "read-only");
     for line in ["log add 9 a:1", "log remove 1", "log abandon-archive", "shard split", "shard move 0 a", "shard scrub"]
     {

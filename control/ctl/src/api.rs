@@ -111,7 +111,11 @@ impl Http {
         let url = self.url.join(path).context(path)?;
         let mut request = self.client.request(method, url).body(body).timeout(timeout);
         if let Some(path) = &self.token_file {
-            request = request.bearer_auth(tokens::read(path)?.trim());
+            let token = tokens::read(path)?;
+            if token.trim().is_empty() {
+                return Err(command_error!("the token file {} is empty", path.display()));
+            }
+            request = request.bearer_auth(token.trim());
         }
         let response = http::send(request, MAX_RESPONSE_BYTES).await;
         match response.map_err(|error| command_error!("no response from {}: {error}; check --api", self.url))? {

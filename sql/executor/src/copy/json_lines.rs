@@ -16,7 +16,9 @@ impl LineParser {
     /// Replaces `row` by the values of a line. They are converted as by `json_populate_record`.
     pub(super) fn parse_json(&self, line: &[u8], row: &mut Row) -> Result<(), BadRow> {
         let line = utf8(line)?.trim_ascii();
-        json::validate(line).map_err(|error| error.with_hint("Each line must hold one whole JSON object."))?;
+        let hint =
+            "Each line must hold one whole JSON object, and end with a line feed rather than a carriage return alone.";
+        json::validate(line).map_err(|error| error.with_hint(hint))?;
         let members = self.members_by_column(line)?;
         row.clear();
         for (position, (column, member)) in self.columns.iter().zip(members).enumerate() {
