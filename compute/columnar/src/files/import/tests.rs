@@ -156,7 +156,7 @@ fn a_variant_gives_its_document() {
     // Each level is a list of one item, with offsets of two bytes.
     let wrap = |inner: Vec<u8>| [&[0b111, 1, 0, 0][..], &(inner.len() as u16).to_le_bytes(), &inner].concat();
     let nested = |depth| (0..depth).fold(vec![0], |inner, _| wrap(inner));
-    for value in [nested(variant::MAX_DEPTH + 1), vec![0b11, 9]] {
+    for value in [nested(variant::MAX_DEPTH + 1), nested(10 * variant::MAX_DEPTH), vec![0b11, 9]] {
         bed.put("bad.parquet", variant_file(&value));
         bed.fails("FROM 'store://bad.parquet'", "22P04", "COPY t, file \"bad.parquet\", row 1, column body");
     }
