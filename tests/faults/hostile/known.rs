@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::Server;
+use tokio_postgres::NoTls;
+
+use super::{Server, Stop};
 
 async fn check(patience: Duration, cases: &[(&str, &str)]) {
     let mut server = Server::start().await;
@@ -172,21 +174,29 @@ async fn values_of_the_columnar_engine_count_against_the_memory_limit() {
             .to_owned(),
         format!("SELECT count(*) FROM many GROUP BY m, {} LIMIT 1", keys.join(", ")),
     ];
-    let refused_parts = |server: &Server| {
+    let refused_parts = || {
         let metrics = server.program.admin_get("/metrics");
         metrics.lines().find_map(|line| line.strip_prefix("alluvium_columnar_out_of_memory_total ")).map(str::to_owned)
     };
+    let session = server.target.hostile.cancel_token();
     for statement in statements {
-        // The row engine then takes long. On a busy machine the timeout may come before the refusal.
-        let before = refused_parts(&server);
-        let mut patience = Duration::from_millis(500);
-        while refused_parts(&server) == before {
-            assert!(patience < LONG, "its part was not refused: {statement:.300}");
-            let outcome = server.run(&statement, patience, false).await;
-            let is_bounded = outcome.as_ref().is_ok_and(|state| ["00000", "53200", "57014"].contains(&state.as_str()));
-            assert!(is_bounded, "{outcome:?}: {statement:.300}");
-            patience *= 2;
-        }
+        let before = refused_parts();
+        // The row engine takes over after the refusal, and would run long.
+        let cancel_after_refusal = async {
+            loop {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                if refused_parts() != before {
+                    session.cancel_query(NoTls).await.expect("the server takes a cancel request");
+                }
+            }
+        };
+        let outcome = tokio::select! {
+            outcome = server.target.run(&statement, Stop::Timeout(LONG)) => outcome,
+            never = cancel_after_refusal => never,
+        };
+        let is_bounded = outcome.as_ref().is_ok_and(|state| ["00000", "53200", "57014"].contains(&state.as_str()));
+        assert!(is_bounded, "{outcome:?}: {statement:.300}");
+        assert_ne!(refused_parts(), before, "its part was not refused: {statement:.300}");
     }
     let by_paths = format!("SELECT {} FROM document", paths.join(", "));
     let outcome = server.run(&by_paths, Duration::from_secs(2), false).await;
