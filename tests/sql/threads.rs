@@ -11,35 +11,35 @@ use crate::harness::{Program, state, wait_for};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
-type Running = JoinHandle<Result<(), tokio_postgres::Error>>;
+pub(super) type Running = JoinHandle<Result<(), tokio_postgres::Error>>;
 
-fn start() -> (Program, tempfile::TempDir) {
+pub(super) fn start() -> (Program, tempfile::TempDir) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     (Program::start(directory.path()), directory)
 }
 
-async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
+pub(super) async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, work).await.unwrap_or_else(|_| panic!("it hangs: {what}"))
 }
 
-async fn run(client: &Client, text: &str) {
+pub(super) async fn run(client: &Client, text: &str) {
     within(text, client.batch_execute(text)).await.unwrap_or_else(|error| panic!("{text}: {error:?}"));
 }
 
-async fn number(client: &Client, text: &str) -> i64 {
+pub(super) async fn number(client: &Client, text: &str) -> i64 {
     within(text, client.query_one(text, &[])).await.expect("one row").get(0)
 }
 
-fn spawn(client: Client, text: String) -> Running {
+pub(super) fn spawn(client: Client, text: String) -> Running {
     tokio::spawn(async move { client.batch_execute(&text).await })
 }
 
-async fn outcome(running: Running) -> Result<(), tokio_postgres::Error> {
+pub(super) async fn outcome(running: Running) -> Result<(), tokio_postgres::Error> {
     within("a statement", running).await.expect("the client does not panic")
 }
 
 /// Waits until so many sessions fit a condition on `pg_stat_activity`.
-async fn until_sessions(observer: &Client, condition: &str, count: usize) {
+pub(super) async fn until_sessions(observer: &Client, condition: &str, count: usize) {
     let query = format!("SELECT count(*) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND {condition}");
     let wait = async {
         while number(observer, &query).await != count as i64 {

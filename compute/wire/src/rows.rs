@@ -13,18 +13,28 @@ use super::limits;
 /// Writes rows into the output buffer; asks for a pause when it is full.
 pub struct Rows<'a> {
     output: &'a mut Vec<u8>,
+    awaits_locks: bool,
 }
 
 impl<'a> Rows<'a> {
     /// Appends to `output`.
     pub fn new(output: &'a mut Vec<u8>) -> Self {
-        Self { output }
+        Self { output, awaits_locks: false }
+    }
+
+    /// Sets the answer of [`RowSink::awaits_locks`].
+    pub fn awaiting_locks(self, awaits_locks: bool) -> Self {
+        Self { awaits_locks, ..self }
     }
 }
 
 impl RowSink for Rows<'_> {
     fn pauses_before_bulk(&self) -> bool {
         true
+    }
+
+    fn awaits_locks(&self) -> bool {
+        self.awaits_locks
     }
 
     fn row(&mut self, row: &[Datum], columns: &[OutputColumn], formats: &[Format], eval: &EvalContext) -> Result<bool> {

@@ -122,6 +122,12 @@ impl Budget {
         self.is_enabled.store(is_enabled, Relaxed);
     }
 
+    /// Returns whether the governor is called.
+    #[inline]
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled.load(Relaxed)
+    }
+
     /// Decides whether the governor is asked when the session's memory grows.
     pub fn set_limits_memory(&self, limits_memory: bool) {
         self.limits_memory.store(limits_memory, Relaxed);

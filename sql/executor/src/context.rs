@@ -14,6 +14,7 @@ use hashbrown::HashMap;
 
 use super::ExecContext;
 use super::expr::{ConstantList, SubqueryState};
+use super::lock_queue::LockQueue;
 use super::memory::Reservation;
 use super::operators::{Counters, CteState, MemoizeCache, SortBound};
 use super::row_writer::held::Holding;
@@ -49,6 +50,8 @@ pub(super) struct Shape {
     pub(super) checks_domains: bool,
     /// Whether RETURNING reads the locators (key and version) of the written rows.
     pub(super) returns_locators: bool,
+    /// Whether a writer reads its input ahead, to load the keys that its rows will look up.
+    pub(super) reads_written_rows_ahead: bool,
     /// Whether the plan locks the rows of a query, or calls a function that takes an advisory lock.
     pub(super) takes_locks: bool,
     /// Whether the plan calls `set_config` or fires triggers.
@@ -109,6 +112,7 @@ pub(crate) struct Context {
     pub(super) references: References,
     pub(super) postponed: Cell<Option<Box<PostponedRows>>>,
     pub(super) holding: RefCell<Holding>,
+    pub(super) lock_queue: LockQueue,
     /// The cached result of the last call of [`Context::capture_of`].
     pub(super) last_capture: Cell<Option<(alluvium_catalog::Oid, crate::capture::Capture)>>,
     pub(super) change_order: RefCell<crate::capture::order::ChangeOrder>,
@@ -163,6 +167,7 @@ impl Context {
             references: References::default(),
             postponed: Cell::new(None),
             holding: RefCell::default(),
+            lock_queue: LockQueue::default(),
             last_capture: Cell::new(None),
             change_order: RefCell::default(),
             members: RefCell::default(),
@@ -203,6 +208,7 @@ impl Context {
             references: References::default(),
             postponed: Cell::new(None),
             holding: RefCell::default(),
+            lock_queue: LockQueue::default(),
             last_capture: Cell::new(None),
             change_order: RefCell::default(),
             members: RefCell::default(),

@@ -53,6 +53,7 @@ impl CursorRows {
     pub fn new(source: Source, at: u64, keep: Keep, eval: Arc<EvalContext>, tables: Option<Arc<[Oid]>>) -> Self {
         let scroll = match source {
             Source::Execution(execution) => Scroll::new(execution, at, keep),
+            Source::Change(_) => unreachable!("a change is finished by the fetch that starts it"),
             Source::Finished(finished) => Scroll::finished(finished),
         };
         Self { scroll, at, eval, tables, failed: false, key_columns: 0, key: None }

@@ -76,6 +76,7 @@ pub mod events;
 mod expr;
 mod hierarchy;
 pub mod large_objects;
+mod lock_queue;
 mod memory;
 mod operators;
 mod read_ahead;
@@ -117,7 +118,7 @@ pub use read_ahead::{Window, load_by_unique_keys};
 pub(crate) use row_writer::{InsertBuffer, RowWriter};
 pub use runner::{ExtensionScript, StatementRunner};
 pub use scroll::{Keep, Scroll, Scrolled};
-pub use source::Source;
+pub use source::{Source, Step};
 use spill::{RowBuffer, RowPosition};
 pub use spill::{Spool, entry_sorter, read_tagged, write_tagged};
 pub use trigger::{RowLocators, SystemColumn, TriggerCall, call_builtin_trigger};
@@ -169,6 +170,7 @@ pub struct Prepared {
     shape: context::Shape,
     modifies: bool,
     writes_rows: bool,
+    can_queue: bool,
 }
 
 impl Prepared {
@@ -178,7 +180,13 @@ impl Prepared {
         let modifies = modifies(&plan);
         let mut writes_rows = false;
         plan.for_each_node(&mut |node| writes_rows |= node.result_relation().is_some());
-        Ok(Self { plan, root, shape, modifies, writes_rows })
+        let can_queue = lock_queue::can_queue(&plan, &shape);
+        Ok(Self { plan, root, shape, modifies, writes_rows, can_queue })
+    }
+
+    /// Returns whether an execution can stop for a row lock in [`Source::next_or_queue`].
+    pub fn can_queue(&self) -> bool {
+        self.can_queue
     }
 
     /// Whether any part of the plan writes rows: the execution is then to be run with [`Execution::run_out`].
@@ -210,6 +218,7 @@ pub struct Execution {
     context: Box<Context>,
     root: Box<dyn Operator>,
     modifies: bool,
+    can_queue: bool,
     /// The statement, if the execution owns it. It ends after the operators and their scans are dropped.
     owned: Option<OpenStatement>,
 }
@@ -228,7 +237,7 @@ impl Execution {
         }
         let context = Box::new(Context::new(context, &prepared.shape, instrumented));
         let root = prepared.root.open(&context);
-        Ok(Self { context, root, modifies: prepared.modifies, owned: None })
+        Ok(Self { context, root, modifies: prepared.modifies, can_queue: prepared.can_queue, owned: None })
     }
 
     /// Makes the execution the owner of its statement, which then ends with it.

@@ -48,6 +48,7 @@ fn run_one(session: &mut Session, statement: &str) -> Result<()> {
         loop {
             match session.fetch_simple(&mut Sink)? {
                 Fetched::Paused | Fetched::Suspended => {}
+                Fetched::Queued(_) => unreachable!("the sink does not await locks"),
                 Fetched::Complete(_) | Fetched::Empty => break,
                 Fetched::CopyIn { .. } => {
                     session.copy_done()?;

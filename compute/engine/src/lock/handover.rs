@@ -3,13 +3,14 @@
 //! A commit releases its locks before it is durable. So every release here notes a [`Handover`] under the lock's name, and every grant
 //! returns the commit that was noted there as an [`Observed`] value. The methods that do neither are private to the lock table.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Interrupt, TableLockMode, WaitPolicy};
+use alluvium_base::store::{Interrupt, QueuePlace, TableLockMode, WaitPolicy};
 use alluvium_storage::Lsn;
 
-use super::{Acquired, Grant, LockModes, LockName, LockTable, OwnerId, Recheck, SpilledLocks};
+use super::{Acquired, Grant, LockModes, LockName, LockTable, OwnerId, Recheck, SpilledLocks, WaitOptions};
 use crate::dependency::{Handover, Observed};
 
 impl LockTable {
@@ -29,16 +30,22 @@ impl LockTable {
         Ok(self.observe_grant(acquired, acquired != Acquired::Skipped, name, modes))
     }
 
-    /// Takes a lock with [`WaitPolicy::Block`], but lets `recheck` end the wait.
-    pub(crate) fn lock_rechecking(
-        &self,
+    /// Takes a row's lock like [`LockTable::lock`], but lets a recheck end the wait. With a `place`, a request that must wait is left
+    /// there and counts as skipped.
+    #[inline]
+    pub(crate) fn lock_row(
+        self: &Arc<Self>,
         owner: OwnerId,
         name: LockName,
         modes: LockModes,
+        options: WaitOptions<'_>,
         interrupt: &Interrupt,
-        recheck: Recheck<'_>,
+        place: Option<&QueuePlace>,
     ) -> Result<Observed<Acquired>> {
-        let acquired = self.acquire_rechecking(owner, name, modes, WaitPolicy::Block, interrupt, Some(recheck))?;
+        let acquired = match place {
+            Some(place) => self.acquire_or_queue(owner, name, modes, options, interrupt, place)?,
+            None => self.acquire_rechecking(owner, name, modes, options, interrupt)?,
+        };
         Ok(self.observe_grant(acquired, acquired != Acquired::Skipped, name, modes))
     }
 
@@ -87,7 +94,7 @@ impl LockTable {
         interrupt: &Interrupt,
         recheck: Option<Recheck<'_>>,
     ) -> Result<Observed<bool>> {
-        match self.acquire_rechecking(owner, name, mode, policy, interrupt, recheck)? {
+        match self.acquire_rechecking(owner, name, mode, WaitOptions { policy, recheck }, interrupt)? {
             Acquired::Skipped => return Ok(Observed::read(false, Lsn::ZERO)),
             Acquired::Already => {}
             Acquired::New | Acquired::Raised(_) => self.give_back(owner, name, mode),

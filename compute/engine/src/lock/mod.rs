@@ -15,7 +15,8 @@
 //!   and no transaction waits for the holders of a row that has replaced the one it wanted.
 //! - **Memory.** A large transaction moves its row locks to disk, where they stay exact (`spill.rs`).
 //! - **Weak table locks** stay outside the shards until a strong one is requested (`fast_path.rs`).
-//! - **A wait blocks its thread**, after the runtime has moved its other tasks to another one.
+//! - **A wait blocks its thread**, after the runtime has moved its other tasks to another one. A caller that can continue later
+//!   leaves its request in the queue instead (`queued.rs`).
 //! - **A grant carries the commit of the lock's last holder**, which may not be durable yet (`handover.rs`).
 //! - A lock lives here only while someone holds or awaits it.
 
@@ -27,6 +28,7 @@ mod handover;
 mod key_updates;
 mod modes;
 mod owner;
+mod queued;
 mod run;
 mod spill;
 mod status;
@@ -43,7 +45,7 @@ pub(crate) use key_updates::KeyUpdates;
 pub(crate) use modes::LockModes;
 pub(crate) use owner::OwnerId;
 pub(crate) use spill::SpilledLocks;
-pub(crate) use table::{Acquired, LockTable, Recheck, RecheckAfter};
+pub(crate) use table::{Acquired, LockTable, Recheck, RecheckAfter, WaitOptions};
 pub(crate) use writer_pauses::WriterPauses;
 
 /// A request that gave its owner a lock, or a further mode of one.

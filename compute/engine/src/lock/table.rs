@@ -12,6 +12,7 @@ use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use smallvec::SmallVec;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::commit_lsns::CommitLsns;
@@ -84,6 +85,8 @@ pub(super) struct Waiter {
     pub(super) kind: WaitKind,
     pub(super) granted: Mutex<bool>,
     wake: Condvar,
+    /// The counterpart of `wake` for a request that has no thread.
+    pub(super) task: Notify,
     /// The event that triggers the waiter's [`Recheck`], if it has one.
     recheck_after: Option<RecheckAfter>,
     is_recheck_due: AtomicBool,
@@ -94,7 +97,7 @@ pub(super) struct Waiter {
 }
 
 /// The times at which a waiter has something to do.
-struct Deadlines {
+pub(super) struct Deadlines {
     gives_up: Option<Instant>,
     next_check: Option<Instant>,
     began: Instant,
@@ -125,7 +128,7 @@ impl Deadlines {
     }
 
     /// Returns the time until the earliest deadline.
-    fn time_left(&self) -> Duration {
+    pub(super) fn time_left(&self) -> Duration {
         let until = self.gives_up.into_iter().chain(self.next_check).min();
         until.map_or(LONGEST_SLEEP, |until| until.saturating_duration_since(Instant::now()))
     }
@@ -137,6 +140,35 @@ pub(crate) struct Recheck<'a> {
     pub(crate) after: RecheckAfter,
     /// An error ends the wait with that error, and false ends it with [`Acquired::Skipped`].
     pub(crate) is_wanted: &'a dyn Fn() -> Result<bool>,
+}
+
+/// The way in which a request waits.
+#[derive(Clone, Copy)]
+pub(crate) struct WaitOptions<'a> {
+    pub(crate) policy: WaitPolicy,
+    pub(crate) recheck: Option<Recheck<'a>>,
+}
+
+/// A request in a lock's queue.
+pub(super) struct Request {
+    pub(super) name: LockName,
+    pub(super) waiter: Arc<Waiter>,
+    /// The modes that the owner held when it made the request.
+    pub(super) held_before: LockModes,
+    pub(super) deadlines: Deadlines,
+}
+
+impl Request {
+    /// Returns the outcome of the request once it has been granted.
+    pub(super) fn granted(&self) -> Acquired {
+        if self.held_before == LockModes::NONE { Acquired::New } else { Acquired::Raised(self.held_before) }
+    }
+}
+
+/// The outcome of [`LockTable::enqueue`].
+pub(super) enum Enqueued {
+    Answered(Acquired),
+    Waiting(Request),
 }
 
 /// The events after which a lock waiter runs its [`Recheck`] to decide whether to keep waiting.
@@ -172,6 +204,7 @@ impl Waiter {
             kind,
             granted: Mutex::new(false),
             wake: Condvar::new(),
+            task: Notify::new(),
             recheck_after: None,
             is_recheck_due,
             loses_deadlocks: false,
@@ -207,8 +240,17 @@ impl Waiter {
             self.is_recheck_due.store(true, Ordering::Release);
             // The mutex orders the notification after the waiter's look at the flag.
             let _ordered = self.granted.lock();
-            self.wake.notify_one();
+            self.notify();
         }
+    }
+
+    pub(super) fn is_recheck_due(&self) -> bool {
+        self.is_recheck_due.load(Ordering::Acquire)
+    }
+
+    fn notify(&self) {
+        self.wake.notify_one();
+        self.task.notify_one();
     }
 
     /// Makes the wait end with the error of a deadlock.
@@ -216,12 +258,12 @@ impl Waiter {
         self.defeat.get_or_init(|| error);
         // The mutex orders the notification after the waiter's look at the error.
         let _ordered = self.granted.lock();
-        self.wake.notify_one();
+        self.notify();
     }
 
     fn grant(&self) {
         *self.granted.lock() = true;
-        self.wake.notify_one();
+        self.notify();
     }
 }
 
@@ -445,7 +487,7 @@ impl LockTable {
         policy: WaitPolicy,
         interrupt: &Interrupt,
     ) -> Result<Acquired> {
-        self.acquire_rechecking(owner, name, modes, policy, interrupt, None)
+        self.acquire_rechecking(owner, name, modes, WaitOptions { policy, recheck: None }, interrupt)
     }
 
     /// Takes a lock for a request that may become unnecessary while it waits.
@@ -454,21 +496,43 @@ impl LockTable {
         owner: OwnerId,
         name: LockName,
         modes: LockModes,
-        policy: WaitPolicy,
+        options: WaitOptions<'_>,
         interrupt: &Interrupt,
-        recheck: Option<Recheck<'_>>,
     ) -> Result<Acquired> {
-        let waiter = {
+        let mut request = match self.enqueue(owner, name, modes, options, interrupt)? {
+            Enqueued::Answered(acquired) => return Ok(acquired),
+            Enqueued::Waiting(request) => request,
+        };
+        while !blocking(|| self.wait(name, &request.waiter, interrupt, &mut request.deadlines))? {
+            if !self.recheck(&request, options)? {
+                return Ok(Acquired::Skipped);
+            }
+        }
+        Ok(request.granted())
+    }
+
+    /// Answers a request if it need not wait or may not, and otherwise puts it into the lock's queue.
+    #[inline]
+    pub(super) fn enqueue(
+        &self,
+        owner: OwnerId,
+        name: LockName,
+        modes: LockModes,
+        WaitOptions { policy, recheck }: WaitOptions<'_>,
+        interrupt: &Interrupt,
+    ) -> Result<Enqueued> {
+        let (waiter, held_before) = {
             let mut shard = self.shard(name).lock();
             let spilled = self.spilled.blockers(owner, name, modes)?;
             let lock = self.enter(&mut shard, name, modes);
             if let Some(acquired) = lock.try_grant(owner, name, modes, spilled.is_empty()) {
-                return Ok(acquired);
+                return Ok(Enqueued::Answered(acquired));
             }
             let held = lock.held_by(owner);
             if policy != WaitPolicy::Block {
                 self.change(&mut shard, name, |_| ());
-                return if policy == WaitPolicy::Skip { Ok(Acquired::Skipped) } else { Err(not_available(name)) };
+                let skipped = (policy == WaitPolicy::Skip).then_some(Enqueued::Answered(Acquired::Skipped));
+                return skipped.ok_or_else(|| not_available(name));
             }
             for (stand_in, held) in spilled {
                 lock.hold(stand_in, held);
@@ -484,19 +548,22 @@ impl LockTable {
             self.waits.lock().insert(owner.session(), (name, waiter.clone()));
             (waiter, held)
         };
-        let (waiter, held_before) = waiter;
         self.waited.fetch_add(1, Ordering::Relaxed);
-        let mut deadlines = Deadlines::new(&waiter, interrupt);
-        while !blocking(|| self.wait(name, &waiter, interrupt, &mut deadlines))? {
-            let recheck = recheck.expect("only a recheck interrupts a wait");
-            // This reads the flag, so that a handover which sets it now is either seen by the recheck or leaves it set.
-            waiter.is_recheck_due.swap(false, Ordering::AcqRel);
-            let is_wanted = (recheck.is_wanted)();
-            if !matches!(is_wanted, Ok(true)) && self.leave_queue(name, &waiter) {
-                return is_wanted.map(|_| Acquired::Skipped);
-            }
+        let deadlines = Deadlines::new(&waiter, interrupt);
+        Ok(Enqueued::Waiting(Request { name, waiter, held_before, deadlines }))
+    }
+
+    /// Makes the recheck that is due. Returns whether the request goes on. Otherwise, and after an error, it has left the queue.
+    pub(super) fn recheck(&self, request: &Request, options: WaitOptions<'_>) -> Result<bool> {
+        let recheck = options.recheck.expect("only a request with a recheck has one due");
+        // This reads the flag, so that a handover which sets it now is either seen by the recheck or leaves it set.
+        request.waiter.is_recheck_due.swap(false, Ordering::AcqRel);
+        let is_wanted = (recheck.is_wanted)();
+        if !matches!(is_wanted, Ok(true)) && self.leave_queue(request.name, &request.waiter) {
+            is_wanted
+        } else {
+            Ok(true)
         }
-        Ok(if held_before == LockModes::NONE { Acquired::New } else { Acquired::Raised(held_before) })
     }
 
     /// Takes one mode of a table's lock on the fast path, until [`LockTable::release_table`]. False: [`LockTable::acquire`] must be called.
@@ -658,7 +725,7 @@ impl LockTable {
     ) -> Result<bool> {
         while !self.poll(name, waiter, interrupt, deadlines)? {
             let mut granted = waiter.granted.lock();
-            if waiter.is_recheck_due.load(Ordering::Acquire) {
+            if waiter.is_recheck_due() {
                 return Ok(*granted);
             }
             if !*granted && waiter.defeat.get().is_none() && interrupt.check().is_ok() {
@@ -669,7 +736,7 @@ impl LockTable {
     }
 
     /// Whether a waiter has been granted its lock. After an error it has left the queue.
-    fn poll(
+    pub(super) fn poll(
         &self,
         name: LockName,
         waiter: &Arc<Waiter>,

@@ -27,14 +27,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let executed = self.session.portal_statement(portal);
         loop {
             let class = self.session.scheduling_class(portal);
-            let fetch =
-                |session: &mut Session, output: &mut _| session.fetch(portal, &mut limit, &mut Rows::new(output));
-            let fetched = self.run_with_notices(class, fetch).await?;
+            let fetch = |session: &mut Session, output: &mut _, awaits_locks| {
+                session.fetch(portal, &mut limit, &mut Rows::new(output).awaiting_locks(awaits_locks))
+            };
+            let fetched = self.fetch_rows(class, fetch).await?;
             // A procedure later in the pipeline must neither commit nor undo the work of any earlier message.
             let must_commit =
                 !matches!(fetched, Fetched::Paused | Fetched::Empty) && self.session.note_executed(executed.as_deref());
             match fetched {
                 Fetched::Paused => self.flush_rows().await?,
+                Fetched::Queued(_) => unreachable!("the fetch has awaited its locks"),
                 Fetched::Suspended => {
                     self.await_dependencies_of_portal().await?;
                     backend::portal_suspended(&mut self.output);

@@ -17,6 +17,7 @@ mod delivery;
 mod dependencies;
 mod execute;
 mod failure;
+mod fetch;
 mod flush;
 mod function_call;
 mod login_triggers;
@@ -602,17 +603,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             self.expect_commit(|| LastCommit::Statement, true);
         }
         loop {
-            let unstarted = statement.take();
             let class =
-                if unstarted.is_some() { SchedulingClass::Normal } else { self.session.simple_scheduling_class() };
+                if statement.is_some() { SchedulingClass::Normal } else { self.session.simple_scheduling_class() };
             let encoding = self.encoding;
-            let fetch = self.run_with_notices(class, |session, output| {
-                if let Some(statement) = unstarted
+            let fetch = self.fetch_rows(class, |session, output, awaits_locks| {
+                if let Some(statement) = statement.take()
                     && let Some(columns) = session.run_statement(statement)?
                 {
                     backend::row_description(output, &columns, session.simple_formats(), encoding)?;
                 }
-                session.fetch_simple(&mut Rows::new(output))
+                session.fetch_simple(&mut Rows::new(output).awaiting_locks(awaits_locks))
             });
             match fetch.await? {
                 Fetched::Paused => self.flush_rows().await?,
@@ -631,7 +631,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     self.complete_scripted(&tag).await?;
                     return Ok(true);
                 }
-                Fetched::Empty | Fetched::Suspended => {
+                Fetched::Empty | Fetched::Suspended | Fetched::Queued(_) => {
                     return Err(SqlError::internal("a simple statement was suspended"));
                 }
             }

@@ -36,6 +36,7 @@ mod key_batch;
 mod locks;
 mod lookups;
 mod online_ddl;
+mod queued_lock;
 mod range_batch;
 mod receipts;
 mod replication_status;
@@ -73,6 +74,7 @@ pub use self::locks::{
 };
 pub use self::lookups::{Answer, Answers, Lookups};
 pub use self::online_ddl::{OmittedIndex, OnlineDdl};
+pub use self::queued_lock::{LockWait, QueuePlace, QueuedLock};
 pub use self::range_batch::RangeBatch;
 pub use self::receipts::{FoundReceipts, MAX_RECEIPT_BYTES, Receipt, Receipts};
 pub use self::replication_status::{LogLimit, ReplayStatus, ReplicaStatus, ReplicationStatus};

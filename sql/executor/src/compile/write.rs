@@ -164,6 +164,7 @@ impl Compiler {
             }
             false => None,
         };
+        self.shape.reads_written_rows_ahead |= forecast.is_some();
         Ok(Arc::new(ModifyCode { command, writer, input: code, forecast, returning, returned_locator, main }))
     }
 

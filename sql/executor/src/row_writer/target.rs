@@ -93,7 +93,9 @@ impl RowWriter {
                 (self.lock_mode_by_columns(assignments), false)
             }
             Intent::Update(assignments, new) => {
-                self.check_before_lock(&row[..=decoders.len()], assignments, new, cx)?;
+                if !cx.lock_queue.is_resuming() {
+                    self.check_before_lock(&row[..=decoders.len()], assignments, new, cx)?;
+                }
                 (assignments.lock_mode_by_values(row, new), true)
             }
         };
@@ -149,7 +151,7 @@ impl RowWriter {
         let access = &*self.access;
         let statement = cx.statement();
         let Located { mut key, version, has_out_of_line } = access.locate(&row[decoders.len()])?;
-        Ok(match statement.follow_row(access.tree(), &mut key, version.origin, lock, WaitPolicy::Block)? {
+        Ok(match cx.follow_row(access.tree(), &mut key, version.origin, lock, WaitPolicy::Block)? {
             LockedRow::Unchanged => {
                 let out_of_line = if has_out_of_line {
                     let bytes = statement.get(access.tree(), &key)?;

@@ -138,7 +138,7 @@ impl Session {
     /// Sends the rows of the simple query's current statement to `sink`.
     pub fn fetch_simple(&mut self, sink: &mut dyn RowSink) -> Result<Fetched> {
         let fetched = self.fetch(SIMPLE, &mut u64::MAX.clone(), sink)?;
-        if !matches!(fetched, Fetched::Paused | Fetched::CopyOut { .. }) {
+        if !matches!(fetched, Fetched::Paused | Fetched::Queued(_) | Fetched::CopyOut { .. }) {
             self.close_portal(SIMPLE);
         }
         Ok(fetched)

@@ -12,7 +12,7 @@ use alluvium_base::log_writes::LogWrites;
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::store;
 use alluvium_catalog::Oid;
-use alluvium_executor::{CursorRows, Keep, Source};
+use alluvium_executor::{CursorRows, Execution, Keep, Source};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{Dml, Statement};
 use alluvium_types::functions::EvalContext;
@@ -42,7 +42,7 @@ pub(crate) struct Portal {
     pub earlier_rows: u64,
     /// Whether the portal's plan is read-only and reads a large amount of data.
     pub is_bulk: bool,
-    /// Whether the last fetch has paused for its output to be written, so that its statement is still running.
+    /// Whether the last fetch has paused for its output to be written or for a lock, so that its statement is still running.
     pub is_paused: bool,
     /// The count of the changes of settings that the started portal knows.
     pub settings_changes: Option<u64>,
@@ -96,10 +96,7 @@ pub(crate) struct Running {
 impl Running {
     /// Returns the storage-level statement through which a running query reads.
     pub fn statement(&self) -> Option<&store::Statement> {
-        match &self.source {
-            Source::Execution(execution) => Some(execution.statement()),
-            Source::Finished(_) => None,
-        }
+        self.source.execution().map(Execution::statement)
     }
 
     /// Returns the row source, and the context for formatting its values.
@@ -175,8 +172,16 @@ pub(crate) struct Meter {
     pub is_off: bool,
     /// The plan with which the portal started.
     pub plan: Option<Arc<CachedPlan>>,
-    /// The time in microseconds, the page reads and the log writes of the earlier fetches.
-    pub earlier: Option<Box<(i64, PageReads, LogWrites)>>,
+    pub earlier: Option<Box<EarlierFetches>>,
+}
+
+/// The work of a portal's earlier fetches.
+pub(crate) struct EarlierFetches {
+    pub spent_us: i64,
+    pub reads: PageReads,
+    pub writes: LogWrites,
+    /// The time at which the last fetch has queued for a lock. As in PostgreSQL, the wait counts for the statement.
+    pub queued_us: Option<i64>,
 }
 
 impl Portal {

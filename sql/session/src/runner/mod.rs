@@ -90,7 +90,7 @@ impl Runner {
     /// Continues after `Runner::open_plan`. A plan that writes rows runs to completion, and a query is returned unread.
     #[inline]
     pub(crate) fn run_opened(&self, plan: &CachedPlan, mut execution: Execution) -> Result<Source> {
-        self.context.note_work(!plan.small && !plan.reads_ranges, plan.locks_rows);
+        self.note_work_of(plan);
         if !plan.compiled.writes_rows() {
             return Ok(Source::Execution(execution));
         }
@@ -106,6 +106,22 @@ impl Runner {
         }
         execution.complete()?;
         Ok(Source::Finished(finished))
+    }
+
+    /// Does the work of `Runner::run_opened` for a caller that asks for the first row at once. A change that can queue for a row
+    /// lock runs only then.
+    #[inline]
+    pub(crate) fn run_opened_to_fetch(&self, plan: &CachedPlan, execution: Execution) -> Result<Source> {
+        if !plan.compiled.can_queue() || !plan.compiled.writes_rows() || plan.planned.orders_by_ctid {
+            return self.run_opened(plan, execution);
+        }
+        self.note_work_of(plan);
+        Ok(Source::Change(execution))
+    }
+
+    #[inline]
+    fn note_work_of(&self, plan: &CachedPlan) {
+        self.context.note_work(!plan.small && !plan.reads_ranges, plan.locks_rows);
     }
 
     /// Protects the tables of a plan from the session's own DDL until the result is dropped.

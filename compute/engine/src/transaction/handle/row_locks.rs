@@ -3,13 +3,13 @@
 use std::cell::Cell;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{LockedRow, RowLockMode, SnapshotControl, StatementId, UniqueKeys, WaitPolicy};
+use alluvium_base::store::{LockedRow, QueuePlace, RowLockMode, SnapshotControl, StatementId, UniqueKeys, WaitPolicy};
 use alluvium_storage::row::RowVersion;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 
 use super::{EngineTransaction, State, over};
-use crate::lock::{Acquired, Grant, LockModes, LockName, Recheck, RecheckAfter};
+use crate::lock::{Acquired, Grant, LockModes, LockName, Recheck, RecheckAfter, WaitOptions};
 use crate::private::moved_rows::Location;
 use crate::sequencer::Since;
 use crate::serializable::Span;
@@ -28,18 +28,25 @@ pub(super) struct RowWait<'a> {
     pub(super) policy: WaitPolicy,
     /// The test that a blocked request makes when its row may have been replaced. If the result is false, the request counts as skipped.
     is_still_wanted: Option<&'a dyn Fn() -> Result<bool>>,
+    /// The place in which the request waits instead of blocking. While it is there, the request counts as skipped.
+    place: Option<&'a QueuePlace>,
 }
 
 impl From<WaitPolicy> for RowWait<'_> {
     fn from(policy: WaitPolicy) -> Self {
-        Self { policy, is_still_wanted: None }
+        Self { policy, is_still_wanted: None, place: None }
     }
 }
 
 impl<'a> RowWait<'a> {
     /// A wait that lasts as long as `is_wanted` holds.
     pub(super) fn while_wanted(is_wanted: &'a dyn Fn() -> Result<bool>) -> Self {
-        Self { policy: WaitPolicy::Block, is_still_wanted: Some(is_wanted) }
+        Self { policy: WaitPolicy::Block, is_still_wanted: Some(is_wanted), place: None }
+    }
+
+    /// A wait that takes no thread.
+    pub(super) fn in_place(place: &'a QueuePlace) -> Self {
+        Self { place: Some(place), ..WaitPolicy::Block.into() }
     }
 
     /// Returns `is_still_wanted` in the form that the lock table accepts.
@@ -102,7 +109,7 @@ impl EngineTransaction {
                 true => self.locked_row(tree, key, snapshot, true).map(drop),
                 false => self.require_same_keys(tree, key, snapshot),
             };
-            Some(self.acquire_row_while(tree, key, mode, wait.policy, &require_usable)?)
+            Some(self.acquire_row_while(tree, key, mode, wait, &require_usable)?)
         };
         match is_granted {
             None => Ok(None),
@@ -128,7 +135,7 @@ impl EngineTransaction {
             return self.acquire(LockName::row(tree, key), LockModes::of_row(RowLockMode::KeyShare), wait);
         };
         let require_usable = || self.require_same_keys(tree, key, snapshot);
-        if !self.acquire_row_while(tree, key, RowLockMode::KeyShare, wait, &require_usable)? {
+        if !self.acquire_row_while(tree, key, RowLockMode::KeyShare, wait.into(), &require_usable)? {
             return Ok(false);
         }
         require_usable().inspect_err(|error| self.note_lock_failure(error)).map(|()| true)
@@ -141,21 +148,19 @@ impl EngineTransaction {
         tree: TreeId,
         key: &[u8],
         mode: RowLockMode,
-        wait: WaitPolicy,
+        wait: RowWait<'_>,
         require_usable: &dyn Fn() -> Result<()>,
     ) -> Result<bool> {
         let name = LockName::row(tree, key);
         let modes = LockModes::of_row(mode);
-        if self.acquire(name, modes, WaitPolicy::Skip)? {
+        let acquire = |options| self.keep_lock(name, modes, self.request_row(name, modes, options, wait.place)?);
+        if acquire(WaitOptions { policy: WaitPolicy::Skip, recheck: None })? {
             return Ok(true);
         }
         let is_wanted = || require_usable().inspect_err(|error| self.note_lock_failure(error)).map(|()| true);
         is_wanted()?;
-        if wait != WaitPolicy::Block {
-            return self.acquire(name, modes, wait);
-        }
         let recheck = Recheck { after: RecheckAfter::Handover, is_wanted: &is_wanted };
-        self.keep_lock(name, modes, self.request_rechecking(name, modes, recheck)?)
+        acquire(WaitOptions { policy: wait.policy, recheck: Some(recheck) })
     }
 
     /// Fails with SQLSTATE 40001 if a commit since `snapshot` has deleted the row at a key, put another row there, or
@@ -202,10 +207,8 @@ impl EngineTransaction {
         let name = LockName::row(tree, key);
         let modes = LockModes::of_row(mode);
         let under_earlier_locks = self.dependencies.under_locks();
-        let acquired = match wait.recheck() {
-            Some(recheck) => self.request_rechecking(name, modes, recheck)?,
-            None => self.request_lock(name, modes, wait.policy)?,
-        };
+        let options = WaitOptions { policy: wait.policy, recheck: wait.recheck() };
+        let acquired = self.request_row(name, modes, options, wait.place)?;
         if acquired == Acquired::New && !is_wanted() {
             // The row has left this key during the wait. The lock would only hold up users of another row.
             self.dependencies.end_exception(under_earlier_locks);
@@ -222,10 +225,16 @@ impl EngineTransaction {
         Ok(self.dependencies.accept(acquired))
     }
 
-    /// Requests a lock from the lock table, and lets `recheck` end the wait. If the lock is granted, the transaction
-    /// depends on the commit of its last holder.
-    fn request_rechecking(&self, name: LockName, modes: LockModes, recheck: Recheck<'_>) -> Result<Acquired> {
-        let acquired = self.engine.locks.lock_rechecking(self.owner, name, modes, &self.shared.interrupt, recheck)?;
+    /// Does the work of [`EngineTransaction::request_lock`] for a row, whose wait may have a recheck and a place.
+    #[inline]
+    fn request_row(
+        &self,
+        name: LockName,
+        modes: LockModes,
+        options: WaitOptions<'_>,
+        place: Option<&QueuePlace>,
+    ) -> Result<Acquired> {
+        let acquired = self.engine.locks.lock_row(self.owner, name, modes, options, &self.shared.interrupt, place)?;
         Ok(self.dependencies.accept(acquired))
     }
 
@@ -248,7 +257,8 @@ impl EngineTransaction {
         Err(concurrent(if changed == LockedRow::Deleted { "delete" } else { "update" }))
     }
 
-    /// Locks a row under READ COMMITTED, wherever commits have moved it. Each further round needs another commit that moves the row.
+    /// Locks a row that a statement has read. Under READ COMMITTED the lock follows the row to wherever commits have moved it, and
+    /// each further round needs another commit that moves the row.
     pub(super) fn lock_moving_row(
         &self,
         id: StatementId,
@@ -256,8 +266,12 @@ impl EngineTransaction {
         key: &mut Bytes,
         origin: u32,
         mode: RowLockMode,
-        wait: WaitPolicy,
+        wait: RowWait<'_>,
     ) -> Result<LockedRow> {
+        if !self.options.isolation.is_by_statement() {
+            return Ok(self.lock_row_if(id, tree, key, mode, wait, || true)?.expect("the condition holds"));
+        }
+        let RowWait { policy: wait, place, .. } = wait;
         let (snapshot, before) = {
             let state = self.shared.state.lock();
             (state.statements.get(id)?.snapshot, self.row_locks_mark(&state))
@@ -273,7 +287,10 @@ impl EngineTransaction {
                 Location::Replaced => return Ok(LockedRow::Deleted),
             };
             let is_still_there = || locate() == location;
-            let mut locked = self.lock_row_if(id, tree, present, mode, WaitPolicy::Skip.into(), is_still_there)?;
+            let request = |wait: RowWait<'_>| {
+                self.lock_row_if(id, tree, present, mode, RowWait { place, ..wait }, is_still_there)
+            };
+            let mut locked = request(WaitPolicy::Skip.into())?;
             if locked == Some(LockedRow::Skipped) && wait != WaitPolicy::Skip {
                 // Another transaction holds the lock.
                 let row = FollowedRow {
@@ -284,9 +301,9 @@ impl EngineTransaction {
                     snapshot,
                     is_still_there: &is_still_there,
                 };
-                let request = |wait: RowWait<'_>| self.lock_row_if(id, tree, present, mode, wait, is_still_there);
                 locked = match self.wait_unless_deleted(&row, wait, request)? {
                     None => Some(LockedRow::Deleted),
+                    Some(_) if place.is_some_and(QueuePlace::is_taken) => return Ok(LockedRow::Skipped),
                     // A request that waits is skipped only if the row has moved on.
                     Some(locked) => locked.filter(|locked| *locked != LockedRow::Skipped),
                 };
@@ -339,7 +356,7 @@ impl EngineTransaction {
             was_deleted.set(self.is_deleted(row)?);
             Ok(!was_deleted.get() && (row.is_still_there)())
         };
-        let outcome = request(RowWait { policy, is_still_wanted: Some(&is_still_wanted) })?;
+        let outcome = request(RowWait { policy, is_still_wanted: Some(&is_still_wanted), place: None })?;
         Ok((!was_deleted.get()).then_some(outcome))
     }
 

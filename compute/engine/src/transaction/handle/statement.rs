@@ -7,15 +7,16 @@ use std::sync::atomic::Ordering;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
     Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafChoice, LeafHint, LeafSample, LockedRow, Lookups,
-    PageProblem, PeekVisitor, RangeBatch, RowLockMode, SavepointId, SnapshotControl, StatementId, StatementLocks,
-    StatementMode, StatementOutcome, StatementPages, StatementReads, StatementWrites, Statements, WaitPolicy,
+    PageProblem, PeekVisitor, QueuePlace, RangeBatch, RowLockMode, SavepointId, SnapshotControl, StatementId,
+    StatementLocks, StatementMode, StatementOutcome, StatementPages, StatementReads, StatementWrites, Statements,
+    WaitPolicy,
 };
 use alluvium_storage::btree::Depth;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use super::row_locks::concurrent;
+use super::row_locks::{RowWait, concurrent};
 use super::{EngineTransaction, State, over};
 use crate::cache::tree_error;
 use crate::dependency::Visibility;
@@ -409,10 +410,26 @@ impl StatementLocks for EngineTransaction {
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow> {
-        match self.options.isolation.is_by_statement() {
-            true => self.lock_moving_row(id, tree, key, origin, mode, wait),
-            false => Ok(self.lock_row_if(id, tree, key, mode, wait.into(), || true)?.expect("the condition holds")),
+        self.lock_moving_row(id, tree, key, origin, mode, wait.into())
+    }
+
+    fn follow_row_or_queue(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        key: &mut Bytes,
+        origin: u32,
+        mode: RowLockMode,
+        place: &QueuePlace,
+    ) -> Result<Option<LockedRow>> {
+        let locked = self.lock_moving_row(id, tree, key, origin, mode, RowWait::in_place(place));
+        if matches!(locked, Ok(LockedRow::Skipped)) {
+            assert!(place.is_taken(), "a request that may wait was skipped");
+            return Ok(None);
         }
+        // An earlier request is left over if the row has been deleted, or if the statement fails.
+        drop(place.take());
+        locked.map(Some)
     }
 
     fn has_key_update(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<bool> {

@@ -5,7 +5,7 @@ use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 
 use crate::error::Result;
-use crate::store::{RowLockMode, Statement, StatementId, WaitPolicy};
+use crate::store::{QueuePlace, RowLockMode, Statement, StatementId, WaitPolicy};
 
 /// The row locks of a statement. The engine implements this trait, and other code calls it through [`Statement`].
 #[allow(missing_docs)]
@@ -35,6 +35,15 @@ pub trait StatementLocks {
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow>;
+    fn follow_row_or_queue(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        key: &mut Bytes,
+        origin: u32,
+        mode: RowLockMode,
+        place: &QueuePlace,
+    ) -> Result<Option<LockedRow>>;
     fn has_key_update(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<bool>;
     fn mark_cursor(&self, id: StatementId, locks_rows: bool) -> Result<CursorMark>;
 }
@@ -68,6 +77,20 @@ impl Statement {
         wait: WaitPolicy,
     ) -> Result<LockedRow> {
         self.transaction.follow_row(self.id, tree, key, origin, mode, wait)
+    }
+
+    /// [`Statement::follow_row`] with [`WaitPolicy::Block`], but without blocking on the lock. `None`: the request waits in `place`.
+    /// The caller must then do nothing in the transaction but repeat the call with the same arguments, or drop the place.
+    #[inline]
+    pub fn follow_row_or_queue(
+        &self,
+        tree: TreeId,
+        key: &mut Bytes,
+        origin: u32,
+        mode: RowLockMode,
+        place: &QueuePlace,
+    ) -> Result<Option<LockedRow>> {
+        self.transaction.follow_row_or_queue(self.id, tree, key, origin, mode, place)
     }
 
     /// Whether a commit since the snapshot has updated a row while it held [`RowLockMode::Exclusive`] on it. As in PostgreSQL, that counts

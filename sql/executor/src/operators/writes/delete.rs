@@ -26,10 +26,14 @@ impl Command for DeleteCode {
     fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()> {
         // Columns that the deletion does not need stay NULL.
         let mut old: Row = vec![Datum::Null; writer.access().table().columns.len()];
-        let mut row = Row::new();
-        while input.next(cx, &mut row)? {
+        let mut row = cx.lock_queue.take_row().unwrap_or_default().input;
+        while cx.lock_queue.is_resuming() || input.next(cx, &mut row)? {
             cx.poll()?;
-            let target = match writer.lock(&self.decoders, &mut row, Intent::Delete, cx)? {
+            let state = match writer.lock(&self.decoders, &mut row, Intent::Delete, cx) {
+                Ok(state) => state,
+                Err(error) => return Err(cx.lock_queue.keep_row(error, row, Row::new())),
+            };
+            let target = match state {
                 TargetState::Unchanged(target) => target,
                 TargetState::Updated(target) if passes_recheck(&self.recheck, &mut row, cx)? => target,
                 TargetState::Updated(target) => {

@@ -80,7 +80,7 @@ impl LockRowsCode {
             let (target, locator) =
                 of_member.as_ref().map_or((target, &row[target.key_at]), |(target, locator)| (target, locator));
             let Located { mut key, version: seen, has_out_of_line } = target.access.locate(locator)?;
-            let locked = cx.statement().follow_row(target.access.tree(), &mut key, seen.origin, target.mode, self.wait);
+            let locked = cx.follow_row(target.access.tree(), &mut key, seen.origin, target.mode, self.wait);
             let locked = locked.map_err(|error| self.name_relation(error, target))?;
             if !matches!(locked, LockedRow::Deleted | LockedRow::Skipped) {
                 cx.assign_transaction_id()?;
@@ -128,9 +128,13 @@ impl LockRowsCode {
 
 impl Operator for LockRows {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        while self.input.next(cx, out)? {
+        if let Some(row) = cx.lock_queue.take_row() {
+            *out = row.input;
+        }
+        while cx.lock_queue.is_resuming() || self.input.next(cx, out)? {
             cx.poll()?;
-            if self.code.lock(out, cx)? {
+            let locked = self.code.lock(out, cx);
+            if locked.map_err(|error| cx.lock_queue.keep_row(error, std::mem::take(out), Row::new()))? {
                 return Ok(true);
             }
         }

@@ -3,10 +3,10 @@
 use alluvium_base::error::Result;
 use alluvium_catalog::changes::RowAction;
 use alluvium_planner::plan::Recheck;
-use alluvium_types::Row;
 
 use super::modify::{Changes, Command};
 use super::recheck::passes_recheck;
+use crate::lock_queue::QueuedRow;
 use crate::operators::Operator;
 use crate::row_writer::{Assignments, Intent, TargetState};
 use crate::table::ColumnDecoder;
@@ -25,12 +25,17 @@ impl Command for UpdateCode {
     }
 
     fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()> {
-        let mut row = Row::new();
-        let mut new = Row::new();
-        while input.next(cx, &mut row)? {
+        let QueuedRow { input: mut row, mut new } = cx.lock_queue.take_row().unwrap_or_default();
+        while cx.lock_queue.is_resuming() || input.next(cx, &mut row)? {
             cx.poll()?;
-            writer.assign(&row, &self.assignments, &mut new, cx)?;
-            let target = match writer.lock(&self.decoders, &mut row, Intent::Update(&self.assignments, &mut new), cx)? {
+            if !cx.lock_queue.is_resuming() {
+                writer.assign(&row, &self.assignments, &mut new, cx)?;
+            }
+            let state = match writer.lock(&self.decoders, &mut row, Intent::Update(&self.assignments, &mut new), cx) {
+                Ok(state) => state,
+                Err(error) => return Err(cx.lock_queue.keep_row(error, row, new)),
+            };
+            let target = match state {
                 TargetState::Unchanged(target) => target,
                 TargetState::Updated(target) if passes_recheck(&self.recheck, &mut row, cx)? => {
                     writer.assign(&row, &self.assignments, &mut new, cx)?;

@@ -13,7 +13,7 @@ use crate::client::Session;
 use crate::client::block::Block;
 use crate::context::prospect::CommitProspect;
 use crate::features::cursors::missing_portal;
-use crate::features::portal::{Portal, State};
+use crate::features::portal::{EarlierFetches, Portal, State};
 
 impl Session {
     /// Handles an Execute message. It runs the portal, giving at most `limit` rows to `sink`; `limit` is counted down.
@@ -42,7 +42,7 @@ impl Session {
         let begun_us = (self.context.server.clock)();
         self.context.interrupt.begin_work();
         let pulled = self.advance(name, portal, limit, sink).map_err(|error| self.with_schema_name(error))?;
-        portal.is_paused = matches!(pulled, Pulled::Other(Fetched::Paused));
+        portal.is_paused = matches!(pulled, Pulled::Other(Fetched::Paused | Fetched::Queued(_)));
         if !portal.is_paused {
             self.context.forget_catch_up();
         }
@@ -53,12 +53,13 @@ impl Session {
         }
         let mut reads = self.context.server.store.page_reads() - reads_before;
         let mut writes = LogWrites::of_thread() - writes_before;
-        let mut spent_us = (self.context.server.clock)().saturating_sub(begun_us).max(0);
+        let ended_us = (self.context.server.clock)();
+        let mut spent_us = ended_us.saturating_sub(begun_us).max(0);
         if let Some(earlier) = portal.meter.earlier.take() {
-            let (earlier_us, earlier_reads, earlier_writes) = *earlier;
-            spent_us += earlier_us;
-            reads += earlier_reads;
-            writes += earlier_writes;
+            spent_us +=
+                earlier.spent_us + earlier.queued_us.map_or(0, |since_us| begun_us.saturating_sub(since_us).max(0));
+            reads += earlier.reads;
+            writes += earlier.writes;
         }
         let (tag, rows) = match pulled {
             // As in PostgreSQL, the tag counts the rows of the last Execute message only.
@@ -68,7 +69,8 @@ impl Session {
                 (tag, rows.unwrap_or(0))
             }
             Pulled::Other(unfinished) => {
-                portal.meter.earlier = Some(Box::new((spent_us, reads, writes)));
+                let queued_us = matches!(unfinished, Fetched::Queued(_)).then_some(ended_us);
+                portal.meter.earlier = Some(Box::new(EarlierFetches { spent_us, reads, writes, queued_us }));
                 if matches!(unfinished, Fetched::Suspended) {
                     portal.earlier_rows = portal.rows;
                 }

@@ -17,6 +17,7 @@ mod start;
 mod table;
 
 use alluvium_base::error::Result;
+use alluvium_base::store::LockWait;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
@@ -29,6 +30,9 @@ use crate::format::Format;
 pub enum Fetched {
     /// The sink asked for a pause. The caller writes the output, and then fetches again.
     Paused,
+    /// The statement has queued for a row lock, because the sink [awaits locks](RowSink::awaits_locks). The caller awaits this or an
+    /// interrupt, and then fetches again. It must not use the session otherwise, except to drop it.
+    Queued(LockWait),
     /// The row limit was reached and there may be more.
     Suspended,
     /// The statement has finished with this command tag.
@@ -56,6 +60,11 @@ pub trait RowSink {
     /// Returns whether a statement that turns out to be `SchedulingClass::Bulk` pauses before its first row, so that it
     /// can continue on another thread.
     fn pauses_before_bulk(&self) -> bool {
+        false
+    }
+
+    /// Returns whether a fetch may end with [`Fetched::Queued`] instead of blocking. The answer must not change during a statement.
+    fn awaits_locks(&self) -> bool {
         false
     }
 

@@ -1,7 +1,7 @@
 //! The rows of a started portal, and its command tag.
 
 use alluvium_base::error::Result;
-use alluvium_executor::{Source, Walk, Walked};
+use alluvium_executor::{Source, Step, Walk, Walked};
 use alluvium_types::Row;
 
 use super::{Fetched, RowSink, is_limited};
@@ -55,7 +55,13 @@ impl Session {
                     execution.expect_suspension();
                 }
                 let mut row = Row::new();
-                while running.source.next(&mut row)? {
+                let may_queue = sink.awaits_locks();
+                loop {
+                    match running.source.next_or_queue(&mut row, may_queue)? {
+                        Step::Row => {}
+                        Step::End => break,
+                        Step::Queued(wait) => return Ok(Pulled::Other(Fetched::Queued(wait))),
+                    }
                     portal.rows += 1;
                     *limit -= 1;
                     let more = sink.row(&row, columns, formats, &running.eval)?;

@@ -140,7 +140,7 @@ impl Session {
             Some(limit) if runner.wants_to_forward(&plan).is_ok() => {
                 self.forward_opened(&portal.statement, &plan, execution, limit)?
             }
-            _ => self.run_opened(&plan, execution)?,
+            _ => self.run_opened(&plan, execution, limit.is_some())?,
         };
         if limit.is_none() {
             self.suspend(&mut running, &plan)?;
@@ -193,7 +193,7 @@ impl Session {
     pub(crate) fn start_plan(&mut self, prepared: &Prepared, parameters: Arc<[Datum]>) -> Result<Box<Running>> {
         let plan = self.runner()?.locked_plan(prepared, &parameters)?;
         let execution = self.open_plan(&plan, parameters, None)?;
-        self.run_opened(&plan, execution)
+        self.run_opened(&plan, execution, false)
     }
 
     fn open_plan(
@@ -210,10 +210,14 @@ impl Session {
         runner.open_plan(plan, parameters, runner.context.renew_eval_context(earlier))
     }
 
-    fn run_opened(&self, plan: &CachedPlan, execution: Execution) -> Result<Box<Running>> {
+    fn run_opened(&self, plan: &CachedPlan, execution: Execution, is_fetched_at_once: bool) -> Result<Box<Running>> {
         let runner = self.block.runner().expect("an execution has a transaction");
         let eval = execution.eval();
-        let source = runner.run_opened(plan, execution)?;
+        let source = if is_fetched_at_once {
+            runner.run_opened_to_fetch(plan, execution)?
+        } else {
+            runner.run_opened(plan, execution)?
+        };
         let tables = (!plan.point && matches!(source, Source::Execution(_))).then(|| runner.use_tables_of(plan));
         Ok(Box::new(Running { source, eval, tag: plan.tag(), tables }))
     }
@@ -244,7 +248,7 @@ impl Session {
             eval: &eval,
             is_fetched_in_parts: is_limited(limit),
         };
-        let Ok(rows) = runner.forward(&query)?.rows() else { return self.run_opened(plan, execution) };
+        let Ok(rows) = runner.forward(&query)?.rows() else { return self.run_opened(plan, execution, true) };
         let source = Source::Finished(rows);
         Ok(Box::new(Running { source, eval, tag: plan.tag(), tables: None }))
     }
