@@ -7,8 +7,11 @@ use tokio_postgres::{Client, NoTls};
 use super::threads::{Running, number, outcome, run, spawn, start, until_sessions, within};
 use crate::harness::{Program, state};
 
-const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int8, trail text);
+const TABLE: &str =
+    "CREATE TABLE t (id int PRIMARY KEY, n int8, trail text, x float8 CHECK (x IS NULL OR random() >= 0));
     INSERT INTO t SELECT generate_series(1, 1000), 0, ''; ANALYZE t";
+/// It calls `random` for the new row and for its check, and reads another row only after its wait.
+const VOLATILE: &str = "UPDATE t SET x = random() WHERE id = 1 RETURNING x, (SELECT n FROM t other WHERE other.id = 2)";
 const WAITING: &str = "wait_event_type = 'Lock'";
 
 fn threads(program: &Program) -> usize {
@@ -22,7 +25,7 @@ fn spawn_extended(client: Client, text: String) -> Running {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiters_take_no_thread_and_keep_their_order() {
-    const WAITERS: usize = 120;
+    const WAITERS: usize = 160;
     let (program, _directory) = start();
     let holder = program.connect().await;
     let observer = program.connect().await;
@@ -32,9 +35,10 @@ async fn waiters_take_no_thread_and_keep_their_order() {
     let mut running = Vec::new();
     let mut trail = String::new();
     for waiter in 0..WAITERS {
-        let text = match waiter % 3 {
+        let text = match waiter / 2 % 4 {
             0 => "SELECT n + 1 FROM t WHERE id = 1 LIMIT 1 FOR UPDATE".to_owned(),
             1 => "DELETE FROM t WHERE id = 2".to_owned(),
+            2 => VOLATILE.to_owned(),
             _ => {
                 trail += &format!("{waiter} ");
                 format!("UPDATE t SET trail = trail || '{waiter} ' WHERE id = 1")
@@ -47,7 +51,7 @@ async fn waiters_take_no_thread_and_keep_their_order() {
         until_sessions(&observer, WAITING, running.len()).await;
     }
     let grown = threads(&program).saturating_sub(before);
-    assert!(grown < WAITERS / 6, "{grown} more threads");
+    assert!(grown < WAITERS / 8, "{grown} more threads");
 
     run(&holder, "COMMIT").await;
     for statement in running {
@@ -65,27 +69,23 @@ async fn a_wait_repeats_no_call_and_keeps_the_snapshot() {
     let holder = program.connect().await;
     let observer = program.connect().await;
     run(&holder, TABLE).await;
-    let definitions = "CREATE SEQUENCE assigned; CREATE SEQUENCE checked;
-        ALTER TABLE t ADD CHECK (trail <> 'counted' OR nextval('checked') > 0)";
-    run(&holder, definitions).await;
-    for (end, calls) in [("ROLLBACK", 1), ("COMMIT", 2)] {
-        run(
-            &observer,
-            "ALTER SEQUENCE assigned RESTART; ALTER SEQUENCE checked RESTART; UPDATE t SET n = 0, trail = ''",
-        )
-        .await;
+    let client = program.connect().await;
+    run(&client, "SET deadlock_timeout = 1; SELECT setseed(0)").await;
+    let draws = client.query("SELECT random() FROM generate_series(1, 5)", &[]).await.expect("five numbers");
+    let draws: Vec<f64> = draws.iter().map(|row| row.get(0)).collect();
+    for (end, calls) in [("ROLLBACK", 2), ("COMMIT", 4)] {
+        run(&observer, "UPDATE t SET n = 0, x = NULL").await;
         run(&holder, "BEGIN; UPDATE t SET n = 1 WHERE id = 1").await;
-        let client = program.connect().await;
-        run(&client, "SET deadlock_timeout = 1").await;
-        let update = "UPDATE t SET n = nextval('assigned'), trail = 'counted' WHERE id = 1
-            RETURNING n, (SELECT other.n FROM t other WHERE other.id = 2)";
-        let waiter = tokio::spawn(async move { client.query_one(update, &[]).await });
-        until_sessions(&observer, WAITING, 1).await;
-        run(&observer, "UPDATE t SET n = 7 WHERE id = 2").await;
-        run(&holder, end).await;
-        let row = within(update, waiter).await.expect("no panic").expect("one row");
-        assert_eq!((row.get::<_, i64>(0), row.get::<_, i64>(1)), (calls, 0), "{end}");
-        assert_eq!(number(&observer, "SELECT last_value FROM checked").await, calls, "{end}");
+        run(&client, "SELECT setseed(0)").await;
+        let release = async {
+            until_sessions(&observer, WAITING, 1).await;
+            run(&observer, "UPDATE t SET n = 7 WHERE id = 2").await;
+            run(&holder, end).await;
+        };
+        let (row, ()) = tokio::join!(within(VOLATILE, client.query_one(VOLATILE, &[])), release);
+        let row = row.expect("one row");
+        let next: f64 = client.query_one("SELECT random()", &[]).await.expect("a number").get(0);
+        assert_eq!((row.get::<_, f64>(0), row.get::<_, i64>(1), next), (draws[calls - 2], 0, draws[calls]), "{end}");
     }
     program.stop();
 }
