@@ -278,6 +278,22 @@ fn portals_and_cursors_share_their_names_and_their_savepoints() {
 }
 
 #[test]
+fn a_portal_that_has_failed_does_not_run_again() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE TABLE t (a int); BEGIN");
+    session.prepare("", "INSERT INTO t SELECT 1 / n FROM generate_series(0, 1) n", &[]).expect("it is prepared");
+    session.bind("p", "", &[], &[], &[]).expect("it is bound");
+    query(&mut session, "SAVEPOINT s");
+    assert_eq!(query(&mut session, "SELECT 1 / 0"), "22012");
+    for expected in ["25P02", "22012", "55000"] {
+        let fetched = session.fetch("p", &mut u64::MAX.clone(), &mut Lines::default());
+        assert_eq!(fetched.err().as_ref().map(|error| error.code()), Some(expected));
+        session.statement_failed();
+        query(&mut session, "ROLLBACK TO s");
+    }
+}
+
+#[test]
 fn the_portal_of_a_procedure_outlasts_its_commit() {
     let mut session = connect(&server());
     query(&mut session, "CREATE PROCEDURE p(OUT a int) LANGUAGE plpgsql AS 'BEGIN COMMIT; a := 1; END'");

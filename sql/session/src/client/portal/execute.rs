@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::log_writes::LogWrites;
 use alluvium_executor::Source;
 use alluvium_monitoring::statement_statistics::Call;
@@ -41,7 +41,7 @@ impl Session {
         let writes_before = LogWrites::of_thread();
         let begun_us = (self.context.server.clock)();
         self.context.interrupt.begin_work();
-        let pulled = self.advance(name, portal, limit, sink).map_err(|error| self.with_schema_name(error))?;
+        let pulled = self.advance(name, portal, limit, sink).map_err(|error| self.fetch_failed(portal, error))?;
         portal.is_paused = matches!(pulled, Pulled::Other(Fetched::Paused | Fetched::Queued(_)));
         if !portal.is_paused {
             self.context.forget_catch_up();
@@ -83,6 +83,16 @@ impl Session {
             self.count_statement(name, &portal.statement, portal.meter.plan.take(), call);
         }
         Ok(Fetched::Complete(tag))
+    }
+
+    /// Fails a portal whose start has failed, so that it does not run again after a rollback to a savepoint. A failed transaction
+    /// refuses a portal before its start.
+    #[cold]
+    fn fetch_failed(&self, portal: &mut Portal, error: SqlError) -> SqlError {
+        if matches!(portal.state, State::Ready) && error.state() != SqlState::IN_FAILED_SQL_TRANSACTION {
+            portal.state = State::Failed;
+        }
+        self.with_schema_name(error)
     }
 
     /// Adds the name of the schema to an error that knows its OID.
