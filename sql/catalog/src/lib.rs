@@ -56,6 +56,7 @@ pub mod types;
 mod dependents;
 mod descriptor;
 pub mod extension;
+mod handles;
 mod lock_key;
 mod manager;
 pub mod own_options;
@@ -76,6 +77,7 @@ pub use descriptor::{
 };
 pub use extension::ExtensionMember;
 pub use functions::definition::Constraint;
+pub use handles::HeldCatalog;
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
 pub use persistence::catalog_oids::OidUse;
 pub use relations::inheritance::{

@@ -23,6 +23,7 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
+use super::handles::{Handles, HeldCatalog, SessionHandle};
 use super::persistence::abandoned_states::{AbandonedStates, TakenStates};
 use super::persistence::catalog_oids::{CatalogOids, OidUse, Request, TakenOids};
 use super::persistence::counter::LargeObjectOids;
@@ -51,6 +52,8 @@ pub struct CatalogManager {
     store: Arc<dyn Store>,
     /// Database → newest committed catalog.
     cached: ReadMostly<HashMap<Oid, Arc<Catalog>>>,
+    /// The sessions' references to those catalogs.
+    handles: Handles,
     /// The mutex that a session on a replica holds while it reads new statistics.
     reading_statistics: Mutex<()>,
     /// The mutexes that are held while a catalog is brought up to date. The database's OID selects the mutex.
@@ -87,6 +90,8 @@ pub struct CatalogChanges {
     pub(super) caller_catalog: Option<(Lsn, PinnedCatalog)>,
     /// The session's temporary objects, which [`CatalogChanges::end`] passes to the next transaction.
     pub(super) temporary: Option<Box<TemporaryCatalog>>,
+    /// The session's handle of the committed catalog, which is passed on likewise.
+    pub(super) handle: SessionHandle,
 }
 
 /// A committed catalog with a transaction's changes on top.
@@ -216,6 +221,7 @@ impl CatalogManager {
             abandoned_states: AbandonedStates::default(),
             temporary: TemporaryRegistry::default(),
             cached: ReadMostly::default(),
+            handles: Handles::default(),
             reading_statistics: Mutex::default(),
             reading: Default::default(),
             store,
@@ -299,7 +305,12 @@ impl CatalogManager {
             }
             cached.insert(database, Arc::clone(&read));
         });
+        self.handles.retain(|catalog| self.is_last_read(catalog));
         Ok(read)
+    }
+
+    fn is_last_read(&self, catalog: &Arc<Catalog>) -> bool {
+        self.cached.read(|cached| cached.get(&catalog.database_oid()).is_some_and(|last| Arc::ptr_eq(last, catalog)))
     }
 
     /// The version that a catalog must have when `applied` is [`CatalogVersions::catalog_version`]. Automatic ANALYZE commits at any time, and
@@ -338,6 +349,30 @@ impl CatalogManager {
             Some(temporary) if !permanent.is_past() => temporary.merged_with(permanent),
             _ => Ok(permanent),
         }
+    }
+
+    /// Returns the same catalog as [`CatalogManager::catalog`]. While that is the committed one, the call writes only to the session's
+    /// own memory. A session must always ask for the same database.
+    #[inline]
+    pub fn held_catalog(&self, database: Oid, changes: &mut CatalogChanges) -> Result<HeldCatalog> {
+        if !changes.is_empty() || changes.is_pinned() || changes.temporary.is_some() {
+            return self.catalog(database, changes).map(HeldCatalog::from);
+        }
+        super::descriptor::derived::drop_if_short();
+        match changes.handle.catalog() {
+            Some(held) if held.version() >= self.store.catalog_version() => Ok(held),
+            held => self.renew_handle(database, held, &mut changes.handle),
+        }
+    }
+
+    #[inline(never)]
+    fn renew_handle(&self, database: Oid, held: Option<HeldCatalog>, own: &mut SessionHandle) -> Result<HeldCatalog> {
+        let committed = self.committed(database)?;
+        // The catalog stays the same while new statistics are not durable.
+        if held.is_none_or(|held| !Arc::ptr_eq(&held, &committed)) {
+            *own = self.handles.add(&committed, |catalog| self.is_last_read(catalog));
+        }
+        Ok(committed.into())
     }
 
     #[inline]

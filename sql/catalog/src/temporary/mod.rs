@@ -325,6 +325,7 @@ impl CatalogChanges {
     #[inline]
     pub fn end(&mut self, is_committed: bool) -> Self {
         let mut ended = std::mem::take(self);
+        self.handle = std::mem::take(&mut ended.handle);
         if let Some(mut temporary) = ended.temporary.take() {
             temporary.end_transaction(is_committed);
             self.temporary = Some(temporary);

@@ -32,7 +32,7 @@ pub use documents::json::members as json_members;
 pub use documents::json_build::{to_jsonb, write_json};
 pub use documents::json_member::{json_member_value, member_function};
 pub use documents::jsonpath::path_pattern;
-pub use framework::context::{Dispatcher, EvalContext, Lookups, ValueContext, ValueSetting, VectorSettings};
+pub use framework::context::{Dispatcher, EvalContext, HeldTypes, Lookups, ValueContext, ValueSetting, VectorSettings};
 pub use framework::format_settings::{FormatSettings, Formats};
 pub use framework::intrinsic::{Comparison, Intrinsic, Position};
 pub use framework::overloads::Overloads;

@@ -8,7 +8,7 @@ use alluvium_base::interrupt::Interrupt;
 use alluvium_base::store::Statement;
 
 use super::values::{Purpose, Source};
-use super::{Lookups, ValueContext};
+use super::{HeldTypes, Lookups, ValueContext};
 use crate::data_type::custom::Elements;
 use crate::functions::{
     CatalogFunction, Formats, FunctionRows, Reach, Routine, SessionFunction, SessionTable, SnapshotFunction,
@@ -118,7 +118,7 @@ impl EvalContext {
     /// Returns a copy that looks up user-defined types in `types`.
     pub fn with_types(&self, types: Arc<dyn TypeLookup>) -> Self {
         Self(ValueContext {
-            known_catalog: OnceLock::from(Some(types)),
+            known_catalog: OnceLock::from(Some(HeldTypes::Shared(types))),
             first_catalog: OnceLock::new(),
             ..self.0.clone()
         })

@@ -12,9 +12,11 @@
 //! A statement holds an [`EvalContext`]. The narrower contexts are references into it, so a call copies nothing.
 
 mod eval;
+mod held_types;
 mod lookups;
 mod values;
 
 pub use eval::{Dispatcher, EvalContext};
+pub use held_types::HeldTypes;
 pub use lookups::{Lookups, ValueSetting, VectorSettings};
 pub use values::ValueContext;

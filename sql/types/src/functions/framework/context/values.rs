@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::interrupt::Interrupt;
 use alluvium_base::store::Statement;
 
-use super::{Dispatcher, EvalContext, Lookups, ValueSetting, VectorSettings};
+use super::{Dispatcher, EvalContext, HeldTypes, Lookups, ValueSetting, VectorSettings};
 use crate::collation::TextSemantics;
 use crate::data_type::custom::Elements;
 use crate::datetime::DateStyle;
@@ -37,9 +37,9 @@ pub struct ValueContext {
     /// The buffer for the intermediate text of output functions and casts.
     pub scratch: crate::text::Scratch,
     /// The catalog, once it has been asked for: see [`ValueContext::types`].
-    pub(super) known_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
+    pub(super) known_catalog: OnceLock<Option<HeldTypes>>,
     /// The catalog with which the statement has begun: see [`ValueContext::first_types`].
-    pub(super) first_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
+    pub(super) first_catalog: OnceLock<Option<HeldTypes>>,
     /// The behaviour of text, in a context that belongs to a database but must not hold its catalog.
     pub(super) text_semantics: Option<TextSemantics>,
     pub(super) source: Source,
@@ -122,7 +122,7 @@ impl ValueContext {
     /// Returns the catalog, for looking up user-defined types. A statement always sees the same catalog, regardless of
     /// concurrent commits.
     pub fn types(&self) -> Option<&dyn TypeLookup> {
-        self.known_catalog.get_or_init(|| self.newest_types()).as_deref()
+        self.known_catalog.get_or_init(|| self.hold_newest_types()).as_deref()
     }
 
     /// Returns the behaviour of text in the context's database. A context that belongs to no database has that of a new one.
@@ -142,13 +142,13 @@ impl ValueContext {
     /// Records the catalog with which the statement begins. A statement that runs within another one, and shares its context, keeps the
     /// catalog of that one.
     #[inline]
-    pub fn begin_with<T: TypeLookup>(&self, catalog: &Arc<T>) {
-        self.first_catalog.get_or_init(|| Some(catalog.clone()));
+    pub fn begin_with(&self, catalog: &(impl Clone + Into<HeldTypes>)) {
+        self.first_catalog.get_or_init(|| Some(catalog.clone().into()));
     }
 
     /// Returns the catalog with which the statement has begun. If none has been recorded, the present one is recorded and returned.
     pub fn first_types(&self) -> Option<&dyn TypeLookup> {
-        let present = || self.known_catalog.get().cloned().unwrap_or_else(|| self.newest_types());
+        let present = || self.known_catalog.get().cloned().unwrap_or_else(|| self.hold_newest_types());
         self.first_catalog.get_or_init(present).as_deref()
     }
 
@@ -189,6 +189,13 @@ impl ValueContext {
         match &self.source {
             Source::Detached(types) => types.clone(),
             Source::Session(session) => session.lookups().types_catalog(),
+        }
+    }
+
+    fn hold_newest_types(&self) -> Option<HeldTypes> {
+        match &self.source {
+            Source::Detached(types) => types.clone().map(HeldTypes::Shared),
+            Source::Session(session) => session.lookups().held_types(),
         }
     }
 
