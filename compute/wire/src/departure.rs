@@ -10,6 +10,8 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, ready};
 
 use alluvium_protocol::gateway;
@@ -57,13 +59,52 @@ impl Sequel {
     }
 }
 
+/// The messages in the connection's own buffer. Only the connection changes them, once for each message, so they need no mutex.
+///
+/// The connection sets the message's [`CommitProspect`] first. A reader must load this value first, so that it never combines the sequel
+/// of a message with the prospect of an earlier one.
+#[derive(Default)]
+pub(super) struct Buffered(AtomicU8);
+
+impl Buffered {
+    const SYNC: u8 = 1;
+    const TERMINATE: u8 = 2;
+    const REQUEST: u8 = 4;
+    /// The running Query message has further statements.
+    const SCRIPT: u8 = 8;
+
+    /// Notes that a message begins, which is followed by `sequel`.
+    #[inline]
+    pub fn begin_message(&self, Sequel { has_sync, has_terminate, has_request }: Sequel) {
+        let bit = |bit: u8, is_set: bool| if is_set { bit } else { 0 };
+        let bits = bit(Self::SYNC, has_sync) | bit(Self::TERMINATE, has_terminate) | bit(Self::REQUEST, has_request);
+        self.0.store(bits, Ordering::Release);
+    }
+
+    /// Notes that a statement of a Query message begins.
+    pub fn begin_scripted(&self, is_last: bool) {
+        self.change(|bits| bits & !Self::SCRIPT | Self::SYNC | if is_last { 0 } else { Self::SCRIPT });
+    }
+
+    #[inline]
+    fn change(&self, change: impl FnOnce(u8) -> u8) {
+        self.0.store(change(self.0.load(Ordering::Relaxed)), Ordering::Release);
+    }
+
+    fn sequel(&self) -> Sequel {
+        let bits = self.0.load(Ordering::Acquire);
+        Sequel {
+            has_sync: bits & Self::SYNC != 0,
+            has_terminate: bits & Self::TERMINATE != 0,
+            has_request: bits & (Self::REQUEST | Self::SCRIPT) != 0,
+        }
+    }
+}
+
 /// The input of a connection that has not been processed, as far as the decision needs it.
 #[derive(Default)]
 pub(super) struct Departure {
-    /// The messages in the connection's own buffer.
-    pub buffered: Sequel,
-    /// Whether the running Query message has further statements.
-    pub has_script: bool,
+    pub buffered: Arc<Buffered>,
     /// The input that was read for the decision. The connection gets it before any other.
     ahead: Vec<u8>,
     /// Whether the client is known to have gone.
@@ -87,16 +128,16 @@ impl Departure {
             buffer.put_slice(self.ahead.drain(..self.ahead.len().min(buffer.remaining())).as_slice());
         }
         // The connection reports the new messages when it begins the first of them.
-        self.buffered.has_request = true;
+        self.buffered.change(|bits| bits | Buffered::REQUEST);
         Poll::Ready(Ok(()))
     }
 
     fn known(&self) -> Sequel {
-        let ahead = Sequel::of(&self.ahead);
+        let (buffered, ahead) = (self.buffered.sequel(), Sequel::of(&self.ahead));
         Sequel {
-            has_sync: self.buffered.has_sync || ahead.has_sync,
-            has_terminate: self.buffered.has_terminate || ahead.has_terminate,
-            has_request: self.buffered.has_request || self.has_script || ahead.has_request,
+            has_sync: buffered.has_sync || ahead.has_sync,
+            has_terminate: buffered.has_terminate || ahead.has_terminate,
+            has_request: buffered.has_request || ahead.has_request,
         }
     }
 

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::backend;
-use super::departure::{Departure, Sequel};
+use super::departure::{Buffered, Departure, Sequel};
 use super::gateway::journal::OutputSource;
 use super::gateway::transcript::Transcript;
 use super::limits::OUTPUT_FLUSH_BYTES;
@@ -33,7 +33,11 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A client's stream, with the finished responses of a pipeline that have not been written yet. Later writes follow the
 /// buffered responses.
-pub struct BufferedResponses<S>(Arc<Mutex<State<S>>>);
+pub struct BufferedResponses<S> {
+    state: Arc<Mutex<State<S>>>,
+    session: Arc<SessionContext>,
+    buffered: Arc<Buffered>,
+}
 
 struct State<S> {
     stream: S,
@@ -169,7 +173,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
     pub fn new(stream: S, session: Arc<SessionContext>) -> Self {
         let state = State {
             stream,
-            session,
+            session: session.clone(),
             waiting: None,
             held: Vec::new(),
             written_bytes: 0,
@@ -182,13 +186,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
             departure: Departure::default(),
             refused: None,
         };
-        Self(Arc::new(Mutex::new(state)))
+        let buffered = state.departure.buffered.clone();
+        Self { state: Arc::new(Mutex::new(state)), session, buffered }
     }
 
     /// Buffers finished responses, unless they would exceed the size of a write or may not be sent yet. Returns whether
     /// they were buffered.
     pub fn hold(&self, answers: &mut Vec<u8>) -> bool {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let is_taken = state.held.len() + answers.len() < OUTPUT_FLUSH_BYTES && state.session.may_answer();
         if is_taken {
             record(&mut state.transcript, answers);
@@ -201,7 +206,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
     /// Buffers the rest of a write that was given up, whatever its size. The rest may begin inside a message, so it must not stay in
     /// the connection's output, from which answers can be withdrawn. The caller has checked that the session may answer.
     pub fn hold_rest(&self, rest: &[u8]) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         record(&mut state.transcript, rest);
         state.held.extend_from_slice(rest);
         state.is_holding = true;
@@ -209,14 +214,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
 
     /// Takes the output, and from now on sends it with the session's next notice. `output` is left empty.
     pub fn lend(&self, output: &mut Vec<u8>, encoding: Encoding) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         std::mem::swap(&mut state.lent, output);
         state.running = Some(encoding);
     }
 
     /// Ends [`BufferedResponses::lend`]: puts what has not been sent before the new `output`.
     pub fn take_back(&self, output: &mut Vec<u8>) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.running = None;
         let lent_bytes = state.lent.len();
         // The shorter part is copied.
@@ -234,8 +239,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
 
     /// Begins to record the output for receipts. The result gives that output while the connection has lent its own part.
     pub(crate) fn begin_transcript(&self) -> OutputSource {
-        self.0.lock().transcript = Some(Transcript::default());
-        let shared = Arc::downgrade(&self.0);
+        self.state.lock().transcript = Some(Transcript::default());
+        let shared = Arc::downgrade(&self.state);
         // A supervised allocation could release the answers, and so lock the stream a second time.
         Box::new(move |secured| {
             alluvium_base::supervision::unsupervised(|| {
@@ -250,42 +255,38 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
 
     /// Notes that the gateway has the output up to `offset`.
     pub fn acknowledge(&self, offset: u64) {
-        if let Some(transcript) = &mut self.0.lock().transcript {
+        if let Some(transcript) = &mut self.state.lock().transcript {
             transcript.secure(offset);
         }
     }
 
     /// Returns the offset after the output that this stream has taken, if the peer is a gateway.
     pub fn transcript_end(&self) -> Option<u64> {
-        self.0.lock().transcript.as_ref().map(Transcript::end)
+        self.state.lock().transcript.as_ref().map(Transcript::end)
     }
 
     /// Notes that a message begins, which is followed by `buffered` in the connection's input.
     #[inline]
     pub(crate) fn begin_message(&self, buffered: Sequel, prospect: CommitProspect) {
-        let mut state = self.0.lock();
-        state.session.set_commit_prospect(prospect);
-        state.departure.buffered = buffered;
-        state.departure.has_script = false;
+        self.session.set_commit_prospect(prospect);
+        self.buffered.begin_message(buffered);
     }
 
     /// Notes that a statement of a Query message begins.
     pub(crate) fn begin_scripted(&self, is_last: bool) {
-        let mut state = self.0.lock();
-        state.session.set_commit_prospect(CommitProspect::AtAnyTime);
-        state.departure.buffered.has_sync = true;
-        state.departure.has_script = !is_last;
+        self.session.set_commit_prospect(CommitProspect::AtAnyTime);
+        self.buffered.begin_scripted(is_last);
     }
 
     /// Whether the client is known to have gone, so that it may not have read the output.
     pub(crate) fn has_client_left(&self) -> bool {
-        self.0.lock().departure.has_left
+        self.state.lock().departure.has_left
     }
 
     /// A function that tells whether the running statement is to be cancelled, once its client has gone. `may_stay_open` says that
     /// the stream need not end then, as that of an HTTP server.
     pub(crate) fn abandonment(&self, may_stay_open: bool) -> Box<dyn Fn() -> bool + Send + Sync> {
-        let shared = Arc::downgrade(&self.0);
+        let shared = Arc::downgrade(&self.state);
         Box::new(move || {
             let Some(stream) = shared.upgrade() else { return false };
             // The session may lock the stream while it has locked its settings, so the opposite order could deadlock.
@@ -305,12 +306,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
 
     /// Whether answers wait for a flush or a release.
     pub fn is_holding(&self) -> bool {
-        self.0.lock().is_holding
+        self.state.lock().is_holding
     }
 
     /// A function that releases the held answers. It never blocks, and does not keep the stream open.
     pub fn releaser(&self) -> Box<dyn Fn() + Send + Sync> {
-        let shared = Arc::downgrade(&self.0);
+        let shared = Arc::downgrade(&self.state);
         let runtime = tokio::runtime::Handle::current();
         Box::new(move || {
             let Some(stream) = shared.upgrade() else { return };
@@ -338,7 +339,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for BufferedResponses<S> {
     fn poll_read(self: Pin<&mut Self>, task: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let state = &mut *self.0.lock();
+        let state = &mut *self.state.lock();
         let read = state.departure.poll_read(&mut state.stream, task, buffer);
         state.polled(read, task)
     }
@@ -346,7 +347,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for BufferedResponses<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for BufferedResponses<S> {
     fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let state = &mut *self.0.lock();
+        let state = &mut *self.state.lock();
         let may_answer = state.poll_may_answer(task);
         ready!(state.polled(may_answer, task))?;
         if state.is_holding {
@@ -368,14 +369,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for BufferedResponses<S> {
     }
 
     fn poll_flush(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let state = &mut *self.0.lock();
+        let state = &mut *self.state.lock();
         let flushed = state.poll_flush(task);
         state.polled(flushed, task)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.as_mut().poll_flush(task))?;
-        Pin::new(&mut self.0.lock().stream).poll_shutdown(task)
+        Pin::new(&mut self.state.lock().stream).poll_shutdown(task)
     }
 }
 

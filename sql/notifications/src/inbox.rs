@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
@@ -29,6 +29,8 @@ pub struct Inbox {
     interrupt: Arc<Interrupt>,
     space: Arc<SpillSpace>,
     backlog: Mutex<Spool>,
+    /// Whether a notification has ever arrived. Other sessions end their requests without locking the backlog.
+    is_used: AtomicBool,
     /// The file to which the backlog spills.
     file: CurrentFile,
     limits: Limits,
@@ -49,6 +51,7 @@ impl Inbox {
             file: CurrentFile::new(limits.file_blocks),
             read_at_us: AtomicI64::new(0),
             backlog: Mutex::default(),
+            is_used: AtomicBool::new(false),
             channels: Mutex::default(),
         }
     }
@@ -82,6 +85,7 @@ impl Inbox {
         }
         if backlog.bytes() == 0 {
             *backlog = Spool::writing_to(&self.file);
+            self.is_used.store(true, Ordering::Relaxed);
             self.read_at_us.store((self.clock)(), Ordering::Relaxed);
         }
         let added = match self.is_too_far_behind(&backlog) {
@@ -97,6 +101,10 @@ impl Inbox {
     /// Removes the oldest notifications. If more remain, the session is woken again.
     #[inline]
     pub(super) fn take(&self) -> Vec<Notification> {
+        if self.is_used.load(Ordering::Relaxed) { self.take_backlog() } else { Vec::new() }
+    }
+
+    fn take_backlog(&self) -> Vec<Notification> {
         let mut backlog = self.backlog.lock();
         let mut taken = Vec::new();
         for _ in 0..TAKEN_BLOCKS {
