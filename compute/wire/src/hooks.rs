@@ -90,6 +90,18 @@ impl Hooks {
         if !(is_admitted && self.placement.try_stay_for(class)) {
             self.await_turn(class, (!is_admitted).then_some(need)).await?;
         }
+        self.run_at_once(work)
+    }
+
+    /// Returns whether work of this class needs neither a budget's admission nor another thread.
+    #[inline]
+    pub fn admits_at_once(&self, class: SchedulingClass) -> bool {
+        !self.interrupt.budget.is_enabled() && self.placement.try_stay_for(class)
+    }
+
+    /// Runs work that has been admitted, on this thread.
+    #[inline]
+    pub fn run_at_once<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
         let _running = client_gone::running(self.watched.as_ref(), self.placement.is_on_worker());
         let _scope = alluvium_base::supervision::interruptible(&self.interrupt);
         self.interrupt.begin_work();

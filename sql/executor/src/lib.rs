@@ -80,6 +80,7 @@ mod lock_queue;
 mod memory;
 mod operators;
 mod read_ahead;
+mod reuse;
 mod row_writer;
 mod runner;
 mod scroll;
@@ -96,7 +97,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{OpenStatement, Statement, Store};
-use alluvium_catalog::Catalog;
+use alluvium_catalog::HeldCatalog;
 use alluvium_planner::plan::{Actuals, Plan};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
@@ -115,6 +116,7 @@ pub use hierarchy::PartitionLocks;
 pub use memory::{OperatorMemory, Reservation};
 use operators::{Node, Operator};
 pub use read_ahead::{Window, load_by_unique_keys};
+pub use reuse::Operators;
 pub(crate) use row_writer::{InsertBuffer, RowWriter};
 pub use runner::{ExtensionScript, StatementRunner};
 pub use scroll::{Keep, Scroll, Scrolled};
@@ -153,7 +155,7 @@ pub struct ExecContext {
     pub runner: Option<Arc<dyn StatementRunner>>,
     pub resources: Arc<Resources>,
     /// The catalog that the plan was made from.
-    pub catalog: Arc<Catalog>,
+    pub catalog: HeldCatalog,
     /// Values of the statement's parameters.
     pub params: Arc<[Datum]>,
     pub eval: Arc<EvalContext>,
@@ -171,6 +173,7 @@ pub struct Prepared {
     modifies: bool,
     writes_rows: bool,
     can_queue: bool,
+    can_reuse: bool,
 }
 
 impl Prepared {
@@ -181,7 +184,8 @@ impl Prepared {
         let mut writes_rows = false;
         plan.for_each_node(&mut |node| writes_rows |= node.result_relation().is_some());
         let can_queue = lock_queue::can_queue(&plan, &shape);
-        Ok(Self { plan, root, shape, modifies, writes_rows, can_queue })
+        let can_reuse = reuse::can_reuse(&plan);
+        Ok(Self { plan, root, shape, modifies, writes_rows, can_queue, can_reuse })
     }
 
     /// Returns whether an execution can stop for a row lock in [`Source::next_or_queue`].
@@ -219,25 +223,43 @@ pub struct Execution {
     root: Box<dyn Operator>,
     modifies: bool,
     can_queue: bool,
+    /// The compiled root, if the operators are to be kept for another execution.
+    reusable: Option<Node>,
     /// The statement, if the execution owns it. It ends after the operators and their scans are dropped.
     owned: Option<OpenStatement>,
 }
 
 impl Execution {
     /// Prepares to run; nothing is read or evaluated before the first [`Execution::next`].
-    pub fn open(prepared: Arc<Prepared>, context: ExecContext) -> Result<Self> {
-        Self::open_with(prepared, context, false)
+    pub fn open(prepared: &Prepared, context: ExecContext) -> Result<Self> {
+        Self::open_with(prepared, context, false, None)
     }
 
-    fn open_with(prepared: Arc<Prepared>, context: ExecContext, instrumented: bool) -> Result<Self> {
+    /// Like [`Execution::open`], for a caller that keeps the result of [`Execution::into_operators`]. `earlier` are the operators of an
+    /// earlier execution of the same plan.
+    #[inline]
+    pub fn open_reusable(prepared: &Prepared, context: ExecContext, earlier: Option<Operators>) -> Result<Self> {
+        let (root, node) = earlier.map(|operators| operators.take(prepared)).unzip();
+        let reusable = node.or_else(|| prepared.can_reuse.then(|| prepared.root.clone()));
+        Ok(Self { reusable, ..Self::open_with(prepared, context, false, root)? })
+    }
+
+    #[inline]
+    fn open_with(
+        prepared: &Prepared,
+        context: ExecContext,
+        instrumented: bool,
+        root: Option<Box<dyn Operator>>,
+    ) -> Result<Self> {
         if let Some(view) = &prepared.shape.unpopulated {
             let message = format!("materialized view \"{view}\" has not been populated");
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
         }
         let context = Box::new(Context::new(context, &prepared.shape, instrumented));
-        let root = prepared.root.open(&context);
-        Ok(Self { context, root, modifies: prepared.modifies, can_queue: prepared.can_queue, owned: None })
+        let root = root.unwrap_or_else(|| prepared.root.open(&context));
+        let Prepared { modifies, can_queue, .. } = *prepared;
+        Ok(Self { context, root, modifies, can_queue, reusable: None, owned: None })
     }
 
     /// Makes the execution the owner of its statement, which then ends with it.
@@ -375,7 +397,7 @@ impl Finished {
 
 /// The value of a query of one column: NULL without a row; 21000 for several.
 pub fn scalar(plan: &Arc<Plan>, context: &ExecContext) -> Result<Datum> {
-    let mut execution = Execution::open(Arc::new(Prepared::new(plan.clone(), &context.eval)?), context.clone())?;
+    let mut execution = Execution::open(&Prepared::new(plan.clone(), &context.eval)?, context.clone())?;
     let mut row = Row::new();
     let mut other = Row::new();
     if !execution.next(&mut row)? {
@@ -412,7 +434,7 @@ pub fn run_instrumented(
     statement: OpenStatement,
     on_row: &mut dyn FnMut(&[Datum]) -> Result<()>,
 ) -> Result<Actuals> {
-    let mut execution = Execution::open_with(prepared, context, true)?;
+    let mut execution = Execution::open_with(&prepared, context, true, None)?;
     let mut row = Row::new();
     while execution.next(&mut row)? {
         on_row(&row)?;

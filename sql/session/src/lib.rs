@@ -87,11 +87,11 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use client::Session;
 pub use client::connect::ConnectionRequest;
 pub use client::portal::{Fetched, RowSink, SchedulingClass};
 pub use client::resume::Resumption;
 pub use client::statement_log::Request;
+pub use client::{PipelineEffect, Session};
 pub use context::SessionContext;
 pub use context::budget::Workload;
 pub use context::checked_trees::CheckedTrees;
@@ -115,6 +115,6 @@ pub use features::settings::{OptionalFeature, SessionSettings, SettingsGuard};
 pub use format::{Format, Severity, TransactionStatus};
 pub use functions::sequences::setval;
 pub use plans::kinds::dml_of;
-pub use plans::prepared::{CachedPlan, Described, HeldStatement, Prepared, hinted_types};
+pub use plans::prepared::{CachedPlan, Described, Prepared, hinted_types};
 pub use runner::Runner;
 pub use runner::forwarding::messages::MAX_FORWARDED_REQUEST_BYTES;

@@ -150,7 +150,7 @@ impl Client {
                 row_ids: Arc::clone(&self.row_ids),
                 operator_memory: Arc::default(),
             }),
-            catalog,
+            catalog: catalog.into(),
             params: Arc::from([]),
             eval: Arc::clone(&eval),
             work_mem_bytes: WORK_MEM_BYTES,
@@ -158,7 +158,7 @@ impl Client {
         };
         let result = (|| {
             let prepared = Arc::new(Prepared::new(Arc::clone(&planned.plan), &Arc::new(superuser_context(None)))?);
-            let mut execution = Execution::open(prepared, context)?;
+            let mut execution = Execution::open(&prepared, context)?;
             let mut lines = String::new();
             let mut row = Row::new();
             while execution.next(&mut row)? {

@@ -114,13 +114,13 @@ impl Engine {
                 row_ids: self.row_ids.clone(),
                 operator_memory: Arc::default(),
             }),
-            catalog,
+            catalog: catalog.into(),
             params: Arc::from([]),
             eval: self.eval.clone(),
             work_mem_bytes: 1 << 20,
             spill_space: alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
         };
-        let mut execution = Execution::open(prepared, context)?;
+        let mut execution = Execution::open(&prepared, context)?;
         let mut row = Row::new();
         let mut lines = Vec::new();
         while execution.next(&mut row)? {

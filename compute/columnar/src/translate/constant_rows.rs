@@ -30,7 +30,7 @@ const TOO_MANY: &str = "VALUES or a function has too many rows";
 
 fn rows_of(plan: &Plan, context: &ExecContext) -> Result<Vec<Row>> {
     let prepared = Arc::new(Prepared::new(Arc::new(plan.clone()), &context.eval)?);
-    let mut execution = Execution::open(prepared, context.clone())?;
+    let mut execution = Execution::open(&prepared, context.clone())?;
     let mut rows = Vec::new();
     let mut row = Row::new();
     let mut bytes = 0;

@@ -10,11 +10,29 @@ use alluvium_session::{Request, SchedulingClass, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
+use super::arrived::Rest;
 use crate::backend;
 use crate::frontend::Bind;
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
+    /// Handles a Bind message that is joined and is point work. Any other is left whole.
     #[inline]
+    pub(super) fn bind_at_once(&mut self, bind: &Bind<'_>) -> Result<Option<Rest>> {
+        let Bind { portal, statement, parameter_formats, parameters, result_formats } = bind;
+        let class = SchedulingClass::of(Session::is_quick_to_bind(parameters));
+        let is_joined = portal.is_empty() && self.is_execute_next;
+        if !is_joined || self.session.due_reload().is_some() || !self.hooks.admits_at_once(class) {
+            return Ok(Some(Rest::Message));
+        }
+        self.session.begin_request(Request::Bind(statement));
+        let session = &mut self.session;
+        if !self.hooks.run_at_once(|| session.try_bind(statement, parameter_formats, parameters, result_formats))? {
+            return Ok(Some(Rest::Message));
+        }
+        backend::bind_complete(&mut self.output);
+        Ok(None)
+    }
+
     pub(super) async fn bind(&mut self, bind: Bind<'_>) -> Result<()> {
         let Bind { portal, statement, parameter_formats, parameters, result_formats } = bind;
         self.session.begin_request(Request::Bind(statement));

@@ -6,6 +6,7 @@ use alluvium_session::SchedulingClass;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
+use super::arrived::Rest;
 use crate::client_gone;
 use crate::gateway::journal::LastCommit;
 
@@ -20,6 +21,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         } else {
             self.session.end_statement_group()?;
         }
+        self.confirm_group().await
+    }
+
+    /// Handles a Sync message up to its first wait.
+    #[inline]
+    pub(super) fn sync_at_once(&mut self) -> Result<Option<Rest>> {
+        if !self.session.has_implicit_transaction() {
+            self.session.end_statement_group()?;
+        } else if self.hooks.admits_at_once(SchedulingClass::of(self.session.commit_is_quick())) {
+            self.expect_commit(|| LastCommit::Group(None), true);
+            self.run_at_once(|session, _| session.end_statement_group())?;
+        } else {
+            return Ok(Some(Rest::Message));
+        }
+        if self.session.has_unacknowledged_commit() || !self.session.context().may_answer() {
+            return Ok(Some(Rest::Commit));
+        }
+        self.session.count_commit();
+        self.ready();
+        Ok(None)
+    }
+
+    /// Waits for all commits on which the answer to a group of statements rests.
+    pub(super) async fn confirm_group(&mut self) -> Result<()> {
         self.await_commit().await?;
         // A procedure may have seen commits in a transaction that it has rolled back.
         self.await_dependencies().await

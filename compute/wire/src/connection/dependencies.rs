@@ -57,10 +57,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// statement would hold its locks for a round trip to the log without need.
     #[inline]
     pub(super) async fn await_dependencies_of_portal(&mut self) -> Result<()> {
-        if self.is_sync_next && self.session.has_implicit_transaction() {
+        if self.is_commit_next() {
             return Ok(());
         }
         self.await_dependencies().await
+    }
+
+    /// Returns whether the next message has arrived, and commits an implicit transaction.
+    #[inline]
+    pub(super) fn is_commit_next(&self) -> bool {
+        self.is_sync_next && self.session.has_implicit_transaction()
     }
 
     /// Notes that the output now has the end of a statement's answer.

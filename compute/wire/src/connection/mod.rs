@@ -8,6 +8,7 @@
 //! than a millisecond first [moves to a thread of its own](crate::placement), so that other connections go on: reading large values,
 //! parsing and planning (a short statement may fold long constants), and all other statements.
 
+mod arrived;
 mod attached;
 mod bind;
 mod commit;
@@ -27,6 +28,7 @@ mod replication;
 #[cfg(test)]
 mod tests;
 mod timeouts;
+mod wakeup;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -45,12 +47,12 @@ use alluvium_types::MAX_ROW_BYTES;
 use alluvium_types::text::encoding::Encoding;
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::attached::Attachment;
 use self::delivery::Delivery;
 use self::timeouts::Timer;
+use self::wakeup::Wakeup;
 use super::client_gone::Watched;
 use super::departure::Sequel;
 use super::frontend::{self, Frontend, Target};
@@ -107,13 +109,15 @@ pub struct Connection<S> {
     /// The number of messages that were processed since the connection last yielded to others.
     unyielding: u32,
     /// Woken when the session is cancelled or terminated.
-    interrupted: Arc<Notify>,
+    interrupted: Arc<Wakeup>,
     /// The beginning of the present wait for input, if an idle timeout applies to it.
     idle_since: Option<Instant>,
     hooks: Hooks,
     keepalive: Keepalive,
     /// The client encoding, as the last statement has left it.
     encoding: Encoding,
+    /// The number of changes to the settings when the last request ended.
+    reported_changes: Option<u64>,
     is_replication: bool,
     /// The stream that START_REPLICATION has opened, until it runs.
     sender: Option<Box<alluvium_replication::Sender>>,
@@ -126,10 +130,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Creates a connection whose start-up is complete. `output` holds the start-up messages that have not been written
     /// yet.
     pub fn new(stream: S, input: BytesMut, output: Vec<u8>, session: Session, watched: Option<Arc<Watched>>) -> Self {
-        let interrupted = Arc::new(Notify::new());
+        let interrupted = Arc::new(Wakeup::default());
         let notify = interrupted.clone();
         let interrupt = session.context().interrupt.clone();
-        interrupt.set_idle_waker(Box::new(move || notify.notify_one()));
+        interrupt.set_idle_waker(Box::new(move || notify.notify()));
         Timer::provide_for_transactions(session.context());
         let stream = BufferedResponses::new(stream, session.context().clone());
         if let Some(watched) = &watched {
@@ -161,6 +165,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             hooks,
             keepalive: Keepalive::default(),
             encoding,
+            reported_changes: None,
         }
     }
 
@@ -216,6 +221,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             tokio::task::yield_now().await;
         }
         let (message_type, body_bytes) = self.next_frame().await?;
+        if self.begins_at_once(message_type) {
+            let Some(unfinished) = self.answer_arrived(message_type, body_bytes) else { return Ok(()) };
+            return self.finish(unfinished).await;
+        }
         if message_type == b'X' && self.session.awaits_delivery() {
             Box::pin(self.deliver_before_leaving()).await?;
             return Err(End::Closed);
@@ -226,23 +235,40 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         }
     }
 
-    /// Answers the message at the start of the input.
-    async fn serve_frame(&mut self, message_type: u8, body_bytes: usize) -> Result<(), End> {
-        let mut sequel = Sequel::of(&self.input[5 + body_bytes..]);
+    /// Notes what follows the message at the start of the input.
+    #[inline]
+    fn begin_frame(&mut self, message_type: u8, body_bytes: usize) {
+        let later = &self.input[5 + body_bytes..];
+        self.is_sync_next = later.starts_with(b"S\0\0\0\x04");
+        self.is_execute_next = message_type == b'B' && bind::begins_with_execute(later);
+        let mut sequel = Sequel::of(later);
         sequel.has_sync |= message_type == b'Q';
         // A command of replication may run for ever, so it must end with its client. SQL sets its own prospect.
         let prospect = if self.is_replication { CommitProspect::Later } else { CommitProspect::AtAnyTime };
         self.stream.begin_message(sequel, prospect);
+    }
+
+    /// Puts the input back without its first message.
+    #[inline]
+    fn end_frame(&mut self, mut input: BytesMut, body_bytes: usize) {
+        input.advance(5 + body_bytes);
+        if input.is_empty() && input.capacity() > limits::IDLE_BUFFER_BYTES {
+            input = BytesMut::new();
+        }
+        self.input = input;
+    }
+
+    /// Answers the message at the start of the input.
+    async fn serve_frame(&mut self, message_type: u8, body_bytes: usize) -> Result<(), End> {
+        self.begin_frame(message_type, body_bytes);
         if message_type == b'd'
             && let Mode::CopyIn { simple, .. } = self.mode
         {
             return self.take_copy_data(simple).await;
         }
         // The frame is taken out of the buffer for as long as its message borrows from it.
-        let mut frame = std::mem::take(&mut self.input);
-        let (body, later) = frame[5..].split_at(body_bytes);
-        self.is_sync_next = later.starts_with(b"S\0\0\0\x04");
-        self.is_execute_next = message_type == b'B' && bind::begins_with_execute(later);
+        let frame = std::mem::take(&mut self.input);
+        let body = &frame[5..5 + body_bytes];
         let result = match frontend::in_utf8(message_type, body, self.encoding) {
             Ok(converted) => match frontend::decode(message_type, converted.as_deref().unwrap_or(body)) {
                 Ok(message) => self.handle(message).await,
@@ -250,11 +276,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             },
             Err(error) => self.refuse_message(message_type, error).await,
         };
-        frame.advance(5 + body_bytes);
-        if frame.is_empty() && frame.capacity() > limits::IDLE_BUFFER_BYTES {
-            frame = BytesMut::new();
-        }
-        self.input = frame;
+        self.end_frame(frame, body_bytes);
         result
     }
 
@@ -407,11 +429,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Frontend::Query(text) => self.query(text).await,
             Frontend::Sync => {
                 self.mode = Mode::Ready;
-                if let Err(error) = self.end_group(None, true).await {
-                    self.fail_statement(error).await?;
-                }
-                self.ready();
-                Ok(())
+                let committed = self.end_group(None, true).await;
+                self.end_sync(committed).await
             }
             Frontend::Flush => self.flush().await,
             Frontend::Terminate => {
@@ -423,15 +442,48 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             Frontend::Password(_) => Err(End::Fatal(violation("unexpected password message"))),
             Frontend::FunctionCall(call) => Box::pin(self.call_function(call)).await,
             extended => {
-                if let Err(error) = self.extended(extended).await {
-                    self.fail_statement(error).await?;
-                    self.mode = Mode::SkipToSync;
-                } else if matches!(self.mode, Mode::Ready) {
-                    self.session.end_request();
-                }
-                Ok(())
+                let outcome = self.extended(extended).await;
+                self.end_extended(outcome).await
             }
         }
+    }
+
+    /// Ends a Sync message with the outcome of its commit.
+    async fn end_sync(&mut self, committed: Result<()>) -> Result<(), End> {
+        if let Err(error) = committed {
+            self.fail_statement(error).await?;
+        }
+        self.ready();
+        Ok(())
+    }
+
+    /// Ends a Parse, Bind, Describe, Execute or Close message with its outcome.
+    async fn end_extended(&mut self, outcome: Result<()>) -> Result<(), End> {
+        if let Err(error) = outcome {
+            self.fail_statement(error).await?;
+            self.mode = Mode::SkipToSync;
+        } else if matches!(self.mode, Mode::Ready) {
+            self.session.end_request();
+        }
+        Ok(())
+    }
+
+    /// Handles a Describe message for a portal.
+    #[inline]
+    fn describe_portal(&mut self, name: &str) -> Result<()> {
+        if !self.describe_rows(name)? {
+            backend::no_data(&mut self.output);
+        }
+        Ok(())
+    }
+
+    /// Appends the RowDescription of a portal. Returns false if the portal has no columns.
+    #[inline]
+    fn describe_rows(&mut self, portal: &str) -> Result<bool> {
+        let encoding = self.encoding;
+        self.session.write_description(portal, &mut self.output, !encoding.is_foreign(), |output, columns, formats| {
+            backend::row_description(output, columns, formats, encoding)
+        })
     }
 
     /// Handles a Parse, Bind, Describe, Execute or Close message.
@@ -471,18 +523,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                     None => backend::no_data(&mut self.output),
                 }
             }
-            Frontend::Describe { target: Target::Portal, name } => {
-                let encoding = self.encoding;
-                let has_columns = self.session.write_description(
-                    name,
-                    &mut self.output,
-                    !encoding.is_foreign(),
-                    |output, columns, formats| backend::row_description(output, columns, formats, encoding),
-                )?;
-                if !has_columns {
-                    backend::no_data(&mut self.output);
-                }
-            }
+            Frontend::Describe { target: Target::Portal, name } => self.describe_portal(name)?,
             Frontend::Close { target: Target::Statement, name } => {
                 self.session.close_statement(name);
                 backend::close_complete(&mut self.output);
@@ -498,7 +539,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 self.hooks.run(class, close).await?;
                 backend::close_complete(&mut self.output);
             }
-            Frontend::Execute { portal, max_rows } => self.execute(portal, max_rows).await?,
+            Frontend::Execute { portal, max_rows } => {
+                let execute = self.begin_execute(portal, max_rows);
+                self.finish_execute(portal, execute).await?;
+            }
             _ => unreachable!("only messages of the extended protocol come here"),
         }
         Ok(())
@@ -520,15 +564,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         // Its locks may have to be waited for.
         let timer = self.statement_timer();
         match self.hooks.run(SchedulingClass::Point, || self.session.run_repeated(text)).await {
-            Ok(Some(columns)) => {
-                if let Some(columns) = columns
-                    && let Err(error) = backend::row_description(
-                        &mut self.output,
-                        &columns,
-                        self.session.simple_formats(),
-                        self.encoding,
-                    )
-                {
+            Ok(Some(_)) => {
+                if let Err(error) = self.describe_rows("") {
                     return self.after_statement(Err(error)).await;
                 }
                 let done = self.run_scripted(None).await;
@@ -606,7 +643,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             let class =
                 if statement.is_some() { SchedulingClass::Normal } else { self.session.simple_scheduling_class() };
             let encoding = self.encoding;
-            let fetch = self.fetch_rows(class, |session, output, awaits_locks| {
+            let fetch = self.fetch_rows(class, None, |session, output, awaits_locks| {
                 if let Some(statement) = statement.take()
                     && let Some(columns) = session.run_statement(statement)?
                 {
@@ -663,7 +700,33 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Takes over the client encoding. Any statement can change it, with `set_config` or by ending a transaction.
     fn follow_encoding(&mut self) {
-        self.encoding = self.session.context().settings().typed().client_encoding;
+        if self.has_unreported_settings() {
+            self.encoding = self.session.context().settings().typed().client_encoding;
+        }
+    }
+
+    #[inline]
+    fn has_unreported_settings(&self) -> bool {
+        self.reported_changes != Some(self.session.context().connection.settings.changes())
+    }
+
+    /// Applies the settings that concern the connection, and tells the client of those that it must know.
+    #[inline(never)]
+    fn report_settings(&mut self) {
+        let mut settings = self.session.context().settings();
+        if let Some(watched) = &self.hooks.watched
+            && let Some(socket) = watched.link.own_socket()
+            && let Err(error) = self.keepalive.apply(&**socket, settings.typed().tcp)
+        {
+            tracing::warn!(%error, "cannot set the TCP options of a client's connection");
+        }
+        self.encoding = settings.typed().client_encoding;
+        self.reported_changes = Some(settings.changes());
+        let changed = if settings.has_changed_reports() { settings.take_changed_reports() } else { Vec::new() };
+        drop(settings);
+        for (name, value) in changed {
+            backend::parameter_status(&mut self.output, name, &value, self.encoding);
+        }
     }
 
     fn tell_notices(&mut self) {
@@ -687,18 +750,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.session.context().forget_catch_up();
         self.session.end_request();
         self.tell_notices();
+        if self.has_unreported_settings() {
+            self.report_settings();
+        }
         let context = self.session.context();
-        let changed = {
-            let mut settings = context.settings();
-            if let Some(watched) = &self.hooks.watched
-                && let Some(socket) = watched.link.own_socket()
-                && let Err(error) = self.keepalive.apply(&**socket, settings.typed().tcp)
-            {
-                tracing::warn!(%error, "cannot set the TCP options of a client's connection");
-            }
-            self.encoding = settings.typed().client_encoding;
-            if settings.has_changed_reports() { settings.take_changed_reports() } else { Vec::new() }
-        };
         let status = self.session.transaction_status();
         let state = match status {
             TransactionStatus::Idle => ActivityState::Idle,
@@ -706,9 +761,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             TransactionStatus::Failed => ActivityState::IdleInTransactionAborted,
         };
         drop(context.activity.enter_state(state, (context.server.clock)()));
-        for (name, value) in changed {
-            backend::parameter_status(&mut self.output, name, &value, self.encoding);
-        }
         self.tell_notifications();
         backend::ready_for_query(&mut self.output, status);
         self.note_end_of_answer();

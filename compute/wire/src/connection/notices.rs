@@ -20,4 +20,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.stream.take_back(&mut self.output);
         result
     }
+
+    /// Like [`Connection::run_with_notices`], for work that the hooks have [admitted](crate::hooks::Hooks::admits_at_once).
+    #[inline]
+    pub(super) fn run_at_once<T>(&mut self, work: impl FnOnce(&mut Session, &mut Vec<u8>) -> Result<T>) -> Result<T> {
+        self.stream.lend(&mut self.output, self.encoding);
+        let result = self.hooks.run_at_once(|| work(&mut self.session, &mut self.output));
+        self.stream.take_back(&mut self.output);
+        result
+    }
 }

@@ -156,13 +156,13 @@ impl DdlTransaction<'_> {
                 row_ids: Arc::clone(self.context.row_ids),
                 operator_memory: Arc::clone(self.context.operator_memory),
             }),
-            catalog: Arc::clone(&self.catalog),
+            catalog: Arc::clone(&self.catalog).into(),
             params: Arc::from([]),
             eval: Arc::clone(self.context.eval),
             work_mem_bytes: self.context.work_mem_bytes,
             spill_space: Arc::clone(&self.context.spill_space),
         };
-        Execution::open(Arc::new(Prepared::new(plan, self.context.eval)?), context)
+        Execution::open(&Prepared::new(plan, self.context.eval)?, context)
     }
 
     /// The value of an expression that reads no row.

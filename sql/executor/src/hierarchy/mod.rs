@@ -211,11 +211,11 @@ impl Context {
         let exec = self.exec();
         // No other session can change it. On a replica the lock would hold up changes of the catalog until the next statement.
         if alluvium_catalog::temporary::is_temporary_oid(table) {
-            return Ok(exec.catalog.clone());
+            return Ok(Arc::clone(&exec.catalog));
         }
         self.statement().lock_table(exec.catalog.lock_key(table), mode, WaitPolicy::Block)?;
         match exec.runner.as_ref().filter(|_| exec.store.catalog_version() > exec.catalog.version()) {
-            None => Ok(exec.catalog.clone()),
+            None => Ok(Arc::clone(&exec.catalog)),
             Some(runner) => {
                 // Reading the catalog waits for the log.
                 self.statement().interrupt().announce_long_work();

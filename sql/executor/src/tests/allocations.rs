@@ -46,7 +46,7 @@ pub(crate) fn check_few_allocations(bed: &Bed, plan: Plan, expected: &[alluvium_
     let prepared = Arc::new(Prepared::new(Arc::new(plan), &eval_context()).unwrap());
     let transaction = bed.begin(IsolationLevel::ReadCommitted);
     let statement = transaction.begin_statement().unwrap();
-    let mut execution = Execution::open(prepared, bed.context(statement.handle(), &[])).unwrap();
+    let mut execution = Execution::open(&prepared, bed.context(statement.handle(), &[])).unwrap();
     let mut row = Vec::new();
     let allocations = allocations_of(|| {
         for expected in expected {

@@ -117,7 +117,7 @@ impl Bed {
                 row_ids: Arc::clone(&self.row_ids),
                 operator_memory: Arc::clone(&self.operator_memory),
             }),
-            catalog: Arc::new(Catalog::default()),
+            catalog: Arc::new(Catalog::default()).into(),
             params: params.into(),
             eval: eval_context(),
             work_mem_bytes: self.work_mem_bytes,
@@ -135,7 +135,7 @@ impl Bed {
         let statement = transaction.begin_statement()?;
         let result = (|| {
             let prepared = Arc::new(Prepared::new(Arc::new(plan), &Arc::new(superuser_context(None)))?);
-            let mut execution = Execution::open(prepared, self.context(statement.handle(), params))?;
+            let mut execution = Execution::open(&prepared, self.context(statement.handle(), params))?;
             let mut rows = Vec::new();
             let mut row = Row::new();
             while execution.next(&mut row)? {

@@ -232,7 +232,7 @@ fn read_committed_rechecks_changed_rows() {
         crate::Prepared::new(Arc::new(changed), &Arc::new(alluvium_types::functions::EvalContext::detached()))
             .expect("compiles"),
     );
-    let mut execution = crate::Execution::open(prepared, bed.context(statement.handle(), &[])).expect("opens");
+    let mut execution = crate::Execution::open(&prepared, bed.context(statement.handle(), &[])).expect("opens");
     assert_eq!(execution.run().expect("runs"), 1);
     statement.finish();
     slow.commit().expect("commit");

@@ -179,7 +179,7 @@ fn a_scanned_row_needs_no_allocation() {
         let prepared = Arc::new(Prepared::new(project, &eval_context()).unwrap());
         let transaction = bed.begin(IsolationLevel::ReadCommitted);
         let statement = transaction.begin_statement().unwrap();
-        let mut execution = Execution::open(prepared, bed.context(statement.handle(), &[])).unwrap();
+        let mut execution = Execution::open(&prepared, bed.context(statement.handle(), &[])).unwrap();
         let mut row = Row::new();
         let mut read = |rows| allocations_of(|| (0..rows).for_each(|_| assert!(execution.next(&mut row).unwrap())));
         assert!(read(400) > 0, "the first rows allocate their buffers");

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_catalog::Catalog;
+use alluvium_catalog::{Catalog, HeldCatalog};
 use alluvium_planner::dependencies::find_relation;
 use alluvium_plpgsql::AddedFields;
-use alluvium_types::functions::{Lookups, ValueSetting, VectorSettings};
+use alluvium_types::functions::{HeldTypes, Lookups, ValueSetting, VectorSettings};
 use alluvium_types::{BaseType, Datum, Record, TypeLookup};
 
 use crate::context::SessionContext;
@@ -20,6 +20,13 @@ impl SessionContext {
     fn changed_catalog(&self) -> Result<Option<Arc<Catalog>>> {
         let changes = self.connection.changes.try_lock().filter(|changes| !changes.is_empty());
         changes.map(|mut changes| self.server.catalogs.catalog(self.database, &mut changes)).transpose()
+    }
+
+    fn catalog_for_types(&self) -> Option<HeldCatalog> {
+        self.statement.note_read(|reads| reads.types = true);
+        // A type may be named while the changes are being read.
+        let mut changes = self.connection.changes.try_lock()?;
+        self.server.catalogs.held_catalog(self.database, &mut changes).ok()
     }
 }
 
@@ -46,10 +53,11 @@ impl Lookups for SessionContext {
     }
 
     fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
-        self.statement.note_read(|reads| reads.types = true);
-        // A type may be named while the changes are being read.
-        let mut changes = self.connection.changes.try_lock()?;
-        Some(self.server.catalogs.catalog(self.database, &mut changes).ok()?)
+        Some(Arc::<Catalog>::clone(&*self.catalog_for_types()?))
+    }
+
+    fn held_types(&self) -> Option<HeldTypes> {
+        self.catalog_for_types().map(HeldTypes::from)
     }
 
     fn search_path(&self) -> Vec<String> {

@@ -16,7 +16,6 @@ use crate::context::SessionContext;
 use crate::context::lifecycle::Savepoint;
 use crate::context::mobility::CommitKind;
 use crate::format::{Severity, TransactionStatus, isolation_name};
-use crate::plans::prepared::{HeldStatement, Prepared};
 use crate::runner::Runner;
 
 /// The transaction state of a session.
@@ -43,6 +42,28 @@ pub(crate) struct Open {
     /// Whether a statement has run: the isolation level is fixed from then on.
     started: bool,
     is_serializable: bool,
+}
+
+/// The effect of an executed statement on the later ones before the next Sync message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PipelineEffect {
+    /// The later statements are in an implicit transaction block.
+    BeginsBlock,
+    /// The statement controls transactions, so it begins no implicit block.
+    EndsBlock,
+    /// The statement is DDL that cannot run in a block. The caller must commit at once, so that a later error does not undo it.
+    Commits,
+}
+
+/// The properties with which a transaction starts. The next one has the same if its modes and the settings are the same.
+#[derive(Clone, Copy)]
+pub(super) struct TransactionStart {
+    modes: TransactionModes,
+    /// The number of changes to the settings, after they have been made to show the modes.
+    settings_changes: u64,
+    options: TransactionOptions,
+    read_after: Lsn,
+    max_lag_ms: u64,
 }
 
 impl Block {
@@ -157,25 +178,22 @@ impl Session {
         parsed.in_implicit_block || self.in_pipeline || self.block.status() != TransactionStatus::Idle
     }
 
-    /// Returns the statement of a portal for [`Session::note_executed`], if the portal exists. It must be called before
-    /// the portal runs, because COMMIT, ROLLBACK, CLOSE and DISCARD ALL may close their own portals.
-    pub fn portal_statement(&self, portal: &str) -> Option<HeldStatement> {
-        self.peek_portal(portal, |portal| portal.statement.prepared.clone())
+    /// Returns the effect of a portal's statement for [`Session::note_executed`]. It must be called before the portal runs, because
+    /// COMMIT, ROLLBACK, CLOSE and DISCARD ALL may close their own portals.
+    #[inline]
+    pub fn pipeline_effect(&self, portal: &str) -> PipelineEffect {
+        let effect = self.peek_portal(portal, |portal| match portal.statement.ast() {
+            Some(Statement::Transaction(_) | Statement::Discard(DiscardTarget::All)) => PipelineEffect::EndsBlock,
+            Some(Statement::Ddl(ddl)) if alluvium_ddl::forbidden_in_block(ddl).is_some() => PipelineEffect::Commits,
+            _ => PipelineEffect::BeginsBlock,
+        });
+        effect.unwrap_or(PipelineEffect::BeginsBlock)
     }
 
-    /// Notes that an Execute message has completed a portal, has suspended it, or has begun a COPY. That starts an implicit
-    /// transaction block, unless the statement controls transactions or cannot run in a block.
-    ///
-    /// Returns whether the caller must commit at once. That holds for DDL that cannot run in a block, which a later error in
-    /// the pipeline must not undo.
-    pub fn note_executed(&mut self, executed: Option<&Prepared>) -> bool {
-        let parsed = executed.and_then(|prepared| prepared.parsed.as_ref());
-        self.in_pipeline = parsed.is_none_or(|parsed| match &parsed.ast {
-            Statement::Transaction(_) | Statement::Discard(DiscardTarget::All) => false,
-            Statement::Ddl(statement) => alluvium_ddl::forbidden_in_block(statement).is_none(),
-            _ => true,
-        });
-        !self.in_pipeline && parsed.is_some_and(|parsed| matches!(&parsed.ast, Statement::Ddl(_)))
+    /// Notes that an Execute message has completed a portal, has suspended it, or has begun a COPY.
+    #[inline]
+    pub fn note_executed(&mut self, effect: PipelineEffect) {
+        self.in_pipeline = effect == PipelineEffect::BeginsBlock;
     }
 
     /// Begins an implicit transaction if none is running. Its modes can still be changed.
@@ -195,24 +213,38 @@ impl Session {
         Ok(())
     }
 
-    fn start_transaction(&mut self, modes: TransactionModes) -> Result<Open> {
+    /// Completes the modes of a new transaction with the defaults, and shows them in the settings.
+    fn show_modes(&mut self, modes: TransactionModes) -> Result<TransactionStart> {
         self.check_writable(modes)?;
-        let (options, read_after, max_lag_ms) = {
-            let mut settings = self.context.settings();
-            let isolation = modes.isolation.unwrap_or(settings.typed().default_isolation);
-            let standby = self.context.server.store.is_standby();
-            let read_only = standby || modes.read_only.unwrap_or(settings.typed().default_read_only);
-            settings.overwrite_transaction_modes(isolation_name(isolation), read_only);
-            if modes.deferrable != self.deferrable {
-                self.deferrable = modes.deferrable;
-                let shown = if modes.deferrable == Some(true) { "on" } else { "off" };
-                settings.overwrite("transaction_deferrable", shown);
-            }
-            let typed = settings.typed();
+        let mut settings = self.context.settings();
+        let isolation = modes.isolation.unwrap_or(settings.typed().default_isolation);
+        let standby = self.context.server.store.is_standby();
+        let read_only = standby || modes.read_only.unwrap_or(settings.typed().default_read_only);
+        settings.overwrite_transaction_modes(isolation_name(isolation), read_only);
+        if modes.deferrable != self.deferrable {
+            let shown = if modes.deferrable == Some(true) { "on" } else { "off" };
+            settings.overwrite("transaction_deferrable", shown);
+        }
+        let typed = settings.typed();
+        Ok(TransactionStart {
+            modes,
+            settings_changes: settings.changes(),
+            options: TransactionOptions { isolation, read_only },
+            read_after: typed.read_after,
             // A current read has no lag, and the setting limits its wait instead.
-            let max_lag_ms = if typed.reads_current { 0 } else { typed.max_lag_ms };
-            (TransactionOptions { isolation, read_only }, typed.read_after, max_lag_ms)
+            max_lag_ms: if typed.reads_current { 0 } else { typed.max_lag_ms },
+        })
+    }
+
+    fn start_transaction(&mut self, modes: TransactionModes) -> Result<Open> {
+        let settings_changes = self.context.connection.settings.changes();
+        let start = match self.last_start {
+            Some(last) if (last.modes, last.settings_changes) == (modes, settings_changes) => last,
+            _ => self.show_modes(modes)?,
         };
+        self.last_start = Some(start);
+        self.deferrable = modes.deferrable;
+        let TransactionStart { options, read_after, max_lag_ms, .. } = start;
         if self.context.server.store.is_standby() && read_after > self.context.server.store.durable_lsn() {
             self.context.server.store.block_until_durable(read_after)?;
         }
@@ -408,6 +440,9 @@ impl Session {
     fn finish_deferred_work(&self) -> Result<()> {
         let runner = self.block.runner().expect("a transaction is open");
         let has_checks = || !self.context.deferred().is_empty();
+        if !self.context.connection.portals.is_used() && !has_checks() {
+            return Ok(());
+        }
         // A trigger may open a cursor, and a function in a cursor's query may defer further events.
         loop {
             if has_checks() {

@@ -229,6 +229,8 @@ impl Server {
             block: Default::default(),
             unnamed_statement: None,
             unnamed_portal: Default::default(),
+            spare_eval: Default::default(),
+            last_start: None,
             copy_in: None,
             commit_lsn: None,
             deferrable: None,

@@ -18,6 +18,7 @@ mod prepared;
 mod prospect;
 pub(crate) mod resume;
 mod simple;
+mod spare_eval;
 pub(crate) mod statement_log;
 mod system_settings;
 mod templates;
@@ -33,12 +34,14 @@ use alluvium_base::error::SqlError;
 use alluvium_notifications::Notification;
 use alluvium_storage::Lsn;
 
-use self::block::Block;
+pub use self::block::PipelineEffect;
+use self::block::{Block, TransactionStart};
 use self::copy::from::CopyInProgress;
 use self::copy::new_files::FailedFiles;
 use self::lost_block::Loss;
 use self::movable::UnplannedStatement;
 use self::portal::UnnamedPortal;
+use self::spare_eval::SpareEval;
 use self::statement_log::LoggedRequest;
 use self::timing::Uncommitted;
 use crate::context::SessionContext;
@@ -56,6 +59,9 @@ pub struct Session {
     unplanned_unnamed: Option<Box<UnplannedStatement>>,
     /// The unnamed portal. The named ones are in the context, where routines can open cursors.
     unnamed_portal: UnnamedPortal,
+    spare_eval: SpareEval,
+    /// The start of the last transaction.
+    last_start: Option<TransactionStart>,
     pub(crate) copy_in: Option<CopyInProgress>,
     commit_lsn: Option<Lsn>,
     /// Whether the transaction was asked to be deferrable.
@@ -90,6 +96,12 @@ impl Session {
     /// before acknowledging it.
     pub fn take_commit_lsn(&mut self) -> Option<Lsn> {
         self.commit_lsn.take()
+    }
+
+    /// Whether [`Session::take_commit_lsn`] would return an LSN.
+    #[inline]
+    pub fn has_unacknowledged_commit(&self) -> bool {
+        self.commit_lsn.is_some()
     }
 
     /// Notices since the last call, those below `client_min_messages` left out.

@@ -66,6 +66,8 @@ impl Session {
             logged: _,
             uncommitted: _,
             settings_version: _,
+            spare_eval: _,
+            last_start: _,
             has_login_triggers: _,
         } = self;
         *has_open_work && matches!(block, Block::Idle | Block::Implicit(_))

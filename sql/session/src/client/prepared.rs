@@ -57,7 +57,7 @@ impl Session {
         if prepared.dependencies.is_some() {
             // As in planning: the catalog is read in a transaction.
             self.transaction()?;
-            if !prepared.still_means(&environment, &self.context.catalog()?) {
+            if !prepared.still_means(&environment, &*self.context.held_catalog()?) {
                 return Ok(None);
             }
         }

@@ -116,7 +116,7 @@ impl Session {
     }
 
     fn still_means(&self, prepared: &Prepared) -> Result<bool> {
-        let catalog = self.context.catalog()?;
+        let catalog = self.context.held_catalog()?;
         Ok(prepared.still_means(&self.context.environment_in(&catalog), &catalog))
     }
 

@@ -46,15 +46,15 @@ impl Session {
             self.check_not_failed()?;
             // As in planning, the catalog and the literals are read in a transaction.
             self.transaction()?;
-            if !template.holds(&environment, &self.context.catalog()?) {
+            if !template.holds(&environment, &*self.context.held_catalog()?) {
                 continue;
             }
-            let eval = self.context.eval_context();
-            let Some(values) = self.context.unless_notifying(|| template.parameters.values(&shape, &eval)) else {
+            let eval = self.spare_eval.renew(&self.context);
+            let Some(values) = self.context.unless_notifying(|| template.parameters.values(&shape, eval)) else {
                 continue;
             };
             let awaits_values = !template.prepared.parameters.is_empty();
-            let plan = if awaits_values { None } else { template.plan_for(&values, &eval).ready() };
+            let plan = if awaits_values { None } else { template.plan_for(&values, eval).ready() };
             if plan.is_some() || awaits_values && self.may_classify_parameters() {
                 return Ok(Some(Arc::new(Instance {
                     template: template.clone(),

@@ -12,14 +12,16 @@ use crate::context::SessionContext;
 use crate::context::service::EarlyExecution;
 use crate::features::portal::BoundStatement;
 use crate::features::settings::OptionalFeature;
+use crate::plans::decision::HeldPlan;
 use crate::plans::prepared::{CachedPlan, HeldStatement};
 use crate::plans::templates::Instance;
 
 /// A client's statement that has ended, and is counted in `pg_stat_statements` together with the commit that follows
 /// it.
 pub(crate) struct Uncommitted {
-    sent: Sent,
-    plan: Option<Arc<CachedPlan>>,
+    prepared: HeldStatement,
+    instance: Option<Arc<Instance>>,
+    plan: Option<HeldPlan>,
     call: Call,
     execution: Option<Execution>,
     /// The beginning of the commit, or of the wait for its durability.
@@ -27,23 +29,24 @@ pub(crate) struct Uncommitted {
 }
 
 /// The statement that a client has sent.
-struct Sent {
-    prepared: HeldStatement,
+#[derive(Clone, Copy)]
+struct Sent<'a> {
+    prepared: &'a HeldStatement,
     /// The statement with its own literals, if `prepared` is that of a template.
-    instance: Option<Arc<Instance>>,
+    instance: Option<&'a Instance>,
 }
 
-impl Sent {
-    fn of(statement: &BoundStatement) -> Self {
-        Self { prepared: statement.prepared.clone(), instance: statement.instance.clone() }
+impl<'a> Sent<'a> {
+    fn of(statement: &'a BoundStatement) -> Self {
+        Self { prepared: &statement.prepared, instance: statement.instance.as_deref() }
     }
 
     /// Returns the statement's identity in the statistics, if it may differ from that of its template.
-    fn own_shaped(&self) -> Option<&Shaped> {
-        self.instance.as_ref()?.own_shaped.as_ref()
+    fn own_shaped(self) -> Option<&'a Shaped> {
+        self.instance?.own_shaped.as_ref()
     }
 
-    fn shaped(&self) -> &Shaped {
+    fn shaped(self) -> &'a Shaped {
         self.own_shaped().unwrap_or_else(|| self.prepared.shaped())
     }
 }
@@ -56,7 +59,7 @@ impl Session {
         &mut self,
         portal: &str,
         statement: &BoundStatement,
-        plan: Option<Arc<CachedPlan>>,
+        plan: Option<HeldPlan>,
         call: Call,
     ) {
         let context = &self.context;
@@ -69,9 +72,10 @@ impl Session {
         if has_committed || self.has_implicit_transaction() && context.may_have_written() {
             let committing_since_us = has_committed.then(|| (context.server.clock)());
             let execution = self.execution_of(portal, statement);
-            self.uncommitted = Some(Uncommitted { sent, plan, call, execution, committing_since_us });
-        } else if count_execution(context, &sent, plan.as_deref(), &call) {
-            self.report_early(&sent, self.execution_of(portal, statement), &call);
+            let (prepared, instance) = (statement.prepared.clone(), statement.instance.clone());
+            self.uncommitted = Some(Uncommitted { prepared, instance, plan, call, execution, committing_since_us });
+        } else if count_execution(context, sent, plan.as_deref(), &call) {
+            self.report_early(sent, self.execution_of(portal, statement), &call);
         }
     }
 
@@ -106,10 +110,11 @@ impl Session {
     #[inline]
     pub(crate) fn count_without_commit(&mut self) {
         if self.uncommitted.is_some()
-            && let Some(Uncommitted { sent, plan, call, execution, .. }) = self.uncommitted.take()
-            && count_execution(&self.context, &sent, plan.as_deref(), &call)
+            && let Some(Uncommitted { prepared, instance, plan, call, execution, .. }) = self.uncommitted.take()
+            && let sent = (Sent { prepared: &prepared, instance: instance.as_deref() })
+            && count_execution(&self.context, sent, plan.as_deref(), &call)
         {
-            self.report_early(&sent, execution, &call);
+            self.report_early(sent, execution, &call);
         }
     }
 
@@ -123,11 +128,11 @@ impl Session {
 
     /// Reports one of the first executions of a statement to the server's services, such as the index advisor.
     #[cold]
-    fn report_early(&self, sent: &Sent, execution: Option<Execution>, call: &Call) {
+    fn report_early(&self, sent: Sent<'_>, execution: Option<Execution>, call: &Call) {
         // COMMIT and ROLLBACK have closed their portals.
         let Some((executed, values)) = execution else { return };
-        let prepared = executed.as_ref().unwrap_or(&sent.prepared);
-        let (text, values) = match &sent.instance {
+        let prepared = executed.as_ref().unwrap_or(sent.prepared);
+        let (text, values) = match sent.instance {
             Some(instance) => (instance.text(), instance.client_values()),
             None => (prepared.text(), values),
         };
@@ -147,7 +152,7 @@ impl Session {
 /// Adds an execution to the statement statistics. Returns whether it is one of the statement's first executions, which
 /// are reported to the server's services.
 #[inline]
-fn count_execution(context: &SessionContext, sent: &Sent, plan: Option<&CachedPlan>, call: &Call) -> bool {
+fn count_execution(context: &SessionContext, sent: Sent<'_>, plan: Option<&CachedPlan>, call: &Call) -> bool {
     let recorded = plan.and_then(|plan| plan.recorded.get());
     // Lists of different lengths share a plan, but the history numbers the plan separately for each of their statements.
     let renumbered =

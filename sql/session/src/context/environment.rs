@@ -61,9 +61,9 @@ impl SessionContext {
         };
         if !has_same_rights || (known.changes, known.has_temporary) != (changes, has_temporary) {
             // If the catalog cannot be read, no name can be looked up along this path. The next call computes the path again.
-            let rights = at_hand.or_else(|| if was_superuser { None } else { self.catalog().ok() });
+            let rights = at_hand.or_else(|| if was_superuser { None } else { self.held_catalog().ok() });
             let settings = self.settings().read_by_planning();
-            let search_path = self.effective_search_path(rights.as_deref());
+            let search_path = self.effective_search_path(rights.as_deref().map(Arc::as_ref));
             let now = PlanEnvironment {
                 database: self.database,
                 role: self.role(),
@@ -76,7 +76,7 @@ impl SessionContext {
             }
             known.changes = changes;
             known.has_temporary = has_temporary;
-            known.rights = rights.as_ref().map(Arc::downgrade);
+            known.rights = rights.as_deref().map(Arc::downgrade);
         }
         known.now.clone()
     }

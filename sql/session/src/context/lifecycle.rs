@@ -55,8 +55,9 @@ impl SessionContext {
         drop(now);
         let mut state = self.transaction.lock();
         let timer = state.take().and_then(|replaced| replaced.timer);
-        *state = Some(TransactionState { timer, ..TransactionState::new(handle, now_us) });
+        *state = Some(TransactionState { timer, ..TransactionState::new(handle) });
         drop(state);
+        self.transaction_summary.reset(Some(now_us));
         if self.uses(OptionalFeature::TransactionTimeout) {
             self.follow_transaction_timeout();
         }
@@ -92,13 +93,9 @@ impl SessionContext {
             exports,
             last_load,
             extensions,
-            started_us: _,
-            is_first_message: _,
             subtransactions: _,
             numbered_subtransactions: _,
             first_revision: _,
-            is_heavy: _,
-            holds_locks: _,
             as_of: _,
             adapted_plans: _,
             deferred: _,
@@ -172,6 +169,7 @@ impl SessionContext {
 
     #[inline]
     fn take_transaction(&self) -> TransactionState {
+        self.transaction_summary.reset(None);
         self.transaction.lock().take().expect("a transaction that ends has begun")
     }
 
@@ -210,7 +208,7 @@ impl SessionContext {
             self.server.catalogs.transactions().end(self.activity.process, number, commit);
         }
         let changes = changes.lock().end(committed);
-        let have_settings_changed = settings.lock().end_transaction(committed);
+        let have_settings_changed = settings.end_transaction(committed);
         if have_settings_changed {
             self.settings_changed();
         }
@@ -222,7 +220,7 @@ impl SessionContext {
 
     /// Keeps or undoes the settings of a group of statements that needed no transaction.
     pub(crate) fn end_settings(&self, committed: bool) {
-        let changed = self.settings().end_transaction(committed);
+        let changed = self.connection.settings.end_transaction(committed);
         if changed {
             self.settings_changed();
         }
@@ -261,13 +259,9 @@ impl SessionContext {
             descriptors,
             subtransactions,
             numbered_subtransactions,
-            started_us: _,
-            is_first_message: _,
             timer: _,
             number: _,
             first_revision: _,
-            is_heavy: _,
-            holds_locks: _,
             as_of: _,
             adapted_plans: _,
             exports: _,

@@ -33,6 +33,7 @@ mod statement;
 mod timeouts;
 mod transaction;
 mod transaction_reports;
+mod transaction_summary;
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -41,7 +42,7 @@ use alluvium_base::budget::Event;
 use alluvium_base::error::Result;
 use alluvium_base::interrupt::{Interrupt, Login};
 use alluvium_catalog::reach::dispatcher_for;
-use alluvium_catalog::{Catalog, Oid};
+use alluvium_catalog::{Catalog, HeldCatalog, Oid};
 use alluvium_executor::Resources;
 use alluvium_monitoring::activity::{ActivityState, SessionActivity};
 use alluvium_monitoring::usage::SessionUsage;
@@ -59,7 +60,8 @@ use self::service::SessionExtension;
 use self::statement::StatementState;
 use self::timeouts::TimerSource;
 use self::transaction::TransactionState;
-use crate::features::portal::{EarlierEval, Portal};
+use self::transaction_summary::TransactionSummary;
+use crate::features::portal::Portal;
 use crate::features::settings::{OptionalFeature, SettingsGuard};
 use crate::plans::prepared::NamedStatement;
 
@@ -90,6 +92,7 @@ pub struct SessionContext {
     pub(crate) caches: Caches,
     /// The state of the running transaction; `None` between transactions.
     transaction: Mutex<Option<TransactionState>>,
+    transaction_summary: TransactionSummary,
     /// The source of timers for `transaction_timeout`. Only the session of a connection has one.
     transaction_timers: OnceLock<TimerSource>,
     pub(crate) statement: StatementState,
@@ -121,6 +124,7 @@ impl SessionContext {
             connection: ConnectionState::new(&server, &activity, settings, is_client),
             caches: Caches::new(database.oid),
             transaction: Mutex::default(),
+            transaction_summary: TransactionSummary::default(),
             transaction_timers: OnceLock::new(),
             statement: StatementState::default(),
             commit_prospect: AtomicU8::default(),
@@ -190,6 +194,15 @@ impl SessionContext {
         Ok(catalog)
     }
 
+    /// Returns the same catalog as [`SessionContext::catalog`], usually without a write to memory that other sessions use.
+    #[inline]
+    pub(crate) fn held_catalog(&self) -> Result<HeldCatalog> {
+        self.statement.note_read(|reads| reads.catalog = true);
+        let catalog = self.server.catalogs.held_catalog(self.database, &mut self.connection.changes.lock())?;
+        self.require_database(&catalog)?;
+        Ok(catalog)
+    }
+
     /// Applies the timeouts and publishes `application_name`, after the settings may have changed.
     pub fn settings_changed(&self) {
         self.follow_transaction_timeout();
@@ -222,8 +235,8 @@ impl SessionContext {
     }
 
     /// Returns the catalog if it is already loaded.
-    pub(crate) fn catalog_at_hand(&self) -> Option<Arc<Catalog>> {
-        self.is_catalog_at_hand().then(|| self.catalog().ok()).flatten()
+    pub(crate) fn catalog_at_hand(&self) -> Option<HeldCatalog> {
+        self.is_catalog_at_hand().then(|| self.held_catalog().ok()).flatten()
     }
 
     /// Runs a routine. Settings that it changes apply to the rest of the calling statement.
@@ -235,18 +248,6 @@ impl SessionContext {
             caller.formats.change(formats_of(settings.typed()));
         }
         result
-    }
-
-    /// Returns the evaluation context for a statement that starts now. Reuses `earlier` if it is not in use and the
-    /// settings have not changed.
-    pub(crate) fn renew_eval_context(self: &Arc<Self>, earlier: Option<EarlierEval>) -> Arc<EvalContext> {
-        let Some(EarlierEval { mut eval, settings_changes }) = earlier else { return self.eval_context() };
-        let has_same_settings = self.connection.settings.changes() == settings_changes;
-        let Some(unused) = Arc::get_mut(&mut eval).filter(|_| has_same_settings) else { return self.eval_context() };
-        let (started, now) = self.timestamps_us();
-        unused.set_timestamps(started, now);
-        unused.forget_types();
-        eval
     }
 
     /// The evaluation context for a statement that starts now.
@@ -275,9 +276,7 @@ impl SessionContext {
         /// The maximum length of a statement in `pg_stat_activity`, in bytes.
         const SHOWN_BYTES: usize = 1024;
         let shown = &query[..query.floor_char_boundary(SHOWN_BYTES)];
-        if let Some(state) = &mut *self.transaction.lock() {
-            state.is_first_message = false;
-        }
+        self.transaction_summary.end_first_message();
         let is_nonconforming = self.has_nonconforming_escapes(shown);
         let now_us = (self.server.clock)();
         self.interrupt.usage.begin_statement(now_us);

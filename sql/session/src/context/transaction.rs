@@ -27,11 +27,6 @@ use crate::plans::adapted::AdaptedPlans;
 pub(super) struct TransactionState {
     /// The transaction in the storage engine.
     pub handle: Arc<dyn Transaction>,
-    /// The value of `transaction_timestamp()`.
-    pub started_us: i64,
-    /// Whether the client message that began the transaction is still running. The message and the transaction then
-    /// have the same timestamp.
-    pub is_first_message: bool,
     /// The timer for `transaction_timeout`, while that setting is not 0.
     pub timer: Option<RunningTimer>,
     /// The value of `txid_current()`, and the `xmin` of the rows that the transaction writes outside of savepoints.
@@ -43,10 +38,6 @@ pub(super) struct TransactionState {
     /// The revision number in the row versions of the transaction's new rows, which is above those of the rows that it
     /// has removed.
     pub first_revision: u32,
-    /// Whether the transaction has done more than work that takes microseconds, such as lookups by key.
-    pub is_heavy: bool,
-    /// Whether the transaction has written or locked something, so that others may wait for its end.
-    pub holds_locks: bool,
     /// The value of `alluvium.as_of` at which the transaction reads a historical state.
     pub as_of: Option<Arc<str>>,
     pub deferred: Deferred,
@@ -64,18 +55,14 @@ pub(super) struct TransactionState {
 }
 
 impl TransactionState {
-    pub fn new(handle: Arc<dyn Transaction>, started_us: i64) -> Self {
+    pub fn new(handle: Arc<dyn Transaction>) -> Self {
         Self {
             handle,
-            started_us,
-            is_first_message: true,
             timer: None,
             number: None,
             subtransactions: Vec::new(),
             numbered_subtransactions: 0,
             first_revision: 0,
-            is_heavy: false,
-            holds_locks: false,
             as_of: None,
             deferred: Deferred::default(),
             adapted_plans: AdaptedPlans::default(),
@@ -169,24 +156,6 @@ impl SessionContext {
                 && self.server.catalogs.transactions().is_within(self.activity.process, top, version.writer)
     }
 
-    /// Runs `work` with another value of `transaction_timestamp()`.
-    pub fn at_transaction_time<T>(&self, time_us: i64, work: impl FnOnce() -> T) -> T {
-        let own_us = std::mem::replace(&mut self.running().started_us, time_us);
-        let result = work();
-        self.running().started_us = own_us;
-        result
-    }
-
-    /// The timestamps of the transaction and of a statement that starts now.
-    pub(super) fn timestamps_us(&self) -> (i64, i64) {
-        let now_us = (self.server.clock)();
-        match &*self.transaction.lock() {
-            Some(state) if state.is_first_message => (state.started_us, state.started_us),
-            Some(state) => (state.started_us, now_us),
-            None => (now_us, now_us),
-        }
-    }
-
     /// Calls `work` with the server's transaction numbers, and with a source from which the running transaction can
     /// reserve more.
     pub(crate) fn with_numbers<T>(
@@ -207,34 +176,6 @@ impl SessionContext {
         }
         let message = format!("cannot execute {function} in a read-only transaction");
         Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message))
-    }
-
-    /// Records that the transaction does work that takes more than microseconds (`heavy`), or takes locks that others
-    /// may wait for (`locks`).
-    #[inline]
-    pub fn note_work(&self, heavy: bool, locks: bool) {
-        if (heavy || locks)
-            && let Some(state) = &mut *self.transaction.lock()
-        {
-            state.is_heavy |= heavy;
-            state.holds_locks |= locks;
-        }
-    }
-
-    /// Returns whether the transaction has done more than work that takes microseconds, so that its commit may take
-    /// long.
-    pub(crate) fn is_heavy(&self) -> bool {
-        self.transaction.lock().as_ref().is_some_and(|state| state.is_heavy)
-    }
-
-    /// Whether other transactions may wait for the end of this one.
-    pub(crate) fn holds_locks(&self) -> bool {
-        self.transaction.lock().as_ref().is_some_and(|state| state.holds_locks)
-    }
-
-    /// Whether the transaction may have something to commit.
-    pub(crate) fn may_have_written(&self) -> bool {
-        self.transaction.lock().as_ref().is_some_and(|state| state.is_heavy || state.holds_locks)
     }
 
     /// The deferred constraints of the running transaction.
@@ -281,7 +222,7 @@ impl SessionContext {
     pub fn with_transaction_extension<E: TransactionExtension + Default>(&self, access: impl FnOnce(&mut E)) {
         let mut state = self.running();
         // The hooks may block, so the commit must leave the socket's thread.
-        state.is_heavy = true;
+        self.note_work(true, false);
         if let Some(known) = state.extensions.iter_mut().find_map(|known| (&mut **known as &mut dyn Any).downcast_mut())
         {
             return access(known);

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 
 use super::cursors::Fetching;
 use crate::format::Format;
+use crate::plans::decision::HeldPlan;
 use crate::plans::prepared::{CachedPlan, HeldStatement};
 use crate::plans::templates::Instance;
 
@@ -123,20 +124,11 @@ pub(crate) struct BoundStatement {
     pub plan: Option<Arc<CachedPlan>>,
     /// The statement and the values of an EXECUTE.
     pub executed: Option<Box<(HeldStatement, Arc<[Datum]>)>>,
-    pub earlier_eval: Option<EarlierEval>,
 }
 
 impl BoundStatement {
     pub fn new(prepared: HeldStatement, parameters: Arc<[Datum]>) -> Self {
-        Self {
-            prepared,
-            parameters,
-            instance: None,
-            example_hints: None,
-            plan: None,
-            executed: None,
-            earlier_eval: None,
-        }
+        Self { prepared, parameters, instance: None, example_hints: None, plan: None, executed: None }
     }
 
     /// Returns the statement as the client has written it.
@@ -158,20 +150,13 @@ impl BoundStatement {
     }
 }
 
-/// The evaluation context in which Bind has read the parameters.
-pub(crate) struct EarlierEval {
-    pub eval: Arc<EvalContext>,
-    /// The number of changes to the settings when the context was created.
-    pub settings_changes: u64,
-}
-
 /// The measurements of a portal's statement, which enter the statistics when it ends.
 #[derive(Default)]
 pub(crate) struct Meter {
     /// Whether the statement is left out of the statistics, because the DECLARE or the routine that opened it was counted.
     pub is_off: bool,
     /// The plan with which the portal started.
-    pub plan: Option<Arc<CachedPlan>>,
+    pub plan: Option<HeldPlan>,
     pub earlier: Option<Box<EarlierFetches>>,
 }
 

@@ -202,6 +202,12 @@ impl Portals {
         self.open.lock().values().filter_map(|entry| entry.cursor.clone()).collect()
     }
 
+    /// Returns false if there is no portal.
+    #[inline]
+    pub fn is_used(&self) -> bool {
+        self.is_used.load(Ordering::Relaxed)
+    }
+
     /// Reads the remaining rows of the chosen cursors while there is a snapshot, so that they outlive the transaction.
     #[inline]
     pub fn hold(&self, chosen: impl Fn(&Cursor) -> bool) -> Result<()> {

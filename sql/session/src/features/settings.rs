@@ -4,7 +4,7 @@
 //! the copy when it is dropped.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use alluvium_base::plan_options::EngineUse;
 use alluvium_catalog::Oid;
@@ -47,6 +47,7 @@ struct Summary {
     role: AtomicU32,
     changes: AtomicU64,
     work_mem_bytes: AtomicUsize,
+    is_settled: AtomicBool,
 }
 
 impl Summary {
@@ -67,6 +68,7 @@ impl Summary {
             | bit(OptionalFeature::NonconformingStrings, settings.raw("standard_conforming_strings") == "off");
         self.features.store(features, Ordering::Relaxed);
         self.role.store(typed.role.oid, Ordering::Relaxed);
+        self.is_settled.store(settings.is_settled(), Ordering::Relaxed);
         self.changes.store(settings.changes(), Ordering::Relaxed);
         self.work_mem_bytes.store(typed.work_mem_bytes, Ordering::Relaxed);
     }
@@ -100,6 +102,12 @@ impl SessionSettings {
     #[inline]
     pub fn changes(&self) -> u64 {
         self.summary.changes.load(Ordering::Relaxed)
+    }
+
+    /// Calls [`Settings::end_transaction`]. A transaction that has changed no setting takes no lock.
+    #[inline]
+    pub(crate) fn end_transaction(&self, committed: bool) -> bool {
+        !self.summary.is_settled.load(Ordering::Relaxed) && self.lock().end_transaction(committed)
     }
 
     /// Returns the role that SET ROLE, SET SESSION AUTHORIZATION or the login has chosen.

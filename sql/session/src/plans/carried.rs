@@ -24,7 +24,7 @@ pub(crate) type Decoded<T> = Result<T, DecodeError>;
 impl NamedStatement {
     /// Encodes a statement that has a name.
     pub fn encode(&self) -> Vec<u8> {
-        let Self { prepared, prepared_us, from_sql, runs: _, instance: _, example_hints: _, point_work: _ } = self;
+        let Self { prepared, prepared_us, from_sql, runs: _, instance: _, example_hints: _, decision: _ } = self;
         let mut out = vec![u8::from(*from_sql)];
         put_varint(&mut out, prepared_us.cast_unsigned());
         put_bytes(&mut out, prepared.source().as_bytes());
@@ -53,7 +53,7 @@ impl NamedStatement {
             runs: Arc::default(),
             instance: None,
             example_hints: None,
-            point_work: Default::default(),
+            decision: Default::default(),
         })
     }
 }

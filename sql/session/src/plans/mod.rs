@@ -3,6 +3,7 @@
 pub(crate) mod adapted;
 pub(crate) mod cache;
 pub(crate) mod carried;
+pub(crate) mod decision;
 pub(crate) mod forwarding;
 pub(crate) mod kinds;
 pub(crate) mod named;

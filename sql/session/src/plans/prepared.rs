@@ -1,6 +1,5 @@
 //! Prepared statements: parsed once, planned when needed, planned anew when what they were planned with has changed.
 
-use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -18,6 +17,7 @@ use alluvium_types::functions::{EvalContext, Routine, RoutineBody};
 use alluvium_types::{DataType, Datum};
 use parking_lot::Mutex;
 
+use super::decision::KeptDecision;
 use super::forwarding::Forwardability;
 use super::kinds::is_plannable;
 use super::nested_statement::NestedStatement;
@@ -150,9 +150,18 @@ impl CachedPlan {
 
     /// Returns whether the row counts of the plan's tables are still close enough to those at planning time.
     pub(crate) fn still_fits_sizes(&self, transaction: &dyn Transaction) -> bool {
-        self.small
-            || !self.uses.fetch_add(1, Ordering::Relaxed).is_multiple_of(USES_BETWEEN_SIZES)
-            || !table_sizes::have_changed(&self.sizes, transaction)
+        self.small || self.fits_sizes_at(self.uses.fetch_add(1, Ordering::Relaxed), transaction)
+    }
+
+    /// Like [`CachedPlan::still_fits_sizes`], for a caller that counts the `uses` itself.
+    #[inline]
+    pub(crate) fn fits_sizes_at(&self, uses: u32, transaction: &dyn Transaction) -> bool {
+        self.small || !uses.is_multiple_of(USES_BETWEEN_SIZES) || !table_sizes::have_changed(&self.sizes, transaction)
+    }
+
+    /// Makes the next call of [`CachedPlan::still_fits_sizes`] compare the sizes.
+    pub(crate) fn check_sizes_next(&self) {
+        self.uses.store(0, Ordering::Relaxed);
     }
 
     /// Result columns; none for a data change without RETURNING.
@@ -216,29 +225,7 @@ pub(crate) struct NamedStatement {
     pub instance: Option<Arc<Instance>>,
     /// The parameter types of the Parse message, if the statement's first portal is to be the example for a template.
     pub example_hints: Option<Arc<[u32]>>,
-    pub point_work: PointWork,
-}
-
-/// The record that a statement is point work whatever its values are, so that its plan need not be looked up to schedule it.
-#[derive(Default)]
-pub(crate) struct PointWork(AtomicU64);
-
-impl PointWork {
-    /// Returns whether the record was made in this epoch.
-    pub fn holds_in(&self, epoch: NonZeroU64) -> bool {
-        self.0.load(Ordering::Relaxed) == epoch.get()
-    }
-
-    pub fn record(&self, epoch: NonZeroU64) {
-        self.0.store(epoch.get(), Ordering::Relaxed);
-    }
-}
-
-/// A handle is copied only in order to change it, so the copy has no record.
-impl Clone for PointWork {
-    fn clone(&self) -> Self {
-        Self::default()
-    }
+    pub decision: KeptDecision,
 }
 
 impl NamedStatement {
@@ -250,7 +237,7 @@ impl NamedStatement {
 
 /// A reference that keeps a prepared statement alive while it runs.
 #[derive(Clone)]
-pub struct HeldStatement(Holder);
+pub(crate) struct HeldStatement(Holder);
 
 #[derive(Clone)]
 enum Holder {
@@ -269,7 +256,7 @@ impl HeldStatement {
     }
 
     /// Returns the session's handle, if the statement is held through it.
-    pub(crate) fn named(&self) -> Option<&NamedStatement> {
+    pub(crate) fn named(&self) -> Option<&Arc<NamedStatement>> {
         match &self.0 {
             Holder::Session(named) => Some(named),
             Holder::Shared(_) => None,
@@ -306,6 +293,11 @@ pub(crate) struct PlanRuns {
 }
 
 impl PlanRuns {
+    #[inline]
+    pub fn has_run(&self) -> bool {
+        self.generic.load(Ordering::Relaxed) + self.custom.load(Ordering::Relaxed) > 0
+    }
+
     pub fn note(&self, plan: &CachedPlan) {
         let runs = if plan.custom { &self.custom } else { &self.generic };
         // Only the session's own thread counts.

@@ -149,6 +149,6 @@ pub(crate) fn name_statement(context: &SessionContext, prepared: Arc<Prepared>, 
         runs: Arc::default(),
         instance: None,
         example_hints: None,
-        point_work: Default::default(),
+        decision: Default::default(),
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{TableLockMode, WaitPolicy};
-use alluvium_catalog::{Catalog, Privilege, Relation};
+use alluvium_catalog::{Catalog, HeldCatalog, Privilege, Relation};
 use alluvium_ddl::DdlContext;
 use alluvium_executor::StatementRunner;
 use alluvium_syntax::ast::{Ddl, LockTable, ParsedStatement, Statement};
@@ -193,11 +193,15 @@ impl Runner {
     /// Returns the transaction's catalog, after adapting temporary objects to the changes that other sessions have made
     /// to permanent objects.
     #[inline]
-    pub(crate) fn repaired_catalog(&self) -> Result<Arc<Catalog>> {
+    pub(crate) fn repaired_catalog(&self) -> Result<HeldCatalog> {
         // A routine may have turned current reads on since its caller got the runner.
         self.context.catch_up()?;
-        let catalog = self.context.catalog()?;
-        if catalog.needs_repair && !self.context.statement.nesting.is_in_ddl() { self.repair() } else { Ok(catalog) }
+        let catalog = self.context.held_catalog()?;
+        if catalog.needs_repair && !self.context.statement.nesting.is_in_ddl() {
+            self.repair().map(HeldCatalog::from)
+        } else {
+            Ok(catalog)
+        }
     }
 
     #[cold]

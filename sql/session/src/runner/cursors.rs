@@ -132,7 +132,7 @@ impl Runner {
             // A STABLE routine reads through its caller's statement, which the cursor may outlive.
             Some(caller) => {
                 let context = self.exec_context(caller.clone(), values.clone(), eval.clone())?;
-                Source::Execution(Execution::open(plan.compiled.clone(), context)?.owning(caller.hold()?))
+                Source::Execution(Execution::open(&plan.compiled, context)?.owning(caller.hold()?))
             }
             None => self.start(&plan, values.clone(), eval.clone())?,
         };

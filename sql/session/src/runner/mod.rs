@@ -13,6 +13,7 @@ mod commands;
 mod constraints;
 mod current_of;
 pub(crate) mod cursors;
+mod decisions;
 pub(crate) mod description;
 pub(crate) mod explain;
 mod explain_change;
@@ -27,7 +28,7 @@ mod variants;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::{Statement, StatementMode, Transaction};
+use alluvium_base::store::{OpenStatement, Statement, StatementMode, Transaction};
 use alluvium_catalog::Oid;
 use alluvium_executor::{ExecContext, Execution, Source};
 use alluvium_planner::plan::Node;
@@ -36,6 +37,7 @@ use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 
 use crate::context::SessionContext;
+use crate::plans::decision::HeldPlan;
 use crate::plans::prepared::CachedPlan;
 
 /// Plans and runs statements in the transaction of a session. It must not be used after that transaction has ended.
@@ -78,13 +80,36 @@ impl Runner {
         parameters: Arc<[Datum]>,
         eval: Arc<EvalContext>,
     ) -> Result<Execution> {
+        let (context, statement) = self.begin_statement(plan, parameters, eval)?;
+        Ok(Execution::open(&plan.compiled, context)?.owning(statement))
+    }
+
+    /// Does the work of `Runner::open_plan` with the operators of the plan's last execution, if it has kept any.
+    #[inline]
+    pub(crate) fn open_held_plan(
+        &self,
+        plan: &mut HeldPlan,
+        parameters: Arc<[Datum]>,
+        eval: Arc<EvalContext>,
+    ) -> Result<Execution> {
+        let Some(earlier) = plan.operators().map(Option::take) else { return self.open_plan(plan, parameters, eval) };
+        let (context, statement) = self.begin_statement(plan, parameters, eval)?;
+        Ok(Execution::open_reusable(&plan.compiled, context, earlier)?.owning(statement))
+    }
+
+    #[inline]
+    fn begin_statement(
+        &self,
+        plan: &CachedPlan,
+        parameters: Arc<[Datum]>,
+        eval: Arc<EvalContext>,
+    ) -> Result<(ExecContext, OpenStatement)> {
         let mode = if plan.compiled.writes_rows() { StatementMode::Write } else { StatementMode::Query };
         let statement = self.transaction.begin(mode)?;
         if plan.dependencies.has_named_rows() {
             eval.begin_with(plan.dependencies.catalog_of_row_types(&self.context.catalog()?));
         }
-        let context = self.exec_context(statement.handle(), parameters, eval)?;
-        Ok(Execution::open(plan.compiled.clone(), context)?.owning(statement))
+        Ok((self.exec_context(statement.handle(), parameters, eval)?, statement))
     }
 
     /// Continues after `Runner::open_plan`. A plan that writes rows runs to completion, and a query is returned unread.
@@ -137,7 +162,7 @@ impl Runner {
         eval: Arc<EvalContext>,
     ) -> Result<ExecContext> {
         let (work_mem_bytes, spill_space) = self.context.work_space();
-        let catalog = self.context.catalog()?;
+        let catalog = self.context.held_catalog()?;
         eval.begin_with(&catalog);
         Ok(ExecContext {
             statement,

@@ -8,7 +8,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::plan_options::{EngineUse, OperatorMethods, ScanMethods};
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::snapshot::older_snapshot::Caller;
-use alluvium_catalog::{Access, Catalog, Oid};
+use alluvium_catalog::{Access, Catalog, HeldCatalog, Oid};
 use alluvium_executor::engine::Engine;
 use alluvium_planner::binder::{Bound, VariableScope, Variables};
 use alluvium_planner::dependencies::PlanDependencies;
@@ -164,7 +164,7 @@ impl Runner {
         let engine = self.context.server.engine.clone();
         let eval = self.context.eval_context();
         let context = PlanContext {
-            catalog: catalog.clone(),
+            catalog: Arc::clone(&catalog),
             search_path: &environment.search_path,
             eval: Arc::clone(&eval).into(),
             parameter_hints: hints,
@@ -313,11 +313,11 @@ impl Runner {
         prepared: &Prepared,
         values: &[Datum],
         choose: impl Fn(&Arc<Catalog>) -> Result<Option<Arc<CachedPlan>>>,
-    ) -> Result<Option<(Arc<CachedPlan>, Arc<Catalog>)>> {
+    ) -> Result<Option<(Arc<CachedPlan>, HeldCatalog)>> {
         let transaction = &self.transaction;
         self.context.pin_catalog(transaction)?;
         let read_only = transaction.options().read_only;
-        let mut before_wait: Option<Arc<Catalog>> = None;
+        let mut before_wait: Option<HeldCatalog> = None;
         loop {
             let version = self.context.server.store.catalog_version();
             let catalog = self.repaired_catalog()?;
@@ -337,19 +337,31 @@ impl Runner {
             if !prepared.unchecked {
                 catalog.require_access(self.context.role(), &plan.planned.access)?;
             }
-            for (table, mode) in table_locks(&plan.planned, &catalog) {
-                self.wait_for_table(table, mode)?;
-            }
-            for partitions in &plan.partitions {
-                partitions
-                    .for_each(values, &self.context.eval_context(), |table, mode| self.wait_for_table(table, mode))?;
-            }
+            self.take_plan_locks(&plan, table_locks(&plan.planned, &catalog), values)?;
             if self.context.server.store.catalog_version() == version || Arc::ptr_eq(&self.context.catalog()?, &catalog)
             {
                 return Ok(Some((plan, catalog)));
             }
             before_wait = Some(catalog);
         }
+    }
+
+    /// Takes the `locks` of a plan, and then those of the partitions that its values choose.
+    #[inline]
+    pub(super) fn take_plan_locks(
+        &self,
+        plan: &CachedPlan,
+        locks: impl Iterator<Item = (Oid, TableLockMode)>,
+        values: &[Datum],
+    ) -> Result<()> {
+        for (table, mode) in locks {
+            self.wait_for_table(table, mode)?;
+        }
+        for partitions in &plan.partitions {
+            partitions
+                .for_each(values, &self.context.eval_context(), |table, mode| self.wait_for_table(table, mode))?;
+        }
+        Ok(())
     }
 
     /// Locks a table or a view until the transaction ends.

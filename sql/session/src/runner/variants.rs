@@ -32,31 +32,31 @@ pub(super) fn highest_sufficient_cost(custom: &CachedPlan) -> f64 {
     custom.cost() * COST_TOLERANCE + planning_cost(custom)
 }
 
-enum Lookup {
-    Known(Choice),
+enum Lookup<'v> {
+    Known(&'v Choice),
     New(ValueClass),
 }
 
 impl Variants {
     /// Returns the choice of plan, if it does not depend on the parameter values.
-    fn forced(&self, context: &SessionContext) -> Option<Choice> {
+    fn forced(&self, context: &SessionContext) -> Option<&Choice> {
         let mode = context.settings().typed().plan_cache_mode;
         match mode {
-            _ if self.bound.needs_values => Some(Choice::Custom),
-            PlanCacheMode::ForceCustom => Some(Choice::Custom),
-            PlanCacheMode::ForceGeneric => Some(Choice::Generic),
+            _ if self.bound.needs_values => Some(&Choice::Custom),
+            PlanCacheMode::ForceCustom => Some(&Choice::Custom),
+            PlanCacheMode::ForceGeneric => Some(&Choice::Generic),
             PlanCacheMode::Auto => None,
         }
     }
 
-    fn look_up(&self, values: &[Datum], context: &Arc<SessionContext>) -> Lookup {
+    fn look_up(&self, values: &[Datum], context: &Arc<SessionContext>) -> Lookup<'_> {
         if let Some(choice) = self.forced(context) {
             return Lookup::Known(choice);
         }
         let class = self.classifier.classify(values, &context.eval_context());
         match self.classes().find(|(known, _)| *known == class) {
-            Some((_, choice)) => Lookup::Known(choice.clone()),
-            None if self.classes().count() == MAX_CLASSES => Lookup::Known(Choice::Custom),
+            Some((_, choice)) => Lookup::Known(choice),
+            None if self.classes().count() == MAX_CLASSES => Lookup::Known(&Choice::Custom),
             None => Lookup::New(class),
         }
     }
@@ -67,7 +67,7 @@ impl CachedPlan {
     /// will probably need planning.
     pub(crate) fn likely_variant(self: Arc<Self>, context: &SessionContext) -> Option<Arc<Self>> {
         let Some(variants) = &self.variants else { return Some(self) };
-        let choice = variants.forced(context).or_else(|| variants.last())?;
+        let choice = variants.forced(context).cloned().or_else(|| variants.last())?;
         match choice {
             Choice::Generic => Some(self),
             Choice::Class(plan) => Some(plan),
@@ -88,13 +88,31 @@ impl Runner {
         let planning = Planning { runner: self, prepared, generic: &generic, variants, values };
         let (choice, plan) = match variants.look_up(values, &self.context) {
             Lookup::Known(Choice::Generic) => (Choice::Generic, generic.clone()),
-            Lookup::Known(Choice::Class(plan)) => (Choice::Class(plan.clone()), plan),
+            Lookup::Known(Choice::Class(plan)) => (Choice::Class(plan.clone()), plan.clone()),
             Lookup::New(class) if variants.last().is_some() => planning.add_class(class)?,
             // The first execution may be the only one.
             Lookup::New(_) | Lookup::Known(Choice::Custom) => (Choice::Custom, planning.custom_plan()?),
         };
         variants.set_last(&choice);
         Ok(plan)
+    }
+
+    /// Returns whether [`Runner::choose_variant`] would return `plan` without planning. If so, this call counts as that choice.
+    #[inline]
+    pub(super) fn is_variant_for(&self, values: &[Datum], generic: &Arc<CachedPlan>, plan: &Arc<CachedPlan>) -> bool {
+        let Some(variants) = generic.variants.as_ref().filter(|_| !values.is_empty()) else {
+            return Arc::ptr_eq(generic, plan);
+        };
+        let Lookup::Known(choice) = variants.look_up(values, &self.context) else { return false };
+        let is_chosen = match choice {
+            Choice::Generic => Arc::ptr_eq(generic, plan),
+            Choice::Class(chosen) => Arc::ptr_eq(chosen, plan),
+            Choice::Custom => false,
+        };
+        if is_chosen {
+            variants.set_last(choice);
+        }
+        is_chosen
     }
 }
 

@@ -920,9 +920,10 @@ impl OutOfLineSink for Short {
 /// Runs the unnamed statement as the messages Bind and Execute do.
 fn execute_unnamed(session: &mut Session) -> Result<()> {
     session.bind("", "", &[], &[], &[])?;
-    let executed = session.portal_statement("");
+    let effect = session.pipeline_effect("");
     session.fetch("", &mut u64::MAX.clone(), &mut Lines::default())?;
-    if session.note_executed(executed.as_deref()) {
+    session.note_executed(effect);
+    if effect == crate::PipelineEffect::Commits {
         session.end_statement_group()?;
     }
     Ok(())

@@ -110,6 +110,13 @@ impl Attachment {
     }
 }
 
+/// The facts about a finished message that decide its report.
+#[derive(Clone, Copy)]
+struct EndedMessage {
+    has_partial_commit: bool,
+    needs_checkpoint: bool,
+}
+
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Makes this the connection of a gateway, before it runs.
     pub(crate) fn attach(&mut self, attached: Attached) {
@@ -161,9 +168,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             self.has_answer = true;
             return Ok(());
         }
-        self.begin_messages(1, size);
-        self.attachment().progress.note_message(frame_type);
-        if self.attachment().unfinished.is_some() && frame_type != b'X' {
+        self.begin_client_message(frame_type, body_bytes);
+        if self.has_lost_messages() && frame_type != b'X' {
             bytes::Buf::advance(&mut self.input, size);
             Box::pin(self.fail_lost_message(frame_type)).await?;
         } else {
@@ -201,6 +207,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         self.attachment.as_mut().expect("the peer is a gateway")
     }
 
+    /// Returns whether the session is failing the messages that another compute has left unfinished.
+    #[inline]
+    pub(super) fn has_lost_messages(&self) -> bool {
+        self.attachment.as_ref().is_some_and(|attachment| attachment.unfinished.is_some())
+    }
+
+    /// Counts a message of the client, if the peer is a gateway.
+    #[inline]
+    pub(super) fn begin_client_message(&mut self, message_type: u8, body_bytes: usize) {
+        if self.attachment.is_some() {
+            self.begin_messages(1, gateway::HEADER_BYTES + body_bytes);
+            self.attachment().progress.note_message(message_type);
+        }
+    }
+
     /// Counts messages of the client that are taken from the input, with their size in bytes.
     pub(super) fn begin_messages(&mut self, count: u64, size: usize) {
         let Some(attachment) = &mut self.attachment else { return };
@@ -217,7 +238,28 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     /// Reports the outcome of a message. A checkpoint follows wherever PostgreSQL would flush its output, and after a commit.
     pub(super) async fn end_message(&mut self, message_type: u8) -> Result<(), End> {
-        let Some(attachment) = &mut self.attachment else { return Ok(()) };
+        let Some(ended) = self.take_message(message_type) else { return Ok(()) };
+        // A checkpoint can name only one asynchronous commit of a message.
+        if ended.has_partial_commit {
+            Box::pin(self.await_own_commits()).await?;
+        }
+        self.report_message(message_type, ended);
+        Ok(())
+    }
+
+    /// Does the work of [`Connection::end_message`] if that needs no wait. Otherwise it does nothing, and returns false.
+    #[inline]
+    pub(super) fn try_end_message(&mut self, message_type: u8) -> bool {
+        let Some(attachment) = &self.attachment else { return true };
+        let must_wait = attachment.journal.notes.lock().message.has_partial_commit;
+        if !must_wait && let Some(ended) = self.take_message(message_type) {
+            self.report_message(message_type, ended);
+        }
+        !must_wait
+    }
+
+    fn take_message(&mut self, message_type: u8) -> Option<EndedMessage> {
+        let attachment = self.attachment.as_mut()?;
         attachment.last_message = Instant::now();
         let has_failed = matches!(self.mode, Mode::SkipToSync) && !attachment.checkpoint.phase.is_skipping;
         let Message { is_answered_in_log, has_partial_commit, .. } =
@@ -226,21 +268,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         // After the tag of a COMMIT, libpq blocks until the Sync is answered. Its thread may have other sessions in open blocks,
         // for which a switchover waits.
         attachment.is_staying |= message_type == b'E';
-        // A checkpoint can name only one asynchronous commit of a message.
-        if has_partial_commit {
-            Box::pin(self.await_own_commits()).await?;
-        }
+        Some(EndedMessage { has_partial_commit, needs_checkpoint: has_failed || is_answered_in_log })
+    }
+
+    fn report_message(&mut self, message_type: u8, ended: EndedMessage) {
         // The rest of a failed COPY has no answer. In the window, it would be taken for the beginning of the next request.
         let ends_copy = matches!(message_type, b'd' | b'c' | b'f')
             && matches!(self.mode, Mode::Ready)
             && !matches!(self.input.first(), Some(b'd' | b'S'));
-        if self.has_answer || has_failed || is_answered_in_log || ends_copy || message_type == b'H' {
+        if self.has_answer || ended.needs_checkpoint || ends_copy || message_type == b'H' {
             self.report_checkpoint();
             self.has_answer = true;
         } else if message_type != b'D' {
             self.report_state();
         }
-        Ok(())
     }
 
     /// Notes that the present message has replaced the unnamed statement.

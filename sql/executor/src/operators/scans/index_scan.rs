@@ -281,6 +281,7 @@ impl Searched {
             search.waiting.clear();
             search.rows.forget_expected();
             search.entries.forget_expected();
+            super::row_lookups::free_if_large(&mut search.spare_key);
         } else {
             *search = Search::default();
         }

@@ -22,6 +22,16 @@ const SMALL_BATCH_BYTES: usize = 8 << 10;
 /// The number of rows that must have been returned for each row in a batch, below a LIMIT.
 const ROWS_PER_ROW_AHEAD: usize = 4;
 
+/// The largest buffer that a rewound scan keeps. The scan may stay with a prepared statement for as long as its session.
+const MAX_KEPT_BYTES: usize = 2048;
+
+#[inline]
+pub(super) fn free_if_large(buffer: &mut Vec<u8>) {
+    if buffer.capacity() > MAX_KEPT_BYTES {
+        *buffer = Vec::new();
+    }
+}
+
 /// A series of lookups in one tree.
 #[derive(Default)]
 pub(super) struct Finder {
@@ -45,9 +55,10 @@ impl Finder {
         Ok(is_found.then_some(&self.value[..]))
     }
 
-    /// Drops the answers that were looked up ahead, and gives back their memory.
+    /// Drops the answers that were looked up ahead, and gives back their memory and that of a large value.
     pub(super) fn forget_expected(&mut self) {
         self.expected = None;
+        free_if_large(&mut self.value);
     }
 
     /// Looks up stored keys together, which [`Finder::find`] will be asked for in this order. It remains correct for any other key.

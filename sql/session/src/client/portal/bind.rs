@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
 
 use crate::client::Session;
-use crate::features::portal::{BoundStatement, EarlierEval, Portal};
+use crate::features::portal::{BoundStatement, Portal};
 use crate::format::Format;
-use crate::plans::prepared::HeldStatement;
+use crate::plans::prepared::{HeldStatement, NamedStatement};
 
 impl Session {
     /// The text of a statement, if binding it begins the transaction and might wait for a lock.
@@ -34,6 +35,34 @@ impl Session {
         }
         self.has_open_work = true;
         let named = self.named_statement(statement)?;
+        self.bind_named(portal, (statement, named), parameter_formats, parameters, result_formats)
+    }
+
+    /// Handles a Bind message for the unnamed portal like [`Session::bind`], unless it may have to plan or to wait. It then does
+    /// nothing, and returns false.
+    #[inline]
+    pub fn try_bind(
+        &mut self,
+        statement: &str,
+        parameter_formats: &[Format],
+        parameters: &[Option<&[u8]>],
+        result_formats: &[Format],
+    ) -> Result<bool> {
+        // A restored statement that is not planned yet cannot be found.
+        let found = self.named_statement(statement).ok();
+        let Some(named) = found.filter(|named| !named.prepared.has_custom_parameters()) else { return Ok(false) };
+        self.has_open_work = true;
+        self.bind_named("", (statement, named), parameter_formats, parameters, result_formats).map(|()| true)
+    }
+
+    fn bind_named(
+        &mut self,
+        portal: &str,
+        (statement, named): (&str, Arc<NamedStatement>),
+        parameter_formats: &[Format],
+        parameters: &[Option<&[u8]>],
+        result_formats: &[Format],
+    ) -> Result<()> {
         let prepared = &*named.prepared;
         let mut instance = named.instance.clone();
         self.check_acceptable(prepared.parsed.as_ref().map(|parsed| &parsed.ast))?;
@@ -64,24 +93,23 @@ impl Session {
                 format!("bind message has {} result formats but query has {columns} columns", result_formats.len()),
             ));
         }
-        let (values, earlier_eval): (Arc<[Datum]>, _) = if parameters.is_empty() {
-            (instance.as_ref().map_or_else(|| Arc::from([]), |instance| instance.values.clone()), None)
+        let values: Arc<[Datum]> = if parameters.is_empty() {
+            instance.as_ref().map_or_else(|| Arc::from([]), |instance| instance.values.clone())
         } else {
             if prepared.has_custom_parameters() {
                 self.transaction()?;
             }
-            let settings_changes = self.context.connection.settings.changes();
-            let eval = self.context.eval_context();
+            let eval: &EvalContext = self.spare_eval.renew(&self.context);
             let decode = |(position, value): (usize, &Option<&[u8]>)| {
                 let Some(bytes) = value else { return Ok(Datum::Null) };
                 let data_type = prepared.parameters[position];
                 match Format::of_column(parameter_formats, position) {
-                    Format::Binary => alluvium_types::binary::decode(bytes, data_type, &eval),
+                    Format::Binary => alluvium_types::binary::decode(bytes, data_type, eval),
                     Format::Text => eval.encoding.decode(bytes).and_then(|foreign| match foreign {
-                        Some(text) => alluvium_types::text::parse(&text, data_type, &eval),
+                        Some(text) => alluvium_types::text::parse(&text, data_type, eval),
                         None => std::str::from_utf8(bytes)
                             .map_err(|_| not_utf8())
-                            .and_then(|text| alluvium_types::text::parse(text, data_type, &eval)),
+                            .and_then(|text| alluvium_types::text::parse(text, data_type, eval)),
                     }),
                 }
                 .map_err(|error| with_parameter_context(error, position))
@@ -91,12 +119,12 @@ impl Session {
             for (place, parameter) in places.iter_mut().zip(parameters.iter().enumerate()) {
                 *place = decode(parameter)?;
             }
-            prepared.check_domains(&values, &eval)?;
+            prepared.check_domains(&values, eval)?;
             if let Some(instance) = &mut instance {
-                *instance = Arc::new(instance.bind(&values, &eval));
+                *instance = Arc::new(instance.bind(&values, eval));
                 values = instance.values.clone();
             }
-            (values, Some(EarlierEval { eval, settings_changes }))
+            values
         };
         // An empty list means text, and needs no allocation here or in Describe.
         let formats = if result_formats.contains(&Format::Binary) { result_formats.to_vec() } else { Vec::new() };
@@ -106,7 +134,7 @@ impl Session {
             .as_ref()
             .and_then(|_| Arc::make_mut(self.unnamed_statement.as_mut()?).example_hints.take());
         let held = HeldStatement::of_session(named);
-        let statement = BoundStatement { instance, example_hints, earlier_eval, ..BoundStatement::new(held, values) };
+        let statement = BoundStatement { instance, example_hints, ..BoundStatement::new(held, values) };
         let mut bound = Portal::new(statement, other_columns, formats);
         self.context.stamp_portal(&mut bound);
         self.insert_portal(portal, bound);

@@ -22,7 +22,9 @@ impl Session {
         self.count_without_commit();
         self.has_open_work = true;
         self.fetches_in_group = self.fetches_in_group.saturating_add(1);
-        match self.with_portal(name, |session, portal| session.fetch_measured(name, portal, limit, sink))? {
+        let fetched = self.with_portal(name, |session, portal| session.fetch_measured(name, portal, limit, sink));
+        self.spare_eval.release();
+        match fetched? {
             Some(fetched) => Ok(fetched),
             // An error has ended the portals of its transaction.
             None => self.check_not_failed().and_then(|()| Err(missing_portal(name))),

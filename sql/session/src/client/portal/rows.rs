@@ -8,6 +8,7 @@ use super::{Fetched, RowSink, is_limited};
 use crate::client::Session;
 use crate::features::cursors::{Fetching, cannot_run, lock_rows};
 use crate::features::portal::{Portal, State};
+use crate::plans::decision::HeldPlan;
 
 /// The outcome of a fetch, before the command tag is written.
 pub(super) enum Pulled {
@@ -104,7 +105,12 @@ impl Session {
                 Pulled::Counted(if moves { "MOVE" } else { "FETCH" }, portal.rows)
             }
         };
-        portal.state = State::Done;
+        if let State::Running(running) = std::mem::replace(&mut portal.state, State::Done)
+            && let Some(kept) = portal.meter.plan.as_mut().and_then(HeldPlan::operators)
+            && let Source::Execution(execution) = running.source
+        {
+            *kept = execution.into_operators();
+        }
         Ok(finished)
     }
 }

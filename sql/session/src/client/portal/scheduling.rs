@@ -1,14 +1,13 @@
 //! [`SchedulingClass`]: the kind of thread on which a portal runs.
 
-use std::num::NonZeroU64;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use alluvium_syntax::ast::{Statement, TransactionControl};
 use alluvium_types::Datum;
 
 use crate::client::Session;
 use crate::features::portal::{Portal, State};
+use crate::plans::decision::{Basis, Decision};
 use crate::plans::kinds::is_plannable;
 use crate::plans::prepared::CachedPlan;
 
@@ -87,23 +86,13 @@ impl Session {
             return instance.plan.as_ref().is_some_and(is_point);
         }
         let prepared = &portal.statement.prepared;
-        let decision = prepared.named().and_then(|named| {
-            let epoch = self.context.decision_epoch()? + prepared.plans_version.load(Ordering::Relaxed);
-            Some((&named.point_work, NonZeroU64::new(epoch)?))
-        });
-        if decision.is_some_and(|(point_work, epoch)| point_work.holds_in(epoch)) {
-            return true;
+        let basis = Basis::of(&self.context, prepared);
+        let decided = |decision: &Decision| (Some(decision.basis) == basis).then(|| is_point(&decision.plan));
+        if let Some(is_point) = prepared.named().and_then(|named| named.decision.peek(decided)) {
+            return is_point;
         }
         let Some(catalog) = self.context.catalog_at_hand() else { return false };
         let Some(plan) = self.context.generic_plan(prepared, &catalog) else { return false };
-        // A catalog may lack statistics that are not durable yet, and would get them without a new epoch.
-        if let Some((point_work, epoch)) = decision
-            && plan.point
-            && plan.variants.is_none()
-            && catalog.version() >= self.context.server.store.catalog_version()
-        {
-            point_work.record(epoch);
-        }
         plan.likely_variant(&self.context).is_some_and(|plan| is_point(&plan))
     }
 

@@ -12,7 +12,8 @@ use crate::client::Session;
 use crate::client::timing::record_plan;
 use crate::client::utility::{Utility, done};
 use crate::features::cursors::missing_portal;
-use crate::features::portal::{BoundStatement, EarlierEval, Portal, Running, State, Strategy};
+use crate::features::portal::{BoundStatement, Portal, Running, State, Strategy};
+use crate::plans::decision::HeldPlan;
 use crate::plans::kinds::is_plannable;
 use crate::plans::prepared::{CachedPlan, HeldStatement, Prepared};
 use crate::routines::nested::Nested;
@@ -94,7 +95,7 @@ impl Session {
 
     /// Chooses the plan of a statement, checks its privileges and locks its tables, unless that has been done in advance.
     #[inline]
-    pub(crate) fn lock_plan(&mut self, statement: &mut BoundStatement) -> Result<Arc<CachedPlan>> {
+    pub(crate) fn lock_plan(&mut self, statement: &mut BoundStatement) -> Result<HeldPlan> {
         if statement.instance.is_some() && statement.plan.is_none() {
             self.lock_template_of(statement)?;
         }
@@ -102,10 +103,10 @@ impl Session {
             self.lock_example(statement, &hints)?;
         }
         if let Some(plan) = statement.plan.take() {
-            return Ok(plan);
+            return Ok(HeldPlan::Shared(plan));
         }
         let (prepared, values) = statement.planned();
-        self.runner()?.locked_plan(prepared, values)
+        self.runner()?.locked_plan_of(prepared, values)
     }
 
     /// Begins the statement of a portal with a plan whose tables are locked. `limit` is that of the fetch which follows at once.
@@ -114,7 +115,7 @@ impl Session {
         &mut self,
         name: &str,
         portal: &mut Portal,
-        plan: Arc<CachedPlan>,
+        mut plan: HeldPlan,
         limit: Option<u64>,
     ) -> Result<()> {
         if plan.recorded.get().is_none() {
@@ -133,8 +134,7 @@ impl Session {
         if plan.lists_portals {
             self.show_running_portal(name, portal);
         }
-        let earlier = portal.statement.earlier_eval.take();
-        let execution = self.open_plan(&plan, portal.statement.planned().1.clone(), earlier)?;
+        let execution = self.open_plan(&mut plan, portal.statement.planned().1.clone())?;
         let runner = self.block.runner().expect("an execution has a transaction");
         let mut running = match limit {
             Some(limit) if runner.wants_to_forward(&plan).is_ok() => {
@@ -191,23 +191,20 @@ impl Session {
 
     /// Starts the query or the data change inside a utility statement.
     pub(crate) fn start_plan(&mut self, prepared: &Prepared, parameters: Arc<[Datum]>) -> Result<Box<Running>> {
-        let plan = self.runner()?.locked_plan(prepared, &parameters)?;
-        let execution = self.open_plan(&plan, parameters, None)?;
+        let mut plan = HeldPlan::Shared(self.runner()?.locked_plan(prepared, &parameters)?);
+        let execution = self.open_plan(&mut plan, parameters)?;
         self.run_opened(&plan, execution, false)
     }
 
-    fn open_plan(
-        &mut self,
-        plan: &CachedPlan,
-        parameters: Arc<[Datum]>,
-        earlier: Option<EarlierEval>,
-    ) -> Result<Execution> {
+    fn open_plan(&mut self, plan: &mut HeldPlan, parameters: Arc<[Datum]>) -> Result<Execution> {
         self.foresee_plan(plan);
         if plan.lists_portals {
             self.list_portals();
         }
-        let runner = self.runner()?;
-        runner.open_plan(plan, parameters, runner.context.renew_eval_context(earlier))
+        // The context takes its timestamps from the transaction, which must therefore have begun.
+        self.runner()?;
+        let eval = Arc::clone(self.spare_eval.renew(&self.context));
+        self.block.runner().expect("the transaction has begun").open_held_plan(plan, parameters, eval)
     }
 
     fn run_opened(&self, plan: &CachedPlan, execution: Execution, is_fetched_at_once: bool) -> Result<Box<Running>> {

@@ -169,6 +169,7 @@ impl Session {
     pub(crate) fn end_portals(&mut self) {
         self.unnamed_portal.close();
         self.context.connection.portals.end_transaction();
+        self.spare_eval.release();
     }
 
     /// Runs `end`, which ends the transaction from within a procedure. The procedure's own portal stays open.

@@ -149,6 +149,7 @@ impl SessionContext {
             is_on_replica: _,
             caches: _,
             transaction: _,
+            transaction_summary: _,
             statement: _,
             own: _,
             // Only the session of a verification has these, and it never moves.

@@ -266,7 +266,7 @@ impl<'s> Nested<'s> {
         let mut again = false;
         loop {
             let prepared = self.prepare(statement, again)?;
-            if let Some(plan) = context.generic_plan(&prepared, &context.catalog()?) {
+            if let Some(plan) = context.generic_plan(&prepared, &*context.held_catalog()?) {
                 // PL/pgSQL evaluates a simple expression without locking its plan.
                 context.admit_plan(&plan, &[])?;
                 return Ok(plan);
@@ -395,7 +395,7 @@ impl<'s> Nested<'s> {
             }
             Snapshot::Caller(Some(statement)) => {
                 let context = runner.exec_context(statement.clone(), values, eval)?;
-                Source::Execution(Execution::open(plan.compiled.clone(), context)?)
+                Source::Execution(Execution::open(&plan.compiled, context)?)
             }
             _ => runner.start(plan, values, eval)?,
         };

@@ -157,7 +157,7 @@ impl Runner {
             statement.record_reads();
         }
         let context = self.exec_context(statement.handle(), values.into(), eval.clone())?;
-        let mut execution = Execution::open(plan.compiled.clone(), context)?;
+        let mut execution = Execution::open(&plan.compiled, context)?;
         let mut timing = NestedTiming::new(&self.context, || prepared.shaped().clone());
         if only_reads {
             if NestedTiming::measure(&mut timing, || execution.next(&mut Row::new()))? {
