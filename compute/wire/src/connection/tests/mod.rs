@@ -8,7 +8,7 @@ mod lock_waits;
 mod login_triggers;
 mod notices;
 #[cfg(target_arch = "x86_64")]
-mod shared_mutexes;
+mod shared_writes;
 mod statistics;
 mod temporary;
 mod undurable;

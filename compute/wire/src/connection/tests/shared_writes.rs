@@ -1,14 +1,14 @@
-//! A count of the mutexes that all connections lock for a point select, from its first message to ReadyForQuery.
+//! A count of the cache lines that all connections change atomically for a lookup by key, from its first message to ReadyForQuery.
 //!
-//! The processor's trap flag stops the thread before each instruction. A mutex is locked by `lock cmpxchg` on one byte
-//! (`parking_lot`) or on four (`std`, glibc), so the addresses of those instructions' operands include all mutexes of all crates.
-//! The mutexes of the allocator are left out.
+//! The processor's trap flag stops the thread before each instruction. An atomic change is an `xchg` or has the prefix `lock`, so the
+//! operands of those instructions include all mutexes and reference counts of all crates. A mutex is locked by `lock cmpxchg` on one byte
+//! (`parking_lot`) or on four (`std`, glibc). The allocator is left out.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::arch::asm;
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicUsize, Ordering, compiler_fence};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, compiler_fence};
 
 use futures::FutureExt;
 use libc::{REG_R8, REG_RAX, REG_RBP, REG_RBX, REG_RCX, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP};
@@ -16,6 +16,10 @@ use tokio::runtime::Handle;
 
 use super::client::{Client, start};
 
+const CACHE_LINE_BYTES: usize = 64;
+
+/// Whether only the operations that lock a mutex are traced.
+static TRACES_ONLY_MUTEXES: AtomicBool = AtomicBool::new(false);
 /// The operands that the traced thread has locked, and their number. The signal handler must not allocate.
 static LOCKED: [AtomicUsize; 4096] = [const { AtomicUsize::new(0) }; 4096];
 static LOCKS: AtomicUsize = AtomicUsize::new(0);
@@ -60,24 +64,30 @@ unsafe impl GlobalAlloc for Untraced {
     }
 }
 
-/// The address that an instruction locks, if it is such a `lock cmpxchg`. `code` reads the instruction's bytes.
+/// The address that an instruction changes atomically, if it is traced. `code` reads the instruction's bytes.
 fn locked_address(code: impl Fn(usize) -> u8, registers: &[i64]) -> Option<i64> {
-    if code(0) != 0xF0 {
+    const LOCK: u8 = 0xF0;
+    const TWO_BYTE_OPERAND: u8 = 0x66;
+    let prefixes = (0..2).take_while(|at| matches!(code(*at), LOCK | TWO_BYTE_OPERAND)).count();
+    let (rex, at) = if code(prefixes) >> 4 == 4 { (code(prefixes), prefixes + 1) } else { (0, prefixes) };
+    let is_exchange = code(at) & 0xFE == 0x86 && code(at + 1) >> 6 != 3;
+    if !is_exchange && (0..prefixes).all(|at| code(at) != LOCK) {
         return None;
     }
-    let (rex, at) = if code(1) >> 4 == 4 { (code(1), 2) } else { (0, 1) };
-    if code(at) != 0x0F || code(at + 1) & 0xFE != 0xB0 || rex & 8 != 0 {
+    let locks_mutex = code(at) == 0x0F && code(at + 1) & 0xFE == 0xB0 && rex & 8 == 0;
+    if !locks_mutex && TRACES_ONLY_MUTEXES.load(Ordering::Relaxed) {
         return None;
     }
+    let at = at + if code(at) == 0x0F { 2 } else { 1 };
     let register = |bits: u8, extension: u8| {
         let low = [REG_RAX, REG_RCX, REG_RDX, REG_RBX, REG_RSP, REG_RBP, REG_RSI, REG_RDI];
         let number = if rex & extension == 0 { low[usize::from(bits)] } else { REG_R8 + i32::from(bits) };
         registers[number as usize]
     };
     let long = |at: usize| i64::from(i32::from_le_bytes(std::array::from_fn(|byte| code(at + byte))));
-    let mode = code(at + 2) >> 6;
-    let operand = code(at + 2) & 7;
-    let at = at + 3;
+    let mode = code(at) >> 6;
+    let operand = code(at) & 7;
+    let at = at + 1;
     let (base, scaled, at) = match operand {
         5 if mode == 0 => return Some(registers[REG_RIP as usize] + at as i64 + 4 + long(at)),
         4 => {
@@ -110,7 +120,7 @@ extern "C" fn on_step(_: i32, _: *mut libc::siginfo_t, context: *mut libc::ucont
     }
 }
 
-/// The addresses that this thread locks during some work.
+/// The cache lines that this thread locks during some work.
 fn locked_by(work: impl FnOnce()) -> BTreeSet<usize> {
     // SAFETY: the handler only reads memory and writes atomics. The trap flag does nothing but call it.
     unsafe {
@@ -123,10 +133,13 @@ fn locked_by(work: impl FnOnce()) -> BTreeSet<usize> {
     work();
     // SAFETY: clears the flag again.
     unsafe { asm!("pushfq", "btr qword ptr [rsp], 8", "popfq") };
-    LOCKED[..LOCKS.swap(0, Ordering::Relaxed)].iter().map(|address| address.load(Ordering::Relaxed)).collect()
+    LOCKED[..LOCKS.swap(0, Ordering::Relaxed)]
+        .iter()
+        .map(|address| address.load(Ordering::Relaxed) / CACHE_LINE_BYTES)
+        .collect()
 }
 
-/// The addresses that all clients lock. Each has a thread that outlives the later ones, so that they do not reuse its memory.
+/// The cache lines that all clients lock. Each has a thread that outlives the later ones, so that they do not reuse its memory.
 fn locked_by_all(clients: &mut [Client], runtime: &Handle, work: fn(&mut Client) -> String) -> BTreeSet<usize> {
     let (client, others) = clients.split_first_mut().expect("there is a client");
     let trace = || {
@@ -152,27 +165,54 @@ fn finish(answer: impl Future<Output = String>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_point_select_locks_no_mutex_that_all_connections_share() {
+async fn a_prepared_lookup_changes_no_cache_line_that_all_connections_share() {
     let (server, mut owner, _temporary) = start().await;
-    let select = "SELECT n FROM t WHERE id = $1";
-    owner.check("CREATE ROLE reader; GRANT SELECT ON t TO reader", "GRANT").await;
+    owner.check("CREATE TABLE u (id int PRIMARY KEY, t int, name text UNIQUE, note text)", "CREATE TABLE").await;
+    owner.check("INSERT INTO u VALUES (1, 1, '1', 'a'), (2, 1, '2', 'b')", "INSERT 0 2").await;
+    owner.check("CREATE ROLE reader; GRANT SELECT ON t, u TO reader", "GRANT").await;
     let mut clients = Vec::new();
     for _ in 0..4 {
         let mut client = Client::connect_unspawned(&server).await;
         client.check("SET ROLE reader", "SET").await;
-        client.prepare(select).await;
         clients.push(client);
     }
-    // The plan cache shares a statement from its second use on.
-    let mut shared = |work: fn(&mut Client) -> String| locked_by_all(&mut clients[1..], &Handle::current(), work).len();
-    assert_eq!(shared(|client| finish(client.execute("1"))), 0, "prepared");
-    assert_eq!(shared(|client| finish(client.run("SELECT n FROM t WHERE id = 1"))), 0, "simple");
-
-    static CONTROLS: (parking_lot::Mutex<()>, std::sync::Mutex<()>) =
-        (parking_lot::Mutex::new(()), std::sync::Mutex::new(()));
-    let with_controls = shared(|client| {
-        let _held = (CONTROLS.0.lock(), CONTROLS.1.lock());
+    let shared = |clients: &mut [Client], work: fn(&mut Client) -> String| {
+        // The plan cache shares a statement from its second use on.
+        locked_by_all(&mut clients[1..], &Handle::current(), work).len()
+    };
+    // The controls show that the trace finds both kinds of mutex, counters and exchanges.
+    #[repr(align(64))]
+    struct Line<T>(T);
+    static CONTROLS: (Line<parking_lot::Mutex<()>>, Line<std::sync::Mutex<()>>, Line<AtomicUsize>, Line<AtomicBool>) = (
+        Line(parking_lot::Mutex::new(())),
+        Line(std::sync::Mutex::new(())),
+        Line(AtomicUsize::new(0)),
+        Line(AtomicBool::new(false)),
+    );
+    let with_controls = |client: &mut Client| {
+        let _held = (CONTROLS.0.0.lock(), CONTROLS.1.0.lock());
+        std::hint::black_box((
+            CONTROLS.2.0.fetch_add(1, Ordering::Relaxed),
+            CONTROLS.3.0.swap(true, Ordering::Relaxed),
+        ));
         finish(client.execute("1"))
-    });
-    assert_eq!(with_controls, 2, "the trace finds both kinds of mutex");
+    };
+    for select in [
+        "SELECT n FROM t WHERE id = $1",
+        "SELECT t.n FROM u JOIN t ON t.id = u.t WHERE u.name = $1 AND lower(u.note) LIKE 'a%'",
+    ] {
+        for client in &mut clients {
+            client.check("DEALLOCATE ALL", "DEALLOCATE ALL").await;
+            client.prepare(select).await;
+        }
+        assert_eq!(shared(&mut clients, with_controls), 4, "only the controls are shared in {select}");
+    }
+
+    // A lookup in the plan cache changes the reference counts of its entry.
+    TRACES_ONLY_MUTEXES.store(true, Ordering::Relaxed);
+    let simple = |client: &mut Client| {
+        let _held = (CONTROLS.0.0.lock(), CONTROLS.1.0.lock());
+        finish(client.run("SELECT n FROM t WHERE id = 1"))
+    };
+    assert_eq!(shared(&mut clients, simple), 2, "a simple query locks only the two controls");
 }
