@@ -133,7 +133,8 @@ impl Departure {
     }
 
     fn known(&self) -> Sequel {
-        let (buffered, ahead) = (self.buffered.sequel(), Sequel::of(&self.ahead));
+        let buffered = self.buffered.sequel();
+        let ahead = Sequel::of(&self.ahead);
         Sequel {
             has_sync: buffered.has_sync || ahead.has_sync,
             has_terminate: buffered.has_terminate || ahead.has_terminate,

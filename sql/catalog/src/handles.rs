@@ -113,7 +113,8 @@ mod tests {
 
     #[test]
     fn handles_end_with_their_catalog_or_their_session() {
-        let (handles, catalog) = (Handles::default(), Arc::new(Catalog::default()));
+        let handles = Handles::default();
+        let catalog = Arc::new(Catalog::default());
         let own = handles.add(&catalog, |_| true);
         (0..1000).for_each(|_| drop(handles.add(&catalog, |_| true)));
         assert!(Arc::strong_count(&catalog) <= 8, "{} references", Arc::strong_count(&catalog));

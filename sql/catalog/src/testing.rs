@@ -13,8 +13,8 @@ use alluvium_types::data_type::custom::Elements;
 use alluvium_types::functions::system::information::{self, BOOTSTRAP_ROLE_OID};
 use alluvium_types::functions::system::{access, ingest, progress};
 use alluvium_types::functions::{
-    EvalContext, Formats, FunctionRows, Generator, Lookups, Routine, SessionFunction, SessionTable, ValueSetting,
-    VectorSettings,
+    EvalContext, Formats, FunctionRows, Generator, HeldTypes, Lookups, Routine, SessionFunction, SessionTable,
+    ValueSetting, VectorSettings,
 };
 use alluvium_types::text::encoding::Encoding;
 use alluvium_types::{BaseType, Datum, Record, RowType, TidAliases, TypeLookup};
@@ -82,6 +82,10 @@ impl Lookups for Superuser {
 
     fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>> {
         Some(self.catalog.clone()?)
+    }
+
+    fn held_types(&self) -> Option<HeldTypes> {
+        self.types_catalog().map(HeldTypes::Shared)
     }
 }
 

@@ -72,7 +72,8 @@ impl Session {
         if has_committed || self.has_implicit_transaction() && context.may_have_written() {
             let committing_since_us = has_committed.then(|| (context.server.clock)());
             let execution = self.execution_of(portal, statement);
-            let (prepared, instance) = (statement.prepared.clone(), statement.instance.clone());
+            let prepared = statement.prepared.clone();
+            let instance = statement.instance.clone();
             self.uncommitted = Some(Uncommitted { prepared, instance, plan, call, execution, committing_since_us });
         } else if count_execution(context, sent, plan.as_deref(), &call) {
             self.report_early(sent, self.execution_of(portal, statement), &call);

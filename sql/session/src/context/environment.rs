@@ -1,11 +1,13 @@
 //! The environment in which a session plans: its role, its search path and the settings that the planner reads.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_planner::dependencies::PlanEnvironment;
 
 use super::SessionContext;
+use crate::plans::decision::Basis;
 use crate::plans::prepared::{CachedPlan, Prepared};
 
 /// A plan environment, and the inputs that it was computed from.
@@ -104,6 +106,13 @@ impl SessionContext {
         let has_own_catalog = !changes.is_empty() || changes.is_pinned() || self.connection.temporary.is_used();
         // Neither term ever falls, so the sum changes with each of them.
         (!has_own_catalog).then(|| self.server.store.catalog_version() + self.connection.settings.changes())
+    }
+
+    /// Returns the basis of a decision about a statement, or `None` while the session has a catalog of its own.
+    #[inline]
+    pub(crate) fn decision_basis(&self, prepared: &Prepared) -> Option<Basis> {
+        let plans_version = prepared.plans_version.load(Ordering::Relaxed);
+        Some(Basis { epoch: self.decision_epoch()?, role: self.role(), plans_version })
     }
 
     /// Invalidates the plan environment, so that it is recomputed when it is next needed.

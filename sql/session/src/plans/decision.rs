@@ -8,33 +8,23 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::Oid;
 use alluvium_executor::Operators;
 use crossbeam_utils::atomic::AtomicCell;
 
-use super::prepared::{CachedPlan, NamedStatement, Prepared};
-use crate::context::SessionContext;
+use super::prepared::{CachedPlan, NamedStatement};
 
 /// The state on which a decision rests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Basis {
-    /// The value of [`SessionContext::decision_epoch`].
+    /// The value of `SessionContext::decision_epoch`.
     pub epoch: u64,
     /// The current role, which a routine changes without a new epoch.
-    role: Oid,
-    plans_version: u64,
-}
-
-impl Basis {
-    /// Returns the present basis, or `None` while the session has a catalog of its own.
-    #[inline]
-    pub fn of(context: &SessionContext, prepared: &Prepared) -> Option<Self> {
-        let plans_version = prepared.plans_version.load(Ordering::Relaxed);
-        Some(Self { epoch: context.decision_epoch()?, role: context.role(), plans_version })
-    }
+    pub role: Oid,
+    /// The value of `Prepared::plans_version`.
+    pub plans_version: u64,
 }
 
 /// The outcome of a statement's last start. The role has had all privileges that `plan` needs.

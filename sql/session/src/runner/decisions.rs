@@ -21,7 +21,7 @@ impl Runner {
         };
         self.context.pin_catalog(&self.transaction)?;
         let version = self.context.server.store.catalog_version();
-        let basis = Basis::of(&self.context, statement);
+        let basis = self.context.decision_basis(statement);
         let mut earlier = named.decision.take();
         if let Some(decision) = earlier.as_mut().filter(|decision| Some(decision.basis) == basis)
             && self.follow(decision, values, version)?
@@ -35,7 +35,8 @@ impl Runner {
     /// those locks. `version` is that of the catalog before the basis was read.
     #[inline]
     fn follow(&self, decision: &mut Decision, values: &[Datum], version: u64) -> Result<bool> {
-        let (store, transaction) = (&self.context.server.store, &*self.transaction);
+        let store = &self.context.server.store;
+        let transaction = &*self.transaction;
         decision.uses = decision.uses.wrapping_add(1);
         let Decision { generic, plan, locks, uses, .. } = &*decision;
         if !generic.fits_sizes_at(*uses, transaction) {
@@ -60,7 +61,8 @@ impl Runner {
         before: Option<Basis>,
         earlier: Option<Box<Decision>>,
     ) -> Result<HeldPlan> {
-        let (context, prepared) = (&self.context, &*named.prepared);
+        let context = &self.context;
+        let prepared = &*named.prepared;
         let plan = self.locked_plan(prepared, values)?;
         // Values of row types must be compared with the catalog after each wait for a lock.
         let Some(before) = before.filter(|_| !prepared.has_custom_parameters()) else {
@@ -69,7 +71,7 @@ impl Runner {
         let catalog = context.held_catalog()?;
         // A catalog may lack statistics that are not durable yet, and would get them without a new epoch.
         let is_complete = catalog.version() >= context.server.store.catalog_version();
-        let basis = Basis::of(context, prepared).filter(|basis| is_complete && basis.epoch == before.epoch);
+        let basis = context.decision_basis(prepared).filter(|basis| is_complete && basis.epoch == before.epoch);
         let is_origin = |generic: &Arc<CachedPlan>| self.is_variant_for(values, generic, &plan);
         let Some((basis, generic)) = basis.zip(context.generic_plan(prepared, &catalog).filter(is_origin)) else {
             return Ok(HeldPlan::Shared(plan));

@@ -163,7 +163,8 @@ fn a_repeated_statement_answers_like_a_new_one_after_every_pair_of_changes() {
         let holds_locks = first.0.contains("ALTER TABLE t RENAME");
         for second in OUTCOME_CHANGES.iter().filter(|second| *second != first && !(holds_locks && second.1)) {
             let server = server();
-            let (mut session, mut other) = (connect(&server), connect(&server));
+            let mut session = connect(&server);
+            let mut other = connect(&server);
             assert_eq!(query(&mut other, SCHEMA), "ANALYZE");
             query(&mut session, "SET ROLE alice");
             for text in STATEMENTS {
@@ -191,7 +192,8 @@ fn a_repeated_statement_answers_like_a_new_one_after_every_pair_of_changes() {
 #[test]
 fn a_repeated_statement_that_has_waited_for_its_table_sees_the_change() {
     let server = server();
-    let (mut session, mut other) = (connect(&server), connect(&server));
+    let mut session = connect(&server);
+    let mut other = connect(&server);
     query(&mut other, SCHEMA);
     query(&mut session, "SET ROLE alice");
     session.prepare("s", STATEMENTS[0], &[]).unwrap();
@@ -217,7 +219,8 @@ fn a_repeated_statement_that_has_waited_for_its_table_sees_the_change() {
 #[test]
 fn an_idle_session_keeps_no_replaced_catalog() {
     let server = server();
-    let (mut session, mut other) = (connect(&server), connect(&server));
+    let mut session = connect(&server);
+    let mut other = connect(&server);
     query(&mut other, SCHEMA);
     session.prepare("s", STATEMENTS[0], &[]).unwrap();
     (0..3).for_each(|_| assert_eq!(execute(&mut session, "s", 1), "row 1 SELECT 1"));

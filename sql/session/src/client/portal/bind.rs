@@ -35,7 +35,7 @@ impl Session {
         }
         self.has_open_work = true;
         let named = self.named_statement(statement)?;
-        self.bind_named(portal, (statement, named), parameter_formats, parameters, result_formats)
+        self.bind_named(portal, statement, named, parameter_formats, parameters, result_formats)
     }
 
     /// Handles a Bind message for the unnamed portal like [`Session::bind`], unless it may have to plan or to wait. It then does
@@ -52,13 +52,14 @@ impl Session {
         let found = self.named_statement(statement).ok();
         let Some(named) = found.filter(|named| !named.prepared.has_custom_parameters()) else { return Ok(false) };
         self.has_open_work = true;
-        self.bind_named("", (statement, named), parameter_formats, parameters, result_formats).map(|()| true)
+        self.bind_named("", statement, named, parameter_formats, parameters, result_formats).map(|()| true)
     }
 
     fn bind_named(
         &mut self,
         portal: &str,
-        (statement, named): (&str, Arc<NamedStatement>),
+        statement: &str,
+        named: Arc<NamedStatement>,
         parameter_formats: &[Format],
         parameters: &[Option<&[u8]>],
         result_formats: &[Format],

@@ -7,7 +7,7 @@ use alluvium_types::Datum;
 
 use crate::client::Session;
 use crate::features::portal::{Portal, State};
-use crate::plans::decision::{Basis, Decision};
+use crate::plans::decision::Decision;
 use crate::plans::kinds::is_plannable;
 use crate::plans::prepared::CachedPlan;
 
@@ -86,7 +86,7 @@ impl Session {
             return instance.plan.as_ref().is_some_and(is_point);
         }
         let prepared = &portal.statement.prepared;
-        let basis = Basis::of(&self.context, prepared);
+        let basis = self.context.decision_basis(prepared);
         let decided = |decision: &Decision| (Some(decision.basis) == basis).then(|| is_point(&decision.plan));
         if let Some(is_point) = prepared.named().and_then(|named| named.decision.peek(decided)) {
             return is_point;

@@ -16,9 +16,7 @@ pub trait Lookups: Send + Sync {
     /// Returns the catalog, for looking up user-defined types. During planning, the access is recorded.
     fn types_catalog(&self) -> Option<Arc<dyn TypeLookup>>;
     /// Returns the same catalog as [`Lookups::types_catalog`], through the session's own handle if it has one.
-    fn held_types(&self) -> Option<super::HeldTypes> {
-        self.types_catalog().map(super::HeldTypes::Shared)
-    }
+    fn held_types(&self) -> Option<super::HeldTypes>;
     /// Returns false if the running transaction is known to have made no change of the catalog.
     fn may_have_changed_catalog(&self) -> bool;
     /// Gives a row the attributes that its type has gained. `first` is the catalog with which the statement has begun. Returns `None` if
