@@ -221,10 +221,8 @@ impl Session {
         let standby = self.context.server.store.is_standby();
         let read_only = standby || modes.read_only.unwrap_or(settings.typed().default_read_only);
         settings.overwrite_transaction_modes(isolation_name(isolation), read_only);
-        if modes.deferrable != self.deferrable {
-            let shown = if modes.deferrable == Some(true) { "on" } else { "off" };
-            settings.overwrite("transaction_deferrable", shown);
-        }
+        let is_deferrable = modes.deferrable.unwrap_or_else(|| settings.raw("default_transaction_deferrable") == "on");
+        settings.overwrite("transaction_deferrable", if is_deferrable { "on" } else { "off" });
         let typed = settings.typed();
         Ok(TransactionStart {
             modes,
