@@ -32,7 +32,9 @@ async fn histories_of_a_healthy_program_are_right() {
     lists::prepare(program.address).await;
     let appenders = Appenders::start(program.address, 6, seed());
     appenders.read_from(program.address_of("reads"), 4);
-    tokio::time::sleep((lasts() / 2).max(Duration::from_secs(10))).await;
+    // A busy machine needs longer for enough commits at each level.
+    let least_time = tokio::time::sleep((lasts() / 2).max(Duration::from_secs(10)));
+    tokio::join!(least_time, appenders.wait_for_more(200, GOES_ON_WITHIN));
     let (history, seen) = appenders.stop(program.address).await;
     println!("{seen:?}");
     lists::check(&history);
