@@ -2,7 +2,7 @@
 //! the locks that it had before.
 //!
 //! Each of [`FRAMES`] enters one kind of frame and calls `step()`, which runs the next statement of the table `chain`. The server's
-//! clock injects the panics and cancellations: it is read at the beginning of every nested call and statement.
+//! clock injects the panics and cancellations: while nested statements are tracked, it is read before and after each of them.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Weak};
@@ -164,10 +164,13 @@ fn a_fault_below_two_frames_leaves_the_session_as_it_was() {
 fn a_fault_at_any_step_of_a_frame_leaves_the_session_as_it_was() {
     let mut bed = Bed::new();
     bed.set_chain(&[]);
-    for outer in FRAMES {
-        for injection in [Injection::PanicAfter, Injection::CancelAfter] {
-            let steps = (0..).take_while(|readings| bed.run(outer, injection(*readings)).1).count();
-            assert!(steps > 5, "{outer} has read the clock {steps} times");
+    assert_eq!(answer(&mut bed.session, "set pg_stat_statements.track = 'all'"), "SET");
+    for injection in [Injection::PanicAfter, Injection::CancelAfter] {
+        let mut steps_of = |outer| (0..).take_while(|readings| bed.run(outer, injection(*readings)).1).count();
+        let without_frame = steps_of("select public.fault()");
+        for outer in FRAMES {
+            let steps = steps_of(outer);
+            assert!(steps > without_frame, "{outer} has {steps} steps, and its innermost call has {without_frame}");
         }
     }
 }
