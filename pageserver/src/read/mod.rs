@@ -198,7 +198,8 @@ impl Shard {
             return Err(Err(PageError::NotServed { branch, shard }));
         }
         if ingested < needed_log(request) {
-            if self.is_lost() {
+            // A shard that has stopped, for example at a split, will never reach the LSN. The caller must ask its successor.
+            if self.is_lost() || self.stopping() {
                 let branch = self.config.branch;
                 let shard = self.config.shard;
                 return Err(Err(PageError::NotServed { branch, shard }));
