@@ -6,9 +6,11 @@
 //! - more while less than three quarters of the limit are taken. The last quarter is thus kept for the shares.
 //!
 //! `work_mem` lowers the first two amounts. It is also the most that a sort or a buffer takes.
+//!
+//! The first 64 KiB of each session are not counted, so that a short statement writes to no counter that all sessions share.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicIsize, AtomicUsize, Ordering};
 
 use alluvium_types::value::hash::row_bytes;
 use alluvium_types::{Datum, Row};
@@ -19,6 +21,8 @@ const LEAST_BYTES: usize = 256 << 10;
 const SHARES: usize = 32;
 /// The minimum amount by which a reservation grows, so that the shared counter is rarely updated.
 const STEP_BYTES: usize = 16 << 10;
+/// The memory that the operators of one session take without the server counting it.
+const UNCOUNTED_BYTES: usize = 4 * STEP_BYTES;
 
 /// The memory of a row in a vector, with its spare capacity and the allocator's rounding.
 #[inline]
@@ -36,9 +40,22 @@ pub(crate) fn hashed_bytes(row: &[Datum]) -> usize {
 
 /// The server-wide memory limit for hash tables, sorts and buffers, and the bytes that all statements have reserved.
 #[derive(Debug)]
-pub struct OperatorMemory {
+struct Totals {
     limit_bytes: AtomicUsize,
-    taken_bytes: AtomicUsize,
+    /// It is below zero for a moment if one thread gives back bytes that another thread of its session is about to add.
+    taken_bytes: AtomicIsize,
+}
+
+/// A handle of the server's memory for hash tables, sorts and buffers. The alignment keeps the handles of sessions in separate
+/// cache lines.
+#[derive(Debug)]
+#[repr(align(128))]
+pub struct OperatorMemory {
+    totals: Arc<Totals>,
+    /// The bytes that were taken through this handle.
+    own_bytes: AtomicUsize,
+    /// The part of `own_bytes` that `totals` leaves out.
+    uncounted_bytes: usize,
 }
 
 impl Default for OperatorMemory {
@@ -51,21 +68,28 @@ impl Default for OperatorMemory {
 impl OperatorMemory {
     /// Creates a memory limit of `limit_bytes`.
     pub fn new(limit_bytes: usize) -> Self {
-        Self { limit_bytes: AtomicUsize::new(limit_bytes), taken_bytes: AtomicUsize::new(0) }
+        let totals = Totals { limit_bytes: AtomicUsize::new(limit_bytes), taken_bytes: AtomicIsize::new(0) };
+        Self { totals: Arc::new(totals), own_bytes: AtomicUsize::new(0), uncounted_bytes: 0 }
+    }
+
+    /// Returns a session's own handle of the same memory.
+    pub fn for_session(&self) -> Self {
+        Self { totals: Arc::clone(&self.totals), own_bytes: AtomicUsize::new(0), uncounted_bytes: UNCOUNTED_BYTES }
     }
 
     /// Changes the limit. Bytes that are already taken stay taken.
     pub fn set_limit(&self, limit_bytes: usize) {
-        self.limit_bytes.store(limit_bytes, Ordering::Relaxed);
+        self.totals.limit_bytes.store(limit_bytes, Ordering::Relaxed);
     }
 
     #[inline]
     fn limit(&self) -> usize {
-        self.limit_bytes.load(Ordering::Relaxed)
+        self.totals.limit_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the bytes that count against the limit, for all sessions.
     pub fn taken_bytes(&self) -> usize {
-        self.taken_bytes.load(Ordering::Relaxed)
+        self.totals.taken_bytes.load(Ordering::Relaxed).max(0).cast_unsigned()
     }
 
     /// Returns the total memory use above which an operator cannot grow beyond its guaranteed share.
@@ -75,12 +99,23 @@ impl OperatorMemory {
 
     /// Takes so many bytes, even beyond the limit.
     pub fn force_take(&self, bytes: usize) {
-        self.taken_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let before = self.own_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.count(before, before + bytes);
     }
 
-    /// Gives back bytes that were taken.
+    /// Gives back bytes that were taken through this handle.
     pub fn give_back(&self, bytes: usize) {
-        self.taken_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        let before = self.own_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.count(before, before - bytes);
+    }
+
+    /// Applies a change of this handle's bytes to the server's total.
+    fn count(&self, before: usize, after: usize) {
+        let counted = |own_bytes: usize| own_bytes.saturating_sub(self.uncounted_bytes).cast_signed();
+        let change = counted(after) - counted(before);
+        if change != 0 {
+            self.totals.taken_bytes.fetch_add(change, Ordering::Relaxed);
+        }
     }
 
     /// Takes so many bytes if they fit below [`OperatorMemory::spill_threshold_bytes`].
@@ -90,8 +125,8 @@ impl OperatorMemory {
     }
 
     fn try_take_below(&self, bytes: usize, limit_bytes: usize) -> bool {
-        let before = self.taken_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let fits = before + bytes <= limit_bytes;
+        self.force_take(bytes);
+        let fits = self.taken_bytes() <= limit_bytes;
         if !fits {
             self.give_back(bytes);
         }
@@ -201,5 +236,22 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.release();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_bytes_of_each_session_are_not_counted() {
+        let server = OperatorMemory::new(1 << 20);
+        let sessions = [server.for_session(), server.for_session()];
+        sessions.iter().for_each(|session| session.force_take(UNCOUNTED_BYTES));
+        assert_eq!(server.taken_bytes(), 0);
+        assert!(sessions[0].try_take(server.spill_threshold_bytes()) && !sessions[1].try_take(1));
+        assert_eq!(server.taken_bytes(), server.spill_threshold_bytes());
+        sessions[0].give_back(server.spill_threshold_bytes() + 1);
+        assert_eq!(server.taken_bytes(), 0);
     }
 }

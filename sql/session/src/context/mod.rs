@@ -117,7 +117,7 @@ impl SessionContext {
             resources: Arc::new(Resources {
                 store: server.store.clone(),
                 row_ids: server.row_ids.clone(),
-                operator_memory: server.operator_memory.clone(),
+                operator_memory: Arc::new(server.operator_memory.for_session()),
             }),
             clock: Arc::new(move || clock()),
             verified_trees: OnceLock::new(),

@@ -1,4 +1,4 @@
-//! A count of the cache lines that all connections change atomically for a lookup by key, from its first message to ReadyForQuery.
+//! A count of the cache lines that all connections change atomically for a read, from its first message to ReadyForQuery.
 //!
 //! The processor's trap flag stops the thread before each instruction. An atomic change is an `xchg` or has the prefix `lock`, so the
 //! operands of those instructions include all mutexes and reference counts of all crates. A mutex is locked by `lock cmpxchg` on one byte
@@ -165,7 +165,7 @@ fn finish(answer: impl Future<Output = String>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_prepared_lookup_changes_no_cache_line_that_all_connections_share() {
+async fn a_prepared_read_changes_no_cache_line_that_all_connections_share() {
     let (server, mut owner, _temporary) = start().await;
     owner.check("CREATE TABLE u (id int PRIMARY KEY, t int, name text UNIQUE, note text)", "CREATE TABLE").await;
     owner.check("INSERT INTO u VALUES (1, 1, '1', 'a'), (2, 1, '2', 'b')", "INSERT 0 2").await;
@@ -204,6 +204,26 @@ async fn a_prepared_lookup_changes_no_cache_line_that_all_connections_share() {
         for client in &mut clients {
             client.check("DEALLOCATE ALL", "DEALLOCATE ALL").await;
             client.prepare(select).await;
+        }
+        assert_eq!(shared(&mut clients, with_controls), 4, "only the controls are shared in {select}");
+    }
+
+    // Scans pin their leaves, and some operators count their uses of a plan. Sessions with other tables share neither.
+    for number in 0..clients.len() {
+        let create = format!(
+            "CREATE TABLE s{number} (id int PRIMARY KEY, n int); INSERT INTO s{number} VALUES (1, 0), (2, 0);
+            GRANT SELECT ON s{number} TO reader"
+        );
+        owner.check(&create, "GRANT").await;
+    }
+    for select in [
+        "SELECT sum(n) FROM {} WHERE id BETWEEN $1 AND $1 + 5",
+        "SELECT DISTINCT n FROM {} WHERE id >= $1 ORDER BY n LIMIT 1",
+        "SELECT min(a.n) FROM {} a JOIN {} b ON a.n = b.n WHERE a.id >= $1 GROUP BY b.n",
+    ] {
+        for (number, client) in clients.iter_mut().enumerate() {
+            client.check("DEALLOCATE ALL", "DEALLOCATE ALL").await;
+            client.prepare(&select.replace("{}", &format!("s{number}"))).await;
         }
         assert_eq!(shared(&mut clients, with_controls), 4, "only the controls are shared in {select}");
     }
