@@ -143,9 +143,12 @@ pub(super) fn open(
     // Loading the system's root certificates fails if it has none. Other sources of credentials may need them.
     let endpoints = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint];
     let endpoint = endpoints.iter().find_map(|key| builder.get_config_value(key));
-    if endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"))
-        && builder.get_config_value(&AmazonS3ConfigKey::AccessKeyId).is_some()
-    {
+    let is_plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
+    // TLS protects the body already, and a signature of it costs a pass of SHA-256. A bucket's policy may still demand one.
+    if !is_plain && std::env::var_os("AWS_UNSIGNED_PAYLOAD").is_none() {
+        builder = builder.with_unsigned_payload(true);
+    }
+    if is_plain && builder.get_config_value(&AmazonS3ConfigKey::AccessKeyId).is_some() {
         builder = builder.with_config(AmazonS3ConfigKey::Client(ClientConfigKey::NoSystemCertificates), "true");
     }
     builder.build().map_err(|error| ObjectError::Url { url: url.to_owned(), reason: with_cause(&error) })
