@@ -13,7 +13,7 @@ use socket2::Socket;
 pub(crate) fn open_direct(file: &File) -> io::Result<File> {
     // The file's name may be another's by now.
     let same = format!("/proc/self/fd/{}", file.as_raw_fd());
-    File::options().write(true).custom_flags(libc::O_DIRECT).open(same)
+    File::options().read(true).write(true).custom_flags(libc::O_DIRECT).open(same)
 }
 
 #[cfg(not(target_os = "linux"))]

@@ -15,6 +15,8 @@ use crate::system::write_back;
 
 const LOCK_FILE: &str = "LOCK";
 const FILL_BLOCK_BYTES: usize = 1 << 20;
+/// The length from which a write bypasses the kernel's cache even if its caller does not wait for the device.
+const LONG_WRITE_BYTES: usize = 256 << 10;
 /// The amount of a file's space that is freed in one step. A file system that discards freed blocks stalls other writes
 /// meanwhile, for tens of milliseconds in the case of a whole segment.
 const RELEASE_STEP_BYTES: u64 = 2 << 20;
@@ -68,7 +70,7 @@ impl Disk for LocalDisk {
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let file = OpenOptions::new().read(true).write(true).open(self.directory.join(name))?;
-        Ok(LocalFile::open(file))
+        Ok(Arc::new(LocalFile::new(file)))
     }
 
     fn create(&self, name: &str, length_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
@@ -78,20 +80,15 @@ impl Disk for LocalDisk {
         }
         let path = self.directory.join(name);
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
-        let zeros = vec![0u8; FILL_BLOCK_BYTES];
-        let mut offset = 0;
-        while offset < length_bytes {
-            let count = (length_bytes - offset).min(zeros.len() as u64);
-            let filled = file.write_all_at(&zeros[..count as usize], offset).and_then(|()| write_back(&file));
-            if let Err(error) = filled {
-                // A half-filled file would keep the disk full for other files.
-                drop(file);
-                let _ = std::fs::remove_file(&path);
-                return Err(error);
-            }
-            offset += count;
+        let file = LocalFile::new(file);
+        if let Err(error) = file.fill(length_bytes) {
+            // A half-filled file would keep the disk full for other files.
+            drop(file);
+            let _ = std::fs::remove_file(&path);
+            return Err(error);
         }
-        Ok(LocalFile::open(file))
+        // The direct handle is opened again if the file is written.
+        Ok(Arc::new(LocalFile::new(file.file)))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -140,18 +137,29 @@ enum Direct {
 }
 
 impl LocalFile {
-    fn open(file: File) -> Arc<dyn DiskFile> {
-        Arc::new(LocalFile { file, direct: Mutex::new(Direct::Unopened) })
+    fn new(file: File) -> LocalFile {
+        LocalFile { file, direct: Mutex::new(Direct::Unopened) }
+    }
+
+    /// Fills an empty file with zeros, and waits for the device after each block of them.
+    fn fill(&self, length_bytes: u64) -> io::Result<()> {
+        self.file.set_len(length_bytes)?;
+        let zeros = vec![0u8; FILL_BLOCK_BYTES];
+        for offset in (0..length_bytes).step_by(FILL_BLOCK_BYTES) {
+            self.write_at(offset, &zeros[..(length_bytes - offset).min(FILL_BLOCK_BYTES as u64) as usize])?;
+            write_back(&self.file)?;
+        }
+        Ok(())
     }
 
     /// Tries to write with direct I/O. Returns false if that is unsupported, or unsuitable for this write.
-    fn write_direct(&self, offset: u64, bytes: &[u8]) -> io::Result<bool> {
+    fn write_direct(&self, write: impl FnOnce(&mut DirectWriter) -> io::Result<bool>) -> io::Result<bool> {
         let mut direct = self.direct.lock();
         if matches!(*direct, Direct::Unopened) {
             *direct = DirectWriter::open(&self.file).map_or(Direct::Unsupported, Direct::Open);
         }
         let Direct::Open(writer) = &mut *direct else { return Ok(false) };
-        match writer.write_at(&self.file, offset, bytes) {
+        match write(writer) {
             // Refused before anything is written: a device with longer blocks, say.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 *direct = Direct::Unsupported;
@@ -172,6 +180,9 @@ impl DiskFile for LocalFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        if bytes.len() >= LONG_WRITE_BYTES && self.write_direct(|writer| writer.write_long(offset, bytes))? {
+            return Ok(());
+        }
         if let Direct::Open(writer) = &mut *self.direct.lock() {
             writer.forget(offset..offset + bytes.len() as u64);
         }
@@ -183,7 +194,7 @@ impl DiskFile for LocalFile {
     }
 
     fn write_through(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        if !self.write_direct(offset, bytes)? {
+        if !self.write_direct(|writer| writer.write_at(&self.file, offset, bytes))? {
             self.write_at(offset, bytes)?;
         }
         self.sync()

@@ -41,6 +41,35 @@ fn writes_through_and_others_mix() {
 }
 
 #[test]
+fn long_writes_keep_the_bytes_around_them() {
+    const PART: u64 = crate::disk::direct::PART_BYTES as u64;
+    const LONG: u64 = LONG_WRITE_BYTES as u64;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let disk = LocalDisk::open(directory.path()).expect("opens");
+    let file = disk.create("file", 3 * PART + 100).expect("there is room");
+    let mut expected = vec![0u8; 3 * PART as usize + 100];
+    let mut random = Random(1);
+    let writes = [0, 1, 4095, 4096]
+        .into_iter()
+        .flat_map(|offset| [LONG, PART - 1, PART, 2 * PART + 1].map(|length| (offset, length)));
+    for (offset, length) in writes.chain([(2 * PART, PART + 100)]) {
+        let mut write = |offset: u64, length: u64, is_through: bool| {
+            let first = random.below(256) as usize;
+            let bytes: Vec<u8> = (0..length as usize).map(|at| (first + at % 251) as u8).collect();
+            if is_through { file.write_through(offset, &bytes) } else { file.write_at(offset, &bytes) }
+                .expect("written");
+            expected[offset as usize..][..bytes.len()].copy_from_slice(&bytes);
+        };
+        // Short writes leave dirty pages and a mirrored window in the blocks at both ends.
+        write(offset.saturating_sub(1), 50, true);
+        write(offset + length - 20, 20, false);
+        write(offset, length, false);
+        write(offset + 60, 5, true);
+        assert!(std::fs::read(directory.path().join("file")).expect("read") == expected, "{length} bytes at {offset}");
+    }
+}
+
+#[test]
 fn only_a_file_without_a_name_is_released() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let disk = LocalDisk::open(directory.path()).expect("opens");

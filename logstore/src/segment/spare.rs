@@ -3,8 +3,8 @@
 //! It is durable, and so is its name, before it is written to: a change of segments needs no sync of the directory.
 //! A segment without a record of its own is one that was never begun.
 //!
-//! The files of a few removed segments are kept, and are *recycled* as later segments without any write. A log that is trimmed as fast
-//! as it grows therefore writes no zeros. `leftovers.rs` explains why the old contents do no harm. Encryption is not affected, because
+//! The files of removed segments are kept, as many as the last minute has needed, and are *recycled* as later segments without any
+//! write. A log that is trimmed in bursts therefore writes no zeros. `leftovers.rs` explains why the old contents do no harm. Encryption is not affected, because
 //! its nonces do not depend on the file or the offset.
 //!
 //! The same thread frees the space of removed segments, which can take as long.
@@ -12,6 +12,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -23,8 +24,11 @@ use crate::disk::{Disk, DiskFile};
 const SPARE_NAME: &str = "spare";
 /// The beginning of the name of a file that waits to be recycled.
 const KEPT_PREFIX: &str = "spare-";
-/// The maximum number of files that wait to be recycled.
-const MAX_KEPT_FILES: usize = 2;
+/// The number of files that may wait to be recycled in a quiet log, and in the busiest one.
+const MIN_KEPT_FILES: usize = 2;
+const MAX_KEPT_FILES: usize = 16;
+/// The period over which the need for segments is counted.
+const NEED_PERIOD: Duration = Duration::from_secs(60);
 
 /// Returns whether a file belongs to the preallocator. Such a file is not part of the log.
 pub(super) fn is_spare_name(name: &str) -> bool {
@@ -79,6 +83,15 @@ struct Shared {
     retired: Vec<Arc<dyn DiskFile>>,
     /// The space of segments taken from `retired` is being freed.
     is_releasing: bool,
+    /// The numbers of files that [`Spare::serve`] has prepared in this period and in the one before.
+    needed_files: [usize; 2],
+}
+
+impl Shared {
+    /// Returns the number of files that may wait to be recycled.
+    fn kept_limit(&self) -> usize {
+        self.needed_files[0].max(self.needed_files[1]).clamp(MIN_KEPT_FILES, MAX_KEPT_FILES)
+    }
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -124,6 +137,7 @@ impl Spare {
             kept: VecDeque::new(),
             retired: Vec::new(),
             is_releasing: false,
+            needed_files: [0; 2],
         });
         Arc::new(Spare { disk, first_bytes, length_bytes, recycles, shared, changed: Condvar::new() })
     }
@@ -178,7 +192,10 @@ impl Spare {
     pub(super) fn recycle_or_remove(&self, sequence: u64, file: Arc<dyn DiskFile>) -> io::Result<()> {
         let mut shared = self.shared.lock();
         let has_space = !shared.was_refused && self.disk.free_bytes().is_none_or(|free| free >= self.length_bytes);
-        if self.recycles && has_space && shared.kept.len() < MAX_KEPT_FILES && file.length_bytes()? == self.length_bytes
+        if self.recycles
+            && has_space
+            && shared.kept.len() < shared.kept_limit()
+            && file.length_bytes()? == self.length_bytes
         {
             let name = format!("{KEPT_PREFIX}{sequence:016x}");
             match self.disk.rename(&file_name(sequence), &name) {
@@ -203,10 +220,30 @@ impl Spare {
         }
     }
 
+    /// Begins the next period of counting, and retires the kept files that the last two periods have not needed.
+    fn begin_period(&self, shared: &mut Shared) {
+        shared.needed_files = [0, shared.needed_files[0]];
+        while shared.kept.len() > shared.kept_limit()
+            && let Some(kept) = shared.kept.pop_back()
+        {
+            match self.disk.remove(&kept.name) {
+                Ok(()) => shared.retired.push(kept.file),
+                Err(error) if is_full(&error) => {}
+                Err(error) => shared.failed = Some(error.to_string()),
+            }
+        }
+    }
+
     /// Makes files when they are asked for and frees retired ones, until [`Spare::close`].
+    #[expect(clippy::disallowed_methods, reason = "only a node with real threads runs this")]
     pub fn serve(&self) {
+        let mut period_end = Instant::now() + NEED_PERIOD;
         let mut shared = self.shared.lock();
         while !shared.closed {
+            if Instant::now() >= period_end {
+                period_end = Instant::now() + NEED_PERIOD;
+                self.begin_period(&mut shared);
+            }
             if !shared.retired.is_empty() {
                 let files = std::mem::take(&mut shared.retired);
                 shared.is_releasing = true;
@@ -219,10 +256,11 @@ impl Spare {
                 continue;
             }
             let State::Wanted(next) = shared.state else {
-                self.changed.wait(&mut shared);
+                self.changed.wait_until(&mut shared, period_end);
                 continue;
             };
             shared.state = State::Making;
+            shared.needed_files[0] += 1;
             let kept = shared.kept.pop_front();
             drop(shared);
             let made = self.make(next, kept);
@@ -338,6 +376,23 @@ mod tests {
             let file = disk.create(&file_name(1), 16 << 10).unwrap();
             Spare::growing(disk.clone(), 16 << 10, 16 << 10, false, recycles).recycle_or_remove(1, file).unwrap();
             assert_eq!(disk.list().unwrap().len(), usize::from(recycles));
+        }
+    }
+
+    #[test]
+    fn as_many_files_are_kept_as_were_needed_lately() {
+        const LENGTH: u64 = 16 << 10;
+        for (needed_files, kept_files) in [(0, MIN_KEPT_FILES), (5, 5), (100, MAX_KEPT_FILES)] {
+            let disk = Arc::new(crate::disk::simulated::SimulatedDisk::new());
+            let spare = Spare::new(disk.clone(), LENGTH, false);
+            spare.shared.lock().needed_files[0] = needed_files;
+            for sequence in 1..=20 {
+                spare.recycle_or_remove(sequence, disk.create(&file_name(sequence), LENGTH).unwrap()).unwrap();
+            }
+            for expected in [kept_files, kept_files, MIN_KEPT_FILES] {
+                assert_eq!(disk.list().unwrap().len(), expected, "after {needed_files} were needed");
+                spare.begin_period(&mut spare.shared.lock());
+            }
         }
     }
 
