@@ -33,6 +33,7 @@ use crate::disk::Disk;
 use crate::disk::encrypted::with_keys;
 use crate::disk::local::LocalDisk;
 use crate::disk::unsynced::UnsyncedDisk;
+use crate::liveness::standing::Standing;
 use crate::node::committed_tail::CommittedTail;
 use crate::node::shared::{Running, SharedNode};
 use crate::node::{ClusterView, Node, NodeConfig, Read, Reply, SyncRequest};
@@ -465,6 +466,10 @@ impl LogStore {
 
     pub(crate) fn is_encrypted(&self) -> bool {
         self.disk.keys().is_some()
+    }
+
+    pub(crate) fn standing(&self) -> &Standing {
+        &self.committed_tail.standing
     }
 
     pub(crate) fn local_client(&self) -> Arc<LocalClient> {

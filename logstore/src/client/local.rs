@@ -23,6 +23,7 @@ use crate::client::subscription::{subscribe, to_log_error};
 use crate::history::MAX_RUNS;
 use crate::liveness::leases::Leases;
 use crate::liveness::participants::Participants;
+use crate::liveness::standing::Verdict;
 use crate::node::Read;
 use crate::node::committed_tail::CommittedTail;
 use crate::node::shared::SharedNode;
@@ -30,6 +31,10 @@ use crate::segment::SegmentSet;
 use crate::state_machine::Outcome;
 use crate::state_machine::command::Command;
 use crate::store::{Inbox, PERMIT_BYTES, Request, gone};
+
+/// The time after which the heartbeat of a primary stops waiting for the log's thread alone. It is short beside the read lease, and
+/// long enough that an idle cluster sends no additional request.
+const READ_IS_LATE_AFTER: std::time::Duration = std::time::Duration::from_millis(10);
 
 /// A [`LogClient`] for a log node in the same process.
 #[derive(Clone)]
@@ -183,6 +188,35 @@ impl LocalClient {
     }
 }
 
+/// The two ways to answer a request for the status of a branch.
+impl LocalClient {
+    /// Returns the status by a linearizable read.
+    async fn read_status(&self, branch: BranchId) -> Result<BranchStatus, LogError> {
+        let mut status = self.read(|reply| Read::Status(branch, reply)).await?;
+        if self.archive.get().is_some()
+            && !Group::has_number(branch)
+            && let Some(range) = self.archived(branch).await?
+            && range.end >= status.first_lsn
+        {
+            status.first_lsn = status.first_lsn.min(range.begin);
+        }
+        Ok(status)
+    }
+
+    /// Answers the heartbeat of a primary if the linearizable read is late. It never resolves if only that read can answer.
+    async fn confirm_epoch(&self, branch: BranchId, epoch: Epoch) -> Result<BranchStatus, LogError> {
+        tokio::time::sleep(READ_IS_LATE_AFTER).await;
+        match self.committed_tail.standing.confirm(branch, epoch).await {
+            Verdict::Confirmed => {
+                let durable_lsn = self.committed_tail.end_lsn(branch);
+                Ok(BranchStatus { epoch, first_lsn: self.first_lsn(branch), durable_lsn, ..BranchStatus::default() })
+            }
+            Verdict::Deposed => Err(LogError::NotLeader { leader: None }),
+            Verdict::Unknown => std::future::pending().await,
+        }
+    }
+}
+
 fn unexpected(outcome: &Outcome) -> LogError {
     LogError::Unavailable { reason: format!("unexpected result of a request to the log service: {outcome:?}") }
 }
@@ -251,16 +285,17 @@ impl LogClient for LocalClient {
     async fn status_for(&self, branch: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
         let arrived = tokio::time::Instant::now();
         self.leases.arrived(branch, asker);
-        let mut status = self.read(|reply| Read::Status(branch, reply)).await?;
+        self.participants.arrived(branch, asker);
+        let mut status = match asker {
+            StatusCaller::Writer(epoch) if self.committed_tail.standing.has_source() => tokio::select! {
+                biased;
+                status = self.read_status(branch) => status,
+                status = self.confirm_epoch(branch, *epoch) => status,
+            },
+            _ => self.read_status(branch).await,
+        }?;
         let term_id = self.applied().map(|position| position.term_id);
         status.predecessor_silence = self.leases.predecessor_silence(branch, status.epoch, term_id);
-        if self.archive.get().is_some()
-            && !Group::has_number(branch)
-            && let Some(range) = self.archived(branch).await?
-            && range.end >= status.first_lsn
-        {
-            status.first_lsn = status.first_lsn.min(range.begin);
-        }
         status.archive_within = self.archive_within.get().copied();
         self.participants.asked(branch, asker, arrived, &mut status);
         Ok(status)

@@ -15,6 +15,7 @@ pub mod identity;
 pub mod join;
 pub mod leader_placement;
 pub mod members;
+mod peer_terms;
 pub mod transport;
 
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
 use self::join::{JoinAction, PeerAnswer, PeerError};
+use self::peer_terms::PeerTerms;
 use crate::archive::starting_state;
 use crate::grpc::{LogServer, RaftServer, from_failure};
 use crate::node::ClusterView;
@@ -107,6 +109,7 @@ impl LogMember {
         let transport = PeerTransport::new(config.credentials.clone(), &config.peers, unreachable);
         let store = Arc::new(LogStore::open_with_transport(config.store, Box::new(transport))?);
         store_slot.set(Arc::downgrade(&store)).expect("set once, here");
+        store.standing().ask_through(Box::new(PeerTerms::new(config.credentials.clone())));
         let (refuse, refused) = watch::channel(None);
         let joining = Joining {
             store: Arc::downgrade(&store),
@@ -175,6 +178,8 @@ pub(crate) fn peer_client(address: &str, secret: &Secret) -> Result<PeerClient, 
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| LogError::Invalid {
         reason: format!("{address:?} is not an address of a log node: {error}"),
     })?;
+    // A kept connection whose peer has vanished must break, so that it is opened anew.
+    let endpoint = endpoint.http2_keep_alive_interval(CALL_TIMEOUT).keep_alive_timeout(CALL_TIMEOUT);
     let channel = secret.channel(&endpoint.connect_timeout(CALL_TIMEOUT).timeout(CALL_TIMEOUT));
     Ok(RaftServiceClient::new(secret.shown_by(channel)))
 }

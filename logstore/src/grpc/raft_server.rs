@@ -95,6 +95,11 @@ impl RaftService for RaftServer {
         }))
     }
 
+    async fn term(&self, request: Request<wire::TermRequest>) -> Result<Response<wire::TermResponse>, Status> {
+        self.check(request.get_ref().introduction.as_ref())?;
+        Ok(Response::new(wire::TermResponse { raft_id: self.store.raft_id(), term: self.store.standing().term() }))
+    }
+
     async fn join(&self, request: Request<wire::JoinRequest>) -> Result<Response<wire::MembershipResponse>, Status> {
         let wire::JoinRequest { introduction, raft_id, address, is_blank } = request.into_inner();
         self.check(introduction.as_ref())?;

@@ -37,6 +37,16 @@ struct Seen {
 pub(crate) struct Participants(Mutex<HashMap<BranchId, Seen>>);
 
 impl Participants {
+    /// Records the arrival of a status request. A heartbeat ends the writer's silence at once, because a busy log may answer it after
+    /// a standby's request that arrived later.
+    pub(crate) fn arrived(&self, branch: BranchId, by: &StatusCaller) {
+        if let StatusCaller::Writer(epoch) = by
+            && let Some(seen) = self.0.lock().get_mut(&branch).filter(|seen| seen.epoch == *epoch)
+        {
+            seen.heard = Instant::now();
+        }
+    }
+
     /// Records a status request as a heartbeat, and adds what is known of the branch's computes to the answer. The writer's silence
     /// counts until the request `arrived`: while the log was slow to answer it, the writer's heartbeats waited as well.
     pub(crate) fn asked(&self, branch: BranchId, by: &StatusCaller, arrived: Instant, status: &mut BranchStatus) {
@@ -98,6 +108,18 @@ mod tests {
         tokio::time::advance(3 * pause).await;
         participants.asked(BranchId(1), &StatusCaller::Other, arrived, &mut status);
         assert_eq!(status.writer_silence, Some(pause));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_heartbeat_counts_before_it_is_answered() {
+        let participants = Participants::default();
+        let pause = Duration::from_millis(200);
+        ask(&participants, 2, &StatusCaller::Writer(Epoch(2)));
+        for (epoch, expected) in [(1, pause), (2, Duration::ZERO)] {
+            tokio::time::advance(pause).await;
+            participants.arrived(BranchId(1), &StatusCaller::Writer(Epoch(epoch)));
+            assert_eq!(ask(&participants, 2, &StatusCaller::Other).writer_silence, Some(expected));
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::journal::Journal;
 use crate::history::History;
+use crate::liveness::standing::Standing;
 
 /// The memory overhead charged for each chunk in addition to its bytes.
 const CHUNK_OVERHEAD_BYTES: usize = 128;
@@ -86,6 +87,7 @@ pub(crate) struct CommittedTail {
     watched: Mutex<BTreeMap<String, watch::Sender<()>>>,
     journal: Mutex<Journal>,
     history: Mutex<History>,
+    pub(crate) standing: Standing,
 }
 
 impl CommittedTail {
@@ -99,6 +101,7 @@ impl CommittedTail {
             watched: Mutex::default(),
             journal: Mutex::default(),
             history: Mutex::default(),
+            standing: Standing::default(),
         })
     }
 
@@ -115,6 +118,11 @@ impl CommittedTail {
     /// The first LSN of a branch that is still in the log. A question about a dropped branch does not bring its tail back.
     pub(crate) fn first_lsn(&self, branch: BranchId) -> Lsn {
         self.branches.read().get(&branch).map_or(Lsn::ZERO, |tail| tail.first_lsn())
+    }
+
+    /// The durable end of a branch.
+    pub(crate) fn end_lsn(&self, branch: BranchId) -> Lsn {
+        self.branches.read().get(&branch).map_or(Lsn::ZERO, |tail| *tail.durable.borrow())
     }
 
     /// Adds a committed chunk. Beyond the limit it forgets the oldest chunks of any branch, so that an idle branch does not keep the

@@ -13,6 +13,7 @@ pub(crate) mod metrics;
 mod reads;
 pub(crate) mod shared;
 mod space;
+mod standing;
 pub mod step_driver;
 mod sync;
 
@@ -30,6 +31,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 pub use reads::Read;
 use reads::Reads;
 use space::Space;
+use standing::StandingBasis;
 pub use sync::SyncRequest;
 use sync::Syncs;
 use tokio::sync::oneshot;
@@ -97,6 +99,8 @@ pub struct Node {
     was_leader: bool,
     /// The leader that was last published, with its term.
     published_leader: Option<(u64, Option<u64>)>,
+    /// The state for which the term and the voters were last published.
+    published_standing: Option<StandingBasis>,
     /// For how many ticks each peer has been waiting for a snapshot.
     snapshot_ticks: BTreeMap<u64, usize>,
     /// The queue of the thread that reads old entries for followers. Without it, the node's thread reads them.
@@ -178,6 +182,7 @@ impl Node {
             trims_later: false,
             was_leader: false,
             published_leader: None,
+            published_standing: None,
             snapshot_ticks: BTreeMap::new(),
             reader: None,
             fetching: BTreeSet::new(),
@@ -409,6 +414,7 @@ impl Node {
             ));
         }
         self.was_leader = leads;
+        self.publish_standing();
         let leader = Some((self.core.term(), self.core.leader()));
         if self.published_leader != leader {
             self.published_leader = leader;
@@ -421,6 +427,7 @@ impl Node {
 
     fn do_work(&mut self, work: Work, transport: &mut dyn Transport) -> Result<(), StoreError> {
         let Work { number, messages, snapshot, hard_state, entries, must_sync, committed, reads: _ } = work;
+        self.publish_standing();
         for mut message in messages {
             self.space.report(&mut message);
             transport.send(message);
@@ -493,7 +500,9 @@ impl Node {
                     self.metrics.durable(branch, *end_lsn);
                 }
                 (Ok(_), Some(Command::ReportConsumer { .. })) => may_trim = true,
+                (Ok(_), Some(Command::AcquireEpoch { branch })) => self.publish_epoch(branch),
                 (Ok(_), Some(Command::DropBranch { branch })) => {
+                    self.publish_epoch(branch);
                     self.committed_tail.remove(branch);
                     self.log.forget_branch(branch);
                     self.metrics.forget(|known| known == branch);
@@ -503,6 +512,7 @@ impl Node {
                     self.committed_tail.key_changed(index, key);
                 }
                 (Ok(Outcome::MembersChanged), _) => {
+                    self.published_standing = None;
                     self.published_leader = None;
                     transport.set_members(self.machine.members());
                 }
@@ -596,6 +606,7 @@ impl Node {
             source: std::io::Error::other(error),
         })?;
         self.committed_tail.history().clone_from(self.machine.history());
+        self.publish_epochs();
         self.metrics.forget(|branch| self.machine.branch(branch).is_none());
         for (branch, state) in self.machine.branches() {
             self.committed_tail.reset(branch, state.end_lsn);

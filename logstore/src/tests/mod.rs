@@ -17,6 +17,7 @@ mod read_tests;
 mod rollback_tests;
 pub(crate) mod segments;
 mod space_tests;
+mod standing_tests;
 mod store_tests;
 mod sync_tests;
 mod tail_tests;

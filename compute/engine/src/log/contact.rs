@@ -216,7 +216,7 @@ impl Asking {
                 }
                 contact.confirm(asked);
                 let before = std::mem::replace(&mut written, positions.durable());
-                contact.load_window.adjust(asked.elapsed(), limit / QUESTIONS, written.since(before));
+                contact.load_window.adjust(shipper.take_slowest_append(), limit / QUESTIONS, written.since(before));
                 pauses.observe(&contact, limit);
             }
         })))

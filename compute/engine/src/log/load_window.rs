@@ -1,8 +1,8 @@
 //! Congestion control for bulk loads: how much of their log may be unconfirmed at a time.
 //!
-//! Commits, Raft's heartbeats and the confirmations of [`crate::log::contact`] share the log nodes' threads and connections with a
-//! load, and queue behind all that it has sent. A window that keeps a fast log busy is more than a second of work for one that is
-//! short of CPU. So the window is halved when a confirmation is late, and grows while it is in use and they are prompt.
+//! Commits and Raft's heartbeats share the log nodes' threads and connections with a load, and queue behind all that it has sent.
+//! A window that keeps a fast log busy is more than a second of work for one that is short of CPU. So the window is halved when an
+//! append is late, and grows while it is in use and appends are prompt.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -26,8 +26,8 @@ impl LoadWindow {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Adjusts the window, given the `latency` of a confirmation, its `target`, and the amount of log that became
-    /// durable since the previous confirmation.
+    /// Adjusts the window, given the `latency` of the slowest append, its `target`, and the amount of log that became
+    /// durable since the previous call.
     pub(crate) fn adjust(&self, latency: Duration, target: Duration, written_bytes: u64) {
         let bytes = self.bytes();
         if latency > target {

@@ -1,7 +1,8 @@
 //! [`LoneSession`]: detection of a session that has the compute to itself.
 //!
 //! Such a session writes its group to the log on its own thread. That blocks a worker of the runtime for one sync, which would
-//! delay other sessions and keep their commits out of the group.
+//! delay other sessions and keep their commits out of the group. Even while another worker is idle, two writers would commit a sixth
+//! less often that way.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 

@@ -107,6 +107,8 @@ pub(crate) struct Shipper {
     given_up: AtomicU64,
     /// The applied LSN as sampled between one and two [`LOOK_EVERY`] intervals ago.
     overdue: AtomicU64,
+    /// The duration of the slowest append since [`Shipper::take_slowest_append`], in microseconds.
+    slowest_append_us: AtomicU64,
     pub(crate) group_count: AtomicU64,
     pub(crate) group_bytes: AtomicU64,
     /// The time from a commit's exit from the sequencer until it is durable.
@@ -164,6 +166,7 @@ impl Shipper {
             log_is_full: AtomicBool::new(false),
             given_up: AtomicU64::new(0),
             overdue: AtomicU64::new(0),
+            slowest_append_us: AtomicU64::new(0),
             group_count: AtomicU64::new(0),
             group_bytes: AtomicU64::new(0),
             commit_latency_us: histogram!("alluvium_compute_commit_latency_us"),
@@ -197,6 +200,15 @@ impl Shipper {
     /// Whether a batch has been waiting for the log for long: true after half a second at the latest.
     pub(crate) fn is_late(&self) -> bool {
         self.overdue.load(Ordering::Relaxed) > self.positions.durable().0
+    }
+
+    fn note_append(&self, took: Duration) {
+        self.slowest_append_us.fetch_max(took.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// Returns the duration of the slowest append that has ended since the last call.
+    pub(crate) fn take_slowest_append(&self) -> Duration {
+        Duration::from_micros(self.slowest_append_us.swap(0, Ordering::Relaxed))
     }
 
     /// Why writing has ended for good, if it has. A full log is not that: writing resumes.
@@ -442,6 +454,7 @@ pub(crate) async fn drive(
             biased;
             (end_lsn, versions_made, took, outcome) = under_way.next() => match outcome {
                 Ok(()) => {
+                    shipper.note_append(took);
                     if let Some(is_near) = answers.judge(took) {
                         shipper.log_is_near.store(is_near, Ordering::Relaxed);
                     }

@@ -88,7 +88,7 @@ pub enum StatusCaller {
     /// A caller that is not a compute.
     #[default]
     Other,
-    /// The primary: the holder of an epoch.
+    /// The primary: the holder of an epoch. A busy log tells it only the epoch, the durable LSN and the silence of its predecessors.
     Writer(Epoch),
     /// A primary that shuts down: a standby may take over at once.
     Leaving(Epoch),
