@@ -1,6 +1,5 @@
 //! The one binary. Each subcommand wires the crates together; there is no logic here.
 
-mod allocator_decay;
 #[cfg(test)]
 mod documentation_tests;
 mod hypot;
@@ -13,8 +12,10 @@ use std::process::ExitCode;
 
 use alluvium_base::memory::Metered;
 use alluvium_embedded::Embedded;
+use alluvium_process::kept_buffers::Keeping;
 use alluvium_process::{CommandError, Context, server_log};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use tikv_jemallocator::Jemalloc;
 
 use crate::roles::dev::temporary_options;
 
@@ -22,7 +23,13 @@ use crate::roles::dev::temporary_options;
 /// allocate and free memory in bursts, on many threads. The C library's allocator retains much of that memory, far
 /// beyond `--memory`, whereas jemalloc returns it to the system.
 #[global_allocator]
-static ALLOCATOR: Metered<tikv_jemallocator::Jemalloc> = Metered(tikv_jemallocator::Jemalloc);
+static ALLOCATOR: Metered<&Keeping<Jemalloc>> = Metered(&KEPT_BUFFERS);
+static KEPT_BUFFERS: Keeping<Jemalloc> = Keeping::new(Jemalloc);
+
+/// Lets the allocator keep freed buffers for their next use, up to a sixteenth of a process's memory.
+fn keep_buffers(memory_bytes: u64) -> Result<(), CommandError> {
+    KEPT_BUFFERS.start(memory_bytes / 16).context("cannot start a thread")
+}
 
 /// What `--version` prints. `deploy/production/rustc-wrapper` sets `profile_guided`.
 #[expect(unexpected_cfgs, reason = "Cargo does not know what the wrapper adds")]

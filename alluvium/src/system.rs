@@ -3,7 +3,7 @@
 /// The jemalloc settings: one arena per processor instead of four, and memory that is not reused within 200 ms is
 /// returned to the system. With these settings, loading and indexing 1 GB at `--memory 128MiB` peaked at 267 MiB. With
 /// jemalloc's defaults (10 s), half as much data took 510 MiB. The environment variable `_RJEM_MALLOC_CONF` overrides
-/// them. Log nodes keep freed memory longer (see [`crate::allocator_decay`]).
+/// them. Servers keep some large buffers for longer (see [`alluvium_process::kept_buffers`]).
 // SAFETY: jemalloc looks for a string under this name, ended by a zero.
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static ALLOCATOR_SETTINGS: Settings = Settings(if cfg!(target_os = "linux") {

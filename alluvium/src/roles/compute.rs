@@ -163,6 +163,7 @@ const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 pub fn run(arguments: ComputeArguments) -> Result<(), CommandError> {
     shell::check_memory(arguments.memory, MIN_COMPUTE_BYTES)?;
     alluvium_process::memory::limit_statements(arguments.memory);
+    crate::keep_buffers(arguments.memory)?;
     arguments.front.check()?;
     // The log refuses a longer address, and would then never announce this primary's end.
     let longest_bytes = MAX_ADDRESS_BYTES - ":65535".len();

@@ -75,6 +75,10 @@ pub struct LogstoreArguments {
 
 /// The minimum value of `--segment-size`. A quarter of a segment must hold the longest append that computes make.
 const LEAST_SEGMENT_BYTES: u64 = 32 << 20;
+/// The size from which the pool of kept buffers follows. A log node has no --memory, because all its queues have fixed bounds.
+const NOMINAL_MEMORY_BYTES: u64 = 512 << 20;
+/// The threads of each runtime that may block at a time.
+const BLOCKING_THREADS: usize = 64;
 /// The time for which a new log node waits for the first response of another node.
 const PEERS_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// The timeout for the key check, once a node has reported that there is a leader.
@@ -82,13 +86,13 @@ const LEADER_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Runs until Ctrl-C or SIGTERM.
 pub fn run(arguments: LogstoreArguments) -> Result<(), CommandError> {
-    crate::allocator_decay::keep_freed_memory();
+    crate::keep_buffers(NOMINAL_MEMORY_BYTES)?;
     // They only carry messages: the node has threads of its own.
     let workers = std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).clamp(1, 4));
-    shell::run_with(workers, 64, serve(arguments))
+    shell::run_with(workers, BLOCKING_THREADS, serve(arguments, workers))
 }
 
-async fn serve(arguments: LogstoreArguments) -> Result<(), CommandError> {
+async fn serve(arguments: LogstoreArguments, workers: usize) -> Result<(), CommandError> {
     let LogstoreArguments {
         node_id,
         cluster,
@@ -192,13 +196,16 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), CommandError> {
     say!("    log    {listen}");
     say!("    watch  http://{admin_address}/\n");
 
+    // The archiver encrypts and signs megabytes at a time. The heartbeats of primaries must not wait for that.
+    let archiver_runtime = shell::SideRuntime::start("log-archiver", workers, BLOCKING_THREADS)?;
+    let archiving = archiver_runtime.within(|| archive::start(member.store(), archive));
     let ended = tokio::select! {
         signal = signals.next() => {
             tracing::info!("received {signal}: shutting down");
             member.store().resign().await;
             Ok(())
         }
-        reason = archive::start(member.store(), archive) => Err(reason),
+        reason = archiving => Err(reason),
         reason = member.ended() => Err(command_error!("stopping the log node: {reason}")),
         served = serving => Err(match served {
             Ok(Ok(())) => command_error!("the log node has stopped serving requests"),

@@ -139,6 +139,7 @@ pub fn run(arguments: PageServerArguments) -> Result<(), CommandError> {
     if arguments.dormant_after < LEAST_DORMANT_AFTER {
         return Err(command_error!("--dormant-after must be at least {}s", LEAST_DORMANT_AFTER.as_secs()));
     }
+    crate::keep_buffers(arguments.memory)?;
     match arguments.role {
         Role::Pages => shell::run(64, serve(arguments)),
         Role::Compactor => {

@@ -85,6 +85,7 @@ pub struct StandbyArguments {
 pub fn run(arguments: StandbyArguments) -> Result<(), CommandError> {
     shell::check_memory(arguments.memory, LEAST_MEMORY_BYTES)?;
     alluvium_process::memory::limit_statements(arguments.memory);
+    crate::keep_buffers(arguments.memory)?;
     arguments.front.check()?;
     shell::run(arguments.front.blocking_threads(), serve(arguments))
 }

@@ -9,6 +9,7 @@ pub mod directory;
 pub mod disk;
 mod error;
 pub mod http;
+pub mod kept_buffers;
 pub mod load;
 pub mod local_pages;
 pub mod memory;

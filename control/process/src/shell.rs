@@ -8,6 +8,7 @@ use alluvium_backup::Renewal;
 use alluvium_logstore_api::time::WallTime;
 use alluvium_objects::RetryPolicy;
 use tokio::net::{TcpListener, TcpSocket};
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tonic::transport::Endpoint;
@@ -46,16 +47,44 @@ pub fn run_with<F: Future<Output = Result<(), CommandError>>>(
     work: F,
 ) -> Result<(), CommandError> {
     raise_file_limit();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(workers)
-        .enable_all()
-        .max_blocking_threads(blocking_threads)
-        .thread_stack_size(alluvium_base::stack::STACK_BYTES)
-        .build()
-        .context("cannot start the runtime")?;
+    let runtime = builder(workers, blocking_threads).build().context("cannot start the runtime")?;
     let result = runtime.block_on(work);
     runtime.shutdown_timeout(Duration::from_secs(5));
     result
+}
+
+fn builder(workers: usize, blocking_threads: usize) -> Builder {
+    let mut builder = Builder::new_multi_thread();
+    builder.worker_threads(workers).enable_all().max_blocking_threads(blocking_threads);
+    builder.thread_stack_size(alluvium_base::stack::STACK_BYTES);
+    builder
+}
+
+/// A second runtime, for tasks that compute so long between two waits that they would delay the requests of the first.
+/// Its tasks end when it is dropped.
+pub struct SideRuntime(Option<Runtime>);
+
+impl SideRuntime {
+    /// Starts a runtime whose threads have this name.
+    pub fn start(name: &str, workers: usize, blocking_threads: usize) -> Result<Self, CommandError> {
+        let runtime = builder(workers, blocking_threads).thread_name(name).build();
+        Ok(Self(Some(runtime.context("cannot start the runtime")?)))
+    }
+
+    /// Calls `spawn`, whose tasks then run on this runtime.
+    pub fn within<T>(&self, spawn: impl FnOnce() -> T) -> T {
+        let _entered = self.0.as_ref().expect("it is taken only by the drop").enter();
+        spawn()
+    }
+}
+
+impl Drop for SideRuntime {
+    fn drop(&mut self) {
+        // The usual drop waits for the threads, which a task of the first runtime must not do.
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
 }
 
 /// Raises the limit of open files as far as the system allows. All sessions share it, and the usual 1,024 are meant for `select(2)`.

@@ -122,6 +122,7 @@ const LEAST_MEMORY_BYTES: u64 = 128 << 20;
 pub fn run(arguments: DevArguments) -> Result<(), CommandError> {
     shell::check_memory(arguments.memory, LEAST_MEMORY_BYTES)?;
     alluvium_process::memory::limit_statements(arguments.memory);
+    crate::keep_buffers(arguments.memory)?;
     arguments.front.check()?;
     // Sessions, and statements that block, share the workers; statements that block hand theirs on.
     // Each replica admits as many connections as the primary. Without a spare thread, the workers would stop.
