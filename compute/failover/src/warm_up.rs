@@ -29,6 +29,8 @@ const BYTES_PER_SECOND: u32 = 32 << 10;
 const OBJECT_BYTES_PER_SECOND: u32 = 256 << 10;
 /// The fraction (1/n) of cached pages that must be new before the page list is published again.
 const WORTH_TELLING: usize = 16;
+/// The most outdated pages that a standby fetches again in one interval: 2 MiB a second.
+const REFRESHED_PAGES: usize = 512;
 /// Pause after the log service has failed.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
@@ -141,15 +143,32 @@ async fn follow(compute: &Compute, primary: &ListPlace) {
             version = Some(*found);
             follower.receive(list);
         }
-        if let Some(list) = follower.poll(compute.caches_are_full())
-            && !compute.warm_up(&list).await
-        {
+        if !fetch_for(&mut follower, compute).await {
             follower.failed();
         }
         // The object is read only when the primary has written it anew, so the primary's pace bounds that traffic.
         sleep(pause_after(ListSizes { value_bytes: stored.map_or(0, |(_, value)| value.len()), object_bytes: 0 }))
             .await;
     }
+}
+
+/// Does the fetches of one poll. False if the page servers did not answer.
+async fn fetch_for(follower: &mut Follower, compute: &Compute) -> bool {
+    if let Some(list) = follower.new_pages(compute.caches_are_full())
+        && !compute.warm_up(&list).await
+    {
+        return false;
+    }
+    if !compute.warm_memory(&follower.hot_pages()).await {
+        return false;
+    }
+    let (.., replayed) = compute.positions();
+    let pages = follower.pages_to_examine(replayed);
+    let Some(examined) = compute.refresh_disk_cache(pages, REFRESHED_PAGES).await else { return false };
+    if let Some(&last) = pages[..examined].last() {
+        follower.examined(last);
+    }
+    true
 }
 
 fn differs(list: &PageList, published: &PageList) -> bool {

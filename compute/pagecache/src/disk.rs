@@ -155,6 +155,13 @@ pub struct DiskStatus {
     pub errors: u64,
 }
 
+impl DiskStatus {
+    /// Returns whether a further page would displace another one.
+    pub fn is_full(&self) -> bool {
+        self.used_bytes >= self.capacity_bytes
+    }
+}
+
 /// A compute's page cache on local disk. Writes go through a bounded queue, which drops pages when the disk is too
 /// slow.
 pub struct DiskCache {
@@ -261,6 +268,17 @@ impl DiskCache {
         true
     }
 
+    /// Reads several cached pages into `bytes`, with one read of the file for those in adjacent slots. Returns false if any of them is
+    /// a miss, and `bytes` are then unspecified.
+    pub fn read_many(&self, entries: &[Found], bytes: &mut [[u8; PAGE_SIZE_BYTES]]) -> bool {
+        let place =
+            |found: &Found| if let Content::Written(at) = found.content { Some((found.page.0, at)) } else { None };
+        match entries.iter().map(place).collect::<Option<Vec<_>>>() {
+            Some(places) => self.check("read", self.pages.read(&places, bytes.as_flattened_mut())),
+            None => entries.iter().zip(bytes).all(|(found, bytes)| self.read(found, bytes)),
+        }
+    }
+
     /// Lets the device read several entries in parallel, through [`LocalCache::read_ahead`]. Returns false and does
     /// nothing for a single entry, or while reads do not wait for the device.
     pub fn read_ahead(&self, entries: &[Found]) -> bool {
@@ -272,6 +290,11 @@ impl DiskCache {
     /// Returns whether a cache entry satisfies `request`, without marking it as used.
     pub fn holds(&self, request: &GetPage) -> bool {
         self.newest(&mut self.queue.lock(), request.page, |known| known.answers(request)) == Some(true)
+    }
+
+    /// Returns whether the cache has a version of the page, which may be outdated.
+    pub fn has_some_version(&self, page: PageNo) -> bool {
+        self.newest(&mut self.queue.lock(), page, |_| true).is_some()
     }
 
     fn newest(&self, queue: &mut Queue, page: PageNo, visit: impl FnOnce(&mut Validity) -> bool) -> Option<bool> {

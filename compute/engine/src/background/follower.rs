@@ -23,8 +23,8 @@ use crate::standby::Standby;
 
 /// The pause between two attempts to read the log.
 const RETRY: Duration = Duration::from_millis(100);
-/// The lag above which a standby stops applying the log to its disk cache, because more lag would delay a failover.
-const REDO_ON_DISK_WITHIN: Duration = Duration::from_millis(300);
+/// The lag above which a standby stops writing new pages to its disk cache, because more lag would delay a failover.
+const KEEPS_NEW_PAGES_WITHIN: Duration = Duration::from_millis(300);
 /// The number of log batches that a replica applies before it makes them visible together. A larger number would save
 /// page copies but delay readers.
 const BATCHES_AT_A_TIME: usize = 64;
@@ -80,12 +80,6 @@ fn apply_ready(engine: &Engine, decoder: &mut BatchDecoder) -> Result<(), SqlErr
     loop {
         let batches: Vec<Batch> = std::iter::from_fn(|| decoder.next_batch()).take(BATCHES_AT_A_TIME).collect();
         let Some(last) = batches.last() else { return Ok(()) };
-        let keeps_up = |standby: &Standby| standby.lag.age() < REDO_ON_DISK_WITHIN;
-        if engine.config.tiers.is_standby && engine.standby.as_ref().is_some_and(keeps_up) {
-            // A record that does not decode is reported below.
-            let records = batches.iter().flat_map(Batch::records).map_while(Result::ok);
-            records.for_each(|record| engine.cache.load_for_redo(record.page));
-        }
         for batch in &batches {
             engine.sequencer.redo_batch(batch)?;
         }
@@ -98,6 +92,10 @@ fn apply_ready(engine: &Engine, decoder: &mut BatchDecoder) -> Result<(), SqlErr
         match (&engine.standby, schema) {
             (Some(standby), Some(_)) => standby.catalog_latch.change(publish),
             _ => publish(),
+        }
+        let keeps_up = |standby: &Standby| standby.lag.age() < KEEPS_NEW_PAGES_WITHIN;
+        if engine.config.tiers.is_standby && engine.standby.as_ref().is_some_and(keeps_up) {
+            batches.iter().for_each(|batch| engine.cache.keep_new_pages(batch));
         }
     }
 }

@@ -36,7 +36,7 @@ const LOADS_SHARE: usize = 4;
 /// below this size.
 const LEAST_BATCH_PAGES: usize = 16;
 /// The most leaves that all long scans together keep prefetched (32 MiB). A page server admits that many from one compute.
-const MAX_SCAN_PAGES: usize = 4096;
+pub(super) const MAX_SCAN_PAGES: usize = 4096;
 /// The number of pages per request of a long scan. The request is divided among the shards, and each shard joins its pages into
 /// few reads.
 const SCAN_REQUEST_PAGES: usize = 512;
@@ -257,7 +257,7 @@ impl PageCache {
     }
 
     /// Returns the pages that have no version in memory that is valid at `at`.
-    fn missing(&self, pages: &mut dyn Iterator<Item = PageNo>, at: Lsn) -> Vec<PageNo> {
+    pub(super) fn missing(&self, pages: &mut dyn Iterator<Item = PageNo>, at: Lsn) -> Vec<PageNo> {
         let guard = reclamation::pin();
         pages.filter(|page| self.find(*page, at, &guard).is_none()).collect()
     }

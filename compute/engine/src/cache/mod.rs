@@ -29,12 +29,14 @@ mod last_changes;
 #[cfg(test)]
 mod loom_tests;
 mod lower;
+mod new_pages;
 mod pool;
 #[cfg(all(test, not(miri)))]
 mod pool_tests;
 mod reader;
 pub(crate) mod reclamation;
 mod region;
+mod scan_ring;
 mod statistics;
 mod surplus;
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Pages at one LSN, as trees read them.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::ops::Deref;
 use std::ptr::NonNull;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use alluvium_storage::page::Page;
 use alluvium_storage::{Lsn, PageNo};
 
 use super::pool::{Frame, FramePool};
+use super::scan_ring::ScanRing;
 use super::{CacheError, PageCache};
 use crate::cache::reclamation::{self, Guard};
 use crate::sync::striped::LocalArc;
@@ -63,11 +64,17 @@ impl Deref for PageRef<'_> {
     }
 }
 
-/// A pinned page version that can no longer change.
+/// A page version that can no longer change.
 pub(crate) struct SealedPage {
     /// The page's address. A scan needs it for every row.
     page: NonNull<Page>,
-    _pin: PinnedPage,
+    _owner: Owner,
+}
+
+/// The owner of a [`SealedPage`]'s memory.
+enum Owner {
+    Cache(#[allow(dead_code)] PinnedPage),
+    Scan(#[allow(dead_code)] Arc<Page>),
 }
 
 // SAFETY: the pointer stands for a shared reference to a page that does not change.
@@ -79,7 +86,12 @@ impl SealedPage {
     /// Wraps the pin of a version at or below the sealed LSN.
     fn new(pin: PinnedPage) -> Self {
         // SAFETY: a sealed version never changes, and the pin keeps its frame.
-        Self { page: NonNull::from(unsafe { pin.pool.page(pin.frame) }), _pin: pin }
+        Self { page: NonNull::from(unsafe { pin.pool.page(pin.frame) }), _owner: Owner::Cache(pin) }
+    }
+
+    /// Wraps a scan's own copy of a page.
+    fn own(page: Arc<Page>) -> Self {
+        Self { page: NonNull::from(&*page), _owner: Owner::Scan(page) }
     }
 }
 
@@ -88,7 +100,7 @@ impl Deref for SealedPage {
 
     #[inline]
     fn deref(&self) -> &Page {
-        // SAFETY: as in `new`.
+        // SAFETY: the page never changes, and its owner keeps the memory.
         unsafe { self.page.as_ref() }
     }
 }
@@ -230,12 +242,13 @@ pub(crate) struct ScanReader {
     at: Lsn,
     /// Whether the cursor is on its way from the root to its first leaf.
     is_descending: Cell<bool>,
+    ring: RefCell<ScanRing>,
 }
 
 impl ScanReader {
     pub(crate) fn new(cache: LocalArc<PageCache>, at: Lsn) -> Self {
         debug_assert!(at <= cache.positions.sealed());
-        Self { cache, at, is_descending: Cell::new(false) }
+        Self { cache, at, is_descending: Cell::new(false), ring: RefCell::default() }
     }
 
     pub(crate) fn cache(&self) -> &LocalArc<PageCache> {
@@ -270,6 +283,9 @@ impl PageReader for ScanReader {
 
     fn page_owned(&self, page: PageNo) -> Result<SealedPage, CacheError> {
         self.is_descending.set(false);
+        if let Some(own) = self.ring.borrow_mut().take(&self.cache, page) {
+            return Ok(SealedPage::own(own));
+        }
         self.cache.load(page, self.at).map(SealedPage::new)
     }
 
@@ -282,7 +298,8 @@ impl PageReader for ScanReader {
     }
 
     fn prefetch_leaves(&self, leaves: &[PageNo]) -> usize {
-        self.cache.prefetch_leaves(leaves, self.at)
+        let others = self.ring.borrow_mut().announce(&self.cache, leaves, self.at);
+        self.cache.prefetch_leaves(&others, self.at)
     }
 
     fn load(&self, pages: &[PageNo]) -> Result<(), CacheError> {

@@ -18,6 +18,7 @@ use tokio::runtime::Runtime;
 use super::eviction::{Collector, MAX_EXAMINED_PER_COPY, MIN_COPIES_TO_COLLECT};
 use super::lower::Route;
 use super::pool::FramePool;
+use super::scan_ring::ScanRing;
 use super::{CacheConfig, CacheError, PageCache, ReplacedVersions};
 use crate::TierConfig;
 use crate::cache::reclamation;
@@ -384,4 +385,35 @@ fn only_a_read_that_waits_for_the_device_is_announced() {
 
     crate::blocking::wait_for_disk(|| assert!(interrupt.wait().is_some()));
     assert_eq!(announcements.load(Ordering::Relaxed), 1);
+}
+
+#[test]
+fn a_long_scan_installs_a_quarter_of_the_memory_and_reads_the_rest_past_it() {
+    let runtime = runtime();
+    let config = DiskCacheConfig { disk: Arc::new(MemoryDisk::default()), capacity_bytes: 1 << 20, index_keys: None };
+    let client = Arc::new(ReplayPages::new(Arc::new(MemoryLog::default())));
+    let cache = cache_with(client, TierConfig { disk: Some(config), ..TierConfig::default() }, &runtime, 64);
+    let disk = cache.lower.disk.as_ref().expect("it is configured");
+    let quarter = u64::from(cache.capacity_pages()) / 4;
+    let leaves: Vec<_> = (1..=quarter + 50).map(PageNo).collect();
+    let absent = leaves[leaves.len() - 10];
+    for leaf in leaves.iter().filter(|leaf| **leaf != absent) {
+        let mut page = alluvium_storage::page::Page::unused();
+        redo(&mut page, &RedoOp::Format { level: 0, flags: 0, tree: TreeId(*leaf), prefix: &[] }).expect("a leaf");
+        page.set_lsn(Lsn(40));
+        let validity = alluvium_pagecache::Validity { page_lsn: Lsn(40), valid_through: Lsn(100) };
+        disk.offer(*leaf, validity, || bytes::Bytes::copy_from_slice(page.bytes()));
+        // The last pages stay in the queue.
+        while leaf.0 < quarter + 45 && disk.write_next(tokio::time::Instant::now()) {}
+    }
+    let (first, rest) = leaves.split_at(quarter as usize);
+    let mut ring = ScanRing::default();
+    assert_eq!(ring.announce(&cache, first, Lsn(100)), first);
+    assert_eq!(ring.announce(&cache, rest, Lsn(100)), [absent]);
+    // The scan passes over some leaves.
+    for leaf in rest.iter().filter(|leaf| leaf.0 % 7 != 0) {
+        let tree = ring.take(&cache, *leaf).map(|page| page.tree());
+        assert_eq!(tree, (*leaf != absent).then_some(TreeId(*leaf)));
+        assert!(cache.pin_version(*leaf, Lsn(100)).is_none());
+    }
 }

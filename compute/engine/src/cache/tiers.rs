@@ -18,7 +18,7 @@ pub struct TierConfig {
     pub warms_up: bool,
     /// The object store, for lists of pages in use that are too long for the metadata map.
     pub objects: Option<StoreHandle>,
-    /// A replica that may become the primary: it applies the log to the pages of its disk cache, too.
+    /// A replica that may become the primary: its caches follow those of the primary.
     pub is_standby: bool,
     /// The factor that scales the compute's memory while it runs.
     pub memory: MemoryScale,

@@ -52,27 +52,64 @@ impl PageCache {
     /// Whether memory or the disk cache has unused room. Eviction frees somewhat more than its target, which does not count.
     pub(crate) fn has_unused_room(&self) -> bool {
         let disk = self.lower.disk.as_ref().map(|disk| disk.status());
-        self.pool.available() > 2 * self.free_target() || disk.is_some_and(|disk| disk.used_bytes < disk.capacity_bytes)
+        self.pool.available() > 2 * self.free_target() || disk.is_some_and(|disk| !disk.is_full())
     }
 
-    /// Fetches the listed pages that are not cached, as far as there is room. With `evicts` they displace other pages. False if
-    /// the page servers did not answer.
-    pub(crate) async fn warm_up(&self, list: &PageList, evicts: bool) -> bool {
-        let room = (self.pool.limit() - self.free_target()) as usize;
-        let (for_memory, overflow) = list.memory.split_at(list.memory.len().min(room));
-        let target = if evicts { Target::Memory } else { Target::FreeMemory };
-        for pages in for_memory.chunks(BATCH_PAGES) {
-            if !self.warm_batch(pages, target).await {
+    /// Divides pages into those that memory can hold, and the others.
+    fn split_by_room<'a>(&self, pages: &'a [PageNo]) -> (&'a [PageNo], &'a [PageNo]) {
+        pages.split_at(pages.len().min((self.pool.limit() - self.free_target()) as usize))
+    }
+
+    async fn warm_all(&self, pages: &[PageNo], target: Target) -> bool {
+        for batch in pages.chunks(BATCH_PAGES) {
+            if !self.warm_batch(batch, target).await {
                 return false;
             }
+        }
+        true
+    }
+
+    /// Brings pages into memory, where they displace others. False if the page servers did not answer.
+    pub(crate) async fn warm_memory(&self, pages: &[PageNo]) -> bool {
+        self.warm_all(self.split_by_room(pages).0, Target::Memory).await
+    }
+
+    /// Fetches up to `max_fetches` of the pages whose copies in the disk cache are outdated or missing. A full cache gets no missing
+    /// page. Returns the number of pages that were examined, or `None` if the page servers did not answer.
+    pub(crate) async fn refresh(&self, pages: &[PageNo], max_fetches: usize) -> Option<usize> {
+        let Some(disk) = &self.lower.disk else { return Some(pages.len()) };
+        let is_full = disk.status().is_full();
+        let at = self.positions.durable();
+        let mut stale = Vec::new();
+        let mut examined = 0;
+        for page in pages {
+            if stale.len() == max_fetches {
+                break;
+            }
+            examined += 1;
+            if page.0 < MAX_PAGES
+                && (!is_full || disk.has_some_version(*page))
+                && self.warm_request(*page, at, Target::Disk).is_some()
+            {
+                stale.push(*page);
+            }
+        }
+        self.warm_all(&stale, Target::Disk).await.then_some(examined)
+    }
+
+    /// Fetches the listed pages that are not cached, as far as there is room. With `evicts` they displace other pages of the disk
+    /// cache. False if the page servers did not answer.
+    pub(crate) async fn warm_up(&self, list: &PageList, evicts: bool) -> bool {
+        let (for_memory, overflow) = self.split_by_room(&list.memory);
+        if !self.warm_all(for_memory, Target::FreeMemory).await {
+            return false;
         }
         let Some(disk) = &self.lower.disk else { return true };
         let disk_pages = (disk.status().capacity_bytes / PAGE_SIZE_BYTES as u64) as usize;
         let batches = overflow.chunks(BATCH_PAGES).chain(list.disk.chunks(BATCH_PAGES));
         // Pages evicted from memory need their slots, too.
         for pages in batches.take(disk_pages.saturating_sub(for_memory.len()).div_ceil(BATCH_PAGES)) {
-            let status = disk.status();
-            if !evicts && status.used_bytes >= status.capacity_bytes {
+            if !evicts && disk.status().is_full() {
                 break;
             }
             if !self.warm_batch(pages, Target::Disk).await {
@@ -175,14 +212,6 @@ impl PageCache {
     fn warm_from_disk(&self, page: PageNo, at: Lsn) -> bool {
         let restored = self.find_on_disk(page, at).and_then(|found| self.restore(&found, at, self.pool.take()?));
         restored.map(|frame| self.pool.unpin(frame)).is_some()
-    }
-
-    /// Loads a page from the disk cache before a standby applies a record to it. The entry there would be out of date otherwise,
-    /// and the pages that are written most would be missing after a failover.
-    pub(crate) fn load_for_redo(&self, page: PageNo) {
-        if self.lower.disk.is_some() && self.current(page, &reclamation::pin()).is_none() {
-            self.warm_from_disk(page, self.positions.durable());
-        }
     }
 
     /// Returns the pages that may have changed since this compute opened and after `since`, each with an LSN not below its last

@@ -8,7 +8,7 @@ use alluvium_logstore_api::client::LogClient;
 use alluvium_pagecache::Keyspace;
 use alluvium_pagecache::page_list::PageList;
 use alluvium_pagecache::shared::SharedCache;
-use alluvium_storage::Lsn;
+use alluvium_storage::{Lsn, PageNo};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::compute::Compute;
@@ -57,11 +57,22 @@ impl Compute {
         blocking(move || cache.pages_in_use()).await.unwrap_or_default()
     }
 
-    /// Fetches the listed pages into memory and the disk cache, at low priority. Only on a standby do they displace other pages.
-    /// False if the page servers did not answer for ten seconds.
+    /// Fetches the listed pages into memory and the disk cache, at low priority. Only in the disk cache of a standby do they
+    /// displace other pages. False if the page servers did not answer for ten seconds.
     pub async fn warm_up(&self, list: &PageList) -> bool {
         let engine = self.engine();
         engine.cache.warm_up(list, engine.standby.is_some() && engine.config.tiers.is_standby).await
+    }
+
+    /// Brings pages into memory, where they displace others. False if the page servers did not answer for ten seconds.
+    pub async fn warm_memory(&self, pages: &[PageNo]) -> bool {
+        self.engine().cache.warm_memory(pages).await
+    }
+
+    /// Fetches up to `max_fetches` of the pages whose copies in the disk cache are outdated. Returns the number of pages that were
+    /// examined, or `None` if the page servers did not answer for ten seconds.
+    pub async fn refresh_disk_cache(&self, pages: &[PageNo], max_fetches: usize) -> Option<usize> {
+        self.engine().cache.refresh(pages, max_fetches).await
     }
 
     /// Whether memory and the disk cache are full, so that a warm-up would only displace other pages.
