@@ -89,10 +89,13 @@ pub fn run(arguments: LogstoreArguments) -> Result<(), CommandError> {
     crate::keep_buffers(NOMINAL_MEMORY_BYTES)?;
     // They only carry messages: the node has threads of its own.
     let workers = std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).clamp(1, 4));
-    shell::run_with(workers, BLOCKING_THREADS, serve(arguments, workers))
+    // The archiver encrypts and signs megabytes at a time. The heartbeats of primaries must not wait for that.
+    shell::with_side_runtime("log-archiver", workers, BLOCKING_THREADS, |archiver| {
+        shell::run_with(workers, BLOCKING_THREADS, serve(arguments, archiver))
+    })
 }
 
-async fn serve(arguments: LogstoreArguments, workers: usize) -> Result<(), CommandError> {
+async fn serve(arguments: LogstoreArguments, archiver: &tokio::runtime::Handle) -> Result<(), CommandError> {
     let LogstoreArguments {
         node_id,
         cluster,
@@ -196,9 +199,10 @@ async fn serve(arguments: LogstoreArguments, workers: usize) -> Result<(), Comma
     say!("    log    {listen}");
     say!("    watch  http://{admin_address}/\n");
 
-    // The archiver encrypts and signs megabytes at a time. The heartbeats of primaries must not wait for that.
-    let archiver_runtime = shell::SideRuntime::start("log-archiver", workers, BLOCKING_THREADS)?;
-    let archiving = archiver_runtime.within(|| archive::start(member.store(), archive));
+    let archiving = {
+        let _entered = archiver.enter();
+        archive::start(member.store(), archive)
+    };
     let ended = tokio::select! {
         signal = signals.next() => {
             tracing::info!("received {signal}: shutting down");

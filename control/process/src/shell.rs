@@ -8,7 +8,7 @@ use alluvium_backup::Renewal;
 use alluvium_logstore_api::time::WallTime;
 use alluvium_objects::RetryPolicy;
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tonic::transport::Endpoint;
@@ -25,6 +25,8 @@ pub const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
 /// The default cluster name.
 pub const CLUSTER: &str = "main";
 
+/// The time that the end of a runtime waits for its threads.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for establishing a connection between tiers.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// HTTP/2 flow control: a batch of pages, 8 MiB, must arrive without waiting for a window update.
@@ -49,7 +51,7 @@ pub fn run_with<F: Future<Output = Result<(), CommandError>>>(
     raise_file_limit();
     let runtime = builder(workers, blocking_threads).build().context("cannot start the runtime")?;
     let result = runtime.block_on(work);
-    runtime.shutdown_timeout(Duration::from_secs(5));
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result
 }
 
@@ -60,31 +62,17 @@ fn builder(workers: usize, blocking_threads: usize) -> Builder {
     builder
 }
 
-/// A second runtime, for tasks that compute so long between two waits that they would delay the requests of the first.
-/// Its tasks end when it is dropped.
-pub struct SideRuntime(Option<Runtime>);
-
-impl SideRuntime {
-    /// Starts a runtime whose threads have this name.
-    pub fn start(name: &str, workers: usize, blocking_threads: usize) -> Result<Self, CommandError> {
-        let runtime = builder(workers, blocking_threads).thread_name(name).build();
-        Ok(Self(Some(runtime.context("cannot start the runtime")?)))
-    }
-
-    /// Calls `spawn`, whose tasks then run on this runtime.
-    pub fn within<T>(&self, spawn: impl FnOnce() -> T) -> T {
-        let _entered = self.0.as_ref().expect("it is taken only by the drop").enter();
-        spawn()
-    }
-}
-
-impl Drop for SideRuntime {
-    fn drop(&mut self) {
-        // The usual drop waits for the threads, which a task of the first runtime must not do.
-        if let Some(runtime) = self.0.take() {
-            runtime.shutdown_background();
-        }
-    }
+/// Calls `run` with a second runtime, for tasks that compute so long between two waits that they would delay those of the first.
+pub fn with_side_runtime(
+    name: &str,
+    workers: usize,
+    blocking_threads: usize,
+    run: impl FnOnce(&Handle) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    let runtime = builder(workers, blocking_threads).thread_name(name).build().context("cannot start the runtime")?;
+    let result = run(runtime.handle());
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    result
 }
 
 /// Raises the limit of open files as far as the system allows. All sessions share it, and the usual 1,024 are meant for `select(2)`.
