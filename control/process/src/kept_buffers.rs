@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// The sizes of the buffers that are kept. jemalloc caches smaller ones for each thread.
-const MIN_BYTES: usize = 32 << 10;
+/// The sizes of the buffers that are kept. The memory of sessions is counted by sampling addresses, which is less exact for
+/// smaller buffers if their sizes are rounded.
+const MIN_BYTES: usize = 256 << 10;
 const MAX_BYTES: usize = 16 << 20;
 /// The alignment of every kept buffer.
 const ALIGNMENT_BYTES: usize = 16;
@@ -55,8 +56,8 @@ pub struct Keeping<A> {
     pool: Mutex<Pool>,
 }
 
-/// Returns the layout with which a request is allocated if its buffer may be kept. There are four sizes for each doubling, as
-/// in jemalloc, so the rounding costs no memory.
+/// Returns the layout with which a request is allocated if its buffer may be kept. There are four sizes for each doubling, so
+/// that buffers of similar sizes can replace each other.
 #[inline(always)]
 fn kept_layout(layout: Layout) -> Option<Layout> {
     if !(MIN_BYTES..=MAX_BYTES).contains(&layout.size()) || layout.align() > ALIGNMENT_BYTES {
@@ -214,10 +215,10 @@ mod tests {
     #[test]
     fn a_buffer_serves_its_size_class_until_it_has_been_unused_for_a_period() {
         let keeping = limited(1 << 20);
-        let first = cycle(&keeping, &[100_000]);
+        let first = cycle(&keeping, &[400_000]);
         keeping.end_period();
-        assert_eq!(cycle(&keeping, &[110_000]), first);
-        assert_ne!(cycle(&keeping, &[120_000]), first);
+        assert_eq!(cycle(&keeping, &[440_000]), first);
+        assert_ne!(cycle(&keeping, &[480_000]), first);
         for expected in [2, 0] {
             keeping.end_period();
             assert_eq!(keeping.pool.lock().count, expected);
