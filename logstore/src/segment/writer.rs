@@ -322,7 +322,9 @@ impl SegmentLog {
     fn remove_segment(&self, sequence: u64) -> Result<(), StoreError> {
         let segment = self.set.remove(sequence).expect("only the writer removes segments");
         let file = segment.file().clone();
-        self.spare.recycle_or_remove(sequence, file).map_err(StoreError::io(&*self.disk, "removing a segment"))
+        // A file system need not make removals durable in their order, and a gap between segments counts as damage.
+        let removed = self.spare.recycle_or_remove(sequence, file).and_then(|()| self.disk.sync_directory());
+        removed.map_err(StoreError::io(&*self.disk, "removing a segment"))
     }
 
     /// Records that the entries up to `index` are applied, and returns the file location of the last of them.

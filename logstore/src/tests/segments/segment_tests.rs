@@ -141,3 +141,35 @@ fn a_sync_that_fails_beside_the_node_while_a_segment_is_prepared_is_not_tried_ag
     maker.join().expect("it ends");
     assert!(matches!(log.ensure_room(SEGMENT_BYTES), Err(StoreError::Io { .. })));
 }
+
+/// Story (power cuts): the disk kept the removal of a segment and lost that of the one before it, and the node refused the gap.
+/// The simulated disk keeps changes of names in order, so the test requires that at most one removal is ever in doubt.
+#[test]
+fn a_removal_is_durable_before_the_next_begins() {
+    let mut longest_removal = 0;
+    for operations in 0..20 {
+        let remaining = (0..8).map(|seed| {
+            let disk = SimulatedDisk::new();
+            let mut log = open(&disk).log;
+            let checkpoint = || Checkpoint {
+                index: 0,
+                term: 0,
+                terms: TermRuns::starting_at(0, 0),
+                conf_state: ConfState::default(),
+                machine: StateMachine::begin(0, Members::default()).encode().into(),
+            };
+            for index in 1..=50 {
+                log.append(None, &[entry(index, 1)], &checkpoint).expect("no fault");
+                log.sync().expect("no fault");
+            }
+            disk.crash_at_operation(disk.operations() + operations);
+            let _ = log.trim_before(5);
+            disk.restart(seed);
+            (1..5).filter(|sequence| disk.contents(&file_name(*sequence)).is_some()).count()
+        });
+        let remaining: std::collections::BTreeSet<usize> = remaining.collect();
+        assert!(remaining.len() <= 2, "after {operations} operations, so many segments may remain: {remaining:?}");
+        longest_removal = longest_removal.max(4 - remaining.last().expect("there are seeds"));
+    }
+    assert_eq!(longest_removal, 4, "the last crashes come after the trimming");
+}
