@@ -1,12 +1,9 @@
-//! The operations on files and sockets that differ between operating systems.
+//! The operations on files that differ between operating systems.
 
 use std::fs::File;
 use std::io;
 #[cfg(target_os = "linux")]
 use std::os::{fd::AsRawFd, unix::fs::OpenOptionsExt};
-use std::time::Duration;
-
-use socket2::Socket;
 
 /// Opens a second handle of a file, for writes with direct I/O. Fails if the file system does not support that.
 #[cfg(target_os = "linux")]
@@ -37,12 +34,5 @@ pub(crate) fn write_back(file: &File) -> io::Result<()> {
 
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn write_back(_: &File) -> io::Result<()> {
-    Ok(())
-}
-
-/// Sets the time after which unacknowledged data breaks a connection. Only Linux has this option.
-pub(crate) fn set_user_timeout(_socket: &Socket, _timeout: Duration) -> io::Result<()> {
-    #[cfg(target_os = "linux")]
-    _socket.set_tcp_user_timeout(Some(_timeout))?;
     Ok(())
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use alluvium_logstore_api::client::LogError;
 use alluvium_proto::logstore as wire;
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
+use alluvium_transport::frames::{CONNECT_TIMEOUT, HELLO_TIMEOUT, decode, open, put_frame, put_message};
 use alluvium_transport::secret::Secret;
 use alluvium_transport::tls::{ReadHalf, TierStream, WriteHalf};
 use bytes::Bytes;
@@ -19,10 +20,10 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use super::frame::{FrameReader, Kind, MAX_PAYLOAD_BYTES, decode, put_frame, put_message};
+use super::CLIENT_VERSIONS;
+use super::frame::{FrameReader, Kind, MAX_PAYLOAD_BYTES};
 use super::peers::greet;
 use super::send_buffer::SendBuffer;
-use super::{CLIENT_VERSIONS, CONNECT_TIMEOUT, HELLO_TIMEOUT, open};
 use crate::grpc::{Seen, from_failure, from_position, to_position};
 
 /// The maximum total size of unanswered appends. Further appends wait.

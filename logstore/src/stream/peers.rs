@@ -11,6 +11,9 @@ use std::time::Duration;
 use alluvium_objects::KeyRing;
 use alluvium_proto::logstore as wire;
 use alluvium_storage::encryption::{Fingerprint, MasterKeys};
+use alluvium_transport::frames::{
+    CONNECT_TIMEOUT, HELLO_TIMEOUT, MAX_HELLO_BYTES, decode, open, put_frame, put_message,
+};
 use alluvium_transport::secret::Secret;
 use alluvium_transport::tls::{ReadHalf, TierStream, WriteHalf};
 use alluvium_transport::versions::{Parties, Versions};
@@ -23,11 +26,11 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, decode, put_frame, put_message};
+use super::PREFACE;
+use super::frame::{FrameReader, Kind};
 use super::handshake_error::HandshakeError;
 use super::send_buffer::SendBuffer;
 use super::versions::{CLIENT_AND_NODE, CLIENT_VERSIONS, PEER_VERSIONS};
-use super::{CONNECT_TIMEOUT, HELLO_TIMEOUT, PREFACE, open};
 use crate::cluster::identity::node_id;
 use crate::cluster::join::PeerError;
 use crate::cluster::members::Members;

@@ -9,6 +9,7 @@ use alluvium_objects::{KeyRing, ObjectStore, RetryPolicy};
 use alluvium_proto::logstore as wire;
 use alluvium_storage::testing::master_keys;
 use alluvium_storage::{BranchId, Epoch, Lsn};
+use alluvium_transport::frames::{HELLO_TIMEOUT, MAX_HELLO_BYTES, decode, put_frame, put_message};
 use alluvium_transport::secret::Secret;
 use alluvium_transport::versions::Versions;
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, MAX_PAYLOAD_BYTES, decode, put_frame, put_message};
+use super::frame::{FrameReader, Kind, MAX_PAYLOAD_BYTES};
 use super::peers::greet;
 use super::*;
 use crate::cluster::transport::Transport;

@@ -1,4 +1,4 @@
-//! Connections between the processes of a cluster: tokens, mutual TLS, protocol versions, and the set-up of gRPC.
+//! Connections between the processes of a cluster: tokens, mutual TLS, protocol versions, frames, and the set-up of gRPC.
 //!
 //! # Invariants
 //!
@@ -8,7 +8,9 @@
 //! - **Absent:** the messages and the logic of any tier.
 
 pub mod admission;
+pub mod frames;
 pub mod listener;
 pub mod secret;
+mod system;
 pub mod tls;
 pub mod versions;

@@ -1,4 +1,4 @@
-//! Dispatch of incoming connections: framed ones to the log's thread, all others to gRPC.
+//! Dispatch of incoming connections: framed ones to the tier that serves them, all others to gRPC.
 
 use std::io::{Error, ErrorKind, IoSlice, Result};
 use std::pin::Pin;
@@ -38,7 +38,7 @@ pub struct Caller {
 /// Incoming connections of a process that speaks only gRPC. To be called within a tokio runtime.
 pub fn incoming_calls(listener: TcpListener, secret: &Secret) -> Incoming {
     sorted(listener, secret.clone(), |_, _| {
-        tracing::debug!("received a connection meant for a log node, but this process is not a log node")
+        tracing::debug!("received a connection meant for a log node or a page server, but this process is neither")
     })
 }
 

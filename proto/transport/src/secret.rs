@@ -139,6 +139,14 @@ impl Secret {
         tokens.is_empty() || tokens.iter().any(is_shown)
     }
 
+    /// Checks the token and the versions that the hello of a framed connection shows, as for a call. Returns the reason for a refusal.
+    pub fn check_hello(&self, token: &str, versions: Versions) -> Result<(), String> {
+        if !self.accepts(token.as_bytes()) {
+            return Err(MISMATCH.to_owned());
+        }
+        SERVICE_VERSIONS.check(versions, SERVICE_AND_CALLER).map_err(|mismatch| mismatch.to_string())
+    }
+
     /// Wraps a channel so that its calls present the secret.
     pub fn shown_by<T>(&self, channel: T) -> InterceptedService<T, SecretSender> {
         InterceptedService::new(channel, SecretSender(self.clone()))

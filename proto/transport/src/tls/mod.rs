@@ -1,10 +1,12 @@
 //! TLS between the processes of a cluster. Each shows a certificate that the cluster's authority has signed, and demands one:
 //! a peer without one is refused before its first byte is read.
 //!
-//! gRPC and the log's frames travel on the same streams ([`TierStream`]). Which of the two a caller speaks, it
+//! gRPC and [frames](crate::frames) travel on the same streams ([`TierStream`]). Which of the two a caller speaks, it
 //! says during the handshake (ALPN, RFC 7301).
 
+mod blocking_first;
 mod encrypted;
+mod session;
 mod stream;
 pub mod trial;
 
@@ -20,13 +22,15 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+pub use blocking_first::BlockingFirst;
+use session::Session;
 pub use stream::{Detached, ReadHalf, TierStream, WriteHalf};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// HTTP/2.
     Grpc,
-    /// Frames of the log service.
+    /// Frames of the log service or of a page server.
     Frames,
 }
 
@@ -133,7 +137,7 @@ impl Tls {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(|error| Error::new(ErrorKind::InvalidInput, error))?;
         let (socket, session) = TlsConnector::from(config).connect(name, socket).await?.into_inner();
-        Ok(TierStream::encrypted(socket, session.into()))
+        Ok(TierStream::encrypted(socket, Session::new(session.into())))
     }
 
     /// The server's side of an admin port. Its callers show tokens, not certificates.
@@ -154,7 +158,7 @@ impl Tls {
         let (socket, session) = TlsAcceptor::from(config).accept(socket).await?.into_inner();
         let is_framed = session.alpn_protocol() == Some(Protocol::Frames.name());
         let protocol = if is_framed { Protocol::Frames } else { Protocol::Grpc };
-        Ok((TierStream::encrypted(socket, session.into()), protocol))
+        Ok((TierStream::encrypted(socket, Session::new(session.into())), protocol))
     }
 }
 

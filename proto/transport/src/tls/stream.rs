@@ -1,17 +1,17 @@
 //! A connection between two processes of a cluster, encrypted or not.
 
-use std::io::Result;
+use std::io::{IoSlice, Result};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use parking_lot::Mutex;
-use rustls::Connection;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::encrypted::Encrypted;
+use super::session::Session;
 
 /// A connection between two processes of a cluster, with or without encryption.
 pub enum TierStream {
@@ -23,8 +23,8 @@ pub enum TierStream {
 
 /// A connection that is registered with no runtime, so that it can move to another runtime.
 pub struct Detached {
-    socket: std::net::TcpStream,
-    session: Option<Box<Connection>>,
+    pub(super) socket: std::net::TcpStream,
+    pub(super) session: Option<Box<Session>>,
 }
 
 impl Detached {
@@ -39,7 +39,7 @@ impl Detached {
 }
 
 impl TierStream {
-    pub(super) fn encrypted(socket: TcpStream, session: Connection) -> TierStream {
+    pub(super) fn encrypted(socket: TcpStream, session: Session) -> TierStream {
         TierStream::Encrypted(Arc::new(Encrypted { socket, session: Mutex::new(session) }))
     }
 
@@ -89,7 +89,7 @@ impl WriteHalf {
     pub fn try_write(&self, bytes: &[u8]) -> Result<usize> {
         match self {
             WriteHalf::Plain(write) => write.try_write(bytes),
-            WriteHalf::Encrypted(encrypted) => encrypted.try_write(bytes),
+            WriteHalf::Encrypted(encrypted) => encrypted.try_write(&[IoSlice::new(bytes)]),
         }
     }
 
@@ -135,26 +135,23 @@ macro_rules! writes {
             fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<Result<usize>> {
                 match self.get_mut() {
                     $stream::Plain(plain) => Pin::new(plain).poll_write(context, bytes),
-                    $stream::Encrypted(encrypted) => encrypted.poll_write(context, bytes),
+                    $stream::Encrypted(encrypted) => encrypted.poll_write(context, &[IoSlice::new(bytes)]),
                 }
             }
 
             fn poll_write_vectored(
                 self: Pin<&mut Self>,
                 context: &mut Context<'_>,
-                pieces: &[std::io::IoSlice<'_>],
+                pieces: &[IoSlice<'_>],
             ) -> Poll<Result<usize>> {
                 match self.get_mut() {
                     $stream::Plain(plain) => Pin::new(plain).poll_write_vectored(context, pieces),
-                    $stream::Encrypted(encrypted) => {
-                        let first = pieces.iter().find(|piece| !piece.is_empty());
-                        encrypted.poll_write(context, first.map_or(&[], |piece| piece))
-                    }
+                    $stream::Encrypted(encrypted) => encrypted.poll_write(context, pieces),
                 }
             }
 
             fn is_write_vectored(&self) -> bool {
-                matches!(self, $stream::Plain(_))
+                true
             }
 
             fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
