@@ -3,7 +3,8 @@
 //! Many pages are made together: each waits for the log once, and each block of a layer is looked at once however many of
 //! the pages lie in it. That is what makes scans cheap; a single page is a batch of one.
 //!
-//! The pages of a long scan are made in larger batches, and neither they nor their blocks are cached.
+//! The pages of a long scan are made in larger batches, and neither they nor their blocks are cached. Nor is a page that the local disk
+//! has whole.
 
 pub mod caches;
 pub(crate) mod meters;
@@ -372,6 +373,12 @@ impl Shard {
             let reason = format!("object {} has no intact copy of it; run `alluvium ctl repair`", hole.source.key());
             return Err(PageError::Damaged { page, reason });
         }
+        let is_stored_whole = records.len() == usize::from(base.is_none()) && !matches!(base, Some(Base::Cached(_)));
+        let is_worth_caching = match is_scan {
+            true => records.len() >= COSTLY_RECORDS,
+            // The local disk or the cache of blocks has such a page.
+            false => !(is_stored_whole && self.disk.is_some()),
+        };
         let own = self.config.branch;
         let finish = |replay: Replay| replay.finish_with(&records);
         let made = match base {
@@ -385,7 +392,7 @@ impl Shard {
             }
         };
         let image = made.map_err(|error| PageError::Damaged { page, reason: error.reason })?;
-        if !is_scan || records.len() >= COSTLY_RECORDS {
+        if is_worth_caching {
             let known_until = known_until.max(image.page_lsn);
             self.pages.keep(own, page, CachedPage { image: image.clone(), known_until });
         }

@@ -23,8 +23,8 @@ use std::ops::Range;
 use alluvium_storage::varint::put_varint;
 use alluvium_storage::{BranchId, LayerName, Lsn, PageNo};
 use bytes::{Buf, Bytes, BytesMut};
-use lz4_flex::block::CompressTable;
 
+use super::compressor::Compressor;
 use super::hole::HOLE_BYTES;
 use super::{FormatError, Hole, LayerDescriptor, LayerEntry, LayerError, LayerKind, PIECE_BYTES, PageEntries, xor};
 
@@ -248,12 +248,11 @@ pub fn longest_block(raw_bytes: usize) -> usize {
 }
 
 /// Writes the stored form of a block to `place`, and returns its length. `place` must have [`longest_block`] bytes.
-/// `table` is scratch memory.
 pub fn encode_block(
     identity: &LayerIdentity,
     number: u32,
     block: &BlockBuilder,
-    table: &mut CompressTable,
+    compressor: &mut Compressor,
     place: &mut [u8],
 ) -> usize {
     let raw = &block.raw;
@@ -265,7 +264,7 @@ pub fn encode_block(
             form |= SHORT_ENTRIES;
             length
         }
-        None => lz4_flex::block::compress_into_with_table(raw, stored, table).expect("there is room for the longest"),
+        None => compressor.compress(raw, stored),
     };
     let crc = block_crc(identity, number, block.first_page, form, &stored[..length]);
     head[..4].copy_from_slice(&crc.to_le_bytes());

@@ -15,6 +15,7 @@ pub mod format;
 mod block;
 mod block_stream;
 mod cache;
+mod compressor;
 mod disk_cache;
 mod disk_records;
 mod format_error;
@@ -105,6 +106,12 @@ pub struct LayerDescriptor {
     pub size_bytes: u64,
     /// The number of records or pages in the layer.
     pub entries: u64,
+}
+
+/// Returns whether layers of this kind and level end a block after each page. The records of a page in any other layer are few and
+/// short, and compress only together with those of other pages.
+fn has_block_for_each_page(kind: LayerKind, level: u8) -> bool {
+    kind == LayerKind::Image || level == APPENDED_LEVEL
 }
 
 impl LayerDescriptor {

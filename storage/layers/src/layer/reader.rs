@@ -11,7 +11,10 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::block::Block;
 use super::format::{self, Entries, LayerIdentity, LayerIndex, Tail};
-use super::{DiskCache, FormatError, Hole, LayerCache, LayerDescriptor, LayerEntry, LayerError, Recovery};
+use super::{
+    DiskCache, FormatError, Hole, LayerCache, LayerDescriptor, LayerEntry, LayerError, Recovery,
+    has_block_for_each_page,
+};
 
 /// Neighbouring blocks are fetched with one request, up to this many bytes.
 const FETCH_BYTES: u64 = 1 << 20;
@@ -303,6 +306,12 @@ impl LayerReader {
             return Ok(decoded);
         }
         let decoded = self.fetch_decoded(layer, begin..end, decode).await?;
+        // The local disk gives a whole page back for less than caching and evicting it would cost.
+        if has_block_for_each_page(layer.kind, layer.level)
+            && self.disk.as_ref().is_some_and(|disk| disk.has_range(&layer.key(), &(begin..end)))
+        {
+            return Ok(decoded);
+        }
         for (number, block) in numbers.iter().zip(&decoded) {
             self.cache.keep_block(layer.id(), index.blocks[*number].number, block.clone());
         }

@@ -270,8 +270,8 @@ fn lying_lengths_are_refused_before_allocation() {
         let mut block = format::BlockBuilder::new(Lsn(0));
         entries.iter().for_each(|bytes| block.push(PageNo(0), Lsn(1), bytes));
         let mut stored = vec![0; format::longest_block(block.raw().len())];
-        let table = &mut lz4_flex::block::CompressTable::default();
-        let length = format::encode_block(&identity, 0, &block, table, &mut stored);
+        let compressor = &mut super::compressor::Compressor::default();
+        let length = format::encode_block(&identity, 0, &block, compressor, &mut stored);
         stored.truncate(length);
         stored
     };

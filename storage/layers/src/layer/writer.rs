@@ -4,11 +4,13 @@ use std::ops::RangeInclusive;
 
 use alluvium_objects::{ObjectStore, Upload};
 use alluvium_storage::{LayerName, Lsn, PageNo, ShardId};
-use lz4_flex::block::CompressTable;
 
+use super::compressor::Compressor;
 use super::disk_cache::{DiskCache, WriteThrough};
 use super::format::{self, BlockBuilder, BlockHandle, LayerIdentity, LayerIndex};
-use super::{APPENDED_LEVEL, Hole, LayerDescriptor, LayerError, LayerKind, PageEntries, layer_key, shard_prefix};
+use super::{
+    Hole, LayerDescriptor, LayerError, LayerKind, PageEntries, has_block_for_each_page, layer_key, shard_prefix,
+};
 
 /// Settings common to all layers of a run.
 #[derive(Clone, Debug)]
@@ -49,7 +51,7 @@ pub struct RunWriter<N> {
     next_name: N,
     open: Option<OpenLayer>,
     block: BlockBuilder,
-    table: CompressTable,
+    compressor: Compressor,
     last: Option<(PageNo, Lsn)>,
     /// First page that no finished image layer covers.
     uncovered: PageNo,
@@ -67,7 +69,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
             disk: None,
             uncovered: *settings.pages.start(),
             block: BlockBuilder::new(settings.identity.start_lsn),
-            table: CompressTable::default(),
+            compressor: Compressor::default(),
             settings,
             next_name,
             open: None,
@@ -127,9 +129,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
 
     async fn make_room(&mut self, page: PageNo) -> Result<(), LayerError> {
         if let Some((last_page, _)) = self.last.filter(|(last_page, _)| *last_page != page) {
-            // The records of a page in any other layer are few and short, and compress only together with those of other pages.
-            let has_whole_pages =
-                self.settings.identity.kind == LayerKind::Image || self.settings.level == APPENDED_LEVEL;
+            let has_whole_pages = has_block_for_each_page(self.settings.identity.kind, self.settings.level);
             if self.layer_is_full() {
                 self.finish_layer(last_page, last_page).await?;
             } else if has_whole_pages && self.block.raw().len() >= format::PAGE_BLOCK_BYTES {
@@ -178,9 +178,9 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
         let longest = format::longest_block(self.block.raw().len());
         let identity = &self.settings.identity;
         let block = &self.block;
-        let table = &mut self.table;
+        let compressor = &mut self.compressor;
         let encode = |place: &mut [u8]| {
-            let length = format::encode_block(identity, number, block, table, place);
+            let length = format::encode_block(identity, number, block, compressor, place);
             open.local.iter_mut().for_each(|local| local.pending.extend_from_slice(&place[..length]));
             length
         };

@@ -317,6 +317,11 @@ impl DiskCache {
         self.read_local(Digest::of(key), range, false).await.ok()
     }
 
+    /// Returns whether the cached pieces of an object cover a range of it.
+    pub fn has_range(&self, key: &str, range: &Range<u64>) -> bool {
+        self.files.pieces.locate(Digest::of(key).id(), &frames_of(range), false).is_some()
+    }
+
     /// Reads `range` of an immutable object of `object_bytes`, from here or with one request to the store.
     pub async fn get_range(
         &self,
