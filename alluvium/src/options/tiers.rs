@@ -22,8 +22,8 @@ use clap::Args;
 
 use crate::options::zone::ZoneArguments;
 
-/// Limit of the default of `--disk-cache`, as a multiple of `--memory`. The index takes about 1 % of the cache's size in memory.
-const DISK_CACHE_TIMES: u64 = 16;
+/// Limit of the default of `--disk-cache`, as a multiple of `--memory`. The index takes up to 0.8 % of the cache's size in memory.
+const DISK_CACHE_TIMES: u64 = 32;
 /// Default of `--max-memory`, as a multiple of `--memory`.
 const MAX_MEMORY_TIMES: u64 = 4;
 
@@ -34,7 +34,7 @@ pub struct TierArguments {
     pub zone: ZoneArguments,
 
     /// Size of the page cache on local disk, a file in --temp-dir; 0 disables it. Default: half of the free space, but at
-    /// most 16 times --memory.
+    /// most 32 times --memory.
     #[arg(long, env = "ALLUVIUM_DISK_CACHE", value_parser = size::parse)]
     disk_cache: Option<u64>,
 

@@ -22,6 +22,8 @@ pub struct DiskState {
     pub fails_reads: bool,
     /// Reads that succeeded.
     pub reads: u64,
+    /// Writes that were acknowledged.
+    pub writes: u64,
     /// Bytes written since writeback was last started.
     pub dirty_bytes: usize,
 }
@@ -53,20 +55,21 @@ impl CacheDisk for MemoryDisk {
 }
 
 impl Disk for MemoryDisk {
-    fn read(&self, _: &str, offset: u64, bytes: &mut [u8]) -> io::Result<Option<u32>> {
+    fn read(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
         let mut state = self.0.lock();
         let stored = state.bytes.get(offset as usize..offset as usize + bytes.len()).filter(|_| !state.fails_reads);
         bytes.copy_from_slice(stored.ok_or(io::ErrorKind::UnexpectedEof)?);
         state.reads += 1;
-        Ok(None)
+        Ok(())
     }
 
-    fn write(&self, _: &str, offset: u64, bytes: &[u8], _: u32) -> io::Result<()> {
+    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.0.lock();
         let end = offset as usize + bytes.len();
         if state.full_at.is_some_and(|full_at| end as u64 > full_at) {
             return Err(io::ErrorKind::StorageFull.into());
         }
+        state.writes += 1;
         state.dirty_bytes += bytes.len();
         if !state.loses_writes {
             let length = state.bytes.len().max(end);

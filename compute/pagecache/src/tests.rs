@@ -1,4 +1,4 @@
-//! The rule of validity, both caches under faults, placement, hedging and the page list.
+//! Cache nodes under faults, placement, hedging and the page list.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,170 +12,24 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::client::{CacheClient, CacheUnavailable, MAX_CHANGES_PER_RENEWAL, Renewal};
-use crate::disk::{Demand, DiskCache, DiskCacheConfig, SavedAt};
 use crate::node::{CacheNode, ENTRY_BYTES};
 use crate::page_list::PageList;
 use crate::pool::{CachePool, PoolMember};
 use crate::shared::SharedCache;
-use crate::testing::MemoryDisk;
 use crate::{CachedPage, Keyspace, Validity};
 
 const SPACE: Keyspace = Keyspace(7);
-const PAGE_BYTES: u64 = PAGE_SIZE_BYTES as u64;
 
-fn version(page: u64, page_lsn: u64, valid_through: u64) -> CachedPage {
+pub(crate) fn version(page: u64, page_lsn: u64, valid_through: u64) -> CachedPage {
     let bytes = Bytes::from([page.to_le_bytes(), page_lsn.to_le_bytes()].concat().repeat(PAGE_SIZE_BYTES / 16));
     let validity = Validity { page_lsn: Lsn(page_lsn), valid_through: Lsn(valid_through) };
     CachedPage { page: PageNo(page), validity, bytes }
 }
 
-fn request(page: u64, not_modified_since: u64, at: u64) -> GetPage {
+pub(crate) fn request(page: u64, not_modified_since: u64, at: u64) -> GetPage {
     let at = Lsn(at);
     let not_modified_since = Lsn(not_modified_since);
     GetPage { page: PageNo(page), at, not_modified_since, priority: Priority::Foreground }
-}
-
-fn disk_cache(pages: u64) -> (DiskCache, MemoryDisk) {
-    let disk = MemoryDisk::default();
-    (disk_cache_on(&disk, pages), disk)
-}
-
-fn disk_cache_on(disk: &MemoryDisk, pages: u64) -> DiskCache {
-    let config = DiskCacheConfig { disk: Arc::new(disk.clone()), capacity_bytes: pages * PAGE_BYTES, index_keys: None };
-    DiskCache::create(&config, 8).unwrap()
-}
-
-fn write(cache: &DiskCache, CachedPage { page, validity, bytes }: CachedPage) {
-    cache.offer(page, validity, || bytes);
-    while cache.write_next(Instant::now()) {}
-}
-
-/// The LSN of the version that answers, after a check of its bytes.
-fn read(cache: &DiskCache, request: GetPage) -> Option<u64> {
-    let mut bytes = [0; PAGE_SIZE_BYTES];
-    let found = cache.find(&request).filter(|found| cache.read(found, &mut bytes))?;
-    assert_eq!(bytes[..], version(request.page.0, found.page_lsn.0, 0).bytes[..]);
-    Some(found.page_lsn.0)
-}
-
-const SAVED_AT: SavedAt =
-    SavedAt { lsn: Lsn(50), position: Some(alluvium_storage::LogPosition { term_id: 7, index: 9 }) };
-
-/// Returns a disk whose index was saved at LSN 50. Page 1 had changed before that, and page 4 has a version from after it.
-fn saved_disk() -> MemoryDisk {
-    let (cache, disk) = disk_cache(16);
-    for cached in [version(1, 10, 20), version(2, 10, 20), version(3, 10, 20), version(4, 55, 60)] {
-        write(&cache, cached);
-    }
-    cache.save("database/1", SAVED_AT, |page| Lsn([0, 30, 10, 10, 55][page.0 as usize]));
-    disk
-}
-
-#[test]
-fn the_next_compute_adopts_the_pages_that_have_not_changed() {
-    let cache = disk_cache_on(&saved_disk(), 16);
-    assert_eq!(cache.saved_at("database/1"), Some(SAVED_AT));
-    assert_eq!(read(&cache, request(3, 10, 15)), None, "nothing answers before the adoption");
-    assert_eq!(cache.adopt("database/1", Lsn(70), |page| Lsn(if page.0 == 2 { 51 } else { 50 })), 1);
-    assert_eq!([1, 2, 3, 4].map(|page| read(&cache, request(page, 70, 90))), [None, None, Some(10), None]);
-    assert_eq!(read(&cache, request(3, 71, 90)), None, "the page has changed after the start");
-    assert_eq!(cache.adopt("database/1", Lsn(70), |_| Lsn(0)), 0);
-}
-
-#[test]
-fn nothing_is_adopted_from_another_history_or_without_the_log_since_the_save() {
-    for (history, through, last_change) in
-        [("database/2", 70, 0), ("restored/1", 70, 0), ("database/1", 49, 0), ("database/1", 70, 70)]
-    {
-        let disk = saved_disk();
-        let cache = disk_cache_on(&disk, 16);
-        assert_eq!(cache.saved_at(history).is_some(), history == "database/1");
-        assert_eq!(cache.adopt(history, Lsn(through), |_| Lsn(last_change)), 0);
-        assert!(disk.0.lock().bytes.is_empty(), "the space is freed");
-    }
-    let disk = saved_disk();
-    disk.0.lock().index.as_mut().unwrap()[0] += 20;
-    assert_eq!(disk_cache_on(&disk, 16).adopt("database/1", Lsn(70), |_| Lsn(60)), 0, "the LSN is damaged");
-    let disk = saved_disk();
-    disk.0.lock().index.as_mut().unwrap()[16] = 0;
-    assert_eq!(disk_cache_on(&disk, 16).saved_at("database/1"), None, "the position is damaged");
-    let disk = saved_disk();
-    let cache = disk_cache_on(&disk, 16);
-    cache.discard_earlier();
-    assert_eq!((cache.adopt("database/1", Lsn(70), |_| Lsn(0)), disk.0.lock().bytes.len()), (0, 0));
-}
-
-#[test]
-fn written_pages_reach_the_device_in_small_batches() {
-    let (cache, disk) = disk_cache(16);
-    let dirty_after = |page| {
-        write(&cache, version(page, 10, 20));
-        disk.0.lock().dirty_bytes
-    };
-    let most = (0..300).map(dirty_after).max().unwrap();
-    assert!((256 << 10..=512 << 10).contains(&most), "{most}");
-}
-
-#[test]
-fn an_entry_answers_only_where_its_interval_meets_the_request() {
-    let (cache, _) = disk_cache(4);
-    write(&cache, version(1, 10, 20));
-    let cases = [(9, 9, None), (10, 10, Some(10)), (20, 99, Some(10)), (21, 99, None), (99, 20, Some(10))];
-    for (not_modified_since, at, expected) in cases {
-        assert_eq!(read(&cache, request(1, not_modified_since, at)), expected, "{not_modified_since}, {at}");
-    }
-    cache.offer(PageNo(1), version(1, 10, 30).validity, || panic!("the same version is not written again"));
-    assert_eq!(read(&cache, request(1, 30, 99)), Some(10));
-    write(&cache, version(1, 40, 50));
-    write(&cache, version(1, 10, 39));
-    assert_eq!((read(&cache, request(1, 40, 99)), read(&cache, request(1, 30, 39))), (Some(40), None));
-}
-
-#[test]
-fn damage_and_lost_writes_are_misses() {
-    let (cache, disk) = disk_cache(4);
-    (0..3).for_each(|page| write(&cache, version(page, 10, 20)));
-    disk.0.lock().bytes[100] ^= 1;
-    disk.0.lock().loses_writes = true;
-    // The slot keeps the older version, intact.
-    write(&cache, version(1, 30, 40));
-    disk.0.lock().loses_writes = false;
-    let found = [request(0, 20, 20), request(1, 30, 40), request(2, 20, 20)].map(|request| read(&cache, request));
-    assert_eq!((found, cache.status().errors), ([None, None, Some(10)], 2));
-    write(&cache, version(0, 10, 20));
-    assert_eq!(read(&cache, request(0, 20, 20)), Some(10), "a damaged slot is written again");
-}
-
-#[test]
-fn a_full_disk_shrinks_the_cache_for_a_while() {
-    let (cache, disk) = disk_cache(100);
-    disk.0.lock().full_at = Some(40 * PAGE_BYTES);
-    (0..100).for_each(|page| write(&cache, version(page, 10, 20)));
-    assert_eq!((cache.status().capacity_bytes, cache.status().errors), (30 * PAGE_BYTES, 1));
-    assert_eq!(disk.0.lock().bytes.len() as u64, 30 * PAGE_BYTES, "space is given back");
-    assert_eq!((0..100).filter_map(|page| read(&cache, request(page, 20, 20))).count(), 30);
-    cache.write_next(Instant::now() + Duration::from_secs(601));
-    assert_eq!(cache.status().capacity_bytes, 100 * PAGE_BYTES);
-}
-
-#[test]
-fn the_write_queue_is_bounded_and_readable() {
-    let (cache, disk) = disk_cache(100);
-    for CachedPage { page, validity, bytes } in (0..20).map(|page| version(page, 10, 20)) {
-        cache.offer(page, validity, || bytes);
-    }
-    assert_eq!((0..20).filter_map(|page| read(&cache, request(page, 20, 20))).count(), 8);
-    assert_eq!((cache.status().drops, disk.0.lock().bytes.len()), (12, 0));
-}
-
-#[test]
-fn a_scan_does_not_displace_pages_in_use() {
-    let (cache, disk) = disk_cache(100);
-    (0..80).for_each(|page| write(&cache, version(page, 10, 20)));
-    let in_use = || (0..80).filter_map(|page| read(&cache, request(page, 20, 20))).count();
-    assert_eq!(in_use(), 80);
-    (1000..2000).for_each(|page| write(&cache, version(page, 10, 20)));
-    assert_eq!((in_use(), disk.0.lock().bytes.len() as u64), (80, 100 * PAGE_BYTES));
 }
 
 #[test]
@@ -309,15 +163,4 @@ fn page_lists_round_trip_within_their_limit() {
     let cut = PageList::decode(&bytes).unwrap();
     assert_eq!(PageList::decode(&long.encode_continued(200)).as_ref(), Some(&cut));
     assert!(!is_whole && bytes.len() <= 200 && cut.memory.len() > 80 && long.memory.starts_with(&cut.memory));
-}
-
-#[test]
-fn a_full_disk_cache_takes_an_eighth_of_a_long_scan() {
-    let (cache, _disk) = disk_cache(16);
-    let admitted = |demand| (0..8192).filter(|_| cache.admits(demand)).count();
-    (0..15).for_each(|page| write(&cache, version(page, 10, 20)));
-    assert_eq!(admitted(Demand::LongScan), 8192);
-    write(&cache, version(15, 10, 20));
-    assert_eq!(admitted(Demand::LongScan), 1024);
-    assert_eq!(admitted(Demand::Lookup), 8192);
 }

@@ -42,10 +42,9 @@ impl LocalDisk {
         }
     }
 
-    fn disk(&self, file: File) -> io::Result<Box<dyn Disk>> {
-        let allowed_bytes = file.metadata()?.len().into();
+    fn disk(&self, file: File) -> Box<dyn Disk> {
         let file = LocalFile::new(file, |read| alluvium_compute::blocking::wait_for_disk(read));
-        Ok(Box::new(GrowingFile { file, headroom: self.headroom.clone(), allowed_bytes }))
+        Box::new(GrowingFile { file, headroom: self.headroom.clone(), allowed_bytes: AtomicU64::new(0) })
     }
 }
 
@@ -53,7 +52,7 @@ impl CacheDisk for LocalDisk {
     fn create(&self) -> io::Result<Box<dyn Disk>> {
         // The previous compute of this process may still have the old file open.
         self.remove();
-        self.disk(File::options().read(true).write(true).create_new(true).mode(0o600).open(&self.pages)?)
+        Ok(self.disk(File::options().read(true).write(true).create_new(true).mode(0o600).open(&self.pages)?))
     }
 
     fn reopen(&self) -> Option<Earlier> {
@@ -63,7 +62,7 @@ impl CacheDisk for LocalDisk {
         }
         let index = Box::new(BufReader::new(File::open(&self.index).ok()?));
         let file = File::options().read(true).write(true).open(&self.pages).ok()?;
-        Some(Earlier { file: self.disk(file).ok()?, index })
+        Some(Earlier { file: self.disk(file), index })
     }
 
     fn save_index(&self, write: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
@@ -82,29 +81,30 @@ impl CacheDisk for LocalDisk {
 struct GrowingFile {
     file: LocalFile,
     headroom: Arc<Option<Headroom>>,
-    /// The length up to which the file may be written without another check.
+    /// The bytes by which the file may grow without another check.
     allowed_bytes: AtomicU64,
 }
 
 impl Disk for GrowingFile {
-    fn read(&self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<Option<u32>> {
-        self.file.read(name, offset, bytes)
+    fn read(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+        self.file.read(offset, bytes)
     }
 
-    fn write(&self, name: &str, offset: u64, bytes: &[u8], checksum: u32) -> io::Result<()> {
-        if let Some(headroom) = &*self.headroom
-            && offset >= self.allowed_bytes.load(Ordering::Relaxed)
-        {
-            if !headroom.is_free() {
-                return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has little free space left"));
-            }
-            self.allowed_bytes.store(offset + CHECK_EVERY_BYTES, Ordering::Relaxed);
-        }
-        self.file.write(name, offset, bytes, checksum)
+    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.file.write(offset, bytes)
+    }
+
+    fn grow(&self, bytes: u64) -> io::Result<()> {
+        let left_bytes = match self.allowed_bytes.load(Ordering::Relaxed).checked_sub(bytes) {
+            Some(left_bytes) => left_bytes,
+            None if Option::as_ref(&self.headroom).is_none_or(Headroom::is_free) => CHECK_EVERY_BYTES,
+            None => return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has little free space left")),
+        };
+        self.allowed_bytes.store(left_bytes, Ordering::Relaxed);
+        Ok(())
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {
-        self.allowed_bytes.fetch_min(length, Ordering::Relaxed);
         self.file.truncate(length)
     }
 

@@ -45,7 +45,7 @@ impl FileKey {
         self.0.bytes()
     }
 
-    /// Returns the cipher for one write. The number `write` must be unique within the file.
+    /// Returns the cipher for one write, or for one series of numbered writes. The number `write` must be unique within the file.
     pub fn cipher(&self, write: u64) -> Cipher {
         self.0.cipher(Purpose::LocalFile, &[0; SALT_BYTES], &write.to_le_bytes())
     }

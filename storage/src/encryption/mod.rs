@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Rules:
-//! 1. No AES key encrypts more than one write, or one bounded [`Series`]. Each derives its own from a new salt, and its nonces count
-//!    from zero. So the limits of GCM on random nonces and on the data under one key are never approached.
+//! 1. No AES key encrypts more than one write, or one bounded series of them, such as a [`Series`]. Each derives its own from a new
+//!    salt or number, and its nonces are counters. So the limits of GCM on random nonces and on the data under one key are never reached.
 //! 2. Bytes that fail authentication are never returned. Where a reader has checksums and repairs of its own, [`FILLER`] stands in
 //!    their place, and the reader treats it as any other damage.
 //! 3. A key that is missing or wrong is an error, never damage: nothing is repaired, cut off or overwritten because of it.

@@ -150,7 +150,7 @@ impl PageCache {
         }
         // A wait for a frame would hold up the other requests, so pages without one are installed afterwards.
         let mut without_frame = Vec::new();
-        self.round_trip(async {
+        self.round_trip(pages.len(), async {
             while let Some((answers, claim)) = requests.next().await {
                 for (page, (answer, tier)) in claim.pages.iter().zip(answers) {
                     match answer {
@@ -238,7 +238,7 @@ impl PageCache {
                 Ok(image) => loop {
                     if let Some(frame) = self.frame_at_hand() {
                         if let Ok(frame) = self.accept(*page, at, frame, &image) {
-                            self.pool.header(frame).is_scanned.store(demand == Demand::LongScan, Ordering::Relaxed);
+                            self.pool.header(frame).demand.store(demand as u8, Ordering::Relaxed);
                             self.count_and_unpin(frame, tier, Priority::Prefetch);
                         }
                         break;

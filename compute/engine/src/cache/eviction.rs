@@ -358,7 +358,7 @@ impl PageCache {
             // A version that was still current when it was unlinked was so at `durable`, which was read before.
             for frame in evicted.iter().filter(|frame| self.pool.header(**frame).is_current()) {
                 let header = self.pool.header(*frame);
-                let demand = if header.is_scanned.load(Ordering::Relaxed) { Demand::LongScan } else { Demand::Lookup };
+                let demand = Demand::ALL[usize::from(header.demand.load(Ordering::Relaxed))];
                 // SAFETY: a durable version never changes, and the frame is not reused before it is retired.
                 self.lower.offer_evicted(header.page(), unsafe { self.pool.page(*frame) }, durable, demand);
             }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use alluvium_base::page_reads::Tier;
 use alluvium_base::supervision::check_interrupt;
-use alluvium_pageserver_api::client::{GetPage, PageError, PageImage, Priority};
+use alluvium_base::system::priority::has_low_priority;
+use alluvium_pagecache::disk::Demand;
+use alluvium_pageserver_api::client::{GetPage, PageError, PageImage, Priority, own_thread};
 use alluvium_storage::page::{Page, PageDamage};
 use alluvium_storage::{Lsn, PageNo};
 use hashbrown::HashMap;
@@ -166,7 +168,7 @@ impl PageCache {
             }
         };
         let from = |route| {
-            let answer = self.round_trip(self.request_one(page, at, Priority::Foreground, route))?;
+            let answer = self.round_trip(1, self.request_one(page, at, Priority::Foreground, route))?;
             Ok::<_, CacheError>((answer.0?, answer.1))
         };
         let (image, tier) = from(Route::AnyTier)?;
@@ -179,11 +181,16 @@ impl PageCache {
         }
     }
 
-    /// Waits for requests over the network, and counts the wait.
-    pub(super) fn round_trip<T: Send>(&self, requests: impl Future<Output = T> + Send) -> Result<T, CacheError> {
+    /// Waits for the requests for so many pages over the network, and counts the wait.
+    pub(super) fn round_trip<T: Send>(
+        &self,
+        pages: usize,
+        requests: impl Future<Output = T> + Send,
+    ) -> Result<T, CacheError> {
         let began = Instant::now();
         let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::PageRead);
-        let answer = block_on(&self.runtime, requests);
+        // A blocked request would hold up the others of a batch. The requests of a thread of low priority are polled by a worker.
+        let answer = block_on(&self.runtime, own_thread::scope(pages == 1 && !has_low_priority(), requests));
         let waited = began.elapsed();
         self.counters.reads.waited(1, waited);
         self.counters.fetch_latency_us.record(waited.as_micros() as f64);
@@ -312,7 +319,9 @@ impl PageCache {
             return Err(error);
         }
         self.working_set.add(page);
-        self.install(page, frame, lsn, at)
+        let frame = self.install(page, frame, lsn, at)?;
+        self.pool.header(frame).demand.store(Demand::Lookup as u8, Ordering::Relaxed);
+        Ok(frame)
     }
 
     /// Allocates a frame, and evicts pages if necessary.

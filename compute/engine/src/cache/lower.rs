@@ -84,8 +84,8 @@ impl LowerTiers {
     /// `valid_through`.
     pub(super) fn offer_evicted(&self, page: PageNo, content: &Page, valid_through: Lsn, demand: Demand) {
         let validity = Validity { page_lsn: content.lsn(), valid_through };
-        if let Some(disk) = self.disk.as_ref().filter(|disk| disk.admits(demand)) {
-            disk.offer(page, validity, || Bytes::copy_from_slice(content.bytes()));
+        if let Some(disk) = &self.disk {
+            disk.offer(page, validity, demand, || Bytes::copy_from_slice(content.bytes()));
         }
         if let Some(nodes) = self.nodes() {
             nodes.offer_evicted(page, validity, || content.seal(self.branch, page));

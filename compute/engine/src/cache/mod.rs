@@ -53,7 +53,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use alluvium_logstore_api::client::EpochGrant;
-use alluvium_pagecache::disk::DiskCache;
+use alluvium_pagecache::disk::{Demand, DiskCache};
 use alluvium_pageserver_api::client::PageClient;
 use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
 use alluvium_storage::{BranchId, Lsn, PageNo, TreeId};
@@ -377,7 +377,7 @@ impl PageCache {
         header.referenced.store(true, Ordering::Relaxed);
         header.used.store(true, Ordering::Relaxed);
         header.prefetched_from.store(0, Ordering::Relaxed);
-        header.is_scanned.store(false, Ordering::Relaxed);
+        header.demand.store(Demand::Write as u8, Ordering::Relaxed);
         header.linked.store(true, Ordering::Release);
         link.store(frame.0, Ordering::Release);
     }

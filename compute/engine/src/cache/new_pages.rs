@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use alluvium_pagecache::Validity;
+use alluvium_pagecache::disk::Demand;
 use alluvium_storage::PageNo;
 use alluvium_storage::batch::Batch;
 use alluvium_storage::page::Page;
@@ -14,7 +15,7 @@ use super::{PageCache, reclamation};
 impl PageCache {
     /// Offers the pages that a replayed batch has initialized to the disk cache, unless they are in memory or the cache is full.
     pub(crate) fn keep_new_pages(&self, batch: &Batch) {
-        let Some(disk) = self.lower.disk.as_ref().filter(|disk| !disk.status().is_full()) else { return };
+        let Some(disk) = self.lower.disk.as_ref().filter(|disk| !disk.status().is_full) else { return };
         let room_pages = disk.queue_room();
         let mut pages = BTreeMap::<PageNo, Box<Page>>::new();
         for record in batch.records() {
@@ -36,7 +37,7 @@ impl PageCache {
         let validity = Validity { page_lsn: batch.end_lsn, valid_through: batch.end_lsn };
         for (number, mut page) in pages {
             page.set_lsn(batch.end_lsn);
-            disk.offer(number, validity, || Bytes::copy_from_slice(page.bytes()));
+            disk.offer(number, validity, Demand::Write, || Bytes::copy_from_slice(page.bytes()));
         }
         self.wake_disk_writer();
     }

@@ -69,8 +69,8 @@ pub(super) struct FrameHeader {
     pub(super) used: AtomicBool,
     /// The tier from which the page was prefetched, until a statement is charged for it. Otherwise 0.
     pub(super) prefetched_from: AtomicU8,
-    /// Whether a long scan has fetched the page over the network.
-    pub(super) is_scanned: AtomicBool,
+    /// The number of the [`Demand`](alluvium_pagecache::disk::Demand) for which the page came into memory.
+    pub(super) demand: AtomicU8,
     /// Whether the frame is in a version chain, so that the clock sweep may examine it.
     pub(super) linked: AtomicBool,
 }

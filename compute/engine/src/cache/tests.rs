@@ -7,7 +7,7 @@ use alluvium_base::store::Interrupt;
 use alluvium_base::supervision::interruptible;
 use alluvium_base::system::priority::{has_low_priority, lower_priority};
 use alluvium_logstore_api::client::EpochGrant;
-use alluvium_pagecache::disk::DiskCacheConfig;
+use alluvium_pagecache::disk::{Demand, DiskCacheConfig};
 use alluvium_pagecache::testing::MemoryDisk;
 use alluvium_pageserver_api::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority};
 use alluvium_storage::record::RedoOp;
@@ -334,7 +334,7 @@ fn a_thread_of_low_priority_leaves_its_requests_to_the_runtime() {
     for route in [Route::AnyTier, Route::PageServers] {
         let ask = || {
             lower_priority();
-            cache.round_trip(cache.ask(&[PAGE], Lsn(100), Priority::Foreground, route)).unwrap()
+            cache.round_trip(1, cache.ask(&[PAGE], Lsn(100), Priority::Foreground, route)).unwrap()
         };
         let answers = std::thread::scope(|scope| scope.spawn(ask).join().unwrap());
         assert!(matches!(&answers[..], [(Err(PageError::Unavailable { reason }), _)] if reason == "normal"));
@@ -402,7 +402,7 @@ fn a_long_scan_installs_a_quarter_of_the_memory_and_reads_the_rest_past_it() {
         redo(&mut page, &RedoOp::Format { level: 0, flags: 0, tree: TreeId(*leaf), prefix: &[] }).expect("a leaf");
         page.set_lsn(Lsn(40));
         let validity = alluvium_pagecache::Validity { page_lsn: Lsn(40), valid_through: Lsn(100) };
-        disk.offer(*leaf, validity, || bytes::Bytes::copy_from_slice(page.bytes()));
+        disk.offer(*leaf, validity, Demand::Write, || bytes::Bytes::copy_from_slice(page.bytes()));
         // The last pages stay in the queue.
         while leaf.0 < quarter + 45 && disk.write_next(tokio::time::Instant::now()) {}
     }

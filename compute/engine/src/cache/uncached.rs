@@ -38,7 +38,7 @@ impl<'c> UncachedReader<'c> {
             fetched.clear();
         }
         let request = self.cache.request(&pages, self.at, Priority::Foreground, Route::PageServers);
-        let mut answers = self.cache.round_trip(request)?.into_iter().map(|(answer, _)| answer);
+        let mut answers = self.cache.round_trip(pages.len(), request)?.into_iter().map(|(answer, _)| answer);
         let image = answers.next().expect("one answer for each page")?;
         fetched.extend(pages[1..].iter().zip(answers).filter_map(|(number, answer)| Some((*number, answer.ok()?))));
         Ok(image)

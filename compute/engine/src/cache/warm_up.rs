@@ -3,11 +3,13 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use alluvium_pagecache::disk::Demand;
 use alluvium_pagecache::page_list::{MAX_LISTED_DISK_PAGES, PageList};
 use alluvium_pageserver_api::client::{GetPage, PageImage, Priority};
 use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
 use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
+use futures::StreamExt;
 use tokio::time::sleep;
 
 use super::lower::Route;
@@ -15,8 +17,15 @@ use super::pool::Frame;
 use super::{MAX_PAGES, PageCache};
 use crate::cache::reclamation;
 
-/// Pages of one request. There is one request at a time, so that statements keep most of the page servers' capacity.
-const BATCH_PAGES: usize = 64;
+/// The bounds of the pages of one batch. A page server reads a large batch like a long scan: in runs, and past its caches.
+const MIN_BATCH_PAGES: usize = 64;
+const MAX_BATCH_PAGES: usize = 256;
+/// The number of batches in flight. Together they stay within what a page server admits of one compute's background reads.
+const BATCHES_IN_FLIGHT: usize = 2;
+/// The fraction (1/n) of the memory that one batch may take.
+const BATCH_SHARE: usize = 16;
+/// The pages that are offered to the disk cache at a time. Its queue has room for twice as many.
+const OFFERED_PAGES: usize = 64;
 /// Pause after a transient error.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Warm-up ends after so many failed requests in a row.
@@ -52,7 +61,7 @@ impl PageCache {
     /// Whether memory or the disk cache has unused room. Eviction frees somewhat more than its target, which does not count.
     pub(crate) fn has_unused_room(&self) -> bool {
         let disk = self.lower.disk.as_ref().map(|disk| disk.status());
-        self.pool.available() > 2 * self.free_target() || disk.is_some_and(|disk| !disk.is_full())
+        self.pool.available() > 2 * self.free_target() || disk.is_some_and(|disk| !disk.is_full)
     }
 
     /// Divides pages into those that memory can hold, and the others.
@@ -61,12 +70,27 @@ impl PageCache {
     }
 
     async fn warm_all(&self, pages: &[PageNo], target: Target) -> bool {
-        for batch in pages.chunks(BATCH_PAGES) {
-            if !self.warm_batch(batch, target).await {
-                return false;
+        self.warm_while(pages, target, &|| true).await
+    }
+
+    /// Warms pages in batches, for as long as `goes_on`. False if the page servers did not answer.
+    async fn warm_while(&self, pages: &[PageNo], target: Target, goes_on: &(dyn Fn() -> bool + Sync)) -> bool {
+        // A cache node must answer within milliseconds, or it counts as failed.
+        let most_pages = if self.lower.nodes().is_some() { MIN_BATCH_PAGES } else { MAX_BATCH_PAGES };
+        let mut batches = pages.chunks((self.pool.limit() as usize / BATCH_SHARE).clamp(MIN_BATCH_PAGES, most_pages));
+        let mut running = futures::stream::FuturesUnordered::new();
+        loop {
+            while running.len() < BATCHES_IN_FLIGHT
+                && goes_on()
+                && let Some(batch) = batches.next()
+            {
+                running.push(self.warm_batch(batch, target));
+            }
+            match running.next().await {
+                Some(true) => {}
+                ended => return ended.is_none(),
             }
         }
-        true
     }
 
     /// Brings pages into memory, where they displace others. False if the page servers did not answer.
@@ -78,7 +102,7 @@ impl PageCache {
     /// page. Returns the number of pages that were examined, or `None` if the page servers did not answer.
     pub(crate) async fn refresh(&self, pages: &[PageNo], max_fetches: usize) -> Option<usize> {
         let Some(disk) = &self.lower.disk else { return Some(pages.len()) };
-        let is_full = disk.status().is_full();
+        let is_full = disk.status().is_full;
         let at = self.positions.durable();
         let mut stale = Vec::new();
         let mut examined = 0;
@@ -106,17 +130,10 @@ impl PageCache {
         }
         let Some(disk) = &self.lower.disk else { return true };
         let disk_pages = (disk.status().capacity_bytes / PAGE_SIZE_BYTES as u64) as usize;
-        let batches = overflow.chunks(BATCH_PAGES).chain(list.disk.chunks(BATCH_PAGES));
         // Pages evicted from memory need their slots, too.
-        for pages in batches.take(disk_pages.saturating_sub(for_memory.len()).div_ceil(BATCH_PAGES)) {
-            if !evicts && disk.status().is_full() {
-                break;
-            }
-            if !self.warm_batch(pages, Target::Disk).await {
-                return false;
-            }
-        }
-        true
+        let room_pages = disk_pages.saturating_sub(for_memory.len());
+        let pages: Vec<PageNo> = overflow.iter().chain(&list.disk).take(room_pages).copied().collect();
+        self.warm_while(&pages, Target::Disk, &|| evicts || !disk.status().is_full).await
     }
 
     async fn warm_batch(&self, pages: &[PageNo], target: Target) -> bool {
@@ -130,8 +147,12 @@ impl PageCache {
                 return true;
             }
             let answers = self.lower.get_pages(&requests, Route::AnyTier).await;
-            self.wait_for_disk_queue(requests.len()).await;
-            for (request, (answer, _)) in requests.iter().zip(answers) {
+            for (number, (request, (answer, _))) in requests.iter().zip(answers).enumerate() {
+                if number.is_multiple_of(OFFERED_PAGES) {
+                    // The runtime's thread also serves sessions.
+                    tokio::task::yield_now().await;
+                    self.wait_for_disk_queue(OFFERED_PAGES).await;
+                }
                 match answer {
                     Ok(image) => self.keep_warm(request, &image, target),
                     Err(error) if error.is_transient() => pages.push(request.page),
@@ -140,6 +161,7 @@ impl PageCache {
                 }
             }
             self.wake_upkeep();
+            self.wake_disk_writer();
             if pages.is_empty() {
                 return true;
             }
@@ -198,7 +220,7 @@ impl PageCache {
             && let Ok(content) = Page::open(&image.bytes, self.branch, request.page)
             && content.lsn() == image.page_lsn
         {
-            disk.offer(request.page, validity, || Bytes::copy_from_slice(content.bytes()));
+            disk.offer(request.page, validity, Demand::Write, || Bytes::copy_from_slice(content.bytes()));
         }
     }
 

@@ -1,6 +1,7 @@
 //! [`PageClient`]: page servers as compute sees them, in process or over gRPC.
 
 pub mod breaker;
+pub mod own_thread;
 
 use std::ops::Range;
 
@@ -65,10 +66,10 @@ pub struct GetPage {
 /// The number of prefetched pages of one shard from which a request belongs to a long scan. A short scan asks for fewer at a time.
 const LONG_SCAN_PAGES: usize = 48;
 
-/// Returns whether so many pages of one shard, requested together with this priority, are the read-ahead of a long scan. Such a
-/// request needs throughput rather than a short latency, and its pages are read only once.
+/// Returns whether so many pages of one shard, requested together with this priority, are the read-ahead of a long scan or a
+/// warm-up. Such a request needs throughput rather than a short latency, and its pages are read only once.
 pub fn is_long_scan(priority: Priority, pages: usize) -> bool {
-    priority == Priority::Prefetch && pages >= LONG_SCAN_PAGES
+    priority != Priority::Foreground && pages >= LONG_SCAN_PAGES
 }
 
 /// A page's bytes and the interval for which they hold.
