@@ -63,6 +63,7 @@ pub mod compactors;
 pub mod config;
 pub mod damage;
 pub mod deletion;
+pub mod direct;
 pub mod grpc;
 pub mod host;
 pub mod ingest;

@@ -25,7 +25,7 @@ use alluvium_pageserver::{PageHost, PageServerConfig};
 use alluvium_process::directory::DataDirectory;
 use alluvium_process::{CommandError, command_error, say, shell, size, tokens};
 use alluvium_storage::layout::{MAX_SHARDS, STRIPE_PAGES, ShardLayout};
-use alluvium_transport::listener::{incoming_calls, serve_calls};
+use alluvium_transport::listener::serve_calls;
 use clap::{Args, ValueEnum};
 use tokio::sync::watch;
 use tonic::transport::Server;
@@ -210,7 +210,8 @@ async fn serve(arguments: PageServerArguments) -> Result<(), CommandError> {
     }
 
     let routes = alluvium_pageserver::grpc::routes(pages.clone(), offers, &cluster.secret);
-    let mut serving = tokio::spawn(serve_calls(Server::builder(), routes, incoming_calls(listener, &cluster.secret)));
+    let calls = alluvium_pageserver::direct::incoming(listener, pages.clone(), &cluster.secret);
+    let mut serving = tokio::spawn(serve_calls(Server::builder(), routes, calls));
     tokio::spawn(agent.watch_branches());
     let (stop, mut stopped) = watch::channel(false);
     let encryption = arguments.store.s3.encryption;

@@ -99,7 +99,7 @@ impl Cluster {
     /// Returns a client for one page server.
     pub fn page_server(&self, address: &str) -> Result<GrpcPageClient, CommandError> {
         let channel = self.secret.channel(&shell::endpoint(address, "a page server")?);
-        Ok(GrpcPageClient::new(channel, &self.secret, PAGES_TIMEOUT))
+        Ok(GrpcPageClient::new(channel, &self.secret, PAGES_TIMEOUT).with_direct_reads(address, &self.secret))
     }
 
     /// All page servers that the directory in the log's metadata map names.

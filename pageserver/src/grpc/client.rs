@@ -1,6 +1,7 @@
 //! A [`PageClient`] over two gRPC streams, each of which is opened anew when it breaks.
 //!
 //! The answers of one stream arrive one after another. Long scans have tens of MiB in flight, so they use a stream of their own.
+//! A single page that a statement waits for can be a [direct read](crate::direct) instead.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -9,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_pageserver_api::client::{
-    CommitAt, GetPage, MergeLag, PageClient, PageError, PageImage, PageServerStatus, is_long_scan,
+    CommitAt, GetPage, MergeLag, PageClient, PageError, PageImage, PageServerStatus, is_long_scan, own_thread,
 };
 use alluvium_pageserver_api::damage::{Damage, ShardCheck};
 use alluvium_pageserver_api::scrub::ScrubReport;
@@ -28,11 +29,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
+use tonic::{Response, Status, Streaming};
 
 use super::MAX_PAGES_PER_REQUEST;
+use crate::direct::DirectReads;
 
 /// Requests handed to the stream and not yet sent. More wait at the caller.
 const UNSENT_REQUESTS: usize = 64;
@@ -69,6 +71,7 @@ pub struct GrpcPageClient {
     link: LinkSlot,
     /// The stream for the read-ahead of long scans, behind which no other read must wait.
     scan_link: LinkSlot,
+    direct: Option<Arc<DirectReads>>,
     next_request_id: AtomicU64,
     timeout: Duration,
 }
@@ -85,9 +88,27 @@ impl GrpcPageClient {
             client: PageServiceClient::new(secret.shown_by(channel)),
             link: LinkSlot::default(),
             scan_link: LinkSlot::default(),
+            direct: None,
             next_request_id: AtomicU64::new(0),
             timeout,
         }
+    }
+
+    /// Makes the client use direct reads, at the same `address` as its channel. A cache node offers none, because its reads are
+    /// hedged sooner than a blocked thread would notice.
+    #[must_use]
+    pub fn with_direct_reads(self, address: &str, secret: &Secret) -> GrpcPageClient {
+        GrpcPageClient { direct: Some(Arc::new(DirectReads::new(address, secret))), ..self }
+    }
+
+    async fn in_time<T>(&self, call: impl Future<Output = Result<T, PageError>>) -> Result<T, PageError> {
+        let late = |_| unavailable(format!("no answer within {} ms", self.timeout.as_millis()));
+        tokio::time::timeout(self.timeout, call).await.map_err(late)?
+    }
+
+    async fn call<T>(&self, call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, PageError> {
+        self.in_time(async { call.await.map(Response::into_inner).map_err(|status| unavailable(status.message())) })
+            .await
     }
 
     async fn link(&self, slot: &LinkSlot) -> Result<Arc<Link>, PageError> {
@@ -149,14 +170,17 @@ async fn distribute(mut incoming: Streaming<GetPagesResponse>, waiting: Waiting)
 #[async_trait]
 impl PageClient for GrpcPageClient {
     async fn get_pages(&self, branch: BranchId, requests: &[GetPage]) -> Vec<Result<PageImage, PageError>> {
+        if let ([request], Some(direct)) = (requests, &self.direct)
+            && own_thread::take_permission()
+            && let Some(loan) = direct.borrow()
+        {
+            let answer = self.in_time(async { loan.read(branch, request).await.map_err(unavailable) }).await;
+            return vec![answer.and_then(super::outcome)];
+        }
         let is_scan = requests.first().is_some_and(|first| is_long_scan(first.priority, requests.len()));
         let slot = if is_scan { &self.scan_link } else { &self.link };
         let batches = requests.chunks(MAX_PAGES_PER_REQUEST).map(|batch| async move {
-            let answers = match tokio::time::timeout(self.timeout, self.ask(slot, branch, batch)).await {
-                Ok(outcome) => outcome,
-                Err(_) => Err(unavailable(format!("no answer within {} ms", self.timeout.as_millis()))),
-            };
-            match answers {
+            match self.in_time(self.ask(slot, branch, batch)).await {
                 Ok(answers) => answers.into_iter().map(super::outcome).collect::<Vec<_>>(),
                 Err(error) => vec![Err(error); batch.len()],
             }
@@ -180,10 +204,7 @@ impl PageClient for GrpcPageClient {
     }
 
     async fn usage(&self, branch: BranchId, shard: ShardId) -> Result<ShardUsage, PageError> {
-        let call = async { self.client.clone().usage(UsageRequest { branch: branch.0, shard: shard.0 }).await };
-        let late = |_| unavailable(format!("no answer within {} ms", self.timeout.as_millis()));
-        let answer = tokio::time::timeout(self.timeout, call).await.map_err(late)?;
-        let found = answer.map_err(|status| unavailable(status.message()))?.into_inner();
+        let found = self.call(self.client.clone().usage(UsageRequest { branch: branch.0, shard: shard.0 })).await?;
         let UsageResponse { present_bytes, history_bytes, own_bytes, layers, garbage_objects, .. } = found;
         let durable_lsn = Lsn(found.durable_lsn);
         let horizon_lsn = Lsn(found.horizon_lsn);
@@ -191,11 +212,8 @@ impl PageClient for GrpcPageClient {
     }
 
     async fn probe(&self, branch: BranchId, shard: ShardId) -> Result<Lsn, PageError> {
-        let call = async { self.client.clone().probe(ProbeRequest { branch: branch.0, shard: shard.0 }).await };
-        match tokio::time::timeout(self.timeout, call).await {
-            Ok(answer) => Ok(Lsn(answer.map_err(|status| unavailable(status.message()))?.into_inner().received_lsn)),
-            Err(_) => Err(unavailable(format!("no answer within {} ms", self.timeout.as_millis()))),
-        }
+        let answer = self.call(self.client.clone().probe(ProbeRequest { branch: branch.0, shard: shard.0 })).await?;
+        Ok(Lsn(answer.received_lsn))
     }
 
     async fn read_local_copy(&self, key: &str, object_bytes: u64, range: Range<u64>) -> Option<Bytes> {
@@ -208,22 +226,14 @@ impl PageClient for GrpcPageClient {
             Moment::Time(time_us) => commit_at_request::Moment::TimeUs(time_us),
             Moment::Lsn(lsn) => commit_at_request::Moment::Lsn(lsn.0),
         });
-        let call = async { self.client.clone().commit_at(CommitAtRequest { branch: branch.0, moment }).await };
-        let answer = match tokio::time::timeout(self.timeout, call).await {
-            Ok(answer) => answer.map_err(|status| unavailable(status.message()))?.into_inner(),
-            Err(_) => return Err(unavailable(format!("no answer within {} ms", self.timeout.as_millis()))),
-        };
+        let answer = self.call(self.client.clone().commit_at(CommitAtRequest { branch: branch.0, moment })).await?;
         let CommitAtResponse { at, next, is_doubtful, latest_us, read_lsn } = answer;
         let commit = |CommitTime { lsn, time_us }| Commit { lsn: Lsn(lsn), time_us };
         Ok(CommitAt { at: at.map(commit), next: next.map(commit), is_doubtful, latest_us, read_lsn: Lsn(read_lsn) })
     }
 
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {
-        let call = async { self.client.clone().status(StatusRequest { branch: branch.0 }).await };
-        let status = match tokio::time::timeout(self.timeout, call).await {
-            Ok(status) => status.map_err(|status| unavailable(status.message()))?.into_inner(),
-            Err(_) => return Err(unavailable(format!("no answer within {} ms", self.timeout.as_millis()))),
-        };
+        let status = self.call(self.client.clone().status(StatusRequest { branch: branch.0 })).await?;
         Ok(PageServerStatus {
             ingested_lsn: Lsn(status.ingested_lsn),
             durable_lsn: Lsn(status.durable_lsn),

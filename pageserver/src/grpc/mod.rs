@@ -34,7 +34,7 @@ pub fn routes(pages: Arc<dyn PageClient>, jobs: Arc<dyn JobSource>, secret: &Sec
     Routes::new(secret.asked_by(PageService::new(pages))).add_service(secret.asked_by(JobService::new(jobs)))
 }
 
-fn asked(request: &GetPage) -> PageAsked {
+pub(crate) fn asked(request: &GetPage) -> PageAsked {
     let priority = match request.priority {
         Priority::Foreground => WirePriority::Foreground,
         Priority::Prefetch => WirePriority::Prefetch,
@@ -48,7 +48,7 @@ fn asked(request: &GetPage) -> PageAsked {
     }
 }
 
-fn request(asked: &PageAsked) -> GetPage {
+pub(crate) fn request(asked: &PageAsked) -> GetPage {
     // A number of a newer program: the most urgent, as if it had named none.
     let priority = match asked.priority() {
         WirePriority::Foreground => Priority::Foreground,
@@ -60,7 +60,7 @@ fn request(asked: &PageAsked) -> GetPage {
     GetPage { page: PageNo(asked.page), at, not_modified_since, priority }
 }
 
-fn answer(outcome: Result<PageImage, PageError>) -> PageAnswer {
+pub(crate) fn answer(outcome: Result<PageImage, PageError>) -> PageAnswer {
     let outcome = match outcome {
         Ok(image) => Outcome::Found(PageFound { page_lsn: image.page_lsn.0, bytes: image.bytes }),
         Err(error) => Outcome::Failure(failure(error)),
