@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 
 import harness
+from pgbouncer import PgBouncer
 
 from . import progress
 
@@ -52,8 +53,12 @@ class Cluster(harness.Cluster):
         pages = [f"--cache={options.page_server_cache_mib}MiB", f"--memory={options.page_server_memory_mib}MiB"]
         super().__init__(directory, options.binary, pages, shared_options=self.minio.options, page_servers=2, is_secure=True, has_zones=options.zones)
         self.compute_options = [f"--disk-cache={options.compute_cache_mib}MiB", f"--memory={options.compute_memory_mib}MiB", *self.gateway_token()]
+        self.compute_options.append(f"--max-connections={options.connections}")
         self.open()
-        port, _ = self.start_gateway(f"--memory={GATEWAY_MEMORY_MIB}MiB")
+        if "proxies" in options.without:
+            port, _ = self.computes[self.wait_for("/primary")]
+        else:
+            port, _ = self.start_gateway(f"--memory={GATEWAY_MEMORY_MIB}MiB")
         self.start_control()
         self.url = f"postgresql://postgres@127.0.0.1:{port}/postgres?{tls_parameters(self.secrets)}"
         self.wait()
@@ -125,6 +130,12 @@ class Cluster(harness.Cluster):
         """The tier of each process, with the computes named by their present roles."""
         return {name: TIERS.get(name.partition("-")[0], name) for name in self.commands} | {self.wait_for("/primary"): "primary"}
 
+    def page_reads(self):
+        """The pages that statements have read from below memory, by tier. A compute publishes the counts once a second."""
+        time.sleep(1.1)
+        self.scrape()
+        return collections.Counter({tier: self.total("cache_pages_read_total", f'"{tier}"') for tier in ("disk", "page_server")})
+
     def cpu_by_tier(self):
         seconds = collections.Counter()
         for name, tier in self.tiers().items():
@@ -182,13 +193,15 @@ class Alone:
 
     def __init__(self, directory, options, buffers_mib):
         secrets = harness.make_secrets(directory, options.binary)
-        settings = {"ssl": "on", "max_wal_size": "2GB", "jit": "off"}
+        settings = {"ssl": "on", "max_wal_size": "2GB", "jit": "off", "max_connections": options.connections}
         for setting, name in (("ssl_cert_file", "clients-certificate.pem"), ("ssl_key_file", "clients-key.pem")):
             settings[setting] = shutil.copy(secrets / name, directory)
             if identity := harness.postgres_identity():
                 os.chown(settings[setting], identity["user"], identity["group"])
         self.server = self.start(directory, options.postgres, f"{buffers_mib}MB", settings)
-        self.url = f"{self.server.url}?{tls_parameters(secrets)}"
+        tls = settings["ssl_cert_file"], settings["ssl_key_file"]
+        self.pooler = None if "proxies" in options.without else PgBouncer(directory, self.server, tls)
+        self.url = f"{(self.pooler or self.server).url}?{tls_parameters(secrets)}"
 
     def start(self, directory, programs, buffers, settings):
         return harness.PostgreSQL(directory, programs, buffers, settings)
@@ -196,7 +209,8 @@ class Alone:
     def cpu_by_tier(self):
         # The time of a backend that is just ending counts neither as its own nor as its parent's.
         time.sleep(0.5)
-        return collections.Counter(postgres=self.server.cpu())
+        primary = harness.Server.cpu(self.server)
+        return collections.Counter(primary=primary, standbys=self.server.cpu() - primary, pooler=self.pooler.cpu() if self.pooler else 0)
 
     def settle(self, table=None):
         """Does the work that writes have left for later. A table that has been loaded also needs a VACUUM."""
