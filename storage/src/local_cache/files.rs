@@ -98,7 +98,7 @@ impl FileCache {
     fn list(&self, name: &str, size_bytes: u64) {
         let name = Arc::from(name);
         let mut index = self.index.lock();
-        let replaced_bytes = index.sizes.peek(&name).map_or(0, |size| std::mem::take(size));
+        let replaced_bytes = index.sizes.peek(&name).map_or(0, std::mem::take);
         index.used_bytes -= replaced_bytes;
         let mut evicted = Vec::new();
         while index.used_bytes + size_bytes > self.capacity_bytes
