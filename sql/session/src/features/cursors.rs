@@ -96,6 +96,10 @@ pub(crate) fn missing_cursor(name: &str) -> SqlError {
     SqlError::new(portal.state(), format!("cursor \"{name}\" does not exist"))
 }
 
+pub(crate) fn duplicate_cursor(name: &str) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists"))
+}
+
 pub(crate) fn cannot_run(name: &str) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("portal \"{name}\" cannot be run"))
 }

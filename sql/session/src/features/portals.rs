@@ -116,9 +116,14 @@ impl Portals {
         self.with_entry(name, |entry| entry.cursor.clone())
     }
 
-    /// Returns the cursor with this name. Fails with 34000 if there is none.
+    /// Returns the cursor with this name. Fails with 34000 if there is none, and with 0A000 for a portal that Bind has made.
     pub fn require_cursor(&self, name: &str) -> Result<Arc<Cursor>> {
-        self.cursor(name).ok_or_else(|| missing_cursor(name))
+        self.cursor(name).ok_or_else(|| match self.contains(name) {
+            true => SqlError::unsupported(
+                "use of a portal of the extended query protocol in WHERE CURRENT OF or in a routine",
+            ),
+            false => missing_cursor(name),
+        })
     }
 
     /// Returns a name that no portal has.

@@ -20,9 +20,8 @@ use parking_lot::Mutex;
 
 use super::Runner;
 use crate::context::SessionContext;
-use crate::features::cursors::{Cursor, Fetching, walk};
+use crate::features::cursors::{Cursor, Fetching, duplicate_cursor, walk};
 use crate::features::portal::{BoundStatement, Portal, State};
-use crate::format::Format;
 use crate::plans::nested_statement::{CursorQuery, CursorTable, Parameters};
 use crate::plans::prepared::HeldStatement;
 
@@ -162,9 +161,9 @@ impl Runner {
         if cursor.hold {
             context.check_room_to_keep()?;
         }
-        let formats = if binary { vec![Format::Binary] } else { Vec::new() };
         let bound = BoundStatement::new(HeldStatement::shared(cursor.prepared.clone()), values);
-        let mut portal = Portal::new(bound, Some(Some(cursor.columns.clone())), formats);
+        // BINARY applies only to FETCH in a Query message. An Execute message gets text, as in PostgreSQL.
+        let mut portal = Portal::new(bound, Some(Some(cursor.columns.clone())), Vec::new());
         portal.state = State::Cursor(cursor.rows.clone());
         portal.meter.is_off = true;
         context.stamp_portal(&mut portal);
@@ -188,8 +187,4 @@ fn check_options(declare: &DeclareCursor) -> Result<()> {
     };
     let message = format!("DECLARE {option} ... {} is not supported", lock.strength.clause());
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
-}
-
-fn duplicate_cursor(name: &str) -> SqlError {
-    SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists"))
 }

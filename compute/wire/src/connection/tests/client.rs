@@ -119,7 +119,8 @@ impl Client {
         self.pipe.write_all(&query(text)).await.expect("it is sent");
     }
 
-    async fn send(&mut self, bytes: &[u8]) -> String {
+    /// Sends messages, and returns the [`Client::answer`].
+    pub async fn send(&mut self, bytes: &[u8]) -> String {
         self.pipe.write_all(bytes).await.expect("it is sent");
         self.answer().await
     }

@@ -7,6 +7,7 @@ mod function_calls;
 mod lock_waits;
 mod login_triggers;
 mod notices;
+mod portals;
 #[cfg(target_arch = "x86_64")]
 mod shared_writes;
 mod statistics;

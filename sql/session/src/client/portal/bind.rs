@@ -7,6 +7,7 @@ use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 
 use crate::client::Session;
+use crate::features::cursors::duplicate_cursor;
 use crate::features::portal::{BoundStatement, Portal};
 use crate::format::Format;
 use crate::plans::prepared::{HeldStatement, NamedStatement};
@@ -68,7 +69,7 @@ impl Session {
         let mut instance = named.instance.clone();
         self.check_acceptable(prepared.parsed.as_ref().map(|parsed| &parsed.ast))?;
         if !portal.is_empty() && self.context.connection.portals.contains(portal) {
-            return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("portal \"{portal}\" already exists")));
+            return Err(duplicate_cursor(portal));
         }
         let given = parameters.len();
         let wanted = prepared.parameters.len();

@@ -85,8 +85,10 @@ impl Session {
                     sink.row(row, columns, formats, eval)
                 })?;
                 // The cursor stays readable at its end, because SQL may move it backward.
-                let is_at_end = walked == Walked::End && *limit > 0;
-                return Ok(if is_at_end { Pulled::Counted("SELECT", portal.rows) } else { unfinished(*limit) });
+                return Ok(match walked == Walked::End && *limit > 0 {
+                    true => Pulled::Counted(portal.statement.prepared.tag().unwrap_or("SELECT"), portal.rows),
+                    false => unfinished(*limit),
+                });
             }
             State::Fetch(fetching) => {
                 let Fetching { cursor, walk, moves, .. } = &mut **fetching;
