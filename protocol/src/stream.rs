@@ -10,6 +10,7 @@ use rustls::ProtocolVersion;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
+use crate::gateway::trunk::{Channel, ChannelWatch};
 use crate::peer_user::Ends;
 use crate::proxy::Origin;
 use crate::socket::{ClientStream, Socket};
@@ -28,8 +29,20 @@ pub enum Stream {
     Web(WebStream),
     /// A connection of a gateway. It reports the encryption between the gateway and its client, and not its own.
     Gateway(Box<Stream>, Arc<crate::gateway::Client>),
+    /// A channel of a gateway's trunk, which stands for a connection of that gateway.
+    Shared(Channel, Arc<Carrier>),
     /// The connection was lost during the TLS handshake.
     Lost,
+}
+
+/// The facts about the connection of a trunk, which hold for all its channels.
+pub struct Carrier {
+    /// The origin that the connection's PROXY header has given.
+    pub origin: Origin,
+    /// Whether the connection uses TLS.
+    pub is_encrypted: bool,
+    /// The connection's socket.
+    pub socket: Arc<Socket>,
 }
 
 impl Stream {
@@ -72,6 +85,7 @@ impl Stream {
         match self {
             Stream::Encrypted(..) => true,
             Stream::Gateway(_, client) => client.encryption.is_some(),
+            Stream::Shared(_, carrier) => carrier.is_encrypted,
             Stream::Web(web) => web.client.encryption().is_some(),
             Stream::Plain(_) | Stream::Memory(_) | Stream::Lost => false,
         }
@@ -104,7 +118,7 @@ impl Stream {
             own => (own, None),
         };
         let direct = match own.link() {
-            Some(Link::Own(socket)) => socket.ends(),
+            Some(Link::Own(socket) | Link::Shared { socket, .. }) => socket.ends(),
             // Only this process can open a connection in memory.
             _ => return matches!(own, Stream::Memory(_)),
         };
@@ -124,6 +138,9 @@ impl Stream {
             Stream::Encrypted(encrypted, _) => Some(Link::Own(encrypted.get_ref().0.socket().clone())),
             Stream::Web(web) => Some(Link::Web { socket: web.client.socket().clone(), interest: web.interest.clone() }),
             Stream::Gateway(inner, _) => inner.link(),
+            Stream::Shared(channel, carrier) => {
+                Some(Link::Shared { socket: carrier.socket.clone(), channel: channel.watch() })
+            }
             Stream::Memory(_) | Stream::Lost => None,
         }
     }
@@ -135,6 +152,7 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_read(context, out),
             Stream::Gateway(inner, _) => Pin::new(&mut **inner).poll_read(context, out),
+            Stream::Shared(channel, _) => Pin::new(channel).poll_read(context, out),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_read(context, out),
             Stream::Memory(memory) | Stream::Web(WebStream { bytes: memory, .. }) => {
                 Pin::new(memory).poll_read(context, out)
@@ -150,6 +168,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_write(context, bytes),
             Stream::Gateway(inner, _) => Pin::new(&mut **inner).poll_write(context, bytes),
+            Stream::Shared(channel, _) => Pin::new(channel).poll_write(context, bytes),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_write(context, bytes),
             Stream::Memory(memory) | Stream::Web(WebStream { bytes: memory, .. }) => {
                 Pin::new(memory).poll_write(context, bytes)
@@ -163,6 +182,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_flush(context),
             Stream::Gateway(inner, _) => Pin::new(&mut **inner).poll_flush(context),
+            Stream::Shared(channel, _) => Pin::new(channel).poll_flush(context),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_flush(context),
             Stream::Memory(memory) | Stream::Web(WebStream { bytes: memory, .. }) => {
                 Pin::new(memory).poll_flush(context)
@@ -175,6 +195,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Stream::Plain(plain) => Pin::new(plain).poll_shutdown(context),
             Stream::Gateway(inner, _) => Pin::new(&mut **inner).poll_shutdown(context),
+            Stream::Shared(channel, _) => Pin::new(channel).poll_shutdown(context),
             Stream::Encrypted(encrypted, _) => Pin::new(encrypted).poll_shutdown(context),
             Stream::Memory(memory) | Stream::Web(WebStream { bytes: memory, .. }) => {
                 Pin::new(memory).poll_shutdown(context)
@@ -196,6 +217,13 @@ pub enum Link {
         /// The interest, which cannot be upgraded once it has been dropped.
         interest: Weak<()>,
     },
+    /// A channel of a trunk, which can end while the socket stays open.
+    Shared {
+        /// The trunk's socket.
+        socket: Arc<Socket>,
+        /// The session's channel.
+        channel: ChannelWatch,
+    },
 }
 
 impl Link {
@@ -204,18 +232,22 @@ impl Link {
     pub fn own_socket(&self) -> Option<&Arc<Socket>> {
         match self {
             Link::Own(socket) => Some(socket),
-            Link::Web { .. } => None,
+            Link::Web { .. } | Link::Shared { .. } => None,
         }
     }
 
     /// The socket whose end shows that the client has left.
     pub fn socket(&self) -> &Socket {
-        let (Link::Own(socket) | Link::Web { socket, .. }) = self;
+        let (Link::Own(socket) | Link::Web { socket, .. } | Link::Shared { socket, .. }) = self;
         socket
     }
 
-    /// Whether the HTTP server no longer wants the answers.
+    /// Whether the HTTP server or the gateway has left the session, although the socket may be open.
     pub fn is_given_up(&self) -> bool {
-        matches!(self, Link::Web { interest, .. } if interest.strong_count() == 0)
+        match self {
+            Link::Own(_) => false,
+            Link::Web { interest, .. } => interest.strong_count() == 0,
+            Link::Shared { channel, .. } => channel.has_peer_left(),
+        }
     }
 }

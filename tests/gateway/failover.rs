@@ -11,7 +11,7 @@ use crate::harness::teller::{Book, FORMS, SCHEMA, Teller, audit};
 use crate::harness::wait_for;
 
 /// Injects a fault several times under the load of six tellers, audits the tables, and returns the books.
-fn under_load(site: &mut Site, rounds: usize, fault: fn(&mut Site)) -> Vec<Book> {
+pub(super) fn under_load(site: &mut Site, rounds: usize, fault: fn(&mut Site)) -> Vec<Book> {
     let mut auditor = site.connect();
     auditor.text(SCHEMA);
     let is_ending = Arc::new(AtomicBool::new(false));

@@ -12,6 +12,7 @@ mod signals;
 mod state;
 mod streams;
 mod timeouts;
+mod trunks;
 
 use std::net::TcpStream;
 

@@ -39,6 +39,11 @@ pub struct Site {
 impl Site {
     /// Starts a primary instance with so many nodes, and a gateway. `options` are added to those of each compute.
     pub fn start(nodes: usize, options: &str) -> Site {
+        Site::with_gateway_options(nodes, options, "")
+    }
+
+    /// Starts the same processes as [`Site::start`], with further options for the gateway.
+    pub fn with_gateway_options(nodes: usize, options: &str, gateway_options: &str) -> Site {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let root = directory.path().display();
         for (name, text) in [("token", "the-token-of-the-gateway"), ("rules", RULES)] {
@@ -64,7 +69,8 @@ impl Site {
         };
         let computes: Vec<_> = (0..nodes).map(compute).collect();
         let [writes, reads] = [(); 2].map(|()| free_address());
-        let own = format!("--listen {writes} --read-listen {reads} --gateway-token-file {root}/token");
+        let own =
+            format!("--listen {writes} --read-listen {reads} --gateway-token-file {root}/token {gateway_options}");
         let gateway = start_gateway(&computes, &own);
         let site = Site { gateway, writes, reads, computes, pages, log, runtime, directory };
         site.find("/primary");

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_admin::gateways::{Watcher, serve_status};
-use alluvium_gateway::shell::Gateway;
+use alluvium_gateway::shell::{Gateway, Trunks};
 use alluvium_gateway::{Limits, Sessions};
 use alluvium_process::{CommandError, Context, say, shell, size, tokens};
 use alluvium_protocol::acceptor::AcceptorConfig;
@@ -97,7 +97,11 @@ pub struct GatewayArguments {
     #[arg(long, env = "ALLUVIUM_GATEWAY_DRAIN_TIMEOUT", default_value = "20s", value_parser = size::parse_duration)]
     drain_timeout: Duration,
 
-    /// Memory for the state of all sessions. A session whose state does not fit is pinned to its compute.
+    /// Number of connections to a compute from which further sessions share one connection.
+    #[arg(long, env = "ALLUVIUM_GATEWAY_OWN_CONNECTIONS", default_value_t = 32)]
+    own_connections: usize,
+
+    /// Memory for all sessions. A quarter buffers shared connections. A session whose state does not fit the rest is pinned to its compute.
     #[arg(long, env = "ALLUVIUM_GATEWAY_MEMORY", default_value = "1GiB", value_parser = size::parse)]
     memory: u64,
 
@@ -133,13 +137,14 @@ async fn serve(arguments: GatewayArguments) -> Result<(), CommandError> {
         None => (None, None),
     };
     let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
-    let state_bytes = usize::try_from(arguments.memory).context("--memory is too large")?;
+    let memory_bytes = usize::try_from(arguments.memory).context("--memory is too large")?;
+    let (trunks, state_bytes) = Trunks::new(arguments.own_connections, memory_bytes);
     let limits = Limits { hold_timeout: arguments.hold_timeout, state_bytes };
     let shown = token.clone();
     let sessions = Sessions::new(Arc::new(move || shown.text()), limits);
     let branch_connections = arguments.branch_connections.unwrap_or(arguments.max_connections / 4);
     let has_tls = ports.tls.is_some();
-    let gateway = Gateway::new(sessions, ports, arguments.max_connections, branch_connections);
+    let gateway = Gateway::new(sessions, trunks, ports, arguments.max_connections, branch_connections);
     let (entrance, arrivals) = gateway.web_entrance();
     let http = arguments.http.open(entrance, has_tls, arguments.max_connections as usize).await?;
     let watcher = Watcher {

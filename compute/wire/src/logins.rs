@@ -1,9 +1,11 @@
 //! Failed logins in the server log and the audit log, and metrics of logins and errors.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use alluvium_base::error::SqlError;
 use alluvium_monitoring::audit::{AuditEvent, AuditRecord};
+use alluvium_protocol::stream::Carrier;
 use alluvium_session::Server;
 
 /// The maximum logged length of a name from an unauthenticated client. Valid names are never longer.
@@ -19,8 +21,15 @@ pub(crate) struct Attempt {
     /// The branch that the packet asks for.
     pub(crate) branch: Option<String>,
     pub(crate) entrance: Entrance,
-    /// The ID of the gateway whose link the connection is. Such a connection has no session.
-    pub(crate) link: Option<u64>,
+    pub(crate) special: Option<Special>,
+}
+
+/// A gateway's connection that has no session of its own.
+pub(crate) enum Special {
+    /// The link of the gateway with this ID.
+    Link(u64),
+    /// A trunk, whose channels have sessions.
+    Trunk(Arc<Carrier>),
 }
 
 /// The way in which a connection asks for a session.

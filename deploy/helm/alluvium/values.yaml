@@ -137,7 +137,7 @@ control:
 # The processes to which clients connect: docs/deployment/gateway.md. Replacing one ends its sessions.
 gateway:
   replicas: 2
-  # The limits of each gateway: its connections, and the memory for the state of their sessions.
+  # The limits of each gateway: its connections, and the memory for the state and the buffers of their sessions.
   maxConnections: 10000
   memory: 256MiB
   # With db.example, the server name trial.db.example selects the branch trial. The generated certificate gets these names.

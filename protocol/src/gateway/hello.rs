@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use alluvium_base::connection::{ClientCertificate, Encryption};
-use bytes::BufMut;
 
 use super::codec::{Reader, Writer, frame};
-use super::{Attachment, Checkpoint, GATEWAY_REQUEST};
+use super::{Attachment, Checkpoint, put_token};
 
 const LOGIN: u8 = 0xD0;
 const RESUME: u8 = 0xD1;
@@ -109,9 +108,7 @@ pub struct Hello {
 impl Hello {
     /// Appends the packet with the token, and then the frame.
     pub fn encode(&self, token: &str, out: &mut Vec<u8>) {
-        out.put_u32(8 + token.len() as u32);
-        out.put_u32(GATEWAY_REQUEST);
-        out.put_slice(token.as_bytes());
+        put_token(token, out);
         match &self.purpose {
             Purpose::Login => frame(out, LOGIN, |out| {
                 self.client.write(out);

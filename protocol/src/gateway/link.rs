@@ -2,11 +2,11 @@
 
 use std::io;
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::codec::{Reader, frame};
-use super::{GATEWAY_REQUEST, HEADER_BYTES, MAX_STATE_FRAME_BYTES, header};
+use super::{HEADER_BYTES, MAX_STATE_FRAME_BYTES, header, put_token};
 
 const OPEN: u8 = 0xE0;
 const WELCOME: u8 = 0xE1;
@@ -25,9 +25,7 @@ const READ_BYTES: usize = 4 << 10;
 
 /// Appends the packet with the token, and the frame that opens the link of a gateway.
 pub fn encode_opening(token: &str, gateway: u64, out: &mut Vec<u8>) {
-    out.put_u32(8 + token.len() as u32);
-    out.put_u32(GATEWAY_REQUEST);
-    out.put_slice(token.as_bytes());
+    put_token(token, out);
     frame(out, OPEN, |out| out.number(gateway));
 }
 

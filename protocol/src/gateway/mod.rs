@@ -8,6 +8,7 @@ mod command;
 mod hello;
 pub mod link;
 mod report;
+pub mod trunk;
 
 pub use command::Command;
 pub use hello::{Bearer, Client, Hello, Purpose, Resolve, Resume};
@@ -23,6 +24,13 @@ pub const MAX_STATE_FRAME_BYTES: usize = 4 << 20;
 /// The amount of messages after the last checkpoint at which a gateway stops reading from the client. A compute that has processed
 /// half of this amount sends a checkpoint before it waits for more.
 pub const WINDOW_BYTES: usize = 256 << 10;
+
+/// Appends the first packet of a gateway's connection, which has the token.
+fn put_token(token: &str, out: &mut Vec<u8>) {
+    out.extend((8 + token.len() as u32).to_be_bytes());
+    out.extend(GATEWAY_REQUEST.to_be_bytes());
+    out.extend(token.as_bytes());
+}
 
 /// Whether a type belongs to this protocol, and not to PostgreSQL's.
 pub fn is_own(frame_type: u8) -> bool {

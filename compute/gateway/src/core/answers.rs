@@ -183,9 +183,14 @@ impl Machine {
         while let Some((frame_type, size)) = header(rest) {
             let frame = rest.split_off(..size).expect("only whole frames are held");
             if frame_type == b'E' && self.stage != Stage::Attached {
-                let message = frame[HEADER_BYTES..].split(|byte| *byte == 0).find_map(|field| field.strip_prefix(b"M"));
-                self.refusal = message.map(|message| String::from_utf8_lossy(message).into_owned());
+                self.refusal = error_message(&frame[HEADER_BYTES..]);
             }
         }
     }
+}
+
+/// Returns the message in the body of an ErrorResponse.
+pub(crate) fn error_message(body: &[u8]) -> Option<String> {
+    let message = body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(b"M"))?;
+    Some(String::from_utf8_lossy(message).into_owned())
 }

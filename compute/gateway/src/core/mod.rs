@@ -22,6 +22,7 @@ use alluvium_protocol::errors::fatal;
 use alluvium_protocol::gateway::{Attachment, Block, Checkpoint, Command, Purpose, Resolve, Resume};
 use bytes::BytesMut;
 
+pub(crate) use self::answers::error_message;
 use self::login::Login;
 use self::requests::Large;
 use self::state::State;

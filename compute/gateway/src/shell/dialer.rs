@@ -13,6 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::listener::Gateway;
 use super::report::{Duty, Report};
 use super::routes::{Routes, Wanted};
 use crate::{Dialer, Upstream};
@@ -31,7 +32,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Transport for S {}
 
 /// The dialer of one client.
 pub(super) struct RouteDialer {
-    pub routes: Arc<Routes>,
+    pub gateway: Arc<Gateway>,
     pub wanted: Wanted,
     pub client: SocketAddr,
     /// Whether `client` is really the client's address.
@@ -48,13 +49,25 @@ impl Dialer for RouteDialer {
 
     fn redial(&self) -> BoxFuture<'_, io::Result<Upstream<Self::Stream>>> {
         Box::pin(async move {
-            let mut lease = self.routes.lease(&self.wanted).await;
+            let Gateway { routes, trunks, sessions, .. } = &*self.gateway;
+            let mut lease = routes.lease(&self.wanted).await;
             let report = lease.report.clone();
-            let stream = tokio::select! {
-                stream = connect(&report, self.client, self.may_be_trusted) => stream?,
+            let other_sessions = lease.other_sessions;
+            let opening = async {
+                match trunks.open(&report, other_sessions, &(sessions.token)()).await? {
+                    Some((channel, window)) => Ok((Box::new(channel) as Self::Stream, Some(window))),
+                    None => connect(&report, self.client, self.may_be_trusted).await.map(|stream| (stream, None)),
+                }
+            };
+            let (stream, window) = tokio::select! {
+                opened = opening => opened?,
                 () = lease.cut() => return Err(io::Error::other("the compute does not answer")),
             };
-            Ok(Upstream { stream, cut: Box::pin(async move { lease.cut().await }) })
+            let cut = async move {
+                let _window = window;
+                lease.cut().await;
+            };
+            Ok(Upstream { stream, cut: Box::pin(cut) })
         })
     }
 }

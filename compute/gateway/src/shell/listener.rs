@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 use super::dialer::{self, RouteDialer};
 use super::report::HEARTBEAT;
 use super::routes::{Routes, Wanted};
+use super::trunks::Trunks;
 use crate::Sessions;
 
 /// The maximum number of cancel requests that are passed on at once. Others wait among the unauthenticated connections.
@@ -32,6 +33,7 @@ pub struct Gateway {
     pub sessions: Arc<Sessions>,
     /// The computes. The caller supplies their reports.
     pub routes: Arc<Routes>,
+    pub(super) trunks: Trunks,
     acceptor: Acceptor,
     openings: Openings,
     slots: Semaphore,
@@ -45,6 +47,7 @@ impl Gateway {
     /// Creates a gateway that knows no compute yet. Branches other than `main` may use `branch_connections` of its connections.
     pub fn new(
         sessions: Arc<Sessions>,
+        trunks: Trunks,
         ports: AcceptorConfig,
         max_connections: u32,
         branch_connections: u32,
@@ -52,6 +55,7 @@ impl Gateway {
         Arc::new(Gateway {
             sessions,
             routes: Arc::default(),
+            trunks,
             acceptor: Acceptor::new(ports),
             openings: Openings::default(),
             slots: Semaphore::new(max_connections as usize),
@@ -157,7 +161,7 @@ impl Gateway {
         let _ = ended.send(());
     }
 
-    async fn connection(&self, incoming: Incoming, is_read_port: bool, opened: Opened) -> io::Result<()> {
+    async fn connection(self: &Arc<Self>, incoming: Incoming, is_read_port: bool, opened: Opened) -> io::Result<()> {
         let Some(accepted) = self.while_opening(&opened, || self.acceptor.accept(incoming, is_read_port)).await else {
             return Ok(());
         };
@@ -180,7 +184,7 @@ impl Gateway {
                     return self.while_opening(&opened, refuse).await.unwrap_or(Ok(()));
                 };
                 let dialer = RouteDialer {
-                    routes: self.routes.clone(),
+                    gateway: self.clone(),
                     wanted: Wanted::new(&client.branch, client.is_reader, instance),
                     client: client.address,
                     may_be_trusted: client.may_be_trusted,

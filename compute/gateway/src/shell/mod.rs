@@ -16,7 +16,9 @@ mod report;
 mod routes;
 #[cfg(test)]
 mod tests;
+mod trunks;
 
 pub use listener::Gateway;
 pub use report::{Duty, HEARTBEAT, Report};
 pub use routes::Routes;
+pub use trunks::Trunks;

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::listener::MAX_CANCELS;
 use super::routes::{LOST_TICKS, Lease, SUSPECT_TICKS, Wanted};
-use super::{Duty, Gateway, Report, Routes};
+use super::{Duty, Gateway, Report, Routes, Trunks};
 use crate::{Limits, Sessions};
 
 const STARTUP: &[u8] = b"\0\0\0\x10\0\x03\0\0user\0a\0\0";
@@ -123,7 +123,9 @@ fn a_lost_primary_that_returns_is_cut_unless_it_has_kept_its_epoch() {
 /// Starts a gateway for one session. Returns its address, and the port of its only compute.
 async fn start() -> std::io::Result<(SocketAddr, TcpListener)> {
     let limits = Limits { hold_timeout: Duration::from_secs(60), state_bytes: 1 << 20 };
-    let gateway = Gateway::new(Sessions::new(Arc::new(|| "token".into()), limits), AcceptorConfig::default(), 1, 1);
+    let (trunks, _) = Trunks::new(1, 0);
+    let gateway =
+        Gateway::new(Sessions::new(Arc::new(|| "token".into()), limits), trunks, AcceptorConfig::default(), 1, 1);
     let compute = TcpListener::bind("127.0.0.1:0").await?;
     hear(&gateway.routes, report(compute.local_addr()?.port(), Duty::Primary, Some(1)));
     let listener = TcpListener::bind("127.0.0.1:0").await?;

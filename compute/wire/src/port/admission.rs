@@ -16,7 +16,7 @@ use alluvium_protocol::gateway::{
 use alluvium_protocol::proxy::{Channel, Origin, is_loopback};
 use alluvium_protocol::random::{random, random_id};
 use alluvium_protocol::startup::{self, OpeningError, Startup, fill, violation};
-use alluvium_protocol::stream::Stream;
+use alluvium_protocol::stream::{Carrier, Link, Stream};
 use alluvium_session::{ConnectionRequest, Resumption, Server, Session};
 use bytes::BytesMut;
 use tokio::io::AsyncWriteExt;
@@ -30,7 +30,7 @@ use crate::gateway::attachments::Registration;
 use crate::gateway::card::Issuer;
 use crate::gateway::receipt::{in_doubt, missing_output};
 use crate::gateway::seal::{Enrollment, HEAD_KEY, Head, Sealer, client_hash, credential_hash, login_nonce};
-use crate::logins::{Attempt, Entrance};
+use crate::logins::{Attempt, Entrance, Special};
 
 /// The time for which a resumed session waits for a replica that is behind its last one. The gateway then tries again.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -52,6 +52,8 @@ enum Greeting {
     Session(Box<Hello>),
     /// The link of the gateway with this ID.
     Link(u64),
+    /// A connection for many sessions.
+    Trunk,
 }
 
 /// A request to resume, whose seal has been verified.
@@ -91,6 +93,7 @@ async fn read_hello(stream: &mut Stream, input: &mut BytesMut) -> Result<Greetin
     let body = &frame[HEADER_BYTES..];
     Ok(match gateway::link::decode_opening(frame_type, body) {
         Some(gateway) => Greeting::Link(gateway),
+        None if frame_type == gateway::trunk::BEGIN => Greeting::Trunk,
         None => Greeting::Session(Box::new(Hello::decode(frame_type, body).ok_or_else(malformed)?)),
     })
 }
@@ -115,10 +118,11 @@ pub(crate) fn unseal(keys: Vec<Arc<str>>, client: &Client, request: &Resume) -> 
 
 impl Front {
     /// Checks a gateway's token, and reads its request. Returns `None` if that has been a request to resolve, which is answered, or
-    /// the opening of a link, which is noted in `attempt`.
+    /// the opening of a link or a trunk, which is noted in `attempt`.
     pub(crate) async fn greet_gateway(
         &self,
         token: &[u8],
+        origin: &Origin,
         stream: &mut Stream,
         input: &mut BytesMut,
         attempt: &mut Attempt,
@@ -136,7 +140,15 @@ impl Front {
         let Hello { client, purpose, bearer } = match read_hello(stream, input).await? {
             Greeting::Session(hello) => *hello,
             Greeting::Link(gateway) => {
-                attempt.link = Some(gateway);
+                attempt.special = Some(Special::Link(gateway));
+                return Ok(None);
+            }
+            Greeting::Trunk => {
+                let Some(Link::Own(socket)) = stream.link() else {
+                    return Err(violation("only a TCP connection can carry many sessions").into());
+                };
+                let carrier = Carrier { origin: origin.clone(), is_encrypted: stream.is_encrypted(), socket };
+                attempt.special = Some(Special::Trunk(Arc::new(carrier)));
                 return Ok(None);
             }
         };

@@ -4,6 +4,7 @@ pub(crate) mod admission;
 mod link;
 mod opening;
 mod slots;
+mod trunk;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,12 +27,13 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::opening::Admitted;
+use self::trunk::Trunked;
 use crate::access::{ClearPasswords, Gate};
 use crate::client_gone::Watchers;
 use crate::config::WireConfig;
 use crate::connection::{Connection, End};
 use crate::gateway::attachments::{Attachments, Leave};
-use crate::logins::{self, Attempt, Entrance};
+use crate::logins::{self, Attempt, Entrance, Special};
 use crate::session_counts::Counter;
 use crate::{limits, watchdog};
 
@@ -201,7 +203,7 @@ impl Front {
         }
     }
 
-    async fn tcp_connection(&self, stream: TcpStream, peer: SocketAddr) {
+    async fn tcp_connection(self: Arc<Self>, stream: TcpStream, peer: SocketAddr) {
         // Empty when the client is gone already.
         let reached = stream.local_addr().map_or_else(|_| String::new(), |address| address.to_string());
         match ClientStream::new(stream) {
@@ -219,9 +221,10 @@ impl Front {
     }
 
     /// Serves a connection from its first byte to its end. `reached` is the address to which the client has connected.
-    pub(crate) async fn connection(&self, mut stream: Stream, peer: SocketAddr, reached: String) {
+    pub(crate) async fn connection(self: &Arc<Self>, mut stream: Stream, peer: SocketAddr, reached: String) {
         let mut input = BytesMut::with_capacity(limits::IDLE_BUFFER_BYTES / 4);
-        let mut attempt = Attempt { client: peer, names: None, branch: None, entrance: Entrance::Direct, link: None };
+        let mut attempt =
+            Attempt { client: peer, names: None, branch: None, entrance: Entrance::Direct, special: None };
         let opening = self.opening.take();
         let mut stop = self.stop.clone();
         let opened = tokio::select! {
@@ -237,6 +240,7 @@ impl Front {
             _ = asked_to_stop(&mut stop) => return tell_fatal(&mut stream, &shutting_down()).await,
         };
         drop(opening);
+        let direct_peer = peer;
         let peer = attempt.client;
         let (connection_output, session, attached, _place) = match opened {
             // The listener may have ended all sessions just before this one began.
@@ -245,7 +249,13 @@ impl Front {
             }
             Ok(Ok(Some(Admitted { output, session, attached, place }))) => (output, session, attached, place),
             Ok(Ok(None)) => {
-                let Some(gateway) = attempt.link else { return };
+                let gateway = match attempt.special {
+                    None => return,
+                    Some(Special::Trunk(carrier)) => {
+                        return self.serve_trunk(Trunked { stream, input, carrier, peer: direct_peer }).await;
+                    }
+                    Some(Special::Link(gateway)) => gateway,
+                };
                 return tokio::select! {
                     biased;
                     _ = asked_to_stop(&mut stop) => {}

@@ -60,6 +60,7 @@ impl Front {
         let (origin, offers_tls) = match stream {
             // The PROXY header and TLS are outside of HTTP. Inside, the client itself could have written a header.
             Stream::Web(web) => (Some(web.client.origin().clone()), false),
+            Stream::Shared(_, carrier) => (Some(carrier.origin.clone()), false),
             _ => (proxy::origin(stream, input, attempt.client, policy).await?, self.config.tls.is_some()),
         };
         let Some(mut origin) = origin else { return Ok(None) };
@@ -78,13 +79,15 @@ impl Front {
         let mut visit = None;
         if let Opening::Gateway(token) = &opening {
             origin.check_branch(&self.config.branch)?;
-            let Some(greeted) = Box::pin(self.greet_gateway(token, stream, input, attempt)).await? else {
+            let Some(greeted) = Box::pin(self.greet_gateway(token, &origin, stream, input, attempt)).await? else {
                 return Ok(None);
             };
             admission::check_link(stream, peer)?;
             greeted.describe(&mut origin, peer);
             opening = Opening::Startup(greeted.startup()?);
             visit = Some(greeted);
+        } else if matches!(stream, Stream::Shared(..)) && opening != Opening::Closed {
+            return Err(startup::violation("a channel must begin with the token of a gateway").into());
         }
         let is_resume = visit.as_ref().is_some_and(Visit::is_resume);
         if let Opening::Startup(startup) = &opening {
