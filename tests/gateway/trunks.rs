@@ -34,6 +34,17 @@ fn sessions_share_beyond_the_first_ones_while_their_windows_fit_the_memory() {
 }
 
 #[test]
+fn a_crowd_that_resumes_gets_the_own_connections_again() {
+    let mut site = Site::with_gateway_options(2, "", "--own-connections 3");
+    let mut sessions = [(); 8].map(|()| site.connect());
+    sessions.iter_mut().for_each(|session| session.send(&query("SELECT pg_sleep(600)")));
+    await_sleepers(&site, 8);
+    site.crash();
+    await_sleepers(&site, 8);
+    assert_eq!(shared_sessions(&site), 5.0);
+}
+
+#[test]
 fn a_client_that_does_not_read_or_is_not_read_delays_no_other() {
     let site = sharing_site(1);
     let [mut deaf, mut unheard, mut other] = [(); 3].map(|()| site.connect());

@@ -52,19 +52,19 @@ impl Dialer for RouteDialer {
             let Gateway { routes, trunks, sessions, .. } = &*self.gateway;
             let mut lease = routes.lease(&self.wanted).await;
             let report = lease.report.clone();
-            let other_sessions = lease.other_sessions;
+            let place = trunks.place(&report);
             let opening = async {
-                match trunks.open(&report, other_sessions, &(sessions.token)()).await? {
-                    Some((channel, window)) => Ok((Box::new(channel) as Self::Stream, Some(window))),
-                    None => connect(&report, self.client, self.may_be_trusted).await.map(|stream| (stream, None)),
+                match place.open_channel(&(sessions.token)()).await? {
+                    Some(channel) => Ok(Box::new(channel) as Self::Stream),
+                    None => connect(&report, self.client, self.may_be_trusted).await,
                 }
             };
-            let (stream, window) = tokio::select! {
-                opened = opening => opened?,
+            let stream = tokio::select! {
+                stream = opening => stream?,
                 () = lease.cut() => return Err(io::Error::other("the compute does not answer")),
             };
             let cut = async move {
-                let _window = window;
+                let _place = place;
                 lease.cut().await;
             };
             Ok(Upstream { stream, cut: Box::pin(cut) })

@@ -57,15 +57,11 @@ struct Node {
     silent_ticks: u32,
     /// The connections to the compute. Dropping a sender cuts its connection.
     leases: BTreeMap<u64, oneshot::Sender<()>>,
-    /// The lease of the latest link. All others belong to sessions.
-    link: Option<u64>,
 }
 
 /// The entry of one connection among those of its compute. Dropping it removes the entry.
 pub(super) struct Lease {
     pub report: Arc<Report>,
-    /// The number of this gateway's sessions that the compute had before.
-    pub other_sessions: usize,
     routes: Arc<Routes>,
     node: SocketAddr,
     id: u64,
@@ -81,7 +77,7 @@ impl Routes {
         }
         let report = Arc::new(report);
         let mut table = self.table.lock();
-        let unheard = || Node { report: report.clone(), silent_ticks: LOST_TICKS, leases: BTreeMap::new(), link: None };
+        let unheard = || Node { report: report.clone(), silent_ticks: LOST_TICKS, leases: BTreeMap::new() };
         let node = table.nodes.entry(source).or_insert_with(unheard);
         let is_news = node.report != report || node.is_lost();
         // A machine that has restarted is its own successor, and knows nothing of its earlier connections.
@@ -158,12 +154,7 @@ impl Routes {
         };
         let due = table.nodes.iter().filter(|(source, node)| !linked.contains(*source) && needs_link(node));
         let due: Vec<SocketAddr> = due.map(|(source, _)| *source).collect();
-        let link = |source| {
-            let lease = self.lease_node(&mut table, source)?;
-            table.nodes.get_mut(&source)?.link = Some(lease.id);
-            Some((source, lease))
-        };
-        due.into_iter().filter_map(link).collect()
+        due.into_iter().filter_map(|source| Some((source, self.lease_node(&mut table, source)?))).collect()
     }
 
     /// Resolves when a route has changed.
@@ -176,10 +167,8 @@ impl Routes {
         let id = table.next_lease;
         let node = table.nodes.get_mut(&source)?;
         let (sender, cut) = oneshot::channel();
-        let has_link = node.link.is_some_and(|link| node.leases.contains_key(&link));
-        let other_sessions = node.leases.len() - usize::from(has_link);
         node.leases.insert(id, sender);
-        Some(Lease { report: node.report.clone(), other_sessions, routes: self.clone(), node: source, id, cut })
+        Some(Lease { report: node.report.clone(), routes: self.clone(), node: source, id, cut })
     }
 }
 

@@ -34,27 +34,19 @@ pub struct Trunks {
     computes: Mutex<Vec<Arc<Compute>>>,
 }
 
-/// The memory of one channel, which is given back on drop.
-pub(super) struct Window {
-    _permit: OwnedSemaphorePermit,
+/// The place of one session at a compute, which is given back on drop.
+pub(super) struct Place {
+    compute: Arc<Compute>,
+    is_shared: bool,
+    /// The permit for one of the first connections, or for a channel's window. A session that finds neither gets a connection too.
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Window {
-    fn new(permit: OwnedSemaphorePermit) -> Window {
-        metrics::gauge!(SHARED_SESSIONS).increment(1);
-        Window { _permit: permit }
-    }
-}
-
-impl Drop for Window {
-    fn drop(&mut self) {
-        metrics::gauge!(SHARED_SESSIONS).decrement(1);
-    }
-}
-
-/// The trunks to one port, while it has one branch and one certificate.
+/// The connections to one port, while it has one branch and one certificate.
 struct Compute {
     report: Arc<Report>,
+    /// One permit for each session that gets a connection before any gets a channel.
+    own_connections: Arc<Semaphore>,
     /// The lock is held while a trunk is opened, so that a crowd of sessions opens only one.
     trunks: tokio::sync::Mutex<Vec<Trunk>>,
 }
@@ -81,28 +73,14 @@ impl Trunks {
         (trunks, memory_bytes - channels * CHANNEL_WINDOW_BYTES)
     }
 
-    /// Opens a channel to a compute that has `sessions` of this gateway, and returns it with its window.
-    /// Returns `None` if the session should get a connection.
-    pub(super) async fn open(
-        &self,
-        report: &Arc<Report>,
-        sessions: usize,
-        token: &str,
-    ) -> io::Result<Option<(Channel, Window)>> {
-        let window = (sessions >= self.own_connections).then(|| self.windows.clone().try_acquire_owned().ok());
-        let Some(window) = window.flatten() else { return Ok(None) };
+    /// Decides whether a session gets a connection to a compute, or a channel.
+    pub(super) fn place(&self, report: &Arc<Report>) -> Place {
         let compute = self.compute(report);
-        let mut trunks = compute.trunks.lock().await;
-        trunks.retain(|trunk| !trunk.has_ended());
-        let channel = match trunks.iter().find_map(Trunk::open) {
-            Some(channel) => channel,
-            None => {
-                let (trunk, channel) = timeout(OPENING_TIMEOUT, begin(report, token)).await??;
-                trunks.push(trunk);
-                channel
-            }
-        };
-        Ok(Some((channel, Window::new(window))))
+        let own = compute.own_connections.clone().try_acquire_owned().ok();
+        let window = if own.is_none() { self.windows.clone().try_acquire_owned().ok() } else { None };
+        let is_shared = window.is_some();
+        metrics::gauge!(SHARED_SESSIONS).increment(u8::from(is_shared));
+        Place { compute, is_shared, _permit: own.or(window) }
     }
 
     fn compute(&self, report: &Arc<Report>) -> Arc<Compute> {
@@ -111,9 +89,34 @@ impl Trunks {
             return known.clone();
         }
         computes.retain(|compute| !compute.is_unused());
-        let compute = Arc::new(Compute { report: report.clone(), trunks: tokio::sync::Mutex::default() });
+        let own_connections = Arc::new(Semaphore::new(self.own_connections.min(Semaphore::MAX_PERMITS)));
+        let compute =
+            Arc::new(Compute { report: report.clone(), own_connections, trunks: tokio::sync::Mutex::default() });
         computes.push(compute.clone());
         compute
+    }
+}
+
+impl Place {
+    /// Opens the session's channel. Returns `None` if it is to have a connection.
+    pub(super) async fn open_channel(&self, token: &str) -> io::Result<Option<Channel>> {
+        if !self.is_shared {
+            return Ok(None);
+        }
+        let mut trunks = self.compute.trunks.lock().await;
+        trunks.retain(|trunk| !trunk.has_ended());
+        if let Some(channel) = trunks.iter().find_map(Trunk::open) {
+            return Ok(Some(channel));
+        }
+        let (trunk, channel) = timeout(OPENING_TIMEOUT, begin(&self.compute.report, token)).await??;
+        trunks.push(trunk);
+        Ok(Some(channel))
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        metrics::gauge!(SHARED_SESSIONS).decrement(u8::from(self.is_shared));
     }
 }
 
