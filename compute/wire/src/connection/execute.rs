@@ -5,7 +5,7 @@ use alluvium_session::{Fetched, PipelineEffect, Request, SchedulingClass, Sessio
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::arrived::Rest;
-use super::timeouts::Timer;
+use super::timers::Timer;
 use super::{Connection, Mode};
 use crate::backend;
 use crate::gateway::journal::LastCommit;

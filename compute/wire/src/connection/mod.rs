@@ -28,6 +28,7 @@ mod replication;
 #[cfg(test)]
 mod tests;
 mod timeouts;
+mod timers;
 mod wakeup;
 
 use std::collections::VecDeque;
@@ -51,7 +52,7 @@ use tokio::time::Instant;
 
 use self::attached::Attachment;
 use self::delivery::Delivery;
-use self::timeouts::Timer;
+use self::timers::{Timer, Timers};
 use self::wakeup::Wakeup;
 use super::client_gone::Watched;
 use super::departure::Sequel;
@@ -112,6 +113,7 @@ pub struct Connection<S> {
     interrupted: Arc<Wakeup>,
     /// The beginning of the present wait for input, if an idle timeout applies to it.
     idle_since: Option<Instant>,
+    timers: Arc<Timers>,
     hooks: Hooks,
     keepalive: Keepalive,
     /// The client encoding, as the last statement has left it.
@@ -134,7 +136,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let notify = interrupted.clone();
         let interrupt = session.context().interrupt.clone();
         interrupt.set_idle_waker(Box::new(move || notify.notify()));
-        Timer::provide_for_transactions(session.context());
+        let timers = timeouts::provide_timers(session.context());
         let stream = BufferedResponses::new(stream, session.context().clone());
         if let Some(watched) = &watched {
             watched.is_abandoned.get_or_init(|| stream.abandonment(watched.link.own_socket().is_none()));
@@ -162,6 +164,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             unyielding,
             interrupted,
             idle_since: None,
+            timers,
             hooks,
             keepalive: Keepalive::default(),
             encoding,

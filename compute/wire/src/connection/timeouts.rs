@@ -1,40 +1,28 @@
 //! The timeouts of a session: timers that interrupt its work, and the limit of a wait for its client.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::store::InterruptReason;
 use alluvium_session::{OptionalFeature, SessionContext, TransactionStatus};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::Connection;
+use super::timers::{Timer, Timers};
 
-/// A task that interrupts a session when a timeout has passed. Dropping the timer cancels it.
-pub(super) struct Timer(tokio::task::JoinHandle<()>);
-
-impl Timer {
-    /// Lets a session start a timer for each transaction to which the transaction timeout applies.
-    pub(super) fn provide_for_transactions(context: &SessionContext) {
-        let interrupt = context.interrupt.clone();
-        // A transaction may begin on a thread outside the runtime.
-        let runtime = Handle::current();
-        context.set_transaction_timers(Box::new(move |limit| {
-            let interrupt = interrupt.clone();
-            // UNSUPERVISED: the task is only a timer.
-            Box::new(Self(runtime.spawn(async move {
-                tokio::time::sleep(limit).await;
-                interrupt.raise(InterruptReason::TransactionTimeout);
-            })))
-        }));
-    }
-}
-
-impl Drop for Timer {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
+/// Returns the timers of a new session, and lets it start one for each transaction to which the transaction timeout applies.
+pub(super) fn provide_timers(context: &Arc<SessionContext>) -> Arc<Timers> {
+    // The context keeps the timers alive.
+    let weak_context = Arc::downgrade(context);
+    let is_suspended = move || weak_context.upgrade().is_some_and(|context| context.is_statement_timeout_suspended());
+    let timers = Timers::new(context.interrupt.clone(), Box::new(is_suspended));
+    let kept = timers.clone();
+    context.set_transaction_timers(Box::new(move |limit| {
+        Box::new(kept.start(limit, InterruptReason::TransactionTimeout))
+    }));
+    timers
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
@@ -46,20 +34,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
 
     #[inline(never)]
     fn start_statement_timer(&self) -> Option<Timer> {
-        let context = self.session.context();
-        let limit_ms = context.settings().typed().statement_timeout_ms;
-        (limit_ms > 0).then(|| {
-            let context = context.clone();
-            // UNSUPERVISED: the task is only a timer.
-            Timer(tokio::spawn(async move {
-                // The timer goes on after deferred work, because the commit may then wait for the log.
-                while {
-                    tokio::time::sleep(Duration::from_millis(limit_ms)).await;
-                    context.is_statement_timeout_suspended()
-                } {}
-                context.interrupt.raise(InterruptReason::StatementTimeout);
-            }))
-        })
+        let limit_ms = self.session.context().settings().typed().statement_timeout_ms;
+        (limit_ms > 0).then(|| self.timers.start(Duration::from_millis(limit_ms), InterruptReason::StatementTimeout))
     }
 
     /// Returns the milliseconds for which the session may still wait for its client, or 0 for no limit, and the error to report then.

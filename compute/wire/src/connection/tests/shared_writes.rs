@@ -173,7 +173,7 @@ async fn a_prepared_read_changes_no_cache_line_that_all_connections_share() {
     let mut clients = Vec::new();
     for _ in 0..4 {
         let mut client = Client::connect_unspawned(&server).await;
-        client.check("SET ROLE reader", "SET").await;
+        client.check("SET ROLE reader; SET statement_timeout = '1h'; SET transaction_timeout = '2h'", "SET").await;
         clients.push(client);
     }
     let shared = |clients: &mut [Client], work: fn(&mut Client) -> String| {
