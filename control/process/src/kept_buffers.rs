@@ -60,7 +60,8 @@ pub struct Keeping<A> {
 /// that buffers of similar sizes can replace each other.
 #[inline(always)]
 fn kept_layout(layout: Layout) -> Option<Layout> {
-    if !(MIN_BYTES..=MAX_BYTES).contains(&layout.size()) || layout.align() > ALIGNMENT_BYTES {
+    // The program's crate is optimised for size, and `contains` would be three calls in every allocation.
+    if !matches!(layout.size(), MIN_BYTES..=MAX_BYTES) || layout.align() > ALIGNMENT_BYTES {
         return None;
     }
     let step_bytes = layout.size().next_power_of_two() / 8;
