@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_protocol::acceptor::AcceptorConfig;
+use alluvium_protocol::gateway::trunk::{BEGIN, MAX_CHANNELS};
 use alluvium_protocol::proxy::proxy_header;
 use futures::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -165,4 +166,31 @@ async fn a_cancel_request_beyond_the_limit_waits() {
     assert!(timeout(Duration::from_millis(50), compute.accept()).await.is_err());
     passed.pop();
     compute.accept().await.unwrap();
+}
+
+#[tokio::test]
+async fn sessions_beyond_a_full_trunk_get_another() {
+    let compute = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let report = Arc::new(report(compute.local_addr().unwrap().port(), Duty::Primary, Some(1)));
+    let (trunks, _) = Trunks::new(0, usize::MAX >> 8);
+    let mut connections = Vec::new();
+    let answer = async {
+        loop {
+            let (mut connection, _) = compute.accept().await.unwrap();
+            connection.write_all(&[BEGIN, 0, 0, 0, 4]).await.unwrap();
+            connections.push(connection);
+        }
+    };
+    let open = async {
+        let mut channels = Vec::new();
+        for _ in 0..=10 * MAX_CHANNELS {
+            let place = trunks.place(&report);
+            channels.push(place.open_channel("token").await.unwrap().expect("the session is shared"));
+        }
+    };
+    tokio::select! {
+        () = answer => {}
+        () = open => {}
+    }
+    assert_eq!(connections.len(), 11);
 }

@@ -1,7 +1,7 @@
 //! [`Trunks`]: the connections that sessions share, once a compute has many sessions of this gateway.
 //!
-//! The first sessions get connections of their own. Few sessions seldom have messages ready at the same time, and a statement that has
-//! left its compute's runtime waits more cheaply for a socket than for a channel.
+//! The first sessions get connections of their own. Few sessions seldom have messages ready at the same time, so sharing would save
+//! them little, and a lost connection then interrupts only one of them.
 
 use std::io;
 use std::net::SocketAddr;
