@@ -31,9 +31,8 @@ fn keep_buffers(memory_bytes: u64) -> Result<(), CommandError> {
     KEPT_BUFFERS.start(memory_bytes / 16).context("cannot start a thread")
 }
 
-/// What `--version` prints. `deploy/production/rustc-wrapper` sets `profile_guided`.
-#[expect(unexpected_cfgs, reason = "Cargo does not know what the wrapper adds")]
-const LONG_VERSION: &str = if cfg!(profile_guided) {
+/// What `--version` prints.
+const LONG_VERSION: &str = if alluvium_wire::IS_PROFILE_GUIDED {
     concat!(env!("CARGO_PKG_VERSION"), " (profile-guided release build)")
 } else if cfg!(debug_assertions) {
     concat!(env!("CARGO_PKG_VERSION"), " (debug build)")

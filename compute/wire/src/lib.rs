@@ -59,3 +59,8 @@ pub use config::{Cancel, WireConfig};
 pub use memory_listener::MemoryListener;
 pub use port::{serve, serve_with_entrance};
 pub use session_counts::ConnectionLimit;
+
+/// Whether `deploy/production/rustc-wrapper` has compiled this crate with the profile. The program's own crate cannot tell, because
+/// Cargo may link it with libraries that another wrapper has compiled.
+#[expect(unexpected_cfgs, reason = "Cargo does not know what the wrapper adds")]
+pub const IS_PROFILE_GUIDED: bool = cfg!(profile_guided);
