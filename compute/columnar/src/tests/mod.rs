@@ -190,6 +190,32 @@ fn casts_fields_and_patterns_mean_the_same_at_their_edges() {
 }
 
 #[test]
+fn rounded_quotients_are_those_of_the_row_engine() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
+    run(
+        session,
+        "CREATE TABLE q (a numeric(18, 2), b numeric(18, 3));
+         INSERT INTO q SELECT sign * a, b FROM (VALUES (-1), (1)) s (sign),
+             unnest(ARRAY[0, 0.01, 0.05, 1, 2.5, 99.99, 9999.5, 49999999999.99, 9999999999.99, 4999999999999999.99, NULL]) a,
+             unnest(ARRAY[0.001, 0.4, 2, 3, 7, -8, 10000, 9999999999.999, 99999999999.98, 100000000000000, NULL]) b",
+    );
+    for call in [
+        "floor(a / b)",
+        "ceil(a / b)",
+        "round(a / b)",
+        "round(a / b, 2)",
+        "trunc(a / b, 3)",
+        "round(a / 4, 1)",
+        "round(a / b, -1)",
+    ] {
+        let explained = check(session, &format!("SELECT a, b, {call} FROM q GROUP BY 1, 2, 3"));
+        assert!(explained.contains("q: 1 segments") && !explained.contains("row by row"), "{explained}");
+    }
+    check(session, "SELECT sum(round(b / a, 2)) FROM q");
+}
+
+#[test]
 fn the_cpu_time_of_the_workers_counts_for_the_session_that_has_a_meter() {
     /// A clock that advances whenever a thread reads it.
     fn readings() -> i64 {

@@ -122,11 +122,11 @@ impl Translator<'_> {
         };
         let value = match &args[0] {
             Expr::Call { function: inner, args: both, data_type }
-                if function == Intrinsic::Floor && inner.intrinsic() == Some(Intrinsic::Divide) =>
+                if function != Intrinsic::Absolute && inner.intrinsic() == Some(Intrinsic::Divide) =>
             {
                 let operands = self.operands(both, outputs, schema)?;
-                if let Some(buckets) = floor_of_quotient(&operands) {
-                    return Ok(Some(buckets));
+                if let Some(quotient) = rounded_quotient(function, places, &operands) {
+                    return Ok(Some(quotient));
                 }
                 let Some(quotient) = self.arithmetic(Intrinsic::Divide, &operands, both, *data_type) else {
                     return Ok(None);
@@ -143,13 +143,7 @@ impl Translator<'_> {
             (Intrinsic::Absolute, Some((_, scale))) => scale,
             _ => places,
         };
-        let operation = move |number: Numeric| match function {
-            Intrinsic::Absolute => Some(number.abs()),
-            Intrinsic::Ceiling => Some(number.ceil()),
-            Intrinsic::Floor => Some(number.floor()),
-            Intrinsic::Round => number.checked_round(places).ok(),
-            _ => Some(number.trunc(places)),
-        };
+        let operation = move |value: Numeric| number::rounded(function, places, &value);
         Ok(Some(number::unary(
             format!("{function:?} {places}"),
             value.expr,
@@ -193,9 +187,10 @@ impl Translator<'_> {
     }
 }
 
-fn floor_of_quotient(operands: &[Operand]) -> Option<Physical> {
+fn rounded_quotient(function: Intrinsic, places: i32, operands: &[Operand]) -> Option<Physical> {
     let both =
         operands.iter().map(|operand| operand.as_decimal().filter(Operand::is_numeric)).collect::<Option<Vec<_>>>()?;
+    let scale = u16::try_from(places).ok().filter(|_| places <= MAX_SCALE)?;
     let whole = digits(&both[0].form)?.0 + digits(&both[1].form)?.1 + 1;
-    (whole <= 38).then(|| number::floor_of_quotient(exprs_of(&both), decimal(whole, 0)))
+    (whole + places <= 38).then(|| number::rounded_quotient(function, scale, exprs_of(&both), decimal(whole, places)))
 }

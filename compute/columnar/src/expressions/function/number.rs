@@ -15,9 +15,9 @@ use super::{Function, Physical, no_result};
 use crate::columns::numeric_bytes::{ViewBuilder, number_at};
 use crate::columns::values::BYTES;
 
-/// The dividend, in units of the divisor's last digit, below which rounding a quotient cannot turn it into an integer.
-/// A quotient has at least 16 significant digits.
-const EXACT_DIVIDEND: u64 = 10u64.pow(16);
+/// The dividend, in units of the divisor's last digit, below which a quotient's own rounding cannot move it to an integer or to the
+/// middle between two. A quotient has at least 16 significant digits.
+const EXACT_DIVIDEND: u64 = 10u64.pow(15);
 
 /// An array of numerics in any form.
 pub(crate) enum Numbers<'a> {
@@ -164,23 +164,48 @@ pub(crate) fn compare(comparison: Comparison, operands: Vec<Physical>) -> Physic
     })
 }
 
-/// `floor(a / b)` of two decimal arrays, the usual way to make buckets. It needs no digits of the quotient.
-pub(crate) fn floor_of_quotient(operands: Vec<Physical>, result: DataType) -> Physical {
-    Function::total("floor of a quotient", operands, result.clone(), move |arrays| {
+/// Applies `abs`, `ceil`, `floor`, `round` or `trunc`. The last two keep `places` digits after the point.
+#[inline]
+pub(crate) fn rounded(function: Intrinsic, places: i32, number: &Numeric) -> Option<Numeric> {
+    match function {
+        Intrinsic::Absolute => Some(number.abs()),
+        Intrinsic::Ceiling => Some(number.ceil()),
+        Intrinsic::Floor => Some(number.floor()),
+        Intrinsic::Round => number.checked_round(places).ok(),
+        _ => Some(number.trunc(places)),
+    }
+}
+
+/// The quotient of two decimal arrays, [`rounded`] to the scale of `result`. It needs no further digits of the quotient.
+pub(crate) fn rounded_quotient(
+    function: Intrinsic,
+    places: u16,
+    operands: Vec<Physical>,
+    result: DataType,
+) -> Physical {
+    Function::total(format!("{function:?} of a quotient"), operands, result.clone(), move |arrays| {
         let left = Numbers::of(&arrays[0])?;
         let right = Numbers::of(&arrays[1])?;
         let (Numbers::Decimal(dividends, left_scale), Numbers::Decimal(divisors, right_scale)) = (&left, &right) else {
             return internal_err!("the operands of a division are not decimals");
         };
-        let factor = |from: u16| 10i64.checked_pow((*left_scale.max(right_scale) - from).into());
-        let factors = factor(*left_scale).zip(factor(*right_scale));
+        let scales = [*left_scale, right_scale + places];
+        let [of_dividend, of_divisor] = scales.map(|own| 10i64.checked_pow((scales[0].max(scales[1]) - own).into()));
         let quickly = |row: usize| {
-            let dividend = i64::try_from(dividends[row]).ok()?.checked_mul(factors?.0)?;
-            let divisor = i64::try_from(divisors[row]).ok()?.checked_mul(factors?.1)?;
-            (divisor > 0 && dividend.unsigned_abs() < EXACT_DIVIDEND).then(|| dividend.div_euclid(divisor).into())
+            let dividend = i64::try_from(dividends[row]).ok()?.checked_mul(of_dividend?)?;
+            let divisor = i64::try_from(divisors[row]).ok()?.checked_mul(of_divisor?)?;
+            (divisor > 0 && dividend.unsigned_abs() < EXACT_DIVIDEND).then(|| match function {
+                Intrinsic::Floor => dividend.div_euclid(divisor),
+                Intrinsic::Ceiling => -(-dividend).div_euclid(divisor),
+                Intrinsic::Round => (dividend + dividend.signum() * (divisor / 2)) / divisor,
+                _ => dividend / divisor,
+            })
         };
-        each::<Decimal128Type>(arrays, &result, |row| {
-            quickly(row).or_else(|| Some(left.at(row).div(&right.at(row)).ok()?.floor().small()?.0))
-        })
+        let exactly = |row: usize| {
+            let (mantissa, scale) =
+                rounded(function, places.into(), &left.at(row).div(&right.at(row)).ok()?)?.small()?;
+            (scale == places).then_some(mantissa)
+        };
+        each::<Decimal128Type>(arrays, &result, |row| quickly(row).map(i128::from).or_else(|| exactly(row)))
     })
 }
