@@ -75,6 +75,43 @@ async fn each_subtree_gets_the_cheaper_engine() {
 }
 
 #[tokio::test]
+async fn a_join_by_an_index_is_not_replaced_by_a_product() {
+    let (_directory, program, client) = start(
+        "CREATE EXTENSION pg_trgm;
+         CREATE TABLE shop AS SELECT g AS id, point(g % 150, g / 150) AS spot, ARRAY[g, g + 1] AS tags, int4range(g, g + 2) AS span,
+             '10.0.0.0'::inet + g AS address, md5(g::text) AS name, jsonb_build_object('id', g) AS facts FROM generate_series(1, 10000) g;
+         CREATE TABLE buyer AS SELECT * FROM shop WHERE id % 40 = 0;
+         CREATE INDEX ON shop (id); CREATE INDEX ON shop USING gist (spot); CREATE INDEX ON shop USING gin (tags);
+         CREATE INDEX ON shop USING spgist (span); CREATE INDEX ON shop USING gist (address inet_ops);
+         CREATE INDEX ON shop USING gin (name gin_trgm_ops); CREATE INDEX ON shop USING gin (facts); ANALYZE",
+    )
+    .await;
+    for condition in [
+        "s.id BETWEEN b.id AND b.id + 1",
+        "s.id > b.id + 9900",
+        "s.spot <@ circle(b.spot, 1.2)",
+        "s.tags && b.tags",
+        "s.span @> b.id",
+        "s.address <<= b.address",
+        "s.name LIKE left(b.name, 12) || '%'",
+        "s.facts @> b.facts",
+    ] {
+        for query in [
+            format!("SELECT count(*) FROM buyer b JOIN shop s ON {condition}"),
+            format!("SELECT count(*) FROM buyer b WHERE EXISTS (SELECT FROM shop s WHERE {condition})"),
+        ] {
+            rows(&client, "SET alluvium.columnar = off").await;
+            let by_rows = rows(&client, &format!("EXPLAIN {query}")).await;
+            assert!(by_rows.join("\n").contains(" shop_"), "{by_rows:#?}");
+            rows(&client, "RESET alluvium.columnar").await;
+            // EXPLAIN names a part even while its copies are missing.
+            assert_eq!(rows(&client, &format!("EXPLAIN {query}")).await, by_rows);
+        }
+    }
+    program.stop();
+}
+
+#[tokio::test]
 async fn scan_settings_change_plans() {
     let (_directory, program, client) = start(
         "CREATE TABLE t (id int PRIMARY KEY, n int, tags int[]); CREATE INDEX by_n ON t (n); CREATE INDEX by_tags ON t USING gin (tags);

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use tokio_postgres::Client;
-use work::{FACTOR, Verdict};
+use work::{COLUMNAR_PART, FACTOR, Verdict};
 
 use super::differential::grammar::Grammar;
 use crate::harness::postgres::Postgres;
@@ -26,8 +26,8 @@ const TABLES: [&str; 3] = ["item", "parted", "guarded"];
 /// The columns that views pass on.
 const COLUMNS: &str = "x.id, x.k, x.parent, x.hot, x.a, x.b, x.made, x.email, x.tags, x.span, x.code, x.d";
 /// Plan nodes that the compared queries must have run.
-const NODES: [&str; 5] = ["Merge Join", "Memoize", "Incremental Sort", "GroupAggregate", "Merge Append"];
-/// The columnar engine counts no rows. The timeout only limits the harm of a very bad plan.
+const NODES: [&str; 6] = ["Merge Join", "Memoize", "Incremental Sort", "GroupAggregate", "Merge Append", COLUMNAR_PART];
+/// The columnar engine has a pass of its own. The timeout only limits the harm of a very bad plan.
 const SESSION: &str = "SET alluvium.columnar = off; SET statement_timeout = '60s'; SET work_mem = '32MB'";
 /// PostgreSQL plans for one process, and for data in memory.
 const POSTGRES_SESSION: &str = "SET jit = off; SET max_parallel_workers_per_gather = 0; SET random_page_cost = 1.1";
@@ -77,6 +77,10 @@ async fn load(ours: &Client, theirs: &Client, rows: u64) {
     execute(theirs, "ALTER TABLE {t} ALTER id SET STATISTICS 1000").await;
     execute(theirs, POSTGRES_SESSION).await;
     tokio::join!(execute(ours, "ANALYZE"), execute(theirs, "VACUUM ANALYZE"));
+    // A forced query waits for the columnar copies.
+    let columns = COLUMNS.split(", ").chain(["x.v"]).map(|column| format!("count({column})")).collect::<Vec<_>>();
+    let copy = format!("SET alluvium.columnar = force; SELECT {} FROM {{t}} x", columns.join(", "));
+    execute_for_tables(ours, &copy, &[&TABLES[..], &["few"]].concat()).await;
     tokio::join!(become_reader(ours), become_reader(theirs));
 }
 
@@ -115,21 +119,28 @@ impl Oracle {
     async fn check(&mut self, origin: &str, sql: &str, is_ordered: bool, totals: &mut Totals) {
         let (ours, theirs) =
             tokio::join!(work::run(&self.ours, sql, is_ordered), work::run(&self.theirs, sql, is_ordered));
-        let (verdict, reason) = work::compare(&ours, &theirs);
+        let (mut verdict, mut reason) = work::compare(&ours, &theirs);
+        if verdict == Verdict::Passed {
+            execute(&self.ours, "RESET alluvium.columnar").await;
+            let with_copies = work::run(&self.ours, sql, is_ordered).await;
+            (verdict, reason) = work::compare(&with_copies, &theirs);
+            reason += ", with columnar copies";
+            let nodes = with_copies.into_iter().flat_map(|work| work.nodes).filter(|node| node == COLUMNAR_PART);
+            nodes.for_each(|node| *self.nodes.entry(node).or_default() += 1);
+        }
         *totals.verdicts.entry(verdict).or_default() += 1;
         if let (Ok(ours), Ok(_)) = (ours, theirs) {
             totals.compared += 1;
             totals.with_rows += u64::from(!ours.rows.is_empty());
             ours.nodes.into_iter().for_each(|node| *self.nodes.entry(node).or_default() += 1);
         }
-        if matches!(verdict, Verdict::Passed | Verdict::NotCompared) {
-            return;
+        if !matches!(verdict, Verdict::Passed | Verdict::NotCompared) {
+            println!("-- {verdict:?}, {origin}: {reason}\n{sql}");
+            self.findings.insert(sql.to_owned(), verdict);
+            work::print_plans(&self.ours, &self.theirs, sql, verdict).await;
         }
-        println!("-- {verdict:?}, {origin}: {reason}\n{sql}");
-        self.findings.insert(sql.to_owned(), verdict);
-        work::print_plans(&self.ours, &self.theirs, sql, verdict).await;
         // A panic closes its connection.
-        if self.ours.batch_execute("SELECT").await.is_err() {
+        if self.ours.batch_execute(SESSION).await.is_err() {
             self.ours = self.program.connect().await;
             become_reader(&self.ours).await;
         }

@@ -16,6 +16,13 @@ SELECT count(*), sum(y.v) FROM few x JOIN {t} y ON y.id = x.parent OR y.k = x.k
 SELECT count(*), sum(y.v) FROM few x JOIN {t} y ON lower(y.email) = lower(x.email)
 SELECT count(*), sum(y.v) FROM few x JOIN (SELECT id, v FROM {t} UNION ALL SELECT id, v FROM item) y ON y.id = x.id
 
+-- Joins of so many rows that the columnar engine is considered. It should run only the first.
+SELECT count(*), sum(y.v) FROM item x JOIN {t} y ON y.b = x.b WHERE x.id <= 10000
+SELECT count(*), sum(y.v) FROM item x JOIN {t} y ON y.made > x.made AND y.made <= x.made + interval '3 minutes' WHERE x.id <= 250
+SELECT count(*), sum(y.v) FROM item x JOIN {t} y ON y.id BETWEEN x.parent AND x.parent + 1 WHERE x.id <= 250
+SELECT count(*), sum(y.v) FROM item x JOIN {t} y ON y.span && x.span WHERE x.id <= 250
+SELECT count(*), sum(y.v) FROM item x JOIN {t} y ON y.tags && ARRAY[x.parent] WHERE x.id <= 250
+
 -- Scans. A ctid is unique only within a partition.
 SELECT id FROM {t} WHERE lower(email) IN ('user12', 'user345') ORDER BY id
 SELECT id FROM {t} ORDER BY lower(email) LIMIT 15

@@ -8,6 +8,12 @@ pub const FACTOR: u64 = 10;
 /// PostgreSQL counts as having read at least these rows, and made as many calls. A ratio to none or one says nothing about a plan.
 const MIN_ROWS: u64 = 10;
 
+/// The number of pairs that a nested loop of the columnar engine tests for the cost of one row.
+const PAIRS_PER_ROW: f64 = 20.0;
+
+/// The type of the plan node that the columnar engine runs.
+pub const COLUMNAR_PART: &str = "Custom Scan (Columnar)";
+
 /// A query that has succeeded.
 pub struct Work {
     pub rows: Vec<String>,
@@ -76,6 +82,16 @@ pub async fn print_plans(ours: &Client, theirs: &Client, sql: &str, verdict: Ver
     }
 }
 
+/// The pairs of rows that the nested loops of a columnar part test. Its operators have only estimates.
+fn pairs(node: &Value) -> f64 {
+    let inputs = || node["Plans"].as_array().into_iter().flatten();
+    let rows = |input: &Value| input["Plan Rows"].as_f64().expect("an estimate");
+    let is_loop = node["Node Type"].as_str().is_some_and(|kind| kind.starts_with("Nested Loop"));
+    let sides = inputs().filter(|input| input.get("Subplan Name").is_none());
+    let own = if is_loop { sides.map(rows).product() } else { 0.0 };
+    own + inputs().map(pairs).sum::<f64>()
+}
+
 impl Work {
     fn add(&mut self, node: &Value) {
         let number = |name: &str| node.get(name).map_or(0.0, |value| value.as_f64().expect("a count"));
@@ -85,6 +101,11 @@ impl Work {
             let counts = ["Actual Rows", "Rows Removed by Filter", "Rows Removed by Index Recheck"].map(number);
             // The counts are averages over the loops. A search that finds nothing counts as one row.
             self.rows_read += (counts.iter().sum::<f64>().max(1.0) * loops).round() as u64;
+        }
+        if let Some(outcome) = node["Columnar"].as_str().filter(|_| kind == COLUMNAR_PART && loops > 0.0) {
+            let computed = outcome.split("; ").find_map(|count| count.strip_suffix(" values computed row by row"));
+            self.rows_read += computed.map_or(0, |count| count.parse().expect("a count"));
+            self.rows_read += (pairs(node) / PAIRS_PER_ROW) as u64;
         }
         if loops > 0.0 {
             let is_merge_join = node.get("Merge Cond").is_some();

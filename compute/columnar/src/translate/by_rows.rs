@@ -53,6 +53,7 @@ impl Translator<'_> {
         let mut arguments = Arguments::new();
         self.over_arguments(&mut expr, false, outputs, schema, &mut arguments)?;
         let program = RowExpr::new(&expr, self.eval())?;
+        self.has_row_work.set(true);
         Ok(Arc::new(RowFunction::new(program, arguments, result, self.computed_by_rows.clone())))
     }
 

@@ -23,7 +23,6 @@ use super::{FEW_ROWS, Output, Physical, Piece, Translator, columns_of, extended,
 use crate::copies::layout::refused;
 use crate::expressions::stoppable::{stoppable, stoppable_key};
 use crate::operators::duplicate_keys::with_fewer_duplicates;
-use crate::operators::scan::is_by_rows;
 use crate::operators::streaming::in_small_batches;
 
 /// The largest ratio of build cost to probe cost at which a hash join reads its build side twice: once for ordinary
@@ -32,10 +31,6 @@ const MAX_REPEATED_SHARE: f64 = 0.25;
 
 /// The maximum number of join keys. DataFusion takes quadratic time to plan them, and does not poll for interrupts.
 const MAX_KEYS: usize = 32;
-
-/// The cost of having the row engine test a pair of rows, in the planner's units. The values must be converted, so this
-/// costs more than within the row engine.
-const PAIR_BY_ROWS_COST: f64 = 0.01;
 
 /// The cost of the scans below an operator. None if there are other operators than filters, projections, appends and hash joins.
 fn cost_of_scans(plan: &Plan) -> Option<f64> {
@@ -240,9 +235,6 @@ impl Translator<'_> {
         let first = JoinInput { piece: &probe, side: JoinSide::Right };
         let second = JoinInput { piece: &build, side: JoinSide::Left };
         let filter = on.map(|on| self.join_filter(on, width, first, second)).transpose()?;
-        if filter.as_ref().is_some_and(|filter| is_by_rows(filter.expression())) {
-            self.cost_by_rows += left.rows * right.rows * PAIR_BY_ROWS_COST;
-        }
         let offset = build.operator.schema().fields().len();
         let outputs = match kind {
             JoinKind::Left => probe.outputs.iter().map(|output| output.moved(offset)).chain(build.outputs).collect(),

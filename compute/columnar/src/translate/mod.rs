@@ -14,13 +14,14 @@ mod forms;
 mod join;
 mod partial_groups;
 mod paths;
+mod row_cost;
 mod scan;
 mod shifted_sums;
 mod sort;
 mod time;
 mod window;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -77,8 +78,10 @@ pub(crate) struct Translator<'s> {
     pub(crate) seen: Vec<String>,
     /// The tables that the plan reads, with the columns.
     pub(crate) reads: Vec<(Arc<Table>, Vec<ColumnId>)>,
-    /// The cost, in the planner's units, of the filters that must be computed row by row over whole tables.
+    /// The cost, in the planner's units, of the work that is done row by row.
     pub(crate) cost_by_rows: f64,
+    /// Whether the row engine computes an expression of the operator that is being translated.
+    has_row_work: Cell<bool>,
     /// Whether operators that can spill to disk are used instead of faster ones that cannot.
     pub(crate) is_frugal: bool,
     /// Whether `is_frugal` would reduce the plan's memory: the plan has a faster operator that cannot spill, or a large
@@ -236,6 +239,7 @@ impl<'s> Translator<'s> {
             seen: Vec::new(),
             reads: Vec::new(),
             cost_by_rows: 0.0,
+            has_row_work: Cell::new(false),
             is_frugal: false,
             can_be_frugal: false,
             computed_by_rows: Arc::default(),
@@ -288,7 +292,7 @@ impl<'s> Translator<'s> {
         (self.operators, self.depth) = (self.operators + 1, self.depth + 1);
         let branches = match self.operators > MAX_OPERATORS || self.depth > MAX_DEPTH {
             true => Err(refused("the plan has too many operators")),
-            false => self.operator(plan, wanted),
+            false => self.charged(plan, |this| this.operator(plan, wanted)),
         };
         self.depth -= 1;
         self.apart_if_unlike(branches?, plan, wanted)

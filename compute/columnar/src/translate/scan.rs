@@ -7,7 +7,6 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::usage::{AccessPath, Counter, Meter};
 use alluvium_catalog::Table;
 use alluvium_planner::plan::{Expr, Node, Plan, ScanOutput};
-use alluvium_types::BaseType;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::empty::EmptyExec;
@@ -22,7 +21,7 @@ use crate::columns::id::ColumnId;
 use crate::columns::values::{BYTES, has_odd_times};
 use crate::copies::copy::TableCopy;
 use crate::copies::layout::refused;
-use crate::operators::scan::{Input, Projection, ScanExec, is_by_rows};
+use crate::operators::scan::{Input, Projection, ScanExec};
 
 /// The columns that a scan reads.
 struct Columns<'p> {
@@ -75,18 +74,6 @@ impl Columns<'_> {
     }
 }
 
-/// Returns the cost of converting a column value for the row engine, if the value is a vector. The row engine itself
-/// reads vectors directly in their pages.
-fn vector_cost(of: alluvium_types::DataType) -> f64 {
-    /// The cost of converting one vector element, which is about twice its share of a page's cost.
-    const ELEMENT_COST: f64 = 0.001;
-    const USUAL_DIMENSIONS: i32 = 768;
-    if of.array || !matches!(of.base, BaseType::Vector | BaseType::Halfvec) {
-        return 0.0;
-    }
-    ELEMENT_COST * f64::from(if of.modifier > 0 { of.modifier } else { USUAL_DIMENSIONS })
-}
-
 impl Translator<'_> {
     pub(super) fn scan(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
         let Node::SeqScan { table, output, filter } = &plan.node else { return Err(SqlError::internal("not a scan")) };
@@ -115,15 +102,8 @@ impl Translator<'_> {
             Source::Nothing => {
                 let schema = columns.schema(|_, of| usual_form(of))?;
                 let filters = self.filters(filter.as_ref(), &schema)?;
-                if table.tree.is_temporary() {
-                    // Each execution reads its rows, and then packs them.
-                    self.cost_by_rows += 2.0 * plan.total_cost;
-                } else if !filters.is_empty() && filters.iter().all(is_by_rows) {
-                    // Without a cheaper filter before them, about half of the row engine's work in this scan remains.
-                    self.cost_by_rows += plan.total_cost / 2.0;
-                }
                 let kept = columns.ids[..columns.kept].iter().map(|id| table.columns[id.position].data_type);
-                self.cost_by_rows += plan.rows * kept.map(vector_cost).sum::<f64>();
+                self.charge_scan(plan, table, &filters, kept);
                 let kept = Schema::new(&schema.fields()[..columns.kept]);
                 piece(Arc::new(EmptyExec::new(Arc::new(kept)).with_partitions(self.partitions))).into()
             }

@@ -248,7 +248,7 @@ impl<'c> Planner<'c> {
         let is_forced = self.choice.is_forced();
         let by_rows = self.choice.budget.min(rows.total_cost) + subquery_cost;
         let saving = by_rows - cost::columnar_plan(&columns);
-        if !reduces(&columns) || !is_forced && saving <= 0.0 {
+        if !reduces(&columns) || !is_forced && (saving <= 0.0 || gives_up_index_join(&columns, &rows)) {
             return None;
         }
         let accepted = match has_side_effects(&columns) {
@@ -271,6 +271,34 @@ impl<'c> Planner<'c> {
         }
         None
     }
+}
+
+/// Returns whether `columns` tests every pair of two inputs where `rows` searches an index for each row of one.
+///
+/// Statistics do not tell how many pairs pass a condition other than an equality, so the costs of the two plans cannot decide. If few
+/// pass, the product is thousands of times slower than the searches. If many do, it is only a few times faster.
+fn gives_up_index_join(columns: &Plan, rows: &Plan) -> bool {
+    fn count(plan: &Plan, test: fn(&Node) -> bool) -> usize {
+        let mut found = 0;
+        plan.for_each_node(&mut |plan| found += usize::from(test(&plan.node)));
+        found
+    }
+    fn is_product(node: &Node) -> bool {
+        matches!(node, Node::NestedLoopJoin { left, right, on: Some(_), lateral: false, .. } if left.rows.min(right.rows) > 1.0)
+    }
+    fn has_search(plan: &Plan) -> bool {
+        count(plan, |node| matches!(node, Node::IndexScan { .. } | Node::KeyScan { .. })) > 0
+    }
+    fn is_index_join(node: &Node) -> bool {
+        match node {
+            Node::NestedLoopJoin { right, lateral: true, .. } => has_search(right),
+            other => matches!(other, Node::IndexJoin { .. }),
+        }
+    }
+    let is_repeated_search =
+        |expr: &Expr| matches!(expr, Expr::Subquery(query) if query.correlated && has_search(&query.plan));
+    count(columns, is_product) > count(rows, is_product)
+        && (count(rows, is_index_join) > 0 || has_expr(rows, is_repeated_search))
 }
 
 /// Returns whether a plan reads many rows. Subqueries that run once are checked too, because the plan's cost omits

@@ -23,8 +23,7 @@ pub trait PlannedPart: Any + Debug + Send + Sync {
     /// Returns the plan whose result the part produces.
     fn plan(&self) -> &Arc<Plan>;
 
-    /// Returns the cost, in the planner's units, of the filters that the engine must evaluate row by row over whole
-    /// tables.
+    /// Returns the cost, in the planner's units, of the work that the engine must do row by row.
     fn cost_by_rows(&self) -> f64;
 
     /// Returns whether all data that the part reads is available, so that it could run now.
