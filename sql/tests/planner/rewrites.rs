@@ -7,8 +7,9 @@ fn database() -> Database {
         "create table t (id int primary key, a int, b text); create index on t (a);
          create table u (id bigint primary key, late int unique deferrable, part int, words tsvector);
          create unique index on u (part) where part > 0; create index on u using gin (words);
-         create table parent (id int primary key); create table child () inherits (parent)",
-        &[("t", 100_000.0), ("u", 100_000.0)],
+         create table parent (id int primary key); create table child () inherits (parent);
+         create table spot (id int primary key, p point); create index on spot using gist (p)",
+        &[("t", 100_000.0), ("u", 100_000.0), ("spot", 100_000.0)],
     )
 }
 
@@ -74,4 +75,32 @@ fn pulled_up_columns_do_not_double_with_each_level() {
     let planned = database().plan(&(0..20).fold("select a, id from t".to_owned(), layer)).unwrap();
     let calls = format!("{:?}", planned.plan).matches("Call").count();
     assert!((40..10_000).contains(&calls), "{calls} calls");
+}
+
+#[test]
+fn only_the_last_union_of_a_chain_removes_duplicates() {
+    let database = database();
+    for (query, tables) in [
+        ("select 1 union select 2 union all select 3 union (select 4 union select 5)", 1),
+        ("select (select 1 union select 1 union select 1)", 1),
+        ("select 1 union select 2 union all select 3", 1),
+        ("select 1 union select 2 union select 3.5", 2),
+    ] {
+        let plan = database.explain(query);
+        assert_eq!(plan.matches("SetOp").count(), tables, "{query}\n{plan}");
+    }
+}
+
+#[test]
+fn a_subquery_gives_the_centre_of_a_search_by_distance() {
+    let database = database();
+    for query in [
+        "select id from spot order by p <-> (select p from spot where id = 7) limit 1",
+        "select id, (select p from spot where id = 7) <-> p as distance from spot order by distance limit 1",
+    ] {
+        let plan = database.explain(query);
+        assert!(plan.contains("Order By") && !plan.contains("Sort"), "{query}\n{plan}");
+    }
+    let plan = database.explain("select id from spot order by p <-> (select point(random(), 0)) limit 1");
+    assert!(plan.contains("Sort"), "{plan}");
 }

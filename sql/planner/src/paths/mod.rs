@@ -25,6 +25,7 @@ mod with;
 use std::rc::Rc;
 
 use alluvium_base::error::Result;
+use alluvium_types::functions::{FunctionRef, Intrinsic};
 use cost::Estimate;
 use path::{OwnedDemand, Path, PathRef, Step, cheapest, prune};
 
@@ -75,7 +76,7 @@ impl Planner<'_> {
         }
         // Without index scans no operator relies on an order, which is what the columnar engine needs.
         let order = leading(demand.order, |key| {
-            self.scans.index && !key.is_volatile() && (self.is_approximate || !key.has_subquery())
+            self.scans.index && !key.is_volatile() && (self.is_approximate || may_come_from_scan(key))
         });
         let demand = &Demand { order, ..*demand };
         let paths = self.operator_paths(rel, demand)?;
@@ -193,6 +194,15 @@ fn unique(columns: impl IntoIterator<Item = ColumnId>) -> Vec<ColumnId> {
         is_new
     };
     columns.into_iter().filter(is_new).collect()
+}
+
+/// Whether the order by a key may be left to a scan. A subquery must run even if it is constant, because it can fail. A search by distance
+/// runs it.
+fn may_come_from_scan(key: &Scalar) -> bool {
+    let is_distance = |function: &FunctionRef| function.intrinsic() == Some(Intrinsic::Distance);
+    let reads_column = |operand: &Scalar| matches!(operand, Scalar::Column { .. });
+    !key.has_subquery()
+        || matches!(key, Scalar::Call { function, args, .. } if is_distance(function) && args.iter().any(reads_column))
 }
 
 /// The leading keys of an order that pass a test.

@@ -25,6 +25,7 @@ pub(crate) mod projection_pull_up;
 pub(crate) mod pushdown;
 mod shared_ctes;
 pub(crate) mod simplify;
+mod unions;
 pub(crate) mod window_limit;
 
 use alluvium_base::error::{Result, SqlError};
@@ -98,6 +99,9 @@ impl Planner<'_> {
         let constructs = Constructs::of(rel);
         self.has_barriers = constructs.has_barriers;
         self.reads_ctid = constructs.reads_ctid;
+        if constructs.has_eager_columns {
+            rel.for_each_query_mut(&mut unions::merge_chains);
+        }
         if constructs.has_joins || constructs.has_eager_columns {
             self.prune_columns(rel, output);
             after("column pruning", rel)?;
