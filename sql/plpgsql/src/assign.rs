@@ -11,12 +11,13 @@ use alluvium_types::functions::containers::assign::{array_assignment, member_ass
 use alluvium_types::{BaseType, DataType, Datum, Parts, Row, RowType};
 
 use crate::convert::{NULL, convert, fields_of, fit_row};
+use crate::element::{Element, Found};
 use crate::expression::in_query;
 use crate::interpreter::{Interpreter, Typed};
 use crate::row_types::{changed, rearranged};
 
 /// A field or a subscript whose expressions have been evaluated.
-enum Step<'a> {
+pub(crate) enum Step<'a> {
     Field(&'a str),
     Index(Typed),
     Slice(Option<Typed>, Option<Typed>),
@@ -121,17 +122,10 @@ impl Interpreter<'_> {
         if let [PlStep::Index(index)] = written
             && let Some(element) = data_type.element().filter(|_| data_type.array && !data_type.has_domain())
         {
-            let index = self.evaluate_as(*index, DataType::INT4)?;
+            // The usual form needs no list of steps, and reads no field.
+            let steps = [Step::Index((self.evaluate_as(*index, DataType::INT4)?, DataType::INT4))];
             let value = self.evaluate_as(value, element)?;
-            if let Datum::Array(array) = &self.values[variable] {
-                array.check_room_for(&value)?;
-            }
-            if let Some(value) = set_in_place(&mut self.values[variable], &index, value) {
-                let steps = [Step::Index((index, DataType::INT4))];
-                self.values[variable] =
-                    with_part(&self.values[variable], data_type, &steps, (value, element), self.eval())?;
-            }
-            return Ok(());
+            return self.set_part(variable, &steps, (value, element));
         }
         let mut steps = Vec::with_capacity(written.len());
         for step in written {
@@ -147,8 +141,19 @@ impl Interpreter<'_> {
             self.field(variable, field).map_err(|error| in_query(error, &self.tree.queries[value]))?;
         }
         let value = self.evaluate(value)?;
-        let (whole, _) = self.upgraded((self.values[variable].clone(), data_type))?;
-        self.values[variable] = with_part(&whole, data_type, &steps, value, self.eval())?;
+        (self.values[variable], _) = self.upgraded((self.values[variable].clone(), data_type))?;
+        self.set_part(variable, &steps, value)
+    }
+
+    /// Replaces the part of a variable that `steps` lead to. If they pass an element of an array, only that element is rebuilt.
+    fn set_part(&mut self, variable: PlVariableId, steps: &[Step<'_>], value: Typed) -> Result<()> {
+        let whole = &self.values[variable];
+        let data_type = self.instance.slots[variable].data_type;
+        if let Some(Found { place, value: old, data_type, rest }) = Element::find(whole, data_type, steps) {
+            let element = with_part(old, data_type, rest, value, self.eval())?;
+            return place.set(&mut self.values[variable], element);
+        }
+        self.values[variable] = with_part(whole, data_type, steps, value, self.eval())?;
         Ok(())
     }
 
@@ -209,22 +214,6 @@ impl Interpreter<'_> {
         .with_hint("Make sure the query returns the exact list of columns.");
         self.report(level, error)
     }
-}
-
-/// Sets or appends an array element without copying the array. Returns `value` if that is not possible.
-fn set_in_place(array: &mut Datum, index: &Datum, value: Datum) -> Option<Datum> {
-    let (Datum::Array(array), Datum::Int4(index)) = (array, index) else { return Some(value) };
-    let [(length, lower)] = array.dimensions[..] else { return Some(value) };
-    match u32::try_from(i64::from(*index) - i64::from(lower)) {
-        Ok(at) if at < length => Arc::make_mut(array).elements[at as usize] = value,
-        Ok(at) if at == length && i64::from(length) < alluvium_types::functions::containers::assign::MAX_ELEMENTS => {
-            let array = Arc::make_mut(array);
-            array.elements.push(value);
-            array.dimensions[0].0 += 1;
-        }
-        _ => return Some(value),
-    }
-    None
 }
 
 fn with_field(row: &Datum, shape: &Arc<RowType>, at: usize, value: Datum) -> Result<Datum> {

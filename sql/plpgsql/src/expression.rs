@@ -10,18 +10,19 @@ use alluvium_planner::PlannedStatement;
 use alluvium_planner::binder::{Variable, Variables};
 use alluvium_planner::plan::{Expr, Node};
 use alluvium_syntax::ast::{PlQuery, PlQueryId, PlReference, PlVariableId};
-use alluvium_types::functions::containers::assign::MAX_ELEMENTS;
-use alluvium_types::functions::{Volatility, field_function};
+use alluvium_types::functions::{FunctionRef, Volatility, field_function};
 use alluvium_types::{DataType, Datum, Row, RowType};
 
 use crate::convert::convert;
+use crate::element::{append, has_room};
 use crate::frame::describe_query;
 use crate::interpreter::{Interpreter, Typed};
-use crate::planned::{Planned, Simple, Source};
+use crate::planned::{Appended, Planned, Simple, Source};
 use crate::row_types::may_hold_rows;
 
-/// The OID of `array_append`, which is also the function of an operator `||`.
+/// The OIDs of `array_append` and `array_cat`, which are also the functions of operators `||`.
 const ARRAY_APPEND: u32 = 378;
+const ARRAY_CAT: u32 = 383;
 
 impl Interpreter<'_> {
     /// The fields of a row variable; `None` for a record without a value, and for any other variable.
@@ -127,8 +128,12 @@ impl Interpreter<'_> {
                 self.read_slots(&mut expr, &planned.sources);
                 let data_type = statement.plan.columns[0].data_type;
                 let compile = |expr: &Expr| SimpleExpr::new(expr, self.host.eval());
-                let appended = match appended(&expr).filter(|(variable, _)| self.takes_elements(*variable, data_type)) {
-                    Some((variable, element)) => compile(element)?.map(|element| (variable, element)),
+                let appended = match appended(&expr).filter(|(variable, ..)| self.takes_elements(*variable, data_type))
+                {
+                    Some((variable, function, operand)) => compile(operand)?.map(|operand| {
+                        let takes_array = function.oid() == Some(ARRAY_CAT);
+                        Appended { variable, function: function.clone(), takes_array, operand }
+                    }),
                     None => None,
                 };
                 planned.simple = compile(&expr)?.map(|expr| Simple { expr, data_type, variable, appended, plan });
@@ -259,25 +264,28 @@ impl Interpreter<'_> {
         declared == array && declared.modifier < 0 && !declared.has_domain()
     }
 
-    /// Runs `variable := array_append(variable, element)` without copying the array. False if the assignment is any other.
+    /// Runs `variable := variable || operand` without copying the array. False if the assignment is any other.
     pub(crate) fn append_in_place(&mut self, variable: PlVariableId, id: PlQueryId) -> Result<bool> {
         self.make_ready(id, true)?;
         let simple = self.ready[id].as_ref().and_then(|planned| planned.simple.as_ref());
-        let appended = simple.and_then(|simple| simple.appended.as_ref()).filter(|(array, _)| *array == variable);
-        let (Some((_, element)), Datum::Array(array)) = (appended, &self.values[variable]) else { return Ok(false) };
-        let [(length, lower)] = array.dimensions[..] else { return Ok(false) };
-        let next =
-            i32::try_from(i64::from(lower) + i64::from(length)).ok().filter(|_| i64::from(length) < MAX_ELEMENTS);
-        if next.is_none() {
-            return Ok(false);
-        }
-        let value = self.evaluator.evaluate(element, &self.values)?;
-        let is_pure = element.is_pure();
-        if let Datum::Array(array) = &mut self.values[variable] {
-            array.check_room_for(&value)?;
-            let array = Arc::make_mut(array);
-            array.elements.push(value);
-            array.dimensions[0].0 += 1;
+        let appended = simple.and_then(|simple| simple.appended.as_ref()).filter(|own| own.variable == variable);
+        let (Some(appended), Datum::Array(_)) = (appended, &self.values[variable]) else { return Ok(false) };
+        let operand = self.evaluator.evaluate(&appended.operand, &self.values)?;
+        let is_pure = appended.operand.is_pure();
+        let elements = match &operand {
+            element if !appended.takes_array => Some(std::slice::from_ref(element)),
+            Datum::Array(other) if other.dimensions.len() == 1 => Some(&other.elements[..]),
+            _ => None,
+        };
+        if let (Some(elements), Datum::Array(array)) = (elements, &mut self.values[variable])
+            && has_room(array, elements.len())
+        {
+            append(array, elements)?;
+        } else {
+            let arguments = [self.values[variable].clone(), operand];
+            let data_type = self.instance.slots[variable].data_type;
+            let operand_type = data_type.element().filter(|_| !appended.takes_array).unwrap_or(data_type);
+            self.values[variable] = appended.function.call(self.eval(), &arguments, &[data_type, operand_type])?;
         }
         if !is_pure {
             self.refresh();
@@ -376,13 +384,11 @@ fn depends_on_fields(error: &SqlError) -> bool {
     [SqlState::UNDEFINED_COLUMN, SqlState::DATATYPE_MISMATCH, SqlState::CANNOT_COERCE].contains(&error.state())
 }
 
-/// The variable and the element of `array_append(variable, element)` or `variable || element`.
-fn appended(expr: &Expr) -> Option<(PlVariableId, &Expr)> {
+/// The variable, the function and the operand of `variable || operand`, where the variable is an array.
+fn appended(expr: &Expr) -> Option<(PlVariableId, &FunctionRef, &Expr)> {
     let Expr::Call { function, args, .. } = expr else { return None };
-    match args.as_slice() {
-        [Expr::Column { index, .. }, element] if function.oid() == Some(ARRAY_APPEND) => Some((*index, element)),
-        _ => None,
-    }
+    let [Expr::Column { index, .. }, operand] = args.as_slice() else { return None };
+    matches!(function.oid(), Some(ARRAY_APPEND | ARRAY_CAT)).then_some((*index, function, operand))
 }
 
 /// Whether an expression needs a statement with a snapshot, so that a STABLE routine in it does not see what a volatile one writes.

@@ -25,6 +25,7 @@ mod check;
 mod control;
 mod convert;
 mod cursor;
+mod element;
 mod expression;
 mod frame;
 mod host;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_executor::SimpleExpr;
 use alluvium_syntax::ast::PlVariableId;
+use alluvium_types::functions::FunctionRef;
 use alluvium_types::{DataType, RowType};
 
 use crate::Handle;
@@ -42,14 +43,22 @@ impl Planned {
     }
 }
 
+/// The parts of an expression that appends to an array variable.
+pub(crate) struct Appended {
+    pub variable: PlVariableId,
+    pub function: FunctionRef,
+    /// Whether the operand is an array of elements, and not one element.
+    pub takes_array: bool,
+    pub operand: SimpleExpr,
+}
+
 /// An expression that reads no table, compiled to read the routine's variables directly.
 pub(crate) struct Simple {
     pub expr: SimpleExpr,
     pub data_type: DataType,
     /// The variable or field, if the expression is nothing else.
     pub variable: Option<Source>,
-    /// The variable and the element, if the expression is `array_append(variable, element)`.
-    pub appended: Option<(PlVariableId, SimpleExpr)>,
+    pub appended: Option<Appended>,
     /// The plan that the expression was extracted from.
     pub plan: Handle,
 }
