@@ -132,8 +132,15 @@ async fn patterns_match_as_in_postgresql() {
     let mut differences = Vec::new();
     for (number, pattern) in generated.chain(FOUND_BY_SEARCHES.map(str::to_owned)).enumerate() {
         let collation = if number % 4 == 0 { "C" } else { "default" };
-        let ours = answers(&our_client, &pattern, collation).await;
         let theirs = answers(&their_client, &pattern, collation).await;
+        let simulated = answers(&our_client, &pattern, collation).await;
+        // After many searches, the same pattern is compiled for another engine.
+        let warm_up = format!(
+            r#"SELECT count(left('zz', g % 2) ~ ($1::text COLLATE "{collation}")) FROM generate_series(1, 300) g"#
+        );
+        let is_valid = our_client.query(&warm_up, &[&pattern]).await.is_ok();
+        let ours = answers(&our_client, &pattern, collation).await;
+        assert!(!is_valid || ours == simulated, "the engines differ in {pattern} ({collation})");
         let has_back_reference = (1..10).any(|group| pattern.contains(&format!(r"\{group}")));
         for (ours, theirs) in ours.iter().zip(&theirs) {
             if ours != theirs && !(has_back_reference && ours.is_cut_short_in(theirs)) {

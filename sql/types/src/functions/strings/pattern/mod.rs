@@ -68,6 +68,19 @@ struct Cache {
     bytes: usize,
 }
 
+static CACHE: Mutex<Option<Cache>> = Mutex::new(None);
+
+/// Counts the memory of a new pattern, or of one that has grown. A full cache is emptied first.
+fn grow_cache(bytes: usize, new: Option<((String, Options), Arc<Pattern>)>) {
+    let mut guard = CACHE.lock();
+    let cache = guard.get_or_insert_default();
+    let is_full = new.is_some() && cache.patterns.len() >= CACHED_PATTERNS || cache.bytes > CACHED_BYTES;
+    let evicted = is_full.then(|| std::mem::take(cache));
+    cache.bytes += bytes;
+    cache.patterns.extend(new);
+    drop((guard, evicted));
+}
+
 /// A borrowed key of the cache. It has the hash of the owned one.
 #[derive(Hash)]
 struct Key<'a>(&'a str, Options);
@@ -82,7 +95,6 @@ impl Equivalent<(String, Options)> for Key<'_> {
 impl Pattern {
     /// Compiles a pattern, or finds it in the cache of the process. Fails with 2201B if it is invalid or too large.
     pub fn new(pattern: &str, options: Options) -> Result<Arc<Pattern>> {
-        static CACHE: Mutex<Option<Cache>> = Mutex::new(None);
         poll()?;
         if pattern.len() > MAX_PATTERN_BYTES {
             return Err(too_complex());
@@ -91,16 +103,8 @@ impl Pattern {
             return Ok(found.clone());
         }
         let compiled = Arc::new(Self::compile(pattern, options)?);
-        let bytes = pattern.len()
-            + compiled.automaton.memory_bytes()
-            + compiled.prefilter.as_ref().map_or(0, Prefilter::memory_bytes);
-        let mut guard = CACHE.lock();
-        let cache = guard.get_or_insert_default();
-        let is_full = cache.patterns.len() >= CACHED_PATTERNS || cache.bytes > CACHED_BYTES;
-        let evicted = is_full.then(|| std::mem::take(cache));
-        cache.bytes += bytes;
-        cache.patterns.insert((pattern.to_owned(), options), compiled.clone());
-        drop((guard, evicted));
+        let bytes = pattern.len() + compiled.automaton.memory_bytes();
+        grow_cache(bytes, Some(((pattern.to_owned(), options), compiled.clone())));
         Ok(compiled)
     }
 

@@ -5,8 +5,12 @@
 //! part of a long one in which a lazy DFA that polls has found a match.
 //!
 //! Finding groups costs far more for each byte than finding a match. A final `.*` matches any text, so the library does not get it.
+//!
+//! The library takes as long to compile a pattern as the simulation takes for some kilobytes. So it compiles only once the pattern has
+//! been given that much text, which one that is built from a user's input seldom is.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use alluvium_base::error::Result;
 use alluvium_base::supervision::poll;
@@ -29,10 +33,12 @@ const UNPOLLED_STEPS: usize = 1 << 23;
 const MAX_TREE_SIZE: usize = 1 << 14;
 const MAX_TREE_DEPTH: usize = 64;
 const MAX_NFA_BYTES: usize = 1 << 20;
+/// The work of the simulation after which a pattern is compiled, in units of one byte of text.
+const COMPILATION_WORK: usize = 4096;
 
 /// The result of a search.
 pub(super) enum Outcome {
-    /// `regex-automata` cannot decide without a long search.
+    /// `regex-automata` has not compiled the pattern, or cannot decide without a long search.
     Unknown,
     NoMatch,
     StartsAt(usize),
@@ -51,7 +57,10 @@ pub(super) struct Prefilter {
     /// The pattern without a final part that matches all remaining text, such as `.*$`.
     expression: Hir,
     tail: Option<Tail>,
-    regex: meta::Regex,
+    /// The compiled expression, once it pays. It holds `None` if the library finds it too large.
+    regex: OnceLock<Option<meta::Regex>>,
+    /// The work that has been left to the simulation before then.
+    simulated_work: AtomicUsize,
     /// Whether `regex-automata` finds the same match end and groups as PostgreSQL.
     is_exact: bool,
     /// Whether the pattern has word boundary anchors. `regex-automata` is configured to treat only ASCII characters as
@@ -169,12 +178,11 @@ impl Prefilter {
         // The library copies the slots of all groups with each state.
         let groups = expression.properties().explicit_captures_len();
         let is_exact = translation.ambiguities == usize::from(skips_prefix(tree)) && !tree.traits.mixed && groups <= 32;
-        let captures = if is_exact { WhichCaptures::All } else { WhichCaptures::Implicit };
-        let config = meta::Config::new().which_captures(captures).nfa_size_limit(Some(MAX_NFA_BYTES));
         let (head, tail) = split_tail(&expression).unzip();
         let expression = head.unwrap_or(expression);
         Some(Self {
-            regex: meta::Builder::new().configure(config).build_from_hir(&expression).ok()?,
+            regex: OnceLock::new(),
+            simulated_work: AtomicUsize::new(0),
             is_exact,
             has_word_anchors: expression.properties().look_set().contains_word(),
             unpolled_bytes: UNPOLLED_STEPS / states,
@@ -190,20 +198,45 @@ impl Prefilter {
         self.unpolled_bytes = bytes;
     }
 
-    pub fn memory_bytes(&self) -> usize {
-        self.regex.memory_usage()
+    #[cfg(test)]
+    pub fn is_compiled(&self) -> bool {
+        self.regex.get().is_some()
+    }
+
+    /// Returns the compiled expression for a search of so many bytes, or `None` if that search is left to the simulation.
+    fn regex_for(&self, text_bytes: usize) -> Option<&meta::Regex> {
+        if let Some(regex) = self.regex.get() {
+            return regex.as_ref();
+        }
+        // A search has a fixed cost, and the simulation may take quadratic time to divide a match among the groups.
+        let bytes = text_bytes.min(COMPILATION_WORK);
+        let work = 16 + bytes + bytes * bytes / 16;
+        if self.simulated_work.fetch_add(work, Ordering::Relaxed) + work < COMPILATION_WORK {
+            return None;
+        }
+        self.regex.get_or_init(|| self.compile()).as_ref()
+    }
+
+    fn compile(&self) -> Option<meta::Regex> {
+        let captures = if self.is_exact { WhichCaptures::All } else { WhichCaptures::Implicit };
+        let config = meta::Config::new().which_captures(captures).nfa_size_limit(Some(MAX_NFA_BYTES));
+        let regex = meta::Builder::new().configure(config).build_from_hir(&self.expression).ok()?;
+        super::grow_cache(regex.memory_usage(), None);
+        Some(regex)
     }
 
     /// Whether the pattern matches anywhere; `None` if the library cannot tell.
     pub fn is_match(&self, text: &str) -> Result<Option<bool>> {
+        let Some(regex) = self.regex_for(text.len()) else { return Ok(None) };
         match text.len() <= self.unpolled_bytes {
-            true => Ok(Some(self.regex.is_match(text))),
+            true => Ok(Some(regex.is_match(text))),
             false => Ok(self.polled_end(text, 0, true)?.map(|end| end.is_some())),
         }
     }
 
     /// Searches from the byte `from` on.
     pub fn find(&self, text: &str, from: usize, found: &mut Found) -> Result<Outcome> {
+        let Some(regex) = self.regex_for(text.len() - from) else { return Ok(Outcome::Unknown) };
         let mut input = Input::new(text).range(from..);
         if text.len() - from > self.unpolled_bytes {
             match self.polled_end(text, from, false)? {
@@ -213,11 +246,11 @@ impl Prefilter {
             }
         }
         if !self.is_exact {
-            return Ok(self.regex.search(&input).map_or(Outcome::NoMatch, |first| Outcome::StartsAt(first.start())));
+            return Ok(regex.search(&input).map_or(Outcome::NoMatch, |first| Outcome::StartsAt(first.start())));
         }
         let mut slots: SmallVec<Option<NonMaxUsize>, 8> =
-            std::iter::repeat_n(None, self.regex.group_info().slot_len()).collect();
-        if self.regex.search_slots(&input, &mut slots).is_none() {
+            std::iter::repeat_n(None, regex.group_info().slot_len()).collect();
+        if regex.search_slots(&input, &mut slots).is_none() {
             return Ok(Outcome::NoMatch);
         }
         for (group, ends) in found.iter_mut().zip(slots.chunks(2)) {

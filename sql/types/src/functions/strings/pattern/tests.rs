@@ -6,13 +6,32 @@ fn all(pattern: &Pattern, text: &str) -> (bool, Vec<Found>) {
     (pattern.is_match(text).unwrap(), pattern.matches(text, 0).collect::<Result<_>>().unwrap())
 }
 
+/// Returns a pattern that the library has compiled.
+fn compiled(source: &str) -> Pattern {
+    let pattern = Pattern::compile(source, Options::default()).unwrap();
+    let prefilter = pattern.prefilter.as_ref().expect("a small pattern");
+    assert!(prefilter.is_match(&" ".repeat(300)).unwrap().is_some(), "{source}");
+    pattern
+}
+
+#[test]
+fn the_library_compiles_a_pattern_only_after_many_short_texts() {
+    let pattern = Pattern::compile(r"^\w+\s*[a-f]+$", Options::default()).unwrap();
+    let is_compiled_after = |searches| {
+        assert!((0..searches).all(|_| pattern.is_match("abc def").unwrap()));
+        pattern.prefilter.as_ref().unwrap().is_compiled()
+    };
+    assert!(!is_compiled_after(20));
+    assert!(is_compiled_after(200));
+}
+
 #[test]
 fn the_prefilter_changes_no_answer() {
     let items = ["a", "b*", "([ab]?)", "(.+)", "a*?", "(.{1,2}?)", "(a|ab)", "(b?a)*", r"\y", r"\M", "^", "$", "é"];
     for first in items {
         for rest in items.iter().flat_map(|second| ["", "(b*)", "b??"].map(|third| format!("{second}{third}"))) {
             let source = format!("{first}{rest}");
-            let mut pattern = Pattern::compile(&source, Options::default()).unwrap();
+            let mut pattern = compiled(&source);
             let texts = ["", "ab", "aabba b", "bééab a"];
             let fast = texts.map(|text| all(&pattern, text));
             pattern.prefilter.as_mut().expect("a small pattern").poll_beyond(3);
@@ -44,7 +63,7 @@ fn the_library_divides_a_match_after_an_optional_prefix() {
         ("(?:ab)?(a?b?a?c?)", false),
         ("(?:a|ab)?(.*)$", false),
     ] {
-        let mut pattern = Pattern::compile(source, Options::default()).unwrap();
+        let mut pattern = compiled(source);
         let texts = ["", "ab", "abac", "ababc", "cabaéc\nc", "abab"];
         let fast = texts.map(|text| all(&pattern, text));
         let outcome = pattern.prefilter.take().unwrap().find("ababc", 0, &mut Found::from([None; 2])).unwrap();
@@ -57,7 +76,7 @@ fn the_library_divides_a_match_after_an_optional_prefix() {
 fn a_tail_that_takes_any_text_is_not_searched() {
     for head in ["", "^", "a", "(a*)", "(.*)b", "(.+?)b", "(a|ab)", r"b\y", "^c?a(?:ba)?([^c]+)c", "(?n)(a)", "(?w)a"] {
         for tail in [".*", ".*$", "(.*)", "(.*)$", ".*?", ".*?$", "(.*?)$", ".+$", "(.)*", "((.*))", "[^c]*$"] {
-            let mut pattern = Pattern::compile(&format!("{head}{tail}"), Options::default()).unwrap();
+            let mut pattern = compiled(&format!("{head}{tail}"));
             let texts = ["", "ab", "éab ab", "cabaéc\nac"];
             let fast = texts.map(|text| all(&pattern, text));
             pattern.prefilter = None;
@@ -65,7 +84,7 @@ fn a_tail_that_takes_any_text_is_not_searched() {
         }
     }
     // With its tail, this match would be too long for the library.
-    let mut prefilter = Pattern::compile("^(a+)/(.*)$", Options::default()).unwrap().prefilter.unwrap();
+    let mut prefilter = compiled("^(a+)/(.*)$").prefilter.unwrap();
     prefilter.poll_beyond(3);
     let mut found = Found::from([None; 3]);
     assert!(matches!(prefilter.find("aa/bbbb", 0, &mut found).unwrap(), Outcome::Complete));
