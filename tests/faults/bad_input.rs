@@ -183,6 +183,20 @@ async fn a_value_beyond_256_mib_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_aggregate_beyond_the_size_of_a_value_is_refused_before_its_input_ends() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start_with(directory.path(), &["--memory", "256MiB"]);
+    let client = program.connect().await;
+    // The limit is about 450 of these rows. A query that reads ten times as many divides by zero.
+    let input = "(SELECT repeat('x', 100000 + 1 / (4500 - g)) AS v FROM generate_series(1, 5000) g) AS x";
+    for call in ["string_agg(v, '')", "array_agg(v)", "array_agg(ARRAY[v])", "json_agg(x)", "jsonb_object_agg(v, 1)"] {
+        let query = format!("SELECT {call} IS NULL FROM {input}");
+        assert_eq!(state(client.execute(&query, &[]).await), "54000", "{call}");
+    }
+    program.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_that_breaks_late_leaves_nothing() {
     use futures::SinkExt;
     let directory = tempfile::tempdir().expect("a temporary directory");

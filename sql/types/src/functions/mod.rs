@@ -168,6 +168,11 @@ pub trait AggregateState: Send + std::any::Any {
     fn to_inline(&self) -> Option<InlineState> {
         None
     }
+    /// Returns the least number of bytes that a row adds to the result. A result that is too large can so be refused while its
+    /// rows are put aside.
+    fn least_added_bytes(&self, _args: &[Datum]) -> usize {
+        0
+    }
     /// Rough bytes held, for the memory limit.
     fn memory_bytes(&self) -> usize {
         64

@@ -78,7 +78,7 @@ impl AggregateFunctionCode {
         }
         let state = self.state();
         // A state that can give a result without being consumed is a summary of its input.
-        if state.resumable() { CallState::Summary(state) } else { CallState::Growing(state) }
+        if state.resumable() { CallState::Summary(state) } else { CallState::Growing(state, 0) }
     }
 
     /// Returns the sort order for input rows that are buffered before aggregation. Such a row holds the arguments, the
@@ -101,8 +101,8 @@ pub(super) enum CallState {
     /// The state of a basic aggregate, which has at most one argument. Its rows are never deferred.
     Inline(InlineState),
     Summary(Box<dyn AggregateState>),
-    /// A state that can grow, so its memory is counted after each row.
-    Growing(Box<dyn AggregateState>),
+    /// A state that can grow, so its memory is counted after each row. The number is the least size of its deferred rows, in bytes.
+    Growing(Box<dyn AggregateState>, usize),
     /// All rows are deferred until they are sorted. The state counts the rows whose last argument is not NULL.
     Sorted {
         values: usize,
@@ -183,7 +183,7 @@ impl CallInput {
         }
         match state {
             CallState::Summary(state) => return state.update(cx.eval(), args),
-            CallState::Growing(state) if self.0.is_none() => {
+            CallState::Growing(state, _) if self.0.is_none() => {
                 let before = state.memory_bytes();
                 state.update(cx.eval(), args)?;
                 let added = state.memory_bytes().saturating_sub(before);
@@ -193,7 +193,10 @@ impl CallInput {
                 }
                 return Ok(());
             }
-            CallState::Growing(_) => {}
+            CallState::Growing(state, deferred_bytes) => {
+                *deferred_bytes += state.least_added_bytes(args);
+                alluvium_base::memory::check_value_bytes(*deferred_bytes)?;
+            }
             CallState::Inline(_) | CallState::Finished => unreachable!("the state takes no list of arguments"),
             CallState::Sorted { values } => *values += usize::from(args.last().is_some_and(|last| !last.is_null())),
         }
@@ -257,7 +260,7 @@ impl CallOutput {
         let mut state = match state {
             CallState::Finished => unreachable!("a group is put out once"),
             CallState::Inline(mut state) => return state.finish(cx.eval()),
-            CallState::Summary(state) | CallState::Growing(state) => state,
+            CallState::Summary(state) | CallState::Growing(state, _) => state,
             CallState::Sorted { values } => {
                 let mut state = call.state();
                 if !call.distinct {

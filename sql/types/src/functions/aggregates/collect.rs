@@ -16,14 +16,20 @@ struct Concatenation {
     binary: bool,
 }
 
+fn bytes(value: &Datum) -> Option<&[u8]> {
+    match value {
+        Datum::Bytea(bytes) => Some(bytes),
+        other => other.as_str().map(str::as_bytes),
+    }
+}
+
 impl AggregateState for Concatenation {
+    fn least_added_bytes(&self, args: &[Datum]) -> usize {
+        let delimiter = bytes(&args[1]).filter(|_| self.bytes.is_some()).unwrap_or_default();
+        bytes(&args[0]).map_or(0, |value| value.len() + delimiter.len())
+    }
+
     fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
-        fn bytes(value: &Datum) -> Option<&[u8]> {
-            match value {
-                Datum::Bytea(bytes) => Some(bytes),
-                other => other.as_str().map(str::as_bytes),
-            }
-        }
         if args[0].is_null() {
             return Ok(());
         }
@@ -61,12 +67,16 @@ struct Elements {
 }
 
 impl AggregateState for Elements {
+    fn least_added_bytes(&self, args: &[Datum]) -> usize {
+        size_of::<Datum>() + args[0].heap_bytes()
+    }
+
     fn declare(&mut self, types: &[DataType]) {
         self.element = types[0].bare();
     }
 
     fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
-        self.bytes += std::mem::size_of::<Datum>() + args[0].heap_bytes();
+        self.bytes += self.least_added_bytes(args);
         check_size(self.bytes, MAX_RESULT_BYTES)?;
         self.elements.push(args[0].clone());
         Ok(())
@@ -93,6 +103,10 @@ struct Arrays {
 }
 
 impl AggregateState for Arrays {
+    fn least_added_bytes(&self, args: &[Datum]) -> usize {
+        args[0].heap_bytes()
+    }
+
     fn update(&mut self, _: &ValueContext, args: &[Datum]) -> Result<()> {
         let invalid = |message: &str| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
         match &args[0] {

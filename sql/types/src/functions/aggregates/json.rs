@@ -16,10 +16,25 @@ const ANY: DataType = DataType::new(BaseType::Any);
 /// The memory of a collected value besides its bytes.
 const ITEM_BYTES: usize = size_of::<Jsonb>() + 16;
 
+/// Returns the least number of bytes that values take in a document.
+fn least_bytes(values: &[Datum]) -> usize {
+    let of_value = |value: &Datum| match value {
+        Datum::Text(text) => text.len(),
+        Datum::Record(row) => least_bytes(&row.values),
+        Datum::Array(array) => least_bytes(&array.elements),
+        _ => 1,
+    };
+    values.iter().map(of_value).sum()
+}
+
 /// The state of `json_agg`. The text is extended for each row, and the result is NULL if there are no rows.
 struct List(String, DataType);
 
 impl AggregateState for List {
+    fn least_added_bytes(&self, args: &[Datum]) -> usize {
+        least_bytes(args)
+    }
+
     fn declare(&mut self, types: &[DataType]) {
         self.1 = types[0];
     }
@@ -55,6 +70,10 @@ impl AggregateState for List {
 struct Object(String, [DataType; 2]);
 
 impl AggregateState for Object {
+    fn least_added_bytes(&self, args: &[Datum]) -> usize {
+        least_bytes(args)
+    }
+
     fn declare(&mut self, types: &[DataType]) {
         self.1 = [types[0], types[1]];
     }
@@ -99,6 +118,10 @@ struct Elements {
 }
 
 impl AggregateState for Elements {
+    fn least_added_bytes(&self, args: &[Datum]) -> usize {
+        least_bytes(args)
+    }
+
     fn declare(&mut self, types: &[DataType]) {
         self.data_type = types[0];
     }
@@ -128,6 +151,10 @@ struct Members {
 }
 
 impl AggregateState for Members {
+    fn least_added_bytes(&self, args: &[Datum]) -> usize {
+        least_bytes(args)
+    }
+
     fn declare(&mut self, types: &[DataType]) {
         self.types = [types[0], types[1]];
     }
