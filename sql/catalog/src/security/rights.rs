@@ -4,6 +4,7 @@
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{DataType, relation_of_type};
+use hashbrown::HashSet;
 
 use super::acl::{Acl, PUBLIC_ROLE, Privileges, Securable};
 use super::predefined::{DATABASE_OWNER_OID, MAINTAIN_OID, READ_ALL_DATA_OID, WRITE_ALL_DATA_OID};
@@ -70,17 +71,14 @@ impl Catalog {
 
     /// Returns the role itself and all roles whose privileges it inherits.
     pub fn inherited_roles(&self, role: Oid) -> Vec<Oid> {
-        let mut seen = vec![role];
+        let mut found = vec![role];
+        let mut seen: HashSet<Oid> = HashSet::from([role]);
         let mut at = 0;
-        while let Some(next) = seen.get(at).copied() {
+        while let Some(next) = found.get(at).copied() {
             at += 1;
-            self.memberships(next, Follow::Inherited).for_each(|role| {
-                if !seen.contains(&role) {
-                    seen.push(role)
-                }
-            });
+            found.extend(self.memberships(next, Follow::Inherited).filter(|role| seen.insert(*role)));
         }
-        seen
+        found
     }
 
     /// Whether a role has the ADMIN option on another, itself or through any chain of memberships.
@@ -106,15 +104,14 @@ impl Catalog {
     }
 
     fn reaches(&self, from: Oid, to: Oid, follow: Follow) -> bool {
-        let mut seen = Vec::new();
+        let mut seen = HashSet::new();
         let mut open = vec![from];
         while let Some(next) = open.pop() {
             for role in self.memberships(next, follow) {
                 if role == to {
                     return true;
                 }
-                if !seen.contains(&role) {
-                    seen.push(role);
+                if seen.insert(role) {
                     open.push(role);
                 }
             }
