@@ -133,12 +133,12 @@ def crossing(builds, seeds):
         builds.run("tests/sql/crossing/run", "--binary", builds.debug, "--seed", seed)
 
 
-def drivers(*options):
+def drivers(*options, **variables):
     """The suite that loses computes under real drivers."""
 
     def run(builds, seeds):
         for seed in seeds:
-            builds.run("tests/gateway/drivers/run", "--binary", builds.debug, "--seed", seed, *options)
+            builds.run("tests/gateway/drivers/run", "--binary", builds.debug, "--seed", seed, *options, **variables)
 
     return Suite(run, ("drivers", "debug"), seeds=1)
 
@@ -222,7 +222,12 @@ SUITES = {
         exhaustive("test(query_forms::forwarded::)", "ALLUVIUM_FORWARDED_SCRIPTS"),
     ),
     "crossing": Suite(crossing, seeds=1),
-    "driver-losses": combined(drivers(), drivers("--kills=100", "pdo", "laravel")),
+    "driver-losses": combined(
+        drivers(),
+        drivers("--kills=100", "pdo", "laravel"),
+        # The proxies that cut at exact messages cannot follow a connection that sessions share.
+        drivers("--kills=60", ALLUVIUM_GATEWAY_OWN_CONNECTIONS=0),
+    ),
     "integrations": combined(Suite(spark, ("spark", "debug")), Suite(postgis, ("postgis", "debug"), seeds=3)),
     "full-sizes": Suite(full_sizes),
     "other-builds": combined(Suite(rustdoc, needs=()), Suite(no_default_features, needs=())),
