@@ -30,6 +30,7 @@ use alluvium_base::store::{
     self, Direction, JoinedSnapshot, KeyRange, Store, Transaction, YoungerRows, snapshot_reader,
 };
 use alluvium_storage::{Lsn, TreeId};
+use alluvium_types::BaseType;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
@@ -472,7 +473,8 @@ fn relax_not_null(table: &mut Table, then: &Table) -> bool {
 /// Returns whether the columns that both descriptors have compare their values by the same rules.
 fn compares_alike(now: &Table, then: &Table) -> bool {
     let mut columns = now.columns.iter().zip(&then.columns).filter(|(new, _)| !new.dropped);
-    columns.all(|(new, old)| new.collation == old.collation && new.data_type.base == old.data_type.base)
+    let rules = |base: BaseType| if base == BaseType::Varchar { BaseType::Text } else { base };
+    columns.all(|(new, old)| new.collation == old.collation && rules(new.data_type.base) == rules(old.data_type.base))
 }
 
 /// Returns a table descriptor that has the current columns, but reads the trees that the table had at the snapshot.
