@@ -1,4 +1,4 @@
-"""The billing workload of the dashboard benchmarks: its queries, and the loading of its data."""
+"""The workloads of the dashboard benchmark: their queries, and the loading of their data. Each has a folder beside this file."""
 
 import os
 import re
@@ -6,7 +6,12 @@ import string
 
 import psycopg
 
-TABLES = ["plans", "customers", "subscriptions", "invoices", "usage_records"]
+# The tables of each workload in the order of loading, and those that an analytical query should read by columns.
+TABLES = {
+    "billing": ["plans", "customers", "subscriptions", "invoices", "usage_records"],
+    "shop": ["users", "products", "orders", "order_items", "events"],
+}
+LARGE_TABLES = "invoices|usage_records|orders|order_items|events"
 # DuckDB has no domains, partitions, jsonb, inet or numeric without a precision, and needs no indexes.
 DUCKDB_SCHEMA = [
     (r"CREATE DOMAIN (\w+ AS .*?) CHECK.*", r"CREATE TYPE \1;"),
@@ -17,8 +22,8 @@ DUCKDB_SCHEMA = [
 ]
 
 
-def read(name):
-    with open(os.path.join(os.path.dirname(__file__), name)) as file:
+def read(workload: str, name: str) -> str:
+    with open(os.path.join(os.path.dirname(__file__), workload, name)) as file:
         return file.read()
 
 
@@ -28,21 +33,21 @@ def rewritten(sql, rules):
     return sql
 
 
-def queries():
+def queries(workload: str) -> dict[str, str]:
     """The texts of the queries by name."""
-    return dict(re.findall(r"(?ms)^-- (\w+)\n(.*?)(?=^--|\Z)", read("queries.sql")))
+    return dict(re.findall(r"(?ms)^-- (\w+)\n(.*?)(?=^--|\Z)", read(workload, "queries.sql")))
 
 
-def load(alluvium, postgres, duckdb, directory, rows):
+def load(workload, alluvium, postgres, duckdb, directory, rows):
     """Generates the data in PostgreSQL, and copies it to the others."""
-    sizes = {"usage_records": rows, "invoices": rows // 2, "subscriptions": max(rows // 25, 10), "customers": max(rows // 40, 10)}
+    sizes = {"rows": rows, "usage_records": rows, "invoices": rows // 2, "subscriptions": max(rows // 25, 10), "customers": max(rows // 40, 10)}
     with psycopg.connect(postgres.url, autocommit=True, options="-c timezone=UTC") as source, psycopg.connect(alluvium.url, autocommit=True) as target:
-        source.execute(read("schema.sql") + string.Template(read("data.sql").split("\n", 1)[1]).substitute(sizes))
-        target.execute(read("schema.sql"))
+        source.execute(read(workload, "schema.sql") + string.Template(read(workload, "data.sql").split("\n", 1)[1]).substitute(sizes))
+        target.execute(read(workload, "schema.sql"))
         if duckdb:
-            duckdb.execute(rewritten(read("schema.sql"), DUCKDB_SCHEMA))
+            duckdb.execute(rewritten(read(workload, "schema.sql"), DUCKDB_SCHEMA))
         path = os.path.join(directory, "table.csv")
-        for table in TABLES:
+        for table in TABLES[workload]:
             with source.cursor().copy(f"COPY (TABLE {table}) TO STDOUT (FORMAT csv)") as lines, open(path, "wb") as file:
                 file.writelines(lines)
             with target.cursor().copy(f"COPY {table} FROM STDIN (FORMAT csv)") as sink, open(path, "rb") as file:
