@@ -38,6 +38,30 @@ pub fn compare_keys(left: &[u8], right: &[u8]) -> Ordering {
     left.get(shared).cmp(&right.get(shared))
 }
 
+/// Returns the first 16 bytes of a key as a number. Keys with different heads are ordered like their heads.
+#[inline]
+pub fn key_head(key: &[u8]) -> u128 {
+    if let Some(head) = key.first_chunk() {
+        return u128::from_be_bytes(*head);
+    }
+    let mut bytes = [0; 16];
+    bytes[..key.len()].copy_from_slice(key);
+    u128::from_be_bytes(bytes)
+}
+
+/// Returns the numbers of `count` keys in the order of the keys. Most comparisons read only heads, and so miss no CPU cache.
+pub fn key_order<'k>(count: usize, key: &dyn Fn(usize) -> &'k [u8]) -> Vec<usize> {
+    if (0..count).map(key).is_sorted() {
+        return (0..count).collect();
+    }
+    let mut heads: Vec<(u128, usize)> = (0..count).map(|number| (key_head(key(number)), number)).collect();
+    heads.sort_unstable_by_key(|(head, _)| *head);
+    for tied in heads.chunk_by_mut(|a, b| a.0 == b.0) {
+        tied.sort_unstable_by(|a, b| compare_keys(key(a.1), key(b.1)).then(a.1.cmp(&b.1)));
+    }
+    heads.into_iter().map(|(_, number)| number).collect()
+}
+
 /// Returns the bytes of `key` after `start`. If `key` does not begin with `start`, the error says how every key that
 /// does begin with it compares with `key`.
 #[inline]

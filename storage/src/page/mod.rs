@@ -48,7 +48,7 @@ use std::fmt;
 
 pub(crate) use builder::{Offered, PageBuilder};
 use bytes::Bytes;
-pub use compare::{common_prefix_len, compare_keys};
+pub use compare::{common_prefix_len, compare_keys, key_head, key_order};
 pub use edit::EntryBytes;
 pub use measure::Fit;
 pub use overflow::{

@@ -6,7 +6,7 @@
 
 use std::ops::Bound;
 
-use alluvium_storage::page::compare_keys;
+use alluvium_storage::page::{compare_keys, key_head};
 use smallvec::SmallVec;
 
 use super::Write;
@@ -26,7 +26,7 @@ pub(crate) struct TreeWrites {
 
 #[derive(Clone, Default)]
 struct Chunk {
-    /// The [head](head_of) of the first key, which spares most searches a look into the chunk.
+    /// The [head](key_head) of the first key, which spares most searches a look into the chunk.
     head: u128,
     /// The bytes of the keys, in any order and without gaps.
     keys: Vec<u8>,
@@ -47,17 +47,6 @@ pub(super) struct Position {
     entry: usize,
 }
 
-/// Returns the first 16 bytes of a key as a number. Keys with different heads are ordered like their heads.
-fn head_of(key: &[u8]) -> u128 {
-    if let Some(head) = key.first_chunk() {
-        return u128::from_be_bytes(*head);
-    }
-    let mut bytes = [0; 16];
-    let len = key.len().min(bytes.len());
-    bytes[..len].copy_from_slice(&key[..len]);
-    u128::from_be_bytes(bytes)
-}
-
 impl Entry {
     #[inline]
     fn key<'k>(&self, keys: &'k [u8]) -> &'k [u8] {
@@ -74,7 +63,7 @@ impl Chunk {
             entry.key_start = keys.len() as u32;
             keys.extend_from_slice(key);
         }
-        Self { head: head_of(entries[0].key(&keys)), keys, entries }
+        Self { head: key_head(entries[0].key(&keys)), keys, entries }
     }
 
     fn insert(&mut self, at: usize, key: &[u8], write: Write) {
@@ -85,7 +74,7 @@ impl Chunk {
         self.keys.extend_from_slice(key);
         self.entries.insert(at, Entry { key_start, key_len: key.len() as u32, write });
         if at == 0 {
-            self.head = head_of(key);
+            self.head = key_head(key);
         }
     }
 }
@@ -117,7 +106,7 @@ impl TreeWrites {
             let chunk = self.chunks.len() - 1;
             return Err(Position { chunk, entry: self.chunks[chunk].entries.len() });
         }
-        let head = head_of(key);
+        let head = key_head(key);
         let is_reached = |chunk: &Chunk| {
             chunk.head.cmp(&head).then_with(|| compare_keys(chunk.entries[0].key(&chunk.keys), key)).is_le()
         };
@@ -172,7 +161,7 @@ impl TreeWrites {
         }
         keys.drain(key_start as usize..(key_start + key_len) as usize);
         entries.iter_mut().filter(|entry| entry.key_start > key_start).for_each(|entry| entry.key_start -= key_len);
-        *head = head_of(entries[0].key(keys));
+        *head = key_head(entries[0].key(keys));
         if entries.len() <= entries.capacity() / 4 {
             entries.shrink_to_fit();
             keys.shrink_to_fit();

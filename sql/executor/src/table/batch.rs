@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use alluvium_base::error::Result;
 use alluvium_base::store::ProbedLocks;
 use alluvium_storage::TreeId;
+use alluvium_storage::page::key_order;
 use alluvium_storage::row::RowEncoder;
 use alluvium_storage::row::RowVersion;
 use alluvium_types::{Datum, Row};
@@ -326,12 +327,7 @@ impl RowBatch {
 
 impl Entries {
     fn sort(&mut self, bytes: &[u8]) {
-        let key = |number: &usize| &bytes[self.entries[*number].key.clone()];
-        self.order.clear();
-        self.order.extend(0..self.entries.len());
-        if !self.order.is_sorted_by_key(key) {
-            self.order.sort_unstable_by(|a, b| key(a).cmp(key(b)));
-        }
+        self.order = key_order(self.entries.len(), &|number| &bytes[self.entries[number].key.clone()]);
     }
 
     /// The entries by their keys, once they have been sorted.

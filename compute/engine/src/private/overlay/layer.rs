@@ -8,11 +8,18 @@ use alluvium_storage::TreeId;
 use alluvium_storage::spill::SpillSpace;
 use hashbrown::HashMap;
 
+use super::unsorted::UnsortedWrites;
 use crate::private::runs::{Sequence, SpilledRun};
 use crate::writes::{TreeWrites, Write};
 
 /// The cost of an entry besides its key and value: its place in the map, the allocation of its value, the hash of its row lock.
 const ENTRY_OVERHEAD_BYTES: usize = 120;
+
+/// The number of writes that are sorted at once, before later ones wait for a common sort. Most statements make fewer.
+const SINGLY_SORTED_WRITES: usize = 256;
+/// A tree's unsorted writes are sorted when they reach this number, and also a quarter of its sorted ones. That bounds the extra
+/// memory of the sort, and the number of times that a write is moved.
+const SORTED_TOGETHER: usize = 1 << 16;
 
 /// The memory of an entry of a map or of the undo log.
 #[inline]
@@ -25,6 +32,10 @@ pub(super) struct Layer {
     start: Sequence,
     /// The writes to each tree. No tree's map is empty.
     trees: HashMap<TreeId, Arc<TreeWrites>>,
+    /// The writes that are newer than those in `trees`, until [`Layer::sort`]. No key is above the last one of its tree's map.
+    unsorted: HashMap<TreeId, UnsortedWrites>,
+    /// The number of writes since the last [`Layer::sort`].
+    recent_writes: usize,
     /// The undo log, oldest entry first. It is complete from the first savepoint after `start` on.
     undo: Vec<Undo>,
     bytes: usize,
@@ -42,7 +53,7 @@ struct Undo {
 impl Layer {
     /// Creates a layer that begins at `start`. `trees` must be empty.
     pub(super) fn new(start: Sequence, trees: HashMap<TreeId, Arc<TreeWrites>>) -> Self {
-        Self { start, trees, undo: Vec::new(), bytes: 0 }
+        Self { start, trees, unsorted: HashMap::new(), recent_writes: 0, undo: Vec::new(), bytes: 0 }
     }
 
     #[inline]
@@ -54,9 +65,27 @@ impl Layer {
         self.bytes
     }
 
+    /// Returns the writes to a tree. The layer must be [sorted](Layer::sort).
     #[inline]
     pub(super) fn tree(&self, tree: TreeId) -> Option<&Arc<TreeWrites>> {
+        assert!(self.unsorted.is_empty(), "the writes since {} are read before they are sorted", self.start);
         self.trees.get(&tree)
+    }
+
+    #[inline]
+    pub(super) fn get(&self, tree: TreeId, key: &[u8]) -> Option<&Write> {
+        let sorted = self.trees.get(&tree)?;
+        self.unsorted.get(&tree).and_then(|unsorted| unsorted.get(key)).or_else(|| sorted.get(key))
+    }
+
+    /// Returns the greatest key that was written to a tree.
+    pub(super) fn last_key(&self, tree: TreeId) -> Option<&[u8]> {
+        self.trees.get(&tree)?.last_key()
+    }
+
+    /// Returns an upper bound on the number of keys that were written to a tree.
+    pub(super) fn max_entries(&self, tree: TreeId) -> usize {
+        self.trees.get(&tree).map_or(0, |sorted| sorted.len()) + self.unsorted.get(&tree).map_or(0, UnsortedWrites::len)
     }
 
     pub(super) fn trees(&self) -> impl Iterator<Item = TreeId> {
@@ -68,14 +97,54 @@ impl Layer {
         self.trees.retain(|tree, _| !tree.is_temporary());
     }
 
-    /// Inserts a write, and returns the memory size of the entry that it replaces.
+    /// Inserts a write, and returns the memory size of the entries that are found to have been replaced.
     #[inline]
     pub(super) fn insert(&mut self, tree: TreeId, key: &[u8], write: Write) -> usize {
         self.bytes += entry_bytes(key, Some(&write));
-        let before = Arc::make_mut(self.trees.entry(tree).or_default()).insert(key, write);
-        let replaced = before.map_or(0, |before| entry_bytes(key, Some(&before)));
+        self.recent_writes += 1;
+        let sorted = self.trees.entry(tree).or_default();
+        let replaced = if self.recent_writes > SINGLY_SORTED_WRITES && sorted.last_key().is_some_and(|last| key <= last)
+        {
+            self.insert_unsorted(tree, key, write)
+        } else {
+            Arc::make_mut(sorted).insert(key, write).map_or(0, |before| entry_bytes(key, Some(&before)))
+        };
         self.bytes -= replaced;
         replaced
+    }
+
+    fn insert_unsorted(&mut self, tree: TreeId, key: &[u8], write: Write) -> usize {
+        let unsorted = self.unsorted.entry(tree).or_default();
+        if let Some(before) = unsorted.insert(key, write) {
+            return entry_bytes(key, Some(&before));
+        }
+        let is_full = unsorted.len() >= SORTED_TOGETHER && unsorted.len() >= self.trees[&tree].len() / 4;
+        if !is_full {
+            return 0;
+        }
+        let unsorted = std::mem::take(unsorted);
+        self.merge(tree, unsorted)
+    }
+
+    /// Sorts writes into their tree's map, and returns the memory size of the entries that they replace.
+    fn merge(&mut self, tree: TreeId, unsorted: UnsortedWrites) -> usize {
+        let sorted = self.trees.get_mut(&tree).expect("a tree with unsorted writes has sorted ones");
+        let mut replaced = 0;
+        unsorted.merge_into(Arc::make_mut(sorted), |key, before| replaced += entry_bytes(key, Some(&before)));
+        replaced
+    }
+
+    /// Sorts all writes into their maps. Returns whether any were unsorted, in which case the layer may have shrunk.
+    #[inline]
+    pub(super) fn sort(&mut self) -> bool {
+        self.recent_writes = 0;
+        if self.unsorted.is_empty() {
+            return false;
+        }
+        for (tree, unsorted) in std::mem::take(&mut self.unsorted) {
+            self.bytes -= self.merge(tree, unsorted);
+        }
+        true
     }
 
     /// Merges the writes of `newer` into this layer, and returns the emptied map of `newer`. `undoable` means that a

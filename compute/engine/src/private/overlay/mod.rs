@@ -19,12 +19,15 @@
 //! A load in key order bypasses the layers: its batches are appended to a run. They hide no other write, so their place among the
 //! segments of their statement does not matter.
 //!
+//! The newest layer puts off sorting the writes of a large statement until the next boundary, because no scan reads them before.
+//!
 //! An open scan keeps the maps that it reads in memory even after they have been written out.
 
 mod layer;
 pub(crate) mod reservations;
 #[cfg(test)]
 mod tests;
+mod unsorted;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -99,6 +102,7 @@ impl Overlay {
     }
 
     pub(crate) fn begin_statement(&mut self) -> StatementId {
+        self.sort_newest_layer();
         self.sequence += 1;
         self.statements.push(self.sequence);
         StatementId(self.sequence)
@@ -109,6 +113,7 @@ impl Overlay {
         if let Some(position) = self.statements.iter().rposition(|open| *open == id.0) {
             self.statements.remove(position);
         }
+        self.sort_newest_layer();
         if self.layers.len() > 1 {
             self.merge_layers();
         }
@@ -116,6 +121,7 @@ impl Overlay {
 
     /// Marks a point to return to.
     pub(crate) fn savepoint(&mut self) -> SavepointId {
+        self.sort_newest_layer();
         self.sequence += 1;
         self.savepoints.push(self.sequence);
         SavepointId(self.sequence)
@@ -124,11 +130,12 @@ impl Overlay {
     /// Undoes all writes since `position`, which is a savepoint or the start of an open statement. A savepoint remains
     /// valid, whereas a statement is ended.
     pub(crate) fn rollback_to(&mut self, position: Sequence) {
-        self.statements.retain(|open| *open < position);
+        self.statements.truncate(self.statements.partition_point(|open| *open < position));
         self.savepoints.truncate(self.savepoints.partition_point(|savepoint| *savepoint <= position));
         self.runs.drop_from(position);
         self.layers.retain(|layer| layer.start() < position);
         if let Some(layer) = self.layers.last_mut() {
+            layer.sort();
             layer.undo_from(position);
         }
         self.count_bytes();
@@ -142,8 +149,16 @@ impl Overlay {
         self.count_bytes();
     }
 
+    #[inline]
+    fn sort_newest_layer(&mut self) {
+        if self.layers.last_mut().is_some_and(Layer::sort) {
+            self.count_bytes();
+        }
+    }
+
     /// Merges the neighbouring layers that no open statement separates.
     fn merge_layers(&mut self) {
+        self.sort_newest_layer();
         for upper in (1..self.layers.len()).rev() {
             let older = self.layers[upper - 1].start();
             let newer = self.layers[upper].start();
@@ -252,7 +267,7 @@ impl Overlay {
     #[inline]
     fn find(&self, starts: Range<Sequence>, tree: TreeId, key: &[u8]) -> Result<Option<Write>> {
         let mut layers = self.layers.iter().rev().filter(|layer| starts.contains(&layer.start()));
-        if let Some(write) = layers.find_map(|layer| layer.tree(tree)?.get(key)) {
+        if let Some(write) = layers.find_map(|layer| layer.get(tree, key)) {
             return Ok(Some(write.clone()));
         }
         if self.runs.is_empty() { Ok(None) } else { self.runs.get(starts, tree, key) }
@@ -265,7 +280,8 @@ impl Overlay {
 
     /// An upper bound of the keys that were written to a tree.
     pub(crate) fn max_entries(&self, tree: TreeId) -> u64 {
-        self.tree_within(ALL, tree).map_or(0, |writes| writes.max_entries())
+        let in_memory = self.layers.iter().map(|layer| layer.max_entries(tree) as u64);
+        in_memory.chain(self.runs.of_tree(ALL, tree).iter().map(|run| run.entries())).sum()
     }
 
     fn tree_within(&self, starts: Range<Sequence>, tree: TreeId) -> Option<Writes> {
@@ -275,12 +291,13 @@ impl Overlay {
 
     /// True when anything was written to a tree.
     pub(crate) fn has_written_to(&self, tree: TreeId) -> bool {
-        self.layers.iter().any(|layer| layer.tree(tree).is_some()) || self.runs.trees().any(|spilled| spilled == tree)
+        self.layers.iter().any(|layer| layer.last_key(tree).is_some())
+            || self.runs.trees().any(|spilled| spilled == tree)
     }
 
     /// True when nothing was written to a tree from this key on.
     pub(crate) fn ends_before(&self, tree: TreeId, key: &[u8]) -> bool {
-        let mut last_keys = self.layers.iter().filter_map(|layer| layer.tree(tree)?.last_key());
+        let mut last_keys = self.layers.iter().filter_map(|layer| layer.last_key(tree));
         last_keys.all(|last| last < key) && self.runs.end_before(tree, key)
     }
 }
@@ -385,6 +402,7 @@ impl Overlay {
 
     /// Moves all in-memory writes to sorted runs on disk.
     fn spill(&mut self, space: &Arc<SpillSpace>) -> Result<()> {
+        self.sort_newest_layer();
         let statements = &self.statements;
         let savepoints = &self.savepoints;
         let separated = |older, newer| separates(statements, older, newer) || separates(savepoints, older, newer);

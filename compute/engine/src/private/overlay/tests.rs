@@ -63,3 +63,32 @@ fn a_load_in_key_order_extends_a_run_of_its_own_statement() {
     }
     assert!(cursor.peek().is_none());
 }
+
+#[test]
+fn writes_that_wait_for_their_sort_are_read_like_sorted_ones() {
+    let mut overlay = Overlay::new(LocalArc::new(Spilling::new(&ComputeConfig::new(BranchId(1), 1 << 30))));
+    let mut model = std::collections::BTreeMap::new();
+    // The statements merge into an empty map, rebuild one, and insert into a much larger one. Their keys repeat.
+    for (writes, is_kept) in [(5000_u32, true), (3000, false), (9000, true), (400, true)] {
+        let statement = overlay.begin_statement();
+        let mut changed = model.clone();
+        for number in 0..writes {
+            let key = std::iter::repeat_n(7, number as usize % 3 * 14);
+            let key: Vec<u8> = key.chain(((number * writes).wrapping_mul(2_654_435_761) % 2003).to_be_bytes()).collect();
+            assert_eq!(overlay.latest(TREE, &key).expect("read").as_ref(), changed.get(&key));
+            let write = if number % 5 == 0 { Write::Delete } else { Write::Put(number.to_string().into()) };
+            overlay.write(TREE, &key, write.clone()).expect("write");
+            changed.insert(key, write);
+        }
+        assert!(overlay.max_entries(TREE) >= changed.len() as u64);
+        if is_kept {
+            overlay.end_statement(statement);
+            model = changed;
+        } else {
+            overlay.rollback_to(statement.0);
+        }
+        let sorted = overlay.tree_within(ALL, TREE).expect("writes");
+        assert!(sorted.in_memory().expect("one map").iter().eq(model.iter().map(|(key, write)| (&key[..], write))));
+        assert_eq!(overlay.bytes, model.iter().map(|(key, write)| super::entry_bytes(key, Some(write))).sum::<usize>());
+    }
+}
