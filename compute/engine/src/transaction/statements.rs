@@ -28,7 +28,12 @@ pub(super) struct Open {
 
 /// A transaction's open statements with their snapshots, oldest first.
 #[derive(Default)]
-pub(super) struct OpenStatements(SmallVec<Open, 1>);
+pub(super) struct OpenStatements {
+    /// The statements in ascending order of their ids. Each open cursor has one, so there may be thousands.
+    all: SmallVec<Open, 1>,
+    /// The number of those that may write.
+    writers: usize,
+}
 
 fn ended() -> SqlError {
     SqlError::internal("the statement has ended")
@@ -36,48 +41,61 @@ fn ended() -> SqlError {
 
 impl OpenStatements {
     pub(super) fn push(&mut self, open: Open) {
-        self.0.push(open);
+        self.writers += usize::from(open.writes);
+        self.all.push(open);
+    }
+
+    #[inline]
+    fn position(&self, id: StatementId) -> Option<usize> {
+        match self.all.last()? {
+            newest if newest.id == id => Some(self.all.len() - 1),
+            _ => self.all.binary_search_by_key(&id.0, |open| open.id.0).ok(),
+        }
     }
 
     #[inline]
     pub(super) fn get(&self, id: StatementId) -> Result<&Open> {
-        self.0.iter().rfind(|open| open.id == id).ok_or_else(ended)
+        Ok(&self.all[self.position(id).ok_or_else(ended)?])
     }
 
     pub(super) fn newest(&mut self) -> Option<&mut Open> {
-        self.0.last_mut()
+        self.all.last_mut()
     }
 
     /// The only statement that may write now.
     #[inline]
     pub(super) fn writer(&self) -> Option<&Open> {
-        self.0.iter().rfind(|open| open.writes)
+        if self.writers == 0 { None } else { self.all.iter().rfind(|open| open.writes) }
     }
 
     /// Returns whether any open statement uses the transaction's snapshot registration.
     pub(super) fn uses_shared_registration(&self) -> bool {
-        self.0.iter().any(|open| open.registration.is_none())
+        self.all.iter().any(|open| open.registration.is_none())
     }
 
     pub(super) fn hold(&mut self, id: StatementId) -> Result<()> {
-        self.0.iter_mut().rfind(|open| open.id == id).ok_or_else(ended)?.users += 1;
+        let position = self.position(id).ok_or_else(ended)?;
+        self.all[position].users += 1;
         Ok(())
     }
 
     /// Ends one use of a statement, and returns the statement if that ends it.
     pub(super) fn close(&mut self, id: StatementId, outcome: StatementOutcome) -> Option<Open> {
-        let position = self.0.iter().rposition(|open| open.id == id)?;
-        let open = &mut self.0[position];
+        let position = self.position(id)?;
+        let open = &mut self.all[position];
+        self.writers -= usize::from(open.writes);
         if open.users == 1 || outcome == StatementOutcome::Discard {
-            return Some(self.0.remove(position));
+            return Some(self.all.remove(position));
         }
         open.users -= 1;
         open.writes &= outcome == StatementOutcome::Release;
+        self.writers += usize::from(open.writes);
         None
     }
 
     /// Ends the statements that began at a position or later.
     pub(super) fn end_from(&mut self, position: u64) {
-        self.0.retain(|open| open.id.0 < position);
+        let kept = self.all.partition_point(|open| open.id.0 < position);
+        self.writers -= self.all.drain(kept..).filter(|open| open.writes).count();
     }
 }
