@@ -28,6 +28,7 @@ use super::persistence::abandoned_states::{AbandonedStates, TakenStates};
 use super::persistence::catalog_oids::{CatalogOids, OidUse, Request, TakenOids};
 use super::persistence::counter::LargeObjectOids;
 use super::persistence::object::{Object, ObjectKey, decode_row};
+use super::persistence::row_history::{AppliedRows, RowChange};
 use super::persistence::transaction_number::TransactionNumbers;
 use super::relations::analyses::Analyses;
 use super::relations::progress::SchemaChanges;
@@ -74,7 +75,7 @@ pub struct CatalogManager {
 /// transaction, and cuts it back when it returns to a savepoint.
 #[derive(Default)]
 pub struct CatalogChanges {
-    pub(super) rows: Vec<(Bytes, Option<Bytes>)>,
+    pub(super) rows: Vec<(Bytes, RowChange)>,
     /// For each key, the position of its first row version and the memory charge of its largest version. ROLLBACK TO
     /// may restore any of the versions.
     charges: BTreeMap<Bytes, (usize, Arc<Charge>)>,
@@ -101,6 +102,7 @@ struct Merged {
     catalog: Arc<Catalog>,
     /// The number of the transaction's changes that the merged catalog includes.
     applied: usize,
+    applied_rows: AppliedRows,
 }
 
 impl CatalogChanges {
@@ -163,7 +165,7 @@ impl CatalogChanges {
         if largest.bytes < charge.bytes {
             *largest = charge.clone();
         }
-        self.rows.push((key, Some(value)));
+        self.rows.push((key, RowChange::Put(value)));
     }
 
     /// Records that a new tree holds the former rows of its table, so that it is not empty for the transaction's earlier statements.
@@ -173,7 +175,7 @@ impl CatalogChanges {
 
     /// Records a catalog row that was deleted.
     pub fn delete(&mut self, key: Bytes) {
-        self.rows.push((key, None));
+        self.rows.push((key, RowChange::Delete));
     }
 }
 
@@ -389,12 +391,18 @@ impl CatalogManager {
         }
         let mut merged = match changes.merged.take() {
             Some(merged) if Arc::ptr_eq(&merged.base, &committed) => merged,
-            _ => Merged { catalog: Arc::clone(&committed), base: committed, applied: 0 },
+            _ => Merged {
+                catalog: Arc::clone(&committed),
+                base: committed,
+                applied: 0,
+                applied_rows: AppliedRows::default(),
+            },
         };
         if merged.applied < changes.rows.len() {
             let catalog = Arc::make_mut(&mut merged.catalog);
             catalog.committed = Some(Arc::clone(&merged.base));
-            for (key, value) in &changes.rows[merged.applied..] {
+            for (key, change) in &mut changes.rows[merged.applied..] {
+                let value = merged.applied_rows.apply(key, change);
                 catalog.apply_row(key, value.as_deref())?;
                 if let Some((_, charge)) = changes.charges.get(key).filter(|_| value.is_some()) {
                     catalog.share_charge(ObjectKey::decode(key)?, charge);

@@ -9,5 +9,6 @@ pub mod ledger;
 mod number_block;
 pub mod object;
 pub mod oid_cycle;
+pub(crate) mod row_history;
 pub(crate) mod statistics;
 pub mod transaction_number;
