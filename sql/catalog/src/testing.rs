@@ -113,7 +113,7 @@ impl CatalogAccess for Superuser {
 
 impl SnapshotAccess for Superuser {
     constant! {
-        call_routine(Arc<Self>, &Routine, &[Datum], &EvalContext) -> Result<Datum> = missing("calling a routine");
+        call_routine(Arc<Self>, &Routine, &[Datum], &EvalContext, Option<&mut alluvium_types::functions::RoutineSite>) -> Result<Datum> = missing("calling a routine");
         check_domain(&Self, &Datum, u32, Elements, &EvalContext) -> Result<()> = missing("checking a domain");
         open_query(Arc<Self>, &str, &EvalContext) -> Result<(RowType, FunctionRows)> = missing("running a query");
         open_routine(Arc<Self>, &Routine, &[Datum], &EvalContext) -> Result<FunctionRows> = missing("calling a routine");

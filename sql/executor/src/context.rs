@@ -1,6 +1,6 @@
 //! [`Context`]: the state of one execution that its operators share.
 
-use std::cell::{Cell, OnceCell, RefCell, RefMut};
+use std::cell::{Cell, OnceCell, Ref, RefCell, RefMut};
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -8,7 +8,7 @@ use alluvium_base::store::Statement;
 use alluvium_catalog::reach::ReachesSession;
 use alluvium_planner::plan::{Actuals, NodeActuals};
 use alluvium_storage::spill::SpillSpace;
-use alluvium_types::functions::{EvalContext, Volatility};
+use alluvium_types::functions::{EvalContext, PreparedFunction, RoutineSite, Volatility};
 use alluvium_types::{Datum, Row, StringBuffers};
 use hashbrown::HashMap;
 
@@ -91,8 +91,8 @@ pub(crate) struct Context {
     subqueries: Box<[RefCell<SubqueryState>]>,
     ctes: Box<[RefCell<CteState>]>,
     lists: Box<[OnceCell<Option<ConstantList>>]>,
-    /// The cached results of routine calls that are the same for all rows, by slot.
-    constants: RefCell<Vec<Option<Datum>>>,
+    /// The results of the work that is the same for all rows, by slot.
+    constants: RefCell<Vec<Option<Constant>>>,
     /// Caches of lateral joins, by slot.
     memoized: RefCell<Vec<MemoizeCache>>,
     /// Memory held until the execution ends.
@@ -365,14 +365,52 @@ impl Context {
 
     /// A value that is the same for all rows, computed when it is first asked for.
     pub(crate) fn constant(&self, slot: usize, compute: impl FnOnce() -> Result<Datum>) -> Result<Datum> {
-        if let Some(Some(value)) = self.constants.borrow().get(slot) {
+        if let Some(Some(Constant::Value(value))) = self.constants.borrow().get(slot) {
             return Ok(value.clone());
         }
         let value = compute()?;
+        self.keep_constant(slot, Constant::Value(value.clone()));
+        Ok(value)
+    }
+
+    /// Returns the function in a slot, which is prepared at the first call. `None` if it cannot be prepared.
+    #[inline]
+    pub(crate) fn prepared(
+        &self,
+        slot: usize,
+        prepare: impl FnOnce() -> Result<Option<PreparedFunction>>,
+    ) -> Result<Option<Ref<'_, PreparedFunction>>> {
+        if self.constants.borrow().get(slot).is_none_or(Option::is_none) {
+            self.keep_constant(slot, Constant::Function(prepare()?));
+        }
+        let found = Ref::filter_map(self.constants.borrow(), |constants| match &constants[slot] {
+            Some(Constant::Function(prepared)) => prepared.as_ref(),
+            _ => unreachable!("slot {slot} holds no function"),
+        });
+        Ok(found.ok())
+    }
+
+    /// Lends the state of the routine call in a slot.
+    #[inline(never)]
+    pub(crate) fn with_site<T>(&self, slot: usize, call: impl FnOnce(&mut RoutineSite) -> T) -> T {
+        let kept = self.constants.borrow_mut().get_mut(slot).and_then(Option::take);
+        let mut site = if let Some(Constant::Routine(site)) = kept { site } else { RoutineSite::default() };
+        let result = call(&mut site);
+        self.keep_constant(slot, Constant::Routine(site));
+        result
+    }
+
+    fn keep_constant(&self, slot: usize, constant: Constant) {
         let mut constants = self.constants.borrow_mut();
         let length = constants.len().max(slot + 1);
-        constants.resize(length, None);
-        Ok(constants[slot].insert(value).clone())
+        constants.resize_with(length, || None);
+        constants[slot] = Some(constant);
+    }
+
+    /// Returns whether a function that depends on settings may give another result for a later row.
+    #[inline]
+    pub(crate) fn settings_may_vary(&self) -> bool {
+        self.may_change_settings || self.calls_routines || self.calls_volatile_routine
     }
 
     pub(crate) fn cte(&self, slot: usize) -> &RefCell<CteState> {
@@ -435,4 +473,11 @@ impl Context {
     pub(crate) fn spill_space(&self) -> &Arc<SpillSpace> {
         &self.exec().spill_space
     }
+}
+
+/// The result of work that is the same for all rows of an execution.
+enum Constant {
+    Value(Datum),
+    Function(Option<PreparedFunction>),
+    Routine(RoutineSite),
 }

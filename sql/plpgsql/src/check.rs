@@ -39,7 +39,7 @@ type Columns = Option<Arc<[OutputColumn]>>;
 impl Instance {
     /// Returns the problems in the body. At most one problem is reported for each piece of SQL.
     pub fn check(self: &Arc<Self>, host: &mut dyn Host) -> Result<Vec<Problem>> {
-        self.interpret(host, Call::default(), &mut |_| Ok(()), |interpreter| {
+        self.interpret(&mut self.nothing_validated(host), host, Call::default(), &mut |_| Ok(()), |interpreter| {
             let tree = &self.program.tree;
             let cursors = vec![None; tree.variables.len()];
             let mut checker = Checker { interpreter, results: Vec::new(), cursors, problems: Vec::new() };

@@ -71,6 +71,12 @@ impl Options {
     }
 }
 
+/// The plans of a routine that have been found valid for a host, and the evaluator of their expressions.
+pub struct Validated {
+    plans: Vec<Option<Arc<Planned>>>,
+    evaluator: Evaluator,
+}
+
 /// One running call.
 pub(crate) struct Interpreter<'a> {
     pub host: &'a mut dyn Host,
@@ -81,10 +87,10 @@ pub(crate) struct Interpreter<'a> {
     /// The value of each variable.
     pub values: Vec<Datum>,
     /// The plans that have been validated since the host's generation counter last changed.
-    pub ready: Vec<Option<Arc<Planned>>>,
+    pub ready: &'a mut [Option<Arc<Planned>>],
     generation: u64,
     pub changed: ChangedVariables,
-    pub evaluator: Evaluator,
+    pub evaluator: &'a mut Evaluator,
     /// ROW_COUNT.
     pub row_count: u64,
     /// The errors whose handlers are running, innermost last.
@@ -101,7 +107,18 @@ pub(crate) struct Interpreter<'a> {
 impl Instance {
     /// Runs the body. The values of a set go to `emit`, and the result is then NULL.
     pub fn call(self: &Arc<Self>, host: &mut dyn Host, call: Call<'_>, emit: Emit<'_>) -> Result<Datum> {
-        self.interpret(host, call, emit, |interpreter| {
+        self.call_with(&mut self.nothing_validated(host), host, call, emit)
+    }
+
+    /// Returns the state before the first call with a host.
+    pub fn nothing_validated(&self, host: &dyn Host) -> Validated {
+        Validated { plans: vec![None; self.program.tree.queries.len()], evaluator: Evaluator::new(host.eval()) }
+    }
+
+    /// Runs the body like [`Instance::call`], without validating again what earlier calls have. These must have had the same host, whose
+    /// generation must still be 0.
+    pub fn call_with(self: &Arc<Self>, validated: &mut Validated, host: &mut dyn Host, call: Call<'_>, emit: Emit<'_>) -> Result<Datum> {
+        self.interpret(validated, host, call, emit, |interpreter| {
             let result = interpreter.statement(&self.program.tree.body).and_then(|_| interpreter.result());
             result.map_err(|error| interpreter.in_context(error))
         })
@@ -111,6 +128,7 @@ impl Instance {
     #[inline]
     pub(crate) fn interpret<T>(
         self: &Arc<Self>,
+        validated: &mut Validated,
         host: &mut dyn Host,
         call: Call<'_>,
         emit: Emit<'_>,
@@ -126,10 +144,10 @@ impl Instance {
             frame: &frame,
             interrupt: host.interrupt().clone(),
             values,
-            ready: vec![None; tree.queries.len()],
+            ready: &mut validated.plans,
             generation: 0,
             changed: ChangedVariables::default(),
-            evaluator: Evaluator::new(host.eval()),
+            evaluator: &mut validated.evaluator,
             row_count: 0,
             caught: Vec::new(),
             is_reraised: false,
@@ -190,7 +208,8 @@ impl Interpreter<'_> {
         let generation = self.host.refresh();
         if generation != self.generation {
             self.ready.fill(None);
-            (self.generation, self.evaluator) = (generation, Evaluator::new(self.host.eval()));
+            self.generation = generation;
+            *self.evaluator = Evaluator::new(self.host.eval());
         }
     }
 

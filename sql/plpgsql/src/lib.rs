@@ -47,7 +47,7 @@ pub use convert::convert;
 pub use frame::{CallSite, CallSiteGuard, CallStack};
 pub use host::{Handle, Host, Rows};
 pub use instance::{Instance, Types};
-pub use interpreter::{Call, Emit};
+pub use interpreter::{Call, Emit, Validated};
 pub use program::{Declaration, Parameter, Program, RoutineKind};
 pub use row_type_history::{CallHistory, RowTypeHistory};
 pub use row_types::{RowVersions, may_hold_rows, require_same_fields};

@@ -6,7 +6,6 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use alluvium_base::error::SqlState;
 use alluvium_executor::RowExpr;
 use alluvium_types::Row;
 use arrow::array::{ArrayRef, RecordBatch};
@@ -16,12 +15,9 @@ use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
 
 use crate::columns::values::{Builder, datum};
-use crate::execution::supervised::{external, poll};
-use crate::expressions::function::{Physical, arrays_of};
+use crate::execution::supervised::poll;
+use crate::expressions::function::{MAX_BATCH_BYTES, Physical, arrays_of, failure};
 use crate::expressions::memo::Memo;
-
-/// The most memory of the results of one batch. Beyond it the part falls back to the row engine, which holds one value at a time.
-const MAX_BATCH_BYTES: usize = 64 << 20;
 
 /// An expression over columns that only the row engine supports, and that it therefore computes row by row.
 #[derive(Clone)]
@@ -66,10 +62,7 @@ impl RowFunction {
                 for (array, of) in arrays.iter().zip(&*self.types) {
                     values.push(datum(array, row, *of).ok_or_else(|| failed("a value is out of range for its type"))?);
                 }
-                let value = compute(&values).map_err(|error| match error.state() {
-                    SqlState::OUT_OF_MEMORY => external(error),
-                    _ => failed(error),
-                })?;
+                let value = compute(&values).map_err(failure)?;
                 bytes += value.heap_bytes();
                 if bytes > MAX_BATCH_BYTES {
                     return Err(failed("values too large for a batch"));

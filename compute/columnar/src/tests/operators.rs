@@ -356,3 +356,35 @@ fn subqueries_that_repeat_a_scan_count_in_the_choice_of_engine() {
         assert_eq!(explained.contains("Custom Scan"), is_columnar, "{query}\n{explained}");
     }
 }
+
+#[test]
+fn text_functions_and_sets_need_no_single_values() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&empty_store(), directory.path(), MUCH, MUCH));
+    run(
+        session,
+        "CREATE TABLE w (id int, few text, many varchar, tags text[], amount numeric(8, 2));
+        INSERT INTO w SELECT g, (ARRAY['', ' Äb c ', 'a text that is too long for a view', 'b%c'])[g % 5],
+            CASE WHEN g % 11 > 0 THEN ' ä/' || g || '//Long Path ' || g % 7 END, CASE WHEN g % 3 > 0 THEN ARRAY['t' || g % 4, NULL] END,
+            nullif(g % 9, 0) * 1.5 FROM generate_series(1, 5000) g;
+        ANALYZE w",
+    );
+    let expressions = [
+        "lower(#) || upper(trim(#)) || id::text",
+        "split_part(#, '/', -2) || split_part(#, '//', 1) || replace(#, 'Long', 'ö') || translate(#, 'äb', 'x')",
+        "substr(#, 2, 3) || left(#, -3) || right(#, 2) || rtrim(#, ' 1c') || md5(#)",
+        "regexp_replace(#, '([0-9]+)|c', '<\\1>', 'g') || coalesce(substring(# FROM '/([0-9]*7)/'), 'none')",
+        "# ILIKE '%ä%PATH _' OR # NOT ILIKE '%B%' OR # ~* 'äB' OR starts_with(#, ' ä/1')",
+        "strpos(#, 'c') + greatest(id % 7, nullif(id % 5, 0)) + least(amount, 4)",
+        "unnest(string_to_array(#, ' '))",
+    ];
+    for (expression, column) in expressions.into_iter().flat_map(|expression| [(expression, "few"), (expression, "many")]) {
+        let query = format!("SELECT v, count(*), sum(id) FROM (SELECT id, {} AS v FROM w) s GROUP BY 1", expression.replace('#', column));
+        let explained = check_whole(session, &query);
+        assert!(!explained.contains("row by row"), "{explained}");
+    }
+    check_whole(session, "SELECT tag, sum(id) FROM w, unnest(tags) tag WHERE tag IS DISTINCT FROM 't' || id % 8 GROUP BY 1");
+    check_whole(session, "SELECT n, min(many) FROM (SELECT many, generate_series(1, id % 4) n FROM w) s GROUP BY 1");
+    check(session, "SELECT count(*) FROM w WHERE id < 0 AND many ~ '('");
+    check(session, "SELECT count(split_part(few, ' ', 0)) FROM w");
+}

@@ -16,7 +16,7 @@ use super::{Output, Physical, Translator, is_text};
 use crate::columns::values::BYTES;
 use crate::copies::layout::refused;
 use crate::expressions::decimal::DecimalArithmetic;
-use crate::expressions::function::{float, number};
+use crate::expressions::function::{float, number, text};
 
 /// The maximum scale of numbers that are held as decimals. A larger scale would leave too few digits before the decimal
 /// point.
@@ -42,6 +42,11 @@ impl Operand {
 
     pub(super) fn is_numeric(&self) -> bool {
         self.of.base == BaseType::Numeric && !self.of.array
+    }
+
+    /// Returns whether the operand is held as strings that are its whole values. Those of a `char(n)` lack their blanks.
+    pub(super) fn is_plain_text(&self) -> bool {
+        self.form == DataType::Utf8View && is_text(self.of) && self.of.base != BaseType::Bpchar
     }
 
     /// Floats as `double precision`.
@@ -181,6 +186,9 @@ impl Translator<'_> {
             (BaseType::Float8, _) => value.as_float(),
             (BaseType::Text | BaseType::Varchar, _) if value.form == DataType::Utf8View && is_text(value.of) => {
                 Some(value.expr)
+            }
+            (BaseType::Text | BaseType::Varchar, _) if value.is_integer() => {
+                Some(text::of_integer(value.converted(&DataType::Int64).expr))
             }
             _ => self.time_cast(value, to.base),
         }

@@ -8,14 +8,16 @@ use alluvium_executor::keyed_text;
 use alluvium_planner::plan::Expr;
 use alluvium_types::datetime::DAY_US;
 use alluvium_types::functions::{Comparison, FunctionRef, Intrinsic};
-use alluvium_types::{BaseType, Datum};
+use alluvium_types::{BaseType, Category, Datum};
 use arrow::datatypes::{DataType, SchemaRef};
 use datafusion_expr::Operator;
 use datafusion_physical_expr::expressions::{BinaryExpr, CaseExpr, IsNotNullExpr, IsNullExpr, NotExpr, in_list, like};
 
 use super::forms::{Keep, Operand, alike, literal, literal_as};
 use super::paths::path_column;
-use super::{Output, Physical, Translator, column, columns_of, has_one_value, is_constant, is_text, untranslated};
+use super::{
+    Output, Physical, Translator, column, columns_of, expr_depth, has_one_value, is_constant, is_text, untranslated,
+};
 use crate::columns::values::{BYTES, null, scalar};
 use crate::copies::layout::refused;
 use crate::expressions::function::{coalesce, collated, number, text};
@@ -25,6 +27,8 @@ use crate::operators::scan::is_by_rows;
 /// The maximum number of conditions in one chain. Longer lists become a tree of chains, because a chain is evaluated by
 /// recursion.
 const LONGEST_CHAIN: usize = 16;
+/// The maximum depth of GREATEST or LEAST. Each level of them doubles the work.
+const DEEPEST_EXTREMUM: usize = 6;
 
 pub(super) fn joined(mut terms: Vec<Physical>, operator: Operator) -> Result<Physical> {
     let both = |left, right| Arc::new(BinaryExpr::new(left, operator, right)) as Physical;
@@ -126,6 +130,13 @@ impl Translator<'_> {
                     true => coalesce(exprs_of(&values), values[0].form.clone()),
                     false => case(exprs_of(&values[..args.len() - 1]).iter().map(is_not_null).collect(), &values)?,
                 }
+            }
+            Expr::Extremum { args, greatest, data_type }
+                if let Some(both) = args.as_array()
+                    && matches!(data_type.category(), Category::Numeric | Category::DateTime)
+                    && expr_depth(expr) <= DEEPEST_EXTREMUM =>
+            {
+                self.extremum(both, *greatest, outputs, schema)?
             }
             Expr::InList { expr, list, negated } => {
                 let all = self.operands(std::iter::once(&**expr).chain(list), outputs, schema)?;
@@ -256,6 +267,10 @@ impl Translator<'_> {
         use Intrinsic as I;
         let unsupported = || refused(format!("function {} requires the row engine", function.name()));
         let operands = || self.operands(args, outputs, schema);
+        // Arrow has a kernel for LIKE.
+        if !matches!(function.intrinsic(), Some(I::Like | I::NotLike)) && function.can_be_prepared() {
+            return self.prepared(function, args, outputs, schema)?.ok_or_else(unsupported);
+        }
         let found = match function.intrinsic().ok_or_else(unsupported)? {
             I::Compare(comparison) => Some(self.comparison(comparison, args, outputs, schema)?),
             operator @ (I::Add | I::Subtract | I::Multiply | I::Divide | I::Modulo) => {
@@ -267,12 +282,48 @@ impl Translator<'_> {
             I::AtTimeZone | I::DateBin | I::DatePart | I::DateTruncate | I::Extract => {
                 self.time_function(function, args, outputs, schema)?
             }
-            function @ (I::Like | I::NotLike | I::Substring | I::Left | I::Ascii | I::Length | I::OctetLength) => {
+            function @ (I::Like | I::NotLike | I::Concatenate | I::Ascii | I::Length | I::OctetLength) => {
                 self.text_function(function, &operands()?, args, schema)?
             }
             _ => None,
         };
         found.ok_or_else(unsupported)
+    }
+
+    /// Translates a call of a text with constants, if the function borrows its argument once it is prepared.
+    fn prepared(
+        &self,
+        function: &FunctionRef,
+        args: &[Expr],
+        outputs: &[Output],
+        schema: &SchemaRef,
+    ) -> Result<Option<Physical>> {
+        let constants = args[1..].iter().map(|arg| self.known(arg)).collect::<Option<Vec<_>>>();
+        let Some(prepared) =
+            constants.filter(|_| is_text(args[0].data_type())).and_then(|constants| function.prepare(&constants))
+        else {
+            return Ok(None);
+        };
+        let value = self.operand(&args[0], outputs, schema)?;
+        let is_costly = matches_regex(function);
+        self.has_row_work.update(|has_row_work| has_row_work || is_costly);
+        Ok(value.is_plain_text().then(|| text::prepared(prepared, value.expr, is_costly)).flatten())
+    }
+
+    /// Translates GREATEST or LEAST of two values. Each of them is translated twice, so they must not be deep.
+    fn extremum(
+        &self,
+        [first, second]: &[Expr; 2],
+        is_greatest: bool,
+        outputs: &[Output],
+        schema: &SchemaRef,
+    ) -> Result<Physical> {
+        let values = alike(&self.operands([second, first], outputs, schema)?, Keep::Scale)?;
+        let comparison = if is_greatest { Comparison::Greater } else { Comparison::Less };
+        let is_better = self.comparison(comparison, &[second.clone(), first.clone()], outputs, schema)?;
+        let takes_second =
+            coalesce(vec![is_better, Arc::new(IsNullExpr::new(values[1].expr.clone()))], DataType::Boolean);
+        case(vec![takes_second], &values)
     }
 
     fn text_function(
@@ -282,14 +333,10 @@ impl Translator<'_> {
         args: &[Expr],
         schema: &SchemaRef,
     ) -> Result<Option<Physical>> {
-        let Operand { expr: value, form, of } = operands[0].clone();
-        if form != DataType::Utf8View || of.base == BaseType::Bpchar || !is_text(of) {
+        if !operands.iter().all(Operand::is_plain_text) {
             return Ok(None);
         }
-        let whole = |arg: &Expr| match self.known(arg)? {
-            Datum::Int4(value) => usize::try_from(value).ok(),
-            _ => None,
-        };
+        let value = operands[0].expr.clone();
         Ok(match (function, args) {
             // Arrow accepts a pattern that ends in its escape character.
             (Intrinsic::Like | Intrinsic::NotLike, [_, Expr::Literal { value: Datum::Text(pattern), .. }])
@@ -298,11 +345,7 @@ impl Translator<'_> {
                 let negated = function == Intrinsic::NotLike;
                 Some(stoppable(like(negated, false, value, operands[1].expr.clone(), schema).map_err(untranslated)?))
             }
-            (Intrinsic::Substring, [_, from, length]) => match (whole(from), whole(length)) {
-                (Some(from @ 1..), Some(length)) => Some(text::substring(value, from - 1, length)),
-                _ => None,
-            },
-            (Intrinsic::Left, [_, length]) => whole(length).map(|length| text::substring(value, 0, length)),
+            (Intrinsic::Concatenate, [_, _]) => Some(text::concatenation(exprs_of(operands))),
             (Intrinsic::Length, [_]) => Some(stoppable(text::length(value))),
             (Intrinsic::OctetLength, [_]) => Some(text::octet_length(value)),
             (Intrinsic::Ascii, [_]) => Some(text::ascii(value)),
@@ -315,6 +358,16 @@ impl Translator<'_> {
 /// pattern's length, and cannot be interrupted.
 fn is_quick(pattern: &str) -> bool {
     pattern.len() <= 256 && pattern.matches('_').count() <= 8
+}
+
+/// Returns whether a function takes a regular expression.
+fn matches_regex(function: &FunctionRef) -> bool {
+    use Intrinsic::{NotRegexIMatch, NotRegexMatch, RegexIMatch, RegexMatch, Substring};
+    match function.intrinsic() {
+        Some(RegexMatch | RegexIMatch | NotRegexMatch | NotRegexIMatch) => true,
+        Some(Substring) => is_text(function.args()[1]),
+        _ => function.name().starts_with("regexp_"),
+    }
 }
 
 /// CASE with a result for each condition, and maybe one more for ELSE.

@@ -16,6 +16,7 @@ mod partial_groups;
 mod paths;
 mod row_cost;
 mod scan;
+mod sets;
 mod shifted_sums;
 mod sort;
 mod time;
@@ -321,6 +322,10 @@ impl<'s> Translator<'s> {
             Node::NestedLoopJoin { kind, left, right, on, lateral: false } => {
                 self.probing_loop(*kind, [left, right], on.as_ref(), wanted)
             }
+            Node::NestedLoopJoin { kind: JoinKind::Inner, left, right, on, lateral: true } => {
+                self.lateral_set(left, right, on.as_ref(), wanted)
+            }
+            Node::ProjectSet { input, exprs } => self.project_set(plan, input, exprs, wanted),
             Node::Distinct { input, on: None } => {
                 let keys = (0..input.columns.len())
                     .map(|index| Expr::Column { index, data_type: input.columns[index].data_type });

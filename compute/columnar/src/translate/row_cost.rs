@@ -1,7 +1,7 @@
 //! The cost of the work that a part does row by row, in the planner's units.
 //!
 //! The planner takes every operator of a part to be many times faster than in the row engine. That does not hold where values are
-//! converted and the row engine computes with them. All such work is charged here, so a new operator cannot forget it.
+//! converted and the row engine computes with them. Such expressions are charged here, so a new operator cannot forget them.
 
 use alluvium_base::error::Result;
 use alluvium_catalog::Table;
@@ -21,7 +21,7 @@ fn converted_rows(plan: &Plan) -> f64 {
     plan.for_each_input(&mut |input| input_rows += input.rows);
     match &plan.node {
         // Each pair has two rows.
-        Node::NestedLoopJoin { left, right, .. } => 2.0 * left.rows * right.rows,
+        Node::NestedLoopJoin { left, right, lateral: false, .. } => 2.0 * left.rows * right.rows,
         _ => plan.rows.max(input_rows),
     }
 }

@@ -7,7 +7,7 @@ use alluvium_base::error::Result;
 use alluvium_types::Datum;
 use alluvium_types::data_type::custom::Elements;
 use alluvium_types::functions::{
-    CatalogFunction, Dispatcher, EvalContext, FunctionRows, Lookups, Reach, Routine, SessionFunction, SessionTable,
+    RoutineSite,    CatalogFunction, Dispatcher, EvalContext, FunctionRows, Lookups, Reach, Routine, SessionFunction, SessionTable,
     SnapshotFunction, SnapshotTable,
 };
 
@@ -54,8 +54,8 @@ impl Dispatcher for Dispatch {
         self.0.clone().open(function, args, eval)
     }
 
-    fn call_routine(&self, routine: &Routine, args: &[Datum], eval: &EvalContext) -> Result<Datum> {
-        self.0.clone().call_routine(routine, args, eval)
+    fn call_routine(&self, routine: &Routine, args: &[Datum], eval: &EvalContext, site: Option<&mut RoutineSite>) -> Result<Datum> {
+        self.0.clone().call_routine(routine, args, eval, site)
     }
 
     fn open_routine(&self, routine: &Routine, args: &[Datum], eval: &EvalContext) -> Result<FunctionRows> {

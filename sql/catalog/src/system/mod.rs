@@ -98,19 +98,29 @@ impl std::fmt::Debug for SystemView {
 impl SystemView {
     /// Computes the rows of the objects that are asked for, and maybe others.
     pub fn rows(&self, context: &SystemContext<'_>) -> Result<Vec<Row>> {
-        self.filtered_rows(context, None)
+        self.filtered_rows(context, &Vec::from_iter(0..self.columns.len()), None)
     }
 
-    /// Computes the [rows](Self::rows), but leaves out most of those that fail a filter.
-    pub fn filtered_rows(&self, context: &SystemContext<'_>, filter: Option<ColumnFilter<'_>>) -> Result<Vec<Row>> {
+    /// Computes the [rows](Self::rows) with the columns at some positions, but leaves out most of those that fail a filter.
+    pub fn filtered_rows(
+        &self,
+        context: &SystemContext<'_>,
+        columns: &[usize],
+        filter: Option<ColumnFilter<'_>>,
+    ) -> Result<Vec<Row>> {
         let Some(producer) = self.producer else { return Ok(Vec::new()) };
-        let mut rows = Rows::new(self, filter);
+        let mut rows = Rows::new(self, columns, filter);
         producer(context, &mut rows)?;
         if rows.may_lack_rows() {
-            rows = Rows::new(self, None);
+            rows = Rows::new(self, columns, None);
             producer(context, &mut rows)?;
         }
         rows.finish()
+    }
+
+    /// Reduces a row of all columns to those at some distinct positions.
+    pub fn narrowed(mut row: Row, columns: &[usize]) -> Row {
+        columns.iter().map(|at| std::mem::replace(&mut row[*at], alluvium_types::Datum::Null)).collect()
     }
 
     /// Returns whether the relation is a table rather than a view in PostgreSQL.

@@ -394,11 +394,11 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
 /// The values that `pg_index` would have in some of its columns, for an index that is not in the catalog.
 pub fn describe_index(context: &SystemContext<'_>, index: &TableIndex, columns: &[&str]) -> Result<Vec<Datum>> {
     let view = super::find(PG_CATALOG_OID, "pg_index").expect("pg_index is described");
-    let mut rows = Rows::new(view, None);
-    add_index(context, index, &mut rows)?;
-    let row = rows.finish()?.remove(0);
     let position = |name: &&str| view.columns.iter().position(|(own, _)| own == name).expect("a column of pg_index");
-    Ok(columns.iter().map(|name| row[position(name)].clone()).collect())
+    let positions: Vec<usize> = columns.iter().map(position).collect();
+    let mut rows = Rows::new(view, &positions, None);
+    add_index(context, index, &mut rows)?;
+    Ok(rows.finish()?.remove(0))
 }
 
 fn add_index(context: &SystemContext<'_>, index: &TableIndex, rows: &mut Rows<'_>) -> Result<()> {

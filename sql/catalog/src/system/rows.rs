@@ -1,7 +1,8 @@
 //! The registration of the producers of system views, and the construction of their rows by column name.
 //!
-//! A row is built one column at a time. If a value fails the scan's [`ColumnFilter`], the row is left out, and its further columns are
-//! not computed. So a producer names the columns that identify an object first, and computes costly values inside [`row!`].
+//! A row is built one column at a time, and only the columns that the scan reads are computed. If a value fails the scan's
+//! [`ColumnFilter`], the row is left out, and its further columns are not computed either.
+//! So a producer names the columns that identify an object first, and computes costly values inside [`row!`].
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_types::{Array, BaseType, DataType, Datum, Row};
@@ -14,7 +15,7 @@ pub(super) struct Producers;
 /// The conditions of a scan that read one column each. The scan must still test them on the rows that it gets.
 #[derive(Clone, Copy)]
 pub struct ColumnFilter<'f> {
-    /// For each column of the view, whether it has conditions.
+    /// For each column of the scan, whether it has conditions.
     pub is_tested: &'f [bool],
     /// Returns false if no row passes that has this value in the column at this position.
     pub admits: &'f dyn Fn(usize, &Datum) -> Result<bool>,
@@ -22,7 +23,15 @@ pub struct ColumnFilter<'f> {
 
 /// The rows of a system view under construction.
 pub(super) struct Rows<'f> {
-    columns: &'static [(&'static str, DataType)],
+    view_columns: &'static [(&'static str, DataType)],
+    /// The positions in the view of the columns that are read. All other positions here are places in this list.
+    read: &'f [usize],
+    /// For each use of [`row!`] so far, its list of names, and the start of their places in `places`.
+    lists: Vec<(&'static [&'static str], usize)>,
+    /// The place of each listed column, if it is read.
+    places: Vec<Option<usize>>,
+    /// The entry of `places` for the next column of the row that is being built.
+    next: usize,
     template: Row,
     rows: Vec<Row>,
     filter: Option<ColumnFilter<'f>>,
@@ -39,8 +48,7 @@ pub(super) struct Rows<'f> {
 impl<'f> Rows<'f> {
     /// Creates an empty set of rows. A column that is not set is NULL. If it is NOT NULL or described as `zero`, it is
     /// zero, false or empty instead.
-    pub fn new(view: &SystemView, filter: Option<ColumnFilter<'f>>) -> Self {
-        let columns = view.columns;
+    pub fn new(view: &SystemView, read: &'f [usize], filter: Option<ColumnFilter<'f>>) -> Self {
         let empty = |((_, data_type), is_zero): (&(&str, DataType), &bool)| match data_type.base {
             _ if !is_zero || data_type.array => Datum::Null,
             BaseType::Bool => Datum::Bool(false),
@@ -53,9 +61,13 @@ impl<'f> Rows<'f> {
             BaseType::Name | BaseType::InternalChar => Datum::text(""),
             _ => Datum::Null,
         };
-        let template = columns.iter().zip(view.defaults_to_zero).map(empty).collect();
+        let template = read.iter().map(|at| empty((&view.columns[*at], &view.defaults_to_zero[*at]))).collect();
         Self {
-            columns,
+            view_columns: view.columns,
+            read,
+            lists: Vec::new(),
+            places: Vec::new(),
+            next: 0,
             template,
             rows: Vec::new(),
             filter,
@@ -66,10 +78,19 @@ impl<'f> Rows<'f> {
         }
     }
 
-    /// Returns the position of a column. The search begins at `from`, because values mostly come in the columns' order.
-    fn position(&self, name: &str, from: usize) -> usize {
-        let found = (from..self.columns.len()).chain(0..from).find(|at| self.columns[*at].0 == name);
-        found.unwrap_or_else(|| panic!("there is no column {name}"))
+    /// Returns the place of a column, or `None` if it is not read.
+    fn place(&self, name: &str) -> Option<usize> {
+        debug_assert!(self.has(name), "there is no column {name}");
+        self.read.iter().position(|at| self.view_columns[*at].0 == name)
+    }
+
+    fn fitted(&self, place: usize, value: Datum) -> Datum {
+        fitted(value, self.view_columns[self.read[place]].1)
+    }
+
+    /// Returns whether the scan reads a column. A producer asks before it computes a costly value to [amend](Self::amend) a row with.
+    pub fn reads(&self, name: &str) -> bool {
+        self.place(name).is_some()
     }
 
     fn passes(&mut self, at: usize, value: &Datum) -> bool {
@@ -83,13 +104,34 @@ impl<'f> Rows<'f> {
 
     /// Returns false if the scan wants no row with this value. A producer asks before it does work for several rows.
     pub fn admits(&mut self, name: &str, value: impl ToDatum) -> bool {
-        self.filter.is_none() || self.passes(self.position(name, 0), &value.to_datum())
+        self.filter.is_none() || self.place(name).is_none_or(|at| self.passes(at, &value.to_datum()))
     }
 
-    /// Sets a column of the next row; see [`row!`]. Returns false if the row is left out.
-    pub fn set(&mut self, name: &str, value: Datum) -> bool {
-        let at = self.position(name, self.pending.last().map_or(0, |(last, _)| last + 1));
-        let value = fitted(value, self.columns[at].1);
+    /// Begins a row that has these columns; see [`row!`]. Each list is resolved once.
+    pub fn begin_row(&mut self, names: &'static [&'static str]) {
+        self.next = match self.lists.iter().find(|(known, _)| std::ptr::eq(*known, names)) {
+            Some((_, start)) => *start,
+            None => {
+                let start = self.places.len();
+                let places: Vec<_> = names.iter().map(|name| self.place(name)).collect();
+                self.places.extend(places);
+                self.lists.push((names, start));
+                start
+            }
+        };
+    }
+
+    /// Moves to the next column of the row, and returns whether the scan does without it.
+    #[inline]
+    pub fn skips_next(&mut self) -> bool {
+        self.next += 1;
+        self.places[self.next - 1].is_none()
+    }
+
+    /// Sets the column that was not skipped. Returns false if the row is left out.
+    pub fn set(&mut self, value: Datum) -> bool {
+        let at = self.places[self.next - 1].expect("the column is read");
+        let value = self.fitted(at, value);
         if !self.passes(at, &value) {
             self.pending.clear();
             self.rejected_by = Some(at);
@@ -111,25 +153,23 @@ impl<'f> Rows<'f> {
 
     /// Adds rows that have all columns, in order.
     pub fn extend(&mut self, rows: Vec<Row>) {
-        assert!(rows.iter().all(|row| row.len() == self.columns.len()), "a row has other columns than its view");
-        self.rows.extend(rows);
+        assert!(rows.iter().all(|row| row.len() == self.view_columns.len()), "a row has other columns than its view");
+        self.rows.extend(rows.into_iter().map(|row| SystemView::narrowed(row, self.read)));
     }
 
     /// Whether the view has this column.
     pub fn has(&self, name: &str) -> bool {
-        self.columns.iter().any(|column| column.0 == name)
+        self.view_columns.iter().any(|column| column.0 == name)
     }
 
     /// Sets a column of the last row, unless that row was left out.
     pub fn amend(&mut self, name: &str, value: Datum) {
-        if let Some(at) = self.rejected_by {
-            if self.columns[at].0 == name {
-                self.may_lack_rows |= self.passes(at, &fitted(value, self.columns[at].1));
-            }
-            return;
+        let Some(at) = self.place(name) else { return };
+        let value = self.fitted(at, value);
+        match self.rejected_by {
+            Some(rejecting) => self.may_lack_rows |= rejecting == at && self.passes(at, &value),
+            None => self.rows.last_mut().expect("a row has been added")[at] = value,
         }
-        let at = self.position(name, 0);
-        self.rows.last_mut().expect("a row has been added")[at] = fitted(value, self.columns[at].1);
     }
 
     /// Returns whether the rows must be computed again without the filter, because it has rejected a provisional value.
@@ -153,13 +193,15 @@ fn fitted(value: Datum, data_type: DataType) -> Datum {
     }
 }
 
-/// Adds a row: `row!(rows, relname: name, relnatts: 3i16)`. The values after one that fails the filter are not evaluated.
+/// Adds a row: `row!(rows, relname: name, relnatts: 3i16)`. A value is evaluated only if it is read, and none before it has failed the filter.
 macro_rules! row {
-    ($rows:expr, $($column:ident: $value:expr),* $(,)?) => {
-        if $($rows.set(stringify!($column), crate::system::rows::ToDatum::to_datum($value)))&&* {
+    ($rows:expr, $($column:ident: $value:expr),* $(,)?) => {{
+        static NAMES: &[&str] = &[$(stringify!($column)),*];
+        $rows.begin_row(NAMES);
+        if $(($rows.skips_next() || $rows.set(crate::system::rows::ToDatum::to_datum($value))))&&* {
             $rows.end_row();
         }
-    };
+    }};
 }
 
 /// Registers producers: `relation = function`, or only `relation` if the function has the same name. The compiler

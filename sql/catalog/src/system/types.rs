@@ -129,9 +129,11 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
         let length = -1;
         let found = TypeRow { oid, name, schema, owner, kind, category, length, relation, element: 0, array };
         add_row(rows, &found, type_functions("record"));
-        let (_, stored) = context.catalog.type_acl(DataType::row_of(relation));
-        rows.amend("typacl", acl_items(context.catalog.acl_items(Securable::Type, owner, stored, None)));
-        let name = format!("_{name}");
+        if rows.reads("typacl") {
+            let (_, stored) = context.catalog.type_acl(DataType::row_of(relation));
+            rows.amend("typacl", acl_items(context.catalog.acl_items(Securable::Type, owner, stored, None)));
+        }
+        let name = ["_", name].concat();
         let found =
             TypeRow { oid: array, name: &name, kind: "b", category: 'A', relation: 0, element: oid, array: 0, ..found };
         add_row(rows, &found, type_functions(&name));

@@ -2,7 +2,7 @@
 //! and values of a jsonb document, the trigrams of a text, the lexemes of a document.
 //!
 //! A search by terms may find too many rows, because a term does not say where in the document it stands and long ones
-//! are hashed. So the condition is tested again on every row that is found. It never finds too few.
+//! are hashed. So the condition is tested again on every row that is found, unless [`is_exact_query`] holds. A search never finds too few.
 
 mod interval;
 mod json_path;
@@ -18,7 +18,7 @@ use alluvium_types::json::{Json, JsonRef};
 use alluvium_types::text_search::{Query, Vector};
 use alluvium_types::{DataType, Datum};
 pub use range::TermRange;
-pub use search::TermSearch;
+pub use search::{TermSearch, is_exact_query};
 use sha2::{Digest, Sha256};
 
 /// The maximum length of a term. A longer term is stored as a prefix and a hash.

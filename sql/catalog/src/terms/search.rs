@@ -13,8 +13,8 @@ use alluvium_types::text_search::{Node, Operator, Query};
 use alluvium_types::{BaseType, Category, DataType, Datum, ValueSet};
 
 use super::{
-    KEPT_BYTES, KeyOrder, Term, TermClass, TermRange, distinct, encode_key, interval, json_path, key_term, limited,
-    of_trigram, stored_bytes,
+    KEPT_BYTES, KeyOrder, MAX_TERM_BYTES, Term, TermClass, TermRange, distinct, encode_key, interval, json_path,
+    key_term, limited, of_trigram, stored_bytes,
 };
 
 /// A search of an inverted index: the keys (terms) that a matching row must have.
@@ -34,6 +34,21 @@ pub enum TermSearch {
     Any(Vec<TermSearch>),
     /// The row must match at least the given number of these searches.
     AtLeast(usize, Vec<TermSearch>),
+}
+
+/// Returns whether a search of lexemes finds exactly the rows that match a `tsquery`. That holds for AND and OR of whole words without
+/// weights. The search of a prefix may give up, and find all rows.
+pub fn is_exact_query(value: &Datum) -> bool {
+    let mut open = vec![Query(stored_bytes(value))];
+    while let Some(query) = open.pop() {
+        match query.node() {
+            Node::Operand(operand)
+                if !operand.prefix && operand.weights == 0 && operand.lexeme.len() < MAX_TERM_BYTES => {}
+            Node::Binary(Operator::And | Operator::Or, left, right) => open.extend([left, right]),
+            _ => return false,
+        }
+    }
+    true
 }
 
 impl TermSearch {

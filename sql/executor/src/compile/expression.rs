@@ -173,6 +173,7 @@ impl Compiler {
         }
         // Any function of several values may compare them.
         let mut codes = if args.len() > 1 { self.all_compared(args) } else { self.exprs(args) }?;
+        self.hoist_constants(&mut codes);
         if codes.len() == 2 {
             let types = (args[0].data_type(), args[1].data_type());
             if let Some(comparison) = function.comparison()
@@ -194,13 +195,16 @@ impl Compiler {
         let types = if function.is_typed() { args.iter().map(Expr::data_type).collect() } else { Box::default() };
         let is_constant_routine = !function.is_builtin()
             && function.volatility() == Volatility::Immutable
-            && codes.iter().all(|code| matches!(code, CompiledExpr::Literal(_) | CompiledExpr::Once { .. }));
+            && codes
+                .iter()
+                .all(|code| matches!(code, CompiledExpr::Literal(_) | CompiledExpr::Once { is_stable: false, .. }));
         // The planner folds the sort key of a literal, but cannot fold that of a parameter.
         let is_constant_key = function.is(&SORT_KEY)
             && matches!(codes.as_slice(), [value, CompiledExpr::Literal(_)] if is_parameter(value));
         let is_constant = self.has_slots && (is_constant_routine || is_constant_key);
         let steps = Steps::for_call(function, &codes).map(Box::new);
-        let call = CompiledExpr::Call { function: function.clone(), args: codes.into(), types, steps };
+        let prepared = steps.is_none().then(|| self.slot_to_prepare(function, &codes)).flatten();
+        let call = CompiledExpr::Call { function: function.clone(), args: codes.into(), types, steps, prepared };
         // The planner may have copied a sampled scan, and all copies must find the same rows.
         if function.is(&SAMPLE_SEED)
             && let [Expr::Literal { value: Datum::Int8(clause), .. }] = args
@@ -209,13 +213,12 @@ impl Compiler {
                 self.shape.constants += 1;
                 self.shape.constants - 1
             });
-            return Ok(CompiledExpr::Once { slot, call: Box::new(call) });
+            return Ok(CompiledExpr::Once { slot, is_stable: false, call: Box::new(call) });
         }
         if !is_constant {
             return Ok(call);
         }
-        self.shape.constants += 1;
-        Ok(CompiledExpr::Once { slot: self.shape.constants - 1, call: Box::new(call) })
+        Ok(CompiledExpr::Once { slot: self.constant_slot(), is_stable: false, call: Box::new(call) })
     }
 
     /// Compiles a sort key as an operand of [`CompiledExpr::CompareTexts`], which needs only its text.

@@ -2,6 +2,7 @@
 
 mod choice;
 mod columnar;
+mod constants;
 mod cte;
 mod deferral;
 mod expression;
@@ -47,9 +48,14 @@ pub(super) fn compile(plan: &Plan, eval: &Arc<EvalContext>) -> Result<(Node, Sha
 
 /// Compiles expressions over one row.
 pub(super) fn compile_exprs(exprs: &[Expr], eval: &Arc<EvalContext>) -> Result<(Vec<CompiledExpr>, Shape)> {
+    let mut compiler = Compiler { is_run_for_many_rows: false, ..Compiler::new(eval) };
+    Ok((compiler.exprs(exprs)?, compiler.shape))
+}
+
+/// Compiles expressions that one context will evaluate for many rows.
+pub(super) fn compile_repeated_exprs(exprs: &[Expr], eval: &Arc<EvalContext>) -> Result<(Vec<CompiledExpr>, Shape)> {
     let mut compiler = Compiler::new(eval);
-    let codes = compiler.exprs(exprs)?;
-    Ok((codes, compiler.shape))
+    Ok((compiler.exprs(exprs)?, compiler.shape))
 }
 
 /// Compiles the writer of a table, and the expressions that give its new rows.
@@ -68,7 +74,7 @@ pub(super) fn compile_member(
     exprs: &[Expr],
     eval: &Arc<EvalContext>,
 ) -> Result<(RowWriter, Vec<CompiledExpr>)> {
-    let mut compiler = Compiler { has_slots: false, ..Compiler::new(eval) };
+    let mut compiler = Compiler { has_slots: false, is_run_for_many_rows: false, ..Compiler::new(eval) };
     let compiled = (compiler.writer(relation)?, compiler.exprs(exprs)?);
     if compiler.shape.subqueries > 0 {
         return Err(SqlError::internal("a constraint has a subquery"));
@@ -120,6 +126,8 @@ struct Compiler {
     shape: Shape,
     /// Whether the execution will have the state slots that `shape` counts.
     has_slots: bool,
+    /// Whether one execution evaluates the expressions for many rows, so that keeping the results of constant work pays.
+    is_run_for_many_rows: bool,
     /// The number of enclosing rows at the node that is being compiled.
     level: usize,
     /// Number of enclosing recursive terms.
@@ -157,6 +165,7 @@ impl Compiler {
             eval: Arc::clone(eval),
             shape: Shape::default(),
             has_slots: true,
+            is_run_for_many_rows: true,
             level: 0,
             recursive_terms: 0,
             scopes: Vec::new(),
@@ -294,7 +303,9 @@ impl Compiler {
                 Arc::new(ValuesCode { rows })
             }
             plan::Node::Constant { rows } => Arc::new(ConstantCode { rows: Arc::clone(rows) }),
-            plan::Node::SystemScan { view, filter } => Arc::new(self.system_scan(view, filter.as_ref())?),
+            plan::Node::SystemScan { view, columns, filter } => {
+                Arc::new(self.system_scan(view, columns, filter.as_ref())?)
+            }
             plan::Node::SeqScan { .. }
             | plan::Node::IndexScan { .. }
             | plan::Node::KeyScan { .. }
@@ -499,7 +510,8 @@ impl Compiler {
                     output: self.output(table, output, filter.as_ref())?,
                 })
             }
-            plan::Node::KeyScan { table, search, output, filter } => Arc::new(KeyScanCode {
+            plan::Node::KeyScan { table, search, output, filter, text_recheck } => Arc::new(KeyScanCode {
+                exact_output: self.without_recheck(table, output, filter.as_ref().zip(*text_recheck))?,
                 output: self.output(table, output, filter.as_ref())?,
                 search: self.row_search(table, search)?,
                 is_limited: self.is_limited,

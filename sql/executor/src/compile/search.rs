@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::{Index, Table};
-use alluvium_planner::plan::{IndexRange, RowSearch, VectorSearch};
+use alluvium_planner::plan::{Expr, IndexRange, RowSearch, ScanOutput, VectorSearch};
 use alluvium_types::BaseType;
+use alluvium_types::functions::Intrinsic;
 
 use super::Compiler;
 use crate::operators::{RowOutput, RowSearchCode, SearchKey, Searched, SeqScanCode, VectorScanCode};
@@ -64,6 +65,23 @@ impl Compiler {
             }
             RowSearch::Any(parts) => RowSearchCode::Any(self.row_searches(table, parts)?),
         })
+    }
+
+    /// Compiles the output of a scan without one term of its filter, which rechecks a text search.
+    pub(super) fn without_recheck(
+        &mut self,
+        table: &Arc<Table>,
+        output: &ScanOutput,
+        recheck: Option<(&Expr, usize)>,
+    ) -> Result<Option<Box<RowOutput>>> {
+        let Some((filter, position)) = recheck else { return Ok(None) };
+        let mut terms = if let Expr::And(terms) = filter { terms.clone() } else { vec![filter.clone()] };
+        let term = terms.remove(position);
+        if !matches!(&term, Expr::Call { function, .. } if function.intrinsic() == Some(Intrinsic::Matches)) {
+            return Err(SqlError::internal("the recheck of a text search has moved"));
+        }
+        let rest = (!terms.is_empty()).then_some(Expr::And(terms));
+        self.output(table, output, rest.as_ref()).map(|output| Some(Box::new(output)))
     }
 
     pub(super) fn vector_scan(

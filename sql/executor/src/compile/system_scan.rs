@@ -11,8 +11,13 @@ use super::expression::columns_read;
 use crate::operators::{ColumnTest, SystemScanCode};
 
 impl Compiler {
-    pub(super) fn system_scan(&mut self, view: &'static SystemView, filter: Option<&Expr>) -> Result<SystemScanCode> {
-        let keys = filter.and_then(|filter| SystemKey::of_filter(view, filter)).unwrap_or_default();
+    pub(super) fn system_scan(
+        &mut self,
+        view: &'static SystemView,
+        columns: &[usize],
+        filter: Option<&Expr>,
+    ) -> Result<SystemScanCode> {
+        let keys = filter.and_then(|filter| SystemKey::of_filter(view, columns, filter)).unwrap_or_default();
         let has_subquery = keys.iter().any(|key| columns_read(key.value).is_none());
         let calls_before = self.routine_calls;
         let keys =
@@ -37,8 +42,8 @@ impl Compiler {
                 tests.push(ColumnTest { column, condition, has_subquery });
             }
         }
-        let is_tested = (0..view.columns.len()).map(|at| tests.iter().any(|test| test.column == at)).collect();
-        Ok(SystemScanCode { view, keys, are_keys_pure, conditions, tests, is_tested })
+        let is_tested = (0..columns.len()).map(|at| tests.iter().any(|test| test.column == at)).collect();
+        Ok(SystemScanCode { view, columns: columns.to_vec(), keys, are_keys_pure, conditions, tests, is_tested })
     }
 }
 

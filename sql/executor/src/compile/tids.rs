@@ -76,6 +76,6 @@ impl Compiler {
             return code;
         }
         let function = FunctionRef::builtin(&RESOLVED);
-        CompiledExpr::Call { function, args: vec![code].into(), types: Box::default(), steps: None }
+        CompiledExpr::Call { function, args: vec![code].into(), types: Box::default(), steps: None, prepared: None }
     }
 }

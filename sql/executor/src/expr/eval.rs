@@ -36,28 +36,35 @@ impl CompiledExpr {
                     None => function.call(cx.eval(), &[left.clone(), right.clone()], &[]),
                 }
             }
-            CompiledExpr::Call { function, args, types, steps } => {
+            CompiledExpr::Call { function, args, types, steps, prepared } => {
                 if let Some(value) = steps.as_ref().and_then(|steps| steps.eval(row, cx)) {
                     return supervision::poll().map(|()| value);
                 }
-                // The only calls that are given a reference are those of lengths in bytes (see `compile::deferral`).
-                if let [argument] = &**args
-                    && let CompiledExpr::Column(index) = argument.without_widening()
+                if let Some(CompiledExpr::Column(index)) = args.first().map(CompiledExpr::without_widening)
                     && let Some(reference) = Reference::of(&row[*index])
                 {
-                    assert!(super::is_byte_length(function, DataType::BYTEA), "{} needs the bytes", function.name());
-                    return Ok(Datum::Int4(reference.length_bytes()? as i32));
+                    return call_on_reference(function, reference, &args[1..], row, cx);
                 }
                 // A single column needs no list of arguments.
                 if let [CompiledExpr::Column(index)] = **args
                     && !row[index].is_null()
+                    && prepared.is_none()
                 {
                     return function.call(cx.eval(), &row[index..=index], types);
                 }
                 let mut values: SmallVec<Datum, 4> = SmallVec::with_capacity(args.len());
                 let mut null = false;
+                if let Some(slot) = prepared.filter(|_| function.is_builtin()) {
+                    let mut first = Datum::Null;
+                    let first = args[0].operand(row, cx, &mut first)?;
+                    if let Some(value) = super::prepared::call(function, slot, first, &args[1..], cx)? {
+                        return Ok(value);
+                    }
+                    null = first.is_null();
+                    values.push(first.clone());
+                }
                 // All of them, also behind a NULL: their errors are the call's.
-                for arg in args {
+                for arg in &args[values.len()..] {
                     let value = arg.eval(row, cx)?;
                     null |= value.is_null();
                     values.push(value);
@@ -65,7 +72,10 @@ impl CompiledExpr {
                 if null && function.is_strict() {
                     return Ok(Datum::Null);
                 }
-                function.call(cx.eval(), &values, types)
+                match prepared.filter(|_| !function.is_builtin()) {
+                    Some(slot) => cx.with_site(slot as usize, |site| function.call_at(site, cx.eval(), &values)),
+                    None => function.call(cx.eval(), &values, types),
+                }
             }
             CompiledExpr::Cast { inner, from, to, explicit } => {
                 let value = inner.eval(row, cx)?;
@@ -87,7 +97,8 @@ impl CompiledExpr {
                 body.eval(row, cx)
             }
             CompiledExpr::Operand(slot) => cx.operand(*slot),
-            CompiledExpr::Once { slot, call } => cx.constant(*slot, || call.eval(row, cx)),
+            CompiledExpr::Once { is_stable: true, call, .. } if cx.settings_may_vary() => call.eval(row, cx),
+            CompiledExpr::Once { slot, call, .. } => cx.constant(*slot, || call.eval(row, cx)),
             CompiledExpr::Coalesce(args) => {
                 for arg in args {
                     let value = arg.eval(row, cx)?;
@@ -273,6 +284,27 @@ impl CompiledExpr {
                 Ok(scratch)
             }
         }
+    }
+}
+
+/// Calls a function whose first argument is a reference. Only lengths in bytes and slices get one (see `compile::deferral`).
+#[cold]
+fn call_on_reference(
+    function: &FunctionRef,
+    reference: Reference<'_>,
+    others: &[CompiledExpr],
+    row: &[Datum],
+    cx: &Context,
+) -> Result<Datum> {
+    if super::is_byte_length(function, DataType::BYTEA) {
+        return Ok(Datum::Int4(reference.length_bytes()? as i32));
+    }
+    assert!(super::is_slice(function), "{} needs the bytes", function.name());
+    let bounds = others.iter().map(|bound| bound.eval(row, cx)).collect::<Result<Vec<_>>>()?;
+    if bounds.iter().any(Datum::is_null) {
+        Ok(Datum::Null)
+    } else {
+        super::slices::slice_of(function, reference, &bounds, cx)
     }
 }
 

@@ -15,9 +15,11 @@ mod in_set;
 mod integer;
 mod like;
 mod list;
+mod prepared;
 pub(crate) mod row_program;
 mod scan_filter;
 pub(crate) mod simple_expr;
+mod slices;
 mod steps;
 mod subquery;
 
@@ -33,6 +35,7 @@ pub(crate) use compare::{compare, compare_polled};
 pub(crate) use integer::IntegerTree;
 pub(crate) use list::{ConstantList, ListSource};
 pub(crate) use scan_filter::{MAX_BATCH_ROWS, ScanFilter, Selection, Tested};
+pub(crate) use slices::is_slice;
 pub(crate) use steps::Steps;
 pub(super) use subquery::{CompiledSubqueryKind, SubqueryCode, SubqueryState};
 
@@ -73,6 +76,8 @@ pub(crate) enum CompiledExpr {
         types: Box<[DataType]>,
         /// The steps that compute the call with its arguments. The function is called only if they give up.
         steps: Option<Box<Steps>>,
+        /// The slot in which a routine keeps its state, or a built-in function is [prepared](prepared) for its constant arguments.
+        prepared: Option<u32>,
     },
     Cast {
         inner: Box<CompiledExpr>,
@@ -109,9 +114,11 @@ pub(crate) enum CompiledExpr {
         body: Box<CompiledExpr>,
     },
     Operand(usize),
-    /// A call of an IMMUTABLE routine with constant arguments, or the sort key of a parameter. It is evaluated once per execution.
+    /// An expression that reads no row. It is evaluated once per execution, when it is first reached.
     Once {
         slot: usize,
+        /// Whether the value depends on settings. It is then evaluated each time, in an execution that may change them.
+        is_stable: bool,
         call: Box<CompiledExpr>,
     },
     Coalesce(Box<[CompiledExpr]>),

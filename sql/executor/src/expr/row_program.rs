@@ -66,7 +66,7 @@ pub struct RowExpressions {
 impl RowExpressions {
     /// Compiles expressions that use the time, settings and catalog of `eval`.
     pub fn new(exprs: &[Expr], eval: &Arc<EvalContext>) -> Result<Self> {
-        let (codes, shape) = compile::compile_exprs(exprs, eval)?;
+        let (codes, shape) = compile::compile_repeated_exprs(exprs, eval)?;
         Ok(Self { codes, context: Context::detached(eval, &shape) })
     }
 
@@ -77,7 +77,11 @@ impl RowExpressions {
 }
 
 /// An expression that another engine evaluates on its own threads, using the row engine's code.
-pub struct RowExpr(RowProgram);
+pub struct RowExpr {
+    code: CompiledExpr,
+    shape: Shape,
+    eval: Arc<EvalContext>,
+}
 
 impl RowExpr {
     /// Compiles an expression. Fails with 0A000 if it reads anything except its row and the settings in `eval`.
@@ -89,13 +93,15 @@ impl RowExpr {
             // Fetches the catalog on the session's thread, so that the other threads find it.
             eval.types();
         }
-        RowProgram::in_session(std::slice::from_ref(expr), eval).map(Self)
+        let (mut codes, shape) = compile::compile_repeated_exprs(std::slice::from_ref(expr), &eval)?;
+        Ok(Self { code: codes.remove(0), shape, eval })
     }
 
     /// Calls `run` with a function that evaluates the expression for a row.
     pub fn run<T>(&self, run: impl FnOnce(&dyn Fn(&[Datum]) -> Result<Datum>) -> T) -> T {
-        let context = Context::detached(&self.0.eval, &self.0.shape);
-        run(&|row| self.0.codes[0].eval(row, &context))
+        // A copy has a scratch buffer of its own, for which no other thread competes.
+        let context = Context::detached(&Arc::new(EvalContext::clone(&self.eval)), &self.shape);
+        run(&|row| self.code.eval(row, &context))
     }
 }
 

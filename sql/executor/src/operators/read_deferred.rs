@@ -15,8 +15,9 @@ use crate::table::Reference;
 /// The compiled operator.
 pub(crate) struct ReadDeferredCode {
     pub(crate) input: Node,
-    /// The positions of the columns whose references are replaced.
-    pub(crate) columns: Vec<usize>,
+    /// The positions of the columns whose references are replaced, each with whether its consumer takes slices. A reference to a value
+    /// in blocks then stays.
+    pub(crate) columns: Vec<(usize, bool)>,
     /// Whether taking rows from the input ahead of time has no side effects.
     pub(crate) may_read_ahead: bool,
     /// The consumer may stop early.
@@ -25,13 +26,15 @@ pub(crate) struct ReadDeferredCode {
 
 impl ReadDeferredCode {
     fn references<'r>(&self, row: &'r [Datum]) -> impl Iterator<Item = Reference<'r>> {
-        self.columns.iter().filter_map(|at| Reference::of(&row[*at]))
+        self.columns.iter().filter_map(|(at, _)| Reference::of(&row[*at]))
     }
 
     /// Replaces the references in a row.
     fn read(&self, row: &mut [Datum], cx: &Context) -> Result<()> {
-        for at in &self.columns {
-            if let Some(reference) = Reference::of(&row[*at]) {
+        for (at, is_sliced) in &self.columns {
+            if let Some(reference) =
+                Reference::of(&row[*at]).filter(|reference| !(*is_sliced && reference.has_blocks()))
+            {
                 cx.poll()?;
                 row[*at] = reference.read(cx)?;
             }
@@ -89,7 +92,7 @@ impl Operator for ReadDeferred {
             (Some(ahead), _) => ahead.next(cx, out, |row| self.input.next(cx, row), |rows| code.load(rows, cx))?,
             (None, Need::Row) => self.input.next(cx, out)?,
             // The input cannot compare a reference with the cutoff.
-            (None, Need::UpTo(at, _) | Need::Within(at, _)) if code.columns.contains(&at) => {
+            (None, Need::UpTo(at, _) | Need::Within(at, _)) if code.columns.iter().any(|(own, _)| *own == at) => {
                 self.input.next(cx, out)?
             }
             (None, _) => self.input.next_for(need, cx, out)?,

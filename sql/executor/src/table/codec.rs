@@ -41,6 +41,8 @@ enum LongValues {
     Unread,
     /// A [`Reference`] with this number of its source.
     Deferred(u32),
+    /// Such a reference if a part of the value can be read alone, and otherwise the value itself.
+    DeferredIfInBlocks(u32),
 }
 
 /// Encodes and decodes the rows of one version of a table.
@@ -188,7 +190,10 @@ impl RowCodec {
     /// pages.
     pub(crate) fn add_out_of_line(&self, bytes: &[u8], columns: &[usize], keys: &mut KeyBatch) -> usize {
         let (Some(tree), Ok(reader)) = (self.out_of_line, self.reader(bytes)) else { return 0 };
-        let wanted = reader.long_fields().filter(|(column, _)| columns.contains(column));
+        // The reader of a value in blocks fetches those that it needs.
+        let wanted = reader
+            .long_fields()
+            .filter(|(column, stored)| columns.contains(column) && !out_of_line::has_blocks(stored));
         let mut pages = 0;
         for (numbers, value_pages) in wanted.filter_map(|(_, stored)| out_of_line::place(stored)) {
             numbers.for_each(|number| keys.push(tree, &number.to_be_bytes()));
@@ -199,7 +204,8 @@ impl RowCodec {
 
     /// Whether a decoder may have to read the tree of long values.
     pub(crate) fn reads_out_of_line(&self, decoder: &ColumnDecoder) -> bool {
-        self.apart[decoder.column] && decoder.long_values == LongValues::Read
+        self.apart[decoder.column]
+            && matches!(decoder.long_values, LongValues::Read | LongValues::DeferredIfInBlocks(_))
     }
 
     /// Opens a row's bytes.
@@ -249,6 +255,11 @@ impl ColumnDecoder {
         self.long_values = LongValues::Deferred(source);
     }
 
+    /// Makes the decoder return references in place of those values only whose parts can be read alone.
+    pub(crate) fn defer_blocks(&mut self, source: u32) {
+        self.long_values = LongValues::DeferredIfInBlocks(source);
+    }
+
     /// The column's value in a row.
     #[inline]
     pub fn read(&self, reader: &RowReader<'_>, statement: &Statement) -> Result<Datum> {
@@ -258,8 +269,13 @@ impl ColumnDecoder {
             Field::Absent => Ok(self.missing.clone()),
             Field::Long(stored) => match self.long_values {
                 LongValues::Read => self.read_stored(stored, statement),
+                LongValues::DeferredIfInBlocks(_) if !out_of_line::has_blocks(stored) => {
+                    self.read_stored(stored, statement)
+                }
                 LongValues::Unread => Ok(UNREAD),
-                LongValues::Deferred(source) => Ok(Reference { source, stored }.to_datum()),
+                LongValues::Deferred(source) | LongValues::DeferredIfInBlocks(source) => {
+                    Ok(Reference { source, stored }.to_datum())
+                }
             },
         }
     }

@@ -10,6 +10,8 @@
 //! A reference is read through the statement whose scan made it. That statement sees neither its own writes nor later ones, so it
 //! still finds the value after the row has been updated or deleted.
 
+use std::ops::Range;
+
 use alluvium_base::error::Result;
 use alluvium_base::store::KeyBatch;
 use alluvium_types::Datum;
@@ -43,6 +45,11 @@ impl<'a> Reference<'a> {
         out_of_line::length_bytes(self.stored)
     }
 
+    /// Returns whether a part of the value costs less than all of it.
+    pub(crate) fn has_blocks(self) -> bool {
+        out_of_line::has_blocks(self.stored)
+    }
+
     fn decoder(self, cx: &Context) -> &ColumnDecoder {
         &cx.deferred_columns.as_ref().expect("a reference stays in its execution")[self.source as usize]
     }
@@ -50,6 +57,11 @@ impl<'a> Reference<'a> {
     /// Reads the value.
     pub(crate) fn read(self, cx: &Context) -> Result<Datum> {
         self.decoder(cx).read_stored(self.stored, cx.statement())
+    }
+
+    /// Reads a range of the bytes of a text or a `bytea`. The range may reach beyond their end.
+    pub(crate) fn read_part(self, part: Range<usize>, cx: &Context) -> Result<Vec<u8>> {
+        out_of_line::read_part(self.decoder(cx).out_of_line, self.stored, part, cx.statement())
     }
 
     /// Returns whether the value, which is a text or a `bytea`, equals another one. It is read only if the lengths agree.
@@ -64,7 +76,7 @@ impl<'a> Reference<'a> {
 
     /// Adds the keys of the value's pieces to a batch. Returns an upper bound on the number of their pages.
     pub(crate) fn add_keys(self, cx: &Context, keys: &mut KeyBatch) -> usize {
-        let Some(tree) = self.decoder(cx).out_of_line else { return 0 };
+        let Some(tree) = self.decoder(cx).out_of_line.filter(|_| !self.has_blocks()) else { return 0 };
         let Some((numbers, pages)) = out_of_line::place(self.stored) else { return 0 };
         numbers.for_each(|number| keys.push(tree, &number.to_be_bytes()));
         pages

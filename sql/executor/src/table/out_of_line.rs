@@ -7,11 +7,15 @@
 //! A B-tree gives whole pages to a value that is too long for a leaf. So a value of a few pages at most is cut into *pieces* with
 //! consecutive numbers, which share leaves. For the same reason, shorter values leave a row that would not fit a leaf.
 //!
+//! A value of more than [`MIN_BLOCKS`] *blocks* is cut first, and each block is compressed alone. A slice then costs only its blocks.
+//!
 //! ```text
 //! row, column marked as long   form u8 · bytes of the value u32 · number u64 · pieces u8, if several   (form 0; form 1: as LZ4 block)
 //!                                                               · LZ4 block                            (form 2)
+//!                                                               · number of the first block u64        (form 3)
 //! tree of long values          key    number, u64 big-endian
-//!                              value  the value's bytes in a row (`alluvium_types::codec`), or their LZ4 block; or a piece of either
+//!                              value  the value's bytes in a row (`alluvium_types::codec`), or their LZ4 block; or a piece of either;
+//!                                     or a block, which is an LZ4 block if it is shorter than the bytes that it stands for
 //! ```
 //!
 //! A value belongs to one version of one row: it is written with it, and deleted in the transaction that deletes the row
@@ -23,7 +27,7 @@ use std::cmp::Reverse;
 use std::ops::Range;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{BulkLoader, BulkPush, LeafHint, Statement};
+use alluvium_base::store::{BulkLoader, BulkPush, KeyBatch, LeafHint, Statement};
 use alluvium_catalog::LONG_BYTES;
 use alluvium_storage::TreeId;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
@@ -43,6 +47,12 @@ const PIECE_BYTES: usize = 1000;
 /// The maximum number of pieces of a value. A longer value is stored whole, and leaves at most a third of its pages
 /// empty.
 const MAX_PIECES: usize = 16;
+/// The size of a block before compression. It is a part of the stored format. A block gets whole pages, so a smaller one would waste more.
+const BLOCK_BYTES: usize = 128 << 10;
+/// The number of blocks beyond which a value is stored in blocks.
+const MIN_BLOCKS: usize = 2;
+/// The number of blocks whose pages are fetched together.
+const LOADED_BLOCKS: usize = 8;
 /// The minimum size of a value that is moved out of line. For a shorter value, the extra read would cost more than the
 /// space is worth.
 const MIN_MOVED_BYTES: usize = 256;
@@ -57,6 +67,7 @@ enum Form {
     Apart = 0,
     ApartCompressed = 1,
     Compressed = 2,
+    Blocks = 3,
 }
 
 /// The in-row form of a long value.
@@ -74,6 +85,7 @@ impl<'a> Stored<'a> {
             0 => Form::Apart,
             1 => Form::ApartCompressed,
             2 => Form::Compressed,
+            3 => Form::Blocks,
             _ => return Err(damaged("has an unknown form")),
         };
         let bytes = u32::from_le_bytes([head[1], head[2], head[3], head[4]]) as usize;
@@ -86,11 +98,16 @@ impl<'a> Stored<'a> {
             return Ok(0..0);
         }
         let (first, pieces) = match self.rest.split_first_chunk() {
+            Some((first, [])) if self.form == Form::Blocks => {
+                (u64::from_le_bytes(*first), self.bytes.div_ceil(BLOCK_BYTES) as u64)
+            }
             Some((first, [])) => (u64::from_le_bytes(*first), 1),
-            Some((first, &[pieces @ 2..=u8::MAX])) => (u64::from_le_bytes(*first), pieces),
+            Some((first, &[pieces @ 2..=u8::MAX])) if self.form != Form::Blocks => {
+                (u64::from_le_bytes(*first), pieces.into())
+            }
             _ => return Err(damaged("has a malformed number")),
         };
-        Ok(first..first.checked_add(pieces.into()).ok_or_else(|| damaged("has a malformed number"))?)
+        Ok(first..first.checked_add(pieces).ok_or_else(|| damaged("has a malformed number"))?)
     }
 }
 
@@ -102,16 +119,82 @@ fn damaged(what: &str) -> SqlError {
 /// The bytes of the value that `stored` stands for.
 pub(super) fn read(tree: Option<TreeId>, stored: &[u8], statement: &Statement) -> Result<Vec<u8>> {
     let stored = Stored::parse(stored)?;
-    let decompress = |block: &[u8]| {
-        lz4_flex::block::decompress(block, stored.bytes)
-            .map_err(|error| damaged(&format!("cannot be decompressed: {error}")))
+    let pieces = |numbers: Range<u64>| {
+        let mut value = Vec::with_capacity((numbers.end - numbers.start) as usize * PIECE_BYTES);
+        let mut reader = PieceReader::new(tree, statement)?;
+        numbers.into_iter().try_for_each(|number| reader.append(number, &mut value)).map(|()| value)
     };
     let value = match stored.form {
-        Form::Apart => read_pieces(tree, stored.numbers()?, statement)?,
-        Form::ApartCompressed => decompress(&read_pieces(tree, stored.numbers()?, statement)?)?,
-        Form::Compressed => decompress(stored.rest)?,
+        Form::Apart => pieces(stored.numbers()?)?,
+        Form::ApartCompressed => decompress(&pieces(stored.numbers()?)?, stored.bytes)?,
+        Form::Compressed => decompress(stored.rest, stored.bytes)?,
+        Form::Blocks => read_blocks(tree, &stored, 0..stored.bytes, statement)?,
     };
-    if value.len() == stored.bytes { Ok(value) } else { Err(damaged("does not have the length recorded in its row")) }
+    if value.len() == stored.bytes { Ok(value) } else { Err(wrong_length()) }
+}
+
+/// Returns a range of the bytes of the value that `stored` stands for. The range may reach beyond their end.
+pub(super) fn read_part(
+    tree: Option<TreeId>,
+    stored: &[u8],
+    part: Range<usize>,
+    statement: &Statement,
+) -> Result<Vec<u8>> {
+    let parsed = Stored::parse(stored)?;
+    let end = part.end.min(parsed.bytes);
+    match parsed.form {
+        _ if part.start >= end => Ok(Vec::new()),
+        Form::Blocks => read_blocks(tree, &parsed, part.start..end, statement),
+        _ => Ok(read(tree, stored, statement)?[part.start..end].to_vec()),
+    }
+}
+
+/// Returns whether a part of the value that `stored` stands for costs less than all of it.
+pub(super) fn has_blocks(stored: &[u8]) -> bool {
+    stored.first() == Some(&(Form::Blocks as u8))
+}
+
+fn read_blocks(
+    tree: Option<TreeId>,
+    stored: &Stored<'_>,
+    part: Range<usize>,
+    statement: &Statement,
+) -> Result<Vec<u8>> {
+    let first = stored.numbers()?.start;
+    let mut reader = PieceReader::new(tree, statement)?;
+    let mut value = Vec::with_capacity(part.len());
+    let mut block = Vec::new();
+    let positions = part.start / BLOCK_BYTES..part.end.div_ceil(BLOCK_BYTES);
+    for (done, position) in positions.clone().enumerate() {
+        statement.interrupt().check()?;
+        if done.is_multiple_of(LOADED_BLOCKS) && position + 1 < positions.end {
+            let mut keys = KeyBatch::default();
+            let coming = (position..positions.end).take(LOADED_BLOCKS);
+            coming.for_each(|position| keys.push(reader.tree, &(first + position as u64).to_be_bytes()));
+            statement.load(&keys)?;
+        }
+        let start = position * BLOCK_BYTES;
+        let block_bytes = BLOCK_BYTES.min(stored.bytes - start);
+        block.clear();
+        reader.append(first + position as u64, &mut block)?;
+        if block.len() < block_bytes {
+            block = decompress(&block, block_bytes)?;
+        }
+        if block.len() != block_bytes {
+            return Err(wrong_length());
+        }
+        value.extend_from_slice(&block[part.start.saturating_sub(start)..block_bytes.min(part.end - start)]);
+    }
+    Ok(value)
+}
+
+fn decompress(block: &[u8], bytes: usize) -> Result<Vec<u8>> {
+    lz4_flex::block::decompress(block, bytes).map_err(|error| damaged(&format!("cannot be decompressed: {error}")))
+}
+
+#[cold]
+fn wrong_length() -> SqlError {
+    damaged("does not have the length recorded in its row")
 }
 
 /// Returns the length of the value that `stored` stands for.
@@ -119,19 +202,29 @@ pub(super) fn length_bytes(stored: &[u8]) -> Result<usize> {
     Ok(Stored::parse(stored)?.bytes)
 }
 
-fn read_pieces(tree: Option<TreeId>, numbers: Range<u64>, statement: &Statement) -> Result<Vec<u8>> {
-    let tree = tree.ok_or_else(|| damaged("belongs to a table that has none"))?;
-    let mut value = Vec::with_capacity((numbers.end - numbers.start) as usize * PIECE_BYTES);
-    let mut hint = LeafHint::default();
-    // A piece that the snapshot lacks is read from the newest state below, or else reported as missing.
-    statement.assume_empty_if_younger(tree)?;
-    for key in numbers.map(u64::to_be_bytes) {
-        // The statement's snapshot does not have the value of a row that was changed since, or by the statement.
-        if !statement.get_near(tree, &key, &mut hint, &mut value)? {
-            value.extend_from_slice(&statement.get_latest(tree, &key)?.ok_or_else(|| damaged("is missing"))?);
-        }
+/// Reads the entries of a tree of long values.
+struct PieceReader<'s> {
+    tree: TreeId,
+    statement: &'s Statement,
+    hint: LeafHint,
+}
+
+impl<'s> PieceReader<'s> {
+    fn new(tree: Option<TreeId>, statement: &'s Statement) -> Result<Self> {
+        let tree = tree.ok_or_else(|| damaged("belongs to a table that has none"))?;
+        // A piece that the snapshot lacks is read from the newest state, or else reported as missing.
+        statement.assume_empty_if_younger(tree)?;
+        Ok(Self { tree, statement, hint: LeafHint::default() })
     }
-    Ok(value)
+
+    fn append(&mut self, number: u64, out: &mut Vec<u8>) -> Result<()> {
+        let key = number.to_be_bytes();
+        // The statement's snapshot does not have the value of a row that was changed since, or by the statement.
+        if !self.statement.get_near(self.tree, &key, &mut self.hint, out)? {
+            out.extend_from_slice(&self.statement.get_latest(self.tree, &key)?.ok_or_else(|| damaged("is missing"))?);
+        }
+        Ok(())
+    }
 }
 
 /// Returns the piece numbers of a value in the tree of long values, and an upper bound on its pages. Returns `None` if
@@ -139,7 +232,7 @@ fn read_pieces(tree: Option<TreeId>, numbers: Range<u64>, statement: &Statement)
 pub(super) fn place(stored: &[u8]) -> Option<(Range<u64>, usize)> {
     let stored = Stored::parse(stored).ok()?;
     let numbers = stored.numbers().ok().filter(|numbers| !numbers.is_empty())?;
-    Some((numbers, 2 + stored.bytes / PAGE_SIZE_BYTES))
+    Some((numbers, 2 + stored.bytes / PAGE_SIZE_BYTES + stored.bytes / BLOCK_BYTES))
 }
 
 /// Takes values that go to a table's tree of long values.
@@ -205,17 +298,37 @@ pub(super) fn put_away(
     sink: &mut dyn OutOfLineSink,
 ) -> Result<Vec<u8>> {
     let bytes = value.len();
+    if bytes > MIN_BLOCKS * BLOCK_BYTES {
+        return write_blocks(value, tree, sink);
+    }
     let compressed = lz4_flex::block::compress(&value);
     if compressed.len() <= room_bytes {
         let mut stored = head(Form::Compressed, bytes);
         stored.extend_from_slice(&compressed);
         Ok(stored)
-    } else if compressed.len() <= bytes - bytes / 8 {
+    } else if is_worth_decompressing(&compressed, bytes) {
         write(head(Form::ApartCompressed, bytes), compressed, tree, sink)
     } else {
-        // Reading costs less where compressing has gained next to nothing.
         write(head(Form::Apart, bytes), value, tree, sink)
     }
+}
+
+/// Reading costs less where compressing has gained next to nothing.
+fn is_worth_decompressing(compressed: &[u8], bytes: usize) -> bool {
+    compressed.len() < bytes - bytes / 8
+}
+
+fn write_blocks(value: Vec<u8>, tree: TreeId, sink: &mut dyn OutOfLineSink) -> Result<Vec<u8>> {
+    let mut stored = head(Form::Blocks, value.len());
+    let blocks = value.chunks(BLOCK_BYTES).map(|block| {
+        alluvium_base::supervision::poll()?;
+        let compressed = lz4_flex::block::compress(block);
+        Ok(Bytes::copy_from_slice(if is_worth_decompressing(&compressed, block.len()) { &compressed } else { block }))
+    });
+    let blocks = blocks.collect::<Result<_>>()?;
+    drop(value);
+    stored.extend_from_slice(&sink.write(tree, blocks)?.to_le_bytes());
+    Ok(stored)
 }
 
 fn head(form: Form, bytes: usize) -> Vec<u8> {

@@ -398,7 +398,7 @@ fn instrumented_runs_count_rows_and_loops() {
 fn a_search_of_a_system_view_is_cancelled_before_it_has_a_row() {
     let view = alluvium_catalog::system::views().find(|view| view.name == "pg_sequence").unwrap();
     let filter = Expr::InList { expr: Box::new(col(0)), list: vec![int(1), int(2)], negated: false };
-    let search = plan(Node::SystemScan { view, filter: Some(filter) }, view.columns.len());
+    let search = plan(Node::SystemScan { view, columns: vec![0], filter: Some(filter) }, 1);
     let bed = Bed::new();
     assert!(bed.rows(search.clone()).is_empty());
     let transaction = bed.begin(IsolationLevel::ReadCommitted);

@@ -90,7 +90,16 @@ fn a_run_that_stops_early_leaves_nothing_to_the_next() {
     let joined = || index_join(scan(), &table, Some(0));
     let by_keys = || {
         let search = RowSearch::Range { index: Some(table.indexes[0].clone()), range: range(vec![outer(1, 0)]) };
-        plan(Node::KeyScan { table: table.clone(), search, output: all_columns(&table), filter: None }, 2)
+        plan(
+            Node::KeyScan {
+                table: table.clone(),
+                search,
+                output: all_columns(&table),
+                filter: None,
+                text_recheck: None,
+            },
+            2,
+        )
     };
     for input in [&scan as &dyn Fn() -> Plan, &search, &distinct, &join, &joined, &by_keys] {
         let run = |keys: &[Row]| for_each_key(keys, &|| maximum_of_first(2, input())).map(|plan| bed.rows(plan));

@@ -413,7 +413,7 @@ impl<'a> Explainer<'a> {
                 _ => "Values Scan on \"*VALUES*\"".into(),
             },
             Node::Constant { .. } => "Result".into(),
-            Node::SystemScan { view, filter } => {
+            Node::SystemScan { view, filter, .. } => {
                 properties.extend(filter.iter().map(|filter| ("Filter", text(filter))));
                 format!("Seq Scan on {}", view.name)
             }

@@ -108,7 +108,7 @@ impl Planner<'_> {
     fn operator_paths<'r>(&mut self, rel: &'r Rel, demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
         match rel {
             Rel::Values { .. } | Rel::System { .. } | Rel::Function { .. } | Rel::Cte { .. } => {
-                self.source_paths(rel, &[])
+                self.source_paths(rel, &[], demand)
             }
             Rel::Scan(scan) => self.scan_paths(scan, &[], demand),
             Rel::Filter { input, predicates } => self.filter_paths(input, predicates, demand),

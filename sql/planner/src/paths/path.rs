@@ -87,6 +87,8 @@ pub(crate) enum Step<'r> {
     Source {
         rel: &'r Rel,
         predicates: Vec<Scalar>,
+        /// The columns that a system view computes.
+        read: ColumnSet,
     },
     /// No rows.
     Empty {

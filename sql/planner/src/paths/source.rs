@@ -10,13 +10,28 @@ use super::one_time::is_never_true;
 use super::path::{Path, PathRef, ScanTarget, Step, prune};
 use super::{Demand, input_columns};
 use crate::Planner;
+use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 
 impl Planner<'_> {
-    pub(super) fn source_paths<'r>(&self, rel: &'r Rel, predicates: &[Scalar]) -> Result<Vec<PathRef<'r>>> {
+    pub(super) fn source_paths<'r>(
+        &self,
+        rel: &'r Rel,
+        predicates: &[Scalar],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'r>>> {
+        let mut read = ColumnSet::default();
+        if matches!(rel, Rel::System { .. }) {
+            read = demand.columns.iter().copied().collect();
+            predicates.iter().for_each(|predicate| read.add(predicate));
+        }
         let path = |rows: f64, cost: f64| {
-            Path::new(Step::Source { rel, predicates: predicates.to_vec() }, Estimate::new(rows, 0.0, cost), [])
+            Path::new(
+                Step::Source { rel, predicates: predicates.to_vec(), read: read.clone() },
+                Estimate::new(rows, 0.0, cost),
+                [],
+            )
         };
         let whole =
             |rows: f64| Path { has_full_scan: rows * cost::ROW > cost::SMALL_SCAN, ..path(rows, rows * cost::ROW) };
@@ -86,7 +101,7 @@ impl Planner<'_> {
             _ if predicates.iter().any(is_never_true) => Ok(vec![empty_path(demand.columns, demand.order.len())]),
             Rel::Scan(scan) => self.scan_paths(scan, predicates, demand),
             Rel::Join { .. } => self.join_paths(input, predicates, demand),
-            Rel::System { .. } => self.source_paths(input, predicates),
+            Rel::System { .. } => self.source_paths(input, predicates, demand),
             // The CTE's rows are already reduced by a part of these predicates.
             Rel::Cte { id, .. } if self.cte_filters.contains_key(id) => {
                 let applied = self.selectivity_of_all(&self.cte_filters[id]).max(f64::MIN_POSITIVE);
@@ -95,7 +110,7 @@ impl Planner<'_> {
                     let rows = (scan.estimate.rows * share).max(1.0);
                     filter_path(scan, predicates.into(), rows)
                 };
-                Ok(self.source_paths(input, &[])?.into_iter().map(filter).collect())
+                Ok(self.source_paths(input, &[], demand)?.into_iter().map(filter).collect())
             }
             _ => {
                 let columns = input_columns(input, demand.columns, predicates);

@@ -65,7 +65,7 @@ impl Planner<'_> {
             Step::Sort { input, keys, presorted, top } => {
                 self.create_sort(input, keys, *presorted, top.as_ref(), consumer)
             }
-            Step::Source { rel, predicates } => self.create_source(rel, predicates),
+            Step::Source { rel, predicates, read } => self.create_source(rel, predicates, read),
             Step::Empty { columns } => Ok((Node::Values { rows: Vec::new() }, columns.clone())),
             Step::Member { input, exprs } => self.create_member(input, exprs),
             Step::Filter { input, predicates } => self.create_filter(input, predicates, consumer),
@@ -110,14 +110,19 @@ impl Planner<'_> {
         self.arrange(input, columns)
     }
 
-    fn create_source(&mut self, rel: &Rel, predicates: &[Scalar]) -> Result<Operator> {
+    fn create_source(&mut self, rel: &Rel, predicates: &[Scalar], read: &ColumnSet) -> Result<Operator> {
         Ok(match rel {
             Rel::Values { rows, columns } => {
                 let rows = rows.iter().map(|row| self.lower_all(row, &[])).collect::<Result<_>>()?;
                 (Node::Values { rows }, columns.clone())
             }
             Rel::System { view, columns, .. } => {
-                (Node::SystemScan { view, filter: self.lower_conjunction(predicates, columns)? }, columns.clone())
+                let (positions, layout): (Vec<usize>, Vec<ColumnId>) =
+                    columns.iter().copied().enumerate().filter(|(_, id)| read.contains(*id)).unzip();
+                (
+                    Node::SystemScan { view, columns: positions, filter: self.lower_conjunction(predicates, &layout)? },
+                    layout,
+                )
             }
             Rel::Function { function, args, ordinality, columns, .. } => {
                 let args = self.lower_all(args, &[])?;

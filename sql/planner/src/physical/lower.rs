@@ -130,12 +130,18 @@ impl Planner<'_> {
             [] => None,
             [one] => Some(self.lower(one, layout)?),
             several => {
-                let mut ordered = cheapest_first(several, self.has_barriers);
-                postpone_join_conditions(&mut ordered, &self.lookup_columns);
-                let lowered = ordered.into_iter().map(|predicate| self.lower(predicate, layout));
+                let lowered =
+                    self.conjunction_order(several).into_iter().map(|predicate| self.lower(predicate, layout));
                 Some(Expr::And(lowered.collect::<Result<_>>()?))
             }
         })
+    }
+
+    /// Returns predicates in the order in which [`Planner::lower_conjunction`] has them tested.
+    pub(crate) fn conjunction_order<'p>(&self, predicates: &'p [Scalar]) -> Vec<&'p Scalar> {
+        let mut ordered = cheapest_first(predicates, self.has_barriers);
+        postpone_join_conditions(&mut ordered, &self.lookup_columns);
+        ordered
     }
 
     /// Lowers a recheck over input rows with the columns `layout`. A column that is not in `layout` is never read, so

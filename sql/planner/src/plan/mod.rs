@@ -127,6 +127,8 @@ pub enum Node {
     /// A system view, computed from the catalog when the scan opens. It is searched by the [`SystemKey`]s of `filter`.
     SystemScan {
         view: &'static alluvium_catalog::SystemView,
+        /// The positions in the view of the columns that are computed. `filter` reads a row of these.
+        columns: Vec<usize>,
         filter: Option<Expr>,
     },
     /// Whole table in key order. `filter` reads a row of `output`.
@@ -152,6 +154,8 @@ pub enum Node {
         search: RowSearch,
         output: ScanOutput,
         filter: Option<Expr>,
+        /// If the search is one text search, the position of its condition among the terms of `filter`. Most queries need no recheck.
+        text_recheck: Option<usize>,
     },
     /// All rows by ascending distance, NULLs last. `filter` may be evaluated more than once for a row.
     NearestScan {

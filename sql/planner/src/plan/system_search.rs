@@ -31,6 +31,8 @@ pub struct SystemKey<'e, E> {
 /// The matcher that finds the search keys of a system view in a plan's filter expression.
 struct Lowered<'v> {
     view: &'v SystemView,
+    /// The positions in the view of the columns that the filter's row has.
+    columns: &'v [usize],
 }
 
 /// The rows of a system view as the planner's predicates read them.
@@ -41,8 +43,8 @@ struct Logical<'v> {
 
 impl<'e> SystemKey<'e, Expr> {
     /// Extracts the search keys from the filter of a system view scan. Returns `None` if all rows must be computed.
-    pub fn of_filter(view: &SystemView, filter: &'e Expr) -> Option<Vec<Self>> {
-        Lowered { view }.keys(filter)
+    pub fn of_filter(view: &SystemView, columns: &[usize], filter: &'e Expr) -> Option<Vec<Self>> {
+        Lowered { view, columns }.keys(filter)
     }
 }
 
@@ -59,7 +61,7 @@ impl<'e> SystemKey<'e, Scalar> {
 
 impl Lowered<'_> {
     fn position(&self, expr: &Expr) -> Option<usize> {
-        if let Expr::Column { index, .. } = expr { Some(*index) } else { None }
+        if let Expr::Column { index, .. } = expr { Some(self.columns[*index]) } else { None }
     }
 
     fn is_correlated(expr: &Expr) -> bool {

@@ -8,7 +8,7 @@ use alluvium_catalog::{Catalog, Privilege};
 use alluvium_settings::Definition;
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::data_type::custom::Elements;
-use alluvium_types::functions::{EvalContext, FunctionRows, Routine};
+use alluvium_types::functions::{EvalContext, FunctionRows, Routine, RoutineSite};
 use alluvium_types::{Datum, RowType};
 
 use crate::context::SessionContext;
@@ -89,8 +89,8 @@ impl SnapshotAccess for SessionContext {
         Ok(self.work_space())
     }
 
-    fn call_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext) -> Result<Datum> {
-        self.with_formats_followed(context, || call_function(self.clone(), routine, args, context))
+    fn call_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext, site: Option<&mut RoutineSite>) -> Result<Datum> {
+        self.with_formats_followed(context, || call_function(&self, routine, args, context, site))
     }
 
     fn open_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext) -> Result<FunctionRows> {

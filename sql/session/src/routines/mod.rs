@@ -4,6 +4,7 @@ mod check;
 pub(crate) mod extension_script;
 mod frame;
 pub(crate) mod nested;
+mod site;
 mod sql_body;
 mod sql_result;
 mod sql_set;
@@ -14,11 +15,12 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Catalog, Function, Language, Oid};
 use alluvium_executor::Spool;
 use alluvium_plpgsql::{AddedFields, may_hold_rows};
-use alluvium_types::functions::{EvalContext, FunctionRows, Routine, RoutineBody, Volatility};
+use alluvium_types::functions::{EvalContext, FunctionRows, Routine, RoutineBody, RoutineSite, Volatility};
 use alluvium_types::{Datum, Row, RowType};
 
 use self::frame::{enter_routine, in_routine};
 use self::nested::{Nested, Snapshot};
+use self::site::{KeptCall, no_set};
 use crate::context::SessionContext;
 use crate::context::frames::FrameKind;
 use crate::plans::nested_statement::NestedStatement;
@@ -149,14 +151,29 @@ pub(crate) fn callable(context: &SessionContext, call: &Routine) -> Result<Arc<F
 
 /// Runs a user-defined function that returns one value.
 pub(crate) fn call_function(
-    context: Arc<SessionContext>,
+    context: &Arc<SessionContext>,
     call: &Routine,
     args: &[Datum],
     eval: &EvalContext,
+    site: Option<&mut RoutineSite>,
 ) -> Result<Datum> {
-    let function = callable(&context, call)?;
-    let mut no_set = |_| Err(SqlError::internal("a function without SETOF returns a set"));
-    Runner::for_routine(context)?.invoke(&Invocation { function: &function, call, args, eval }, &mut no_set)
+    let mut state = site.map(|site| &mut site.0);
+    // After an error, nothing is kept.
+    if let Some(state) = &mut state
+        && let Some(mut kept) = state.take()
+        && let Some(current) = kept.downcast_mut::<KeptCall>().and_then(|kept| kept.is_current().then_some(kept))
+    {
+        let result = current.repeat(context, call, args)?;
+        **state = current.has_seen_no_change().then_some(kept);
+        return Ok(result);
+    }
+    let function = callable(context, call)?;
+    let runner = Runner::for_routine(Arc::clone(context))?;
+    let invocation = Invocation { function: &function, call, args, eval };
+    let Some(state) = state.filter(|_| KeptCall::suits(&function, call)) else { return runner.invoke(&invocation, &mut no_set) };
+    let (kept, result) = KeptCall::begin(&runner, &invocation)?;
+    *state = kept.has_seen_no_change().then(|| Box::new(kept) as _);
+    Ok(result)
 }
 
 /// Runs a function to its end, and keeps its rows. In a select list, a function in SQL runs as its rows are read.

@@ -17,7 +17,7 @@ pub static TSVECTOR: ExtensionType = ExtensionType {
     receive: |message| Ok(vector::receive(message)),
     send: vector::send,
     order: Order {
-        compare: |a, b| compare(vector::sort_key, a, b),
+        compare: |a, b| vector::sizes(a).cmp(&vector::sizes(b)).then_with(|| compare(vector::sort_key, a, b)),
         put_key: |value, out| put_key(vector::sort_key, value, out),
         take_key,
         ..Order::BYTEWISE

@@ -37,10 +37,11 @@ pub use framework::format_settings::{FormatSettings, Formats};
 pub use framework::intrinsic::{Comparison, Intrinsic, Position};
 pub use framework::overloads::Overloads;
 pub use framework::polymorphic::Polymorphic;
+pub use framework::prepared::{Prepare, PreparedFunction};
 pub use framework::reach::Reach;
 pub use framework::reference::{AggregateRef, Builtin, FunctionKind, FunctionRef, Signature, TableFunctionRef};
 pub use framework::resolve::{Resolved, common_type};
-pub use framework::routine::{AggregateSteps, Routine, RoutineBody};
+pub use framework::routine::{AggregateSteps, Routine, RoutineBody, RoutineSite};
 pub use framework::value_test::ValueTest;
 pub use hash::{has_partition_hash, partition_hash};
 pub use misc::{defined_field_function, domain_function, field_assignment, field_function, row_null_test};
@@ -98,6 +99,8 @@ pub struct ScalarFunction {
     /// Volatility.
     pub volatility: Volatility,
     pub body: Body,
+    /// The faster form of the function for calls in which only the first argument varies.
+    pub prepare: Option<Prepare>,
 }
 
 /// The implementation of a scalar function. Arguments are as many as the call has. The variant decides the [`Reach`].

@@ -144,6 +144,7 @@ fn callable(declaration: &'static Declaration) -> Option<ScalarFunction> {
         strict: declaration.args[0] != T::VOID,
         volatility: declaration.volatility,
         body: declaration.body?,
+        prepare: None,
     })
 }
 

@@ -1,6 +1,9 @@
 //! Roots, powers, exponentials and logarithms, with the result scales of PostgreSQL.
 //!
-//! Inside, numbers are fixed-point big integers with guard digits; only the result is rounded.
+//! Inside, numbers are fixed-point big integers with guard digits; only the result is rounded. The series use a binary point,
+//! so that a product needs a shift and no division.
+
+use std::sync::OnceLock;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::poll;
@@ -274,23 +277,18 @@ impl Numeric {
         Self::from_big(divide_rounding_big(&value, &big_power_of_ten(places - u32::from(scale))), scale)
     }
 
-    /// ln × 10^places of a positive value: `v = m × 10^k`, `ln v = ln m + k ln 10`.
+    /// ln × 10^places of a positive value: `v = m × 2^k` with `m` near 1, and `ln v = ln m + k ln 2`.
     fn ln_fixed(&self, places: u32) -> Result<BigInt> {
-        let exponent = self.leading_exponent().unwrap_or(0);
-        let (mantissa, scale) = self.finite_parts();
-        // Values near 1 are not split: the two parts would cancel.
-        let exponent = if (-1..=0).contains(&exponent) { 0 } else { exponent };
-        let shift = i64::from(places) - i64::from(scale) - i64::from(exponent);
-        let scaled = if shift >= 0 {
-            mantissa * big_power_of_ten(shift as u32)
-        } else {
-            divide_rounding_big(&mantissa, &big_power_of_ten(shift.unsigned_abs() as u32))
-        };
-        let logarithm = ln_near_one(&scaled, places)?;
-        Ok(match exponent {
-            0 => logarithm,
-            _ => logarithm + ln_near_one(&big_power_of_ten(places + 1), places)? * exponent,
-        })
+        let bits = bits_for(places);
+        let doublings = (ln_f64(self) * std::f64::consts::LOG2_E).round() as i64;
+        let (mut numerator, scale) = self.finite_parts();
+        let mut denominator = big_power_of_ten(scale.into());
+        *(if doublings < 0 { &mut numerator } else { &mut denominator }) <<= doublings.unsigned_abs();
+        let mut logarithm = ln_of_ratio(&numerator, &denominator, bits)?;
+        if doublings != 0 {
+            logarithm += ln_two(bits)? * doublings;
+        }
+        Ok(to_decimal(logarithm, bits, places))
     }
 }
 
@@ -326,60 +324,68 @@ fn shorten(mantissa: BigInt, scale: i64, kept: u32) -> (BigInt, i64) {
     (divide_rounding_big(&mantissa, &big_power_of_ten(dropped)), scale - i64::from(dropped))
 }
 
-/// ln of a fixed-point number between 0.1 and 10: roots until close to 1, then 2 artanh((v-1)/(v+1)).
-fn ln_near_one(value: &BigInt, places: u32) -> Result<BigInt> {
-    const EXTRA: u32 = 6;
-    let places_inside = places + EXTRA;
-    let one = big_power_of_ten(places_inside);
-    let mut value = value * big_power_of_ten(EXTRA);
-    let mut doublings = 1u32;
-    let tenth = &one / 10;
-    while (&value - &one).abs() > tenth && doublings < 12 {
+/// Returns the number of binary places for so many decimal ones. The extra bits absorb the errors of all terms of a series, and a
+/// factor of up to 2^20.
+fn bits_for(places: u32) -> u32 {
+    places * 10 / 3 + 40
+}
+
+/// Converts a number with a binary point to one with a decimal point.
+fn to_decimal(value: BigInt, bits: u32, places: u32) -> BigInt {
+    (((value * big_power_of_ten(places)) >> (bits - 1)) + 1) >> 1
+}
+
+/// ln(a / b) × 2^bits, as 2 artanh((a - b) / (a + b)). The series is short if the ratio is near 1.
+fn ln_of_ratio(a: &BigInt, b: &BigInt, bits: u32) -> Result<BigInt> {
+    let (sign, mut term) = (((a - b) << bits) / (a + b)).into_parts();
+    let square = (&term * &term) >> bits;
+    let mut sum = term.clone();
+    for divisor in (3u32..).step_by(2) {
         poll()?;
-        value = (value * &one).sqrt();
-        doublings += 1;
-    }
-    let ratio = (&value - &one) * &one / (&value + &one);
-    let square = &ratio * &ratio / &one;
-    let mut sum = ratio.clone();
-    let mut term = ratio;
-    let mut divisor = 1u32;
-    loop {
-        poll()?;
-        term = term * &square / &one;
-        divisor += 2;
-        let part = &term / divisor;
-        if part.is_zero() {
+        term = (term * &square) >> bits;
+        if term.is_zero() {
             break;
         }
-        sum += part;
+        sum += &term / divisor;
     }
-    Ok(divide_rounding_big(&(sum << doublings), &big_power_of_ten(EXTRA)))
+    Ok(BigInt::from_biguint(sign, sum << 1))
+}
+
+/// ln 2 × 2^bits.
+fn ln_two(bits: u32) -> Result<BigInt> {
+    /// The precision of the value that is kept. It serves results of up to about 100 digits.
+    const KEPT_BITS: u32 = 512;
+    static KEPT: OnceLock<BigInt> = OnceLock::new();
+    let compute = |bits| ln_of_ratio(&BigInt::from(2), &BigInt::one(), bits);
+    let Some(excess) = KEPT_BITS.checked_sub(bits) else { return compute(bits) };
+    if let Some(kept) = KEPT.get() {
+        return Ok(kept >> excess);
+    }
+    let value = compute(KEPT_BITS)?;
+    Ok(KEPT.get_or_init(|| value) >> excess)
 }
 
 /// e^x in fixed point: Taylor series of x / 2^k, then k squarings.
 fn exp_fixed(value: &BigInt, places: u32) -> Result<BigInt> {
-    let whole = (value / big_power_of_ten(places)).abs().to_u32().unwrap_or(u32::MAX).max(1);
+    let unit = big_power_of_ten(places);
+    let whole = (value / &unit).abs().to_u32().unwrap_or(u32::MAX).max(1);
     let halvings = whole.ilog2() + 6;
-    let extra = halvings + whole / 2 + 4;
-    let places_inside = places + extra;
-    let one = big_power_of_ten(places_inside);
-    let reduced = (value * big_power_of_ten(extra)) >> halvings;
-    let mut sum = &one + &reduced;
+    // Each squaring doubles the relative error, and the result has up to 1.45 bits before the point for each unit of x.
+    let bits = bits_for(places) + halvings + 2 * whole;
+    let reduced = (value << (bits - halvings)) / unit;
+    let mut sum = (BigInt::one() << bits) + &reduced;
     let mut term = reduced.clone();
-    let mut index = 1u32;
-    loop {
+    for index in 2u32.. {
         poll()?;
-        index += 1;
-        term = &term * &reduced / &one / index;
-        if term.is_zero() || term == BigInt::from(-1) {
+        term = ((term * &reduced) >> bits) / index;
+        if term.is_zero() {
             break;
         }
         sum += &term;
     }
     for _ in 0..halvings {
         poll()?;
-        sum = &sum * &sum / &one;
+        sum = (&sum * &sum) >> bits;
     }
-    Ok(divide_rounding_big(&sum, &big_power_of_ten(extra)))
+    Ok(to_decimal(sum, bits, places))
 }

@@ -26,7 +26,7 @@ pub(crate) fn is_alphabetic(character: char) -> bool {
 
 /// Returns whether a character has the property Alphabetic, or is a number.
 pub(crate) fn is_alphanumeric(character: char) -> bool {
-    character.is_alphanumeric() && !is_later(character)
+    character.is_alphanumeric() && (character.is_ascii() || !is_later(character))
 }
 
 /// Returns the full lower-case mapping of a character, without regard to its neighbours.

@@ -204,8 +204,7 @@ pub(crate) fn send(stored: &[u8], out: &mut Vec<u8>) {
 pub(crate) fn sort_key(stored: &[u8]) -> Vec<u8> {
     let vector = Vector::new(stored);
     let mut key = Vec::with_capacity(stored.len() + 8);
-    let count = vector.ends.len();
-    key.extend([vector.nominal_bytes() + 4 * count, count].into_iter().flat_map(|size| (size as u32).to_be_bytes()));
+    key.extend(sizes(stored).into_iter().flat_map(|size| (size as u32).to_be_bytes()));
     for entry in vector.entries() {
         key.push(entry.is_stripped().into());
         key.extend(entry.lexeme);
@@ -214,4 +213,10 @@ pub(crate) fn sort_key(stored: &[u8]) -> Vec<u8> {
         key.extend(entry.positions().flat_map(|position| (!position.0.rotate_left(2)).to_be_bytes()));
     }
     key
+}
+
+/// Returns the size that PostgreSQL gives a vector, and its number of lexemes. They decide most comparisons.
+pub(crate) fn sizes(stored: &[u8]) -> [usize; 2] {
+    let vector = Vector::new(stored);
+    [vector.nominal_bytes() + 4 * vector.ends.len(), vector.ends.len()]
 }

@@ -6,6 +6,7 @@ pub(crate) mod cast;
 pub(crate) mod collated;
 pub(crate) mod float;
 pub(crate) mod number;
+pub(crate) mod sets;
 pub(crate) mod text;
 pub(crate) mod time;
 
@@ -13,16 +14,20 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use alluvium_base::error::{SqlError, SqlState};
 use arrow::array::{ArrayRef, RecordBatch};
 use arrow::compute::is_not_null;
 use arrow::compute::kernels::zip::zip;
 use arrow::datatypes::{DataType, Schema};
 use arrow::error::ArrowError;
-use datafusion_common::Result;
+use datafusion_common::{DataFusionError, Result};
 use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
 
-use crate::execution::supervised::reserve_copy;
+use crate::execution::supervised::{external, reserve_copy};
+
+/// The most memory of the results of one batch. Beyond it the part falls back to the row engine, which holds one value at a time.
+pub(crate) const MAX_BATCH_BYTES: usize = 64 << 20;
 
 /// An expression over arrays.
 pub(crate) type Physical = Arc<dyn PhysicalExpr>;
@@ -36,6 +41,8 @@ pub(crate) struct Function {
     result: DataType,
     /// The result is NULL only where an argument is.
     is_total: bool,
+    /// Whether the kernel reads through texts. A scan then tests its other filters first.
+    pub(crate) scans_text: bool,
     kernel: Arc<dyn Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync>,
 }
 
@@ -47,7 +54,14 @@ impl Function {
         result: DataType,
         kernel: impl Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync + 'static,
     ) -> Physical {
-        Arc::new(Function { name: name.into(), arguments, result, is_total: true, kernel: Arc::new(kernel) })
+        Arc::new(Function {
+            name: name.into(),
+            arguments,
+            result,
+            is_total: true,
+            scans_text: false,
+            kernel: Arc::new(kernel),
+        })
     }
 
     /// A call whose result may be NULL for any arguments.
@@ -57,7 +71,24 @@ impl Function {
         result: DataType,
         kernel: impl Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync + 'static,
     ) -> Physical {
-        Arc::new(Function { name: name.into(), arguments, result, is_total: false, kernel: Arc::new(kernel) })
+        Arc::new(Function {
+            name: name.into(),
+            arguments,
+            result,
+            is_total: false,
+            scans_text: false,
+            kernel: Arc::new(kernel),
+        })
+    }
+
+    /// A call that reads through texts, and whose result may be NULL for any arguments.
+    pub(crate) fn scanning(
+        name: String,
+        arguments: Vec<Physical>,
+        result: DataType,
+        kernel: impl Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync + 'static,
+    ) -> Physical {
+        Arc::new(Function { name, arguments, result, is_total: false, scans_text: true, kernel: Arc::new(kernel) })
     }
 }
 
@@ -65,6 +96,15 @@ impl Function {
 #[cold]
 pub(crate) fn no_result() -> ArrowError {
     ArrowError::ComputeError("the columnar engine cannot compute a value".to_owned())
+}
+
+/// Converts an error of the row engine's code. Except for a lack of memory, the row engine will meet it again and report it.
+#[cold]
+pub(crate) fn failure(error: SqlError) -> DataFusionError {
+    match error.state() {
+        SqlState::OUT_OF_MEMORY => external(error),
+        _ => DataFusionError::Execution(error.to_string()),
+    }
 }
 
 /// COALESCE of arguments of one type, all of which are evaluated.

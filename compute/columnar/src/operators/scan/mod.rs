@@ -37,6 +37,7 @@ use crate::copies::cache::CachedColumn;
 use crate::copies::copy::TableCopy;
 use crate::copies::masked::Masked;
 use crate::execution::yielding::TimeSlice;
+use crate::expressions::function::Function;
 use crate::expressions::row_function::RowFunction;
 use crate::operators::key_set::ScanFilter;
 
@@ -380,7 +381,9 @@ pub(crate) fn is_by_rows(filter: &Arc<dyn PhysicalExpr>) -> bool {
 fn cost(filter: &Arc<dyn PhysicalExpr>) -> u32 {
     let is_of_rows = filter.downcast_ref::<RowFunction>().is_some();
     let is_or = filter.downcast_ref::<BinaryExpr>().is_some_and(|binary| *binary.op() == Operator::Or);
-    let here = if is_of_rows { BY_ROWS_COST } else { u32::from(is_or || filter.downcast_ref::<LikeExpr>().is_some()) };
+    let scans_text = filter.downcast_ref::<LikeExpr>().is_some()
+        || filter.downcast_ref::<Function>().is_some_and(|call| call.scans_text);
+    let here = if is_of_rows { BY_ROWS_COST } else { u32::from(is_or || scans_text) };
     filter.children().into_iter().map(cost).fold(here, u32::max)
 }
 

@@ -11,8 +11,8 @@
 //! ```
 //!
 //! An operator needs all columns of its inputs unless this module knows better. So no reference reaches a result, a write or
-//! a function. The only expressions that see one are `IS NULL`, `count`, lengths in bytes, equalities with constants, and
-//! some [`group_keys`].
+//! a function. The only expressions that see one are `IS NULL`, `count`, lengths in bytes, equalities with constants,
+//! slices, and some [`group_keys`].
 
 mod group_keys;
 mod reads;
@@ -38,12 +38,15 @@ const MAX_REPEATED_READS: f64 = 1.5;
 enum Use {
     Never,
     /// An operator further up reads the values of an estimated number of `rows`. `saves_work` says whether rows are dropped or
-    /// buffered on the way there, and `is_sorted` whether all of them pass through a sort.
+    /// buffered on the way there, and `is_sorted` whether all of them pass through a sort. `is_sliced` says that it reads only slices.
     Later {
         rows: f64,
         saves_work: bool,
         is_sorted: bool,
+        is_sliced: bool,
     },
+    /// The consumer reads slices. It gets a reference only to a value in blocks, so that the others are still read ahead.
+    Slices,
     /// The consumer must not get a reference.
     Now,
 }
@@ -51,8 +54,8 @@ enum Use {
 impl Use {
     /// Returns the use below an operator that drops or buffers rows.
     fn saving(self) -> Self {
-        if let Self::Later { rows, is_sorted, .. } = self {
-            Self::Later { rows, saves_work: true, is_sorted }
+        if let Self::Later { rows, is_sorted, is_sliced, .. } = self {
+            Self::Later { rows, saves_work: true, is_sorted, is_sliced }
         } else {
             self
         }
@@ -60,14 +63,26 @@ impl Use {
 
     /// Returns the use below an operator that sorts its rows.
     fn sorting(self) -> Self {
-        if let Self::Later { rows, .. } = self { Self::Later { rows, saves_work: true, is_sorted: true } } else { self }
+        if let Self::Later { rows, is_sliced, .. } = self {
+            Self::Later { rows, saves_work: true, is_sorted: true, is_sliced }
+        } else {
+            self
+        }
     }
 
     /// Returns the use below an operator that may repeat the rows of `input`.
     fn repeating(self, input: &Plan) -> Self {
         match self {
             // A sort would write each copy of a value to its file, which costs more than reading the value again.
-            Self::Later { rows, is_sorted: false, .. } if rows > input.rows.max(1.0) * MAX_REPEATED_READS => Self::Now,
+            Self::Later { rows, is_sorted: false, is_sliced, .. }
+                if rows > input.rows.max(1.0) * MAX_REPEATED_READS =>
+            {
+                if is_sliced {
+                    Self::Slices
+                } else {
+                    Self::Now
+                }
+            }
             other => other,
         }
     }
@@ -84,10 +99,10 @@ struct CteColumn {
 /// The decisions for one plan.
 #[derive(Default)]
 pub(super) struct Deferral {
-    /// The positions of the deferred columns in the output of each scan.
-    scans: HashMap<*const ScanOutput, Vec<usize>>,
+    /// The positions of the deferred columns in the output of each scan, each with whether only its values in blocks are deferred.
+    scans: HashMap<*const ScanOutput, Vec<(usize, bool)>>,
     /// The columns whose references are replaced above a node, by the identity of the node.
-    reads: HashMap<usize, Vec<usize>>,
+    reads: HashMap<usize, Vec<(usize, bool)>>,
     /// The decoders of the deferred columns that have been compiled so far.
     sources: Vec<ColumnDecoder>,
     /// The columns of each CTE that is not recursive, by its id.
@@ -113,8 +128,9 @@ impl Deferral {
 
     /// Applies the decisions for a scan to the decoders of its output.
     pub(super) fn defer(&mut self, output: &ScanOutput, decoders: &mut [ColumnDecoder]) {
-        for at in self.scans.get(&std::ptr::from_ref(output)).into_iter().flatten() {
-            decoders[*at].defer(self.sources.len() as u32);
+        for (at, only_blocks) in self.scans.get(&std::ptr::from_ref(output)).into_iter().flatten() {
+            let defer = if *only_blocks { ColumnDecoder::defer_blocks } else { ColumnDecoder::defer };
+            defer(&mut decoders[*at], self.sources.len() as u32);
             self.sources.push(decoders[*at].clone());
         }
     }
@@ -157,17 +173,24 @@ impl Deferral {
         if let plan::Node::Memoize { input, .. } = &plan.node {
             return self.visit(input, uses);
         }
-        let here = Use::Later { rows: plan.rows, saves_work: false, is_sorted: false };
+        let is_read = |used: Use| matches!(used, Use::Now | Use::Slices);
+        let here = |used: Use| Use::Later {
+            rows: plan.rows,
+            saves_work: false,
+            is_sorted: false,
+            is_sliced: used == Use::Slices,
+        };
         let saves_work = drops_or_buffers(plan, !subplans.is_empty());
-        let below = uses.iter().map(|used| if *used == Use::Now { here } else { *used });
+        let below = uses.iter().map(|used| if is_read(*used) { here(*used) } else { *used });
         let sorts = matches!(plan.node, plan::Node::Sort { .. } | plan::Node::Window { .. });
         let below = below.map(|used| if sorts { used.sorting() } else { used });
         let mut deferred =
             self.visit_inputs(plan, below.map(|used| if saves_work { used.saving() } else { used }).collect())?;
         deferred.resize(uses.len(), false);
-        let read: Vec<usize> = (0..uses.len()).filter(|at| deferred[*at] && uses[*at] == Use::Now).collect();
+        let read = (0..uses.len()).filter(|at| deferred[*at] && is_read(uses[*at]));
+        let read: Vec<(usize, bool)> = read.map(|at| (at, uses[at] == Use::Slices)).collect();
         if !read.is_empty() {
-            read.iter().for_each(|at| deferred[*at] = false);
+            read.iter().for_each(|(at, is_sliced)| deferred[*at] = *is_sliced);
             self.reads.insert(identity(plan), read);
         }
         Ok(deferred)
@@ -251,14 +274,17 @@ impl Deferral {
     }
 
     fn visit_scan(&mut self, table: &Table, output: &ScanOutput, uses: &[Use]) -> Vec<bool> {
-        let columns = output.columns.iter().zip(uses);
-        let deferred = Vec::from_iter(columns.map(|(column, used)| {
-            matches!(used, Use::Never | Use::Later { saves_work: true, .. }) && may_defer(table, output, *column)
+        let only_blocks = Vec::from_iter(output.columns.iter().zip(uses).map(|(column, used)| match used {
+            _ if !may_defer(table, output, *column) => None,
+            Use::Never | Use::Later { saves_work: true, .. } => Some(false),
+            Use::Slices | Use::Later { is_sliced: true, .. } => Some(true),
+            Use::Later { .. } | Use::Now => None,
         }));
-        if deferred.contains(&true) {
-            self.scans.insert(output, (0..deferred.len()).filter(|at| deferred[*at]).collect());
+        let deferred = Vec::from_iter(only_blocks.iter().enumerate().filter_map(|(at, only)| Some((at, (*only)?))));
+        if !deferred.is_empty() {
+            self.scans.insert(output, deferred);
         }
-        deferred
+        only_blocks.iter().map(Option::is_some).collect()
     }
 
     fn visit_with(&mut self, ctes: &[plan::Cte], input: &Plan, uses: &[Use]) -> Result<Vec<bool>> {

@@ -5,7 +5,7 @@ use alluvium_types::functions::Intrinsic;
 use alluvium_types::{BaseType, DataType};
 
 use super::Use;
-use crate::expr::is_byte_length;
+use crate::expr::{is_byte_length, is_slice};
 
 /// Marks the columns whose bytes the expressions of an operator read. All of them must be expressions over the same row.
 pub(super) fn mark_own_reads(plan: &Plan, uses: &mut [Use]) {
@@ -47,6 +47,13 @@ pub(super) fn mark_reads(expr: &Expr, uses: &mut [Use]) {
         Expr::Column { index, .. } => return mark(*index, uses),
         Expr::IsNull { expr, .. } if matches!(**expr, Expr::Column { .. }) => return,
         _ if is_length_of_column(expr) || is_equality_with_constant(expr) => return,
+        Expr::Call { function, args, .. }
+            if is_slice(function)
+                && let Some((index, _)) = plain_column(&args[0]) =>
+        {
+            uses.get_mut(index).filter(|used| **used != Use::Now).into_iter().for_each(|used| *used = Use::Slices);
+            return args[1..].iter().for_each(|bound| mark_reads(bound, uses));
+        }
         Expr::Subquery(subquery) => mark_outer_reads(&subquery.plan, uses),
         _ => {}
     }
@@ -75,12 +82,16 @@ fn mark(index: usize, uses: &mut [Use]) {
 /// Returns whether an expression is the length in bytes of a column.
 fn is_length_of_column(expr: &Expr) -> bool {
     let Expr::Call { function, args, .. } = expr else { return false };
-    let column = match args.as_slice() {
-        [Expr::Cast { expr, to: DataType::TEXT, .. }] if expr.data_type().base == BaseType::Varchar => &**expr,
-        [column] => column,
-        _ => return false,
+    matches!(args.as_slice(), [argument] if plain_column(argument).is_some_and(|(_, of)| is_byte_length(function, of)))
+}
+
+/// Returns the position and the type of the column that an argument passes on unchanged.
+fn plain_column(argument: &Expr) -> Option<(usize, DataType)> {
+    let column = match argument {
+        Expr::Cast { expr, to: DataType::TEXT, .. } if expr.data_type().base == BaseType::Varchar => &**expr,
+        other => other,
     };
-    matches!(column, Expr::Column { data_type, .. } if is_byte_length(function, *data_type))
+    if let Expr::Column { index, data_type } = column { Some((*index, *data_type)) } else { None }
 }
 
 /// Returns whether an expression is `column = constant` or `column <> constant`, for texts or `bytea`. The lengths mostly decide it.

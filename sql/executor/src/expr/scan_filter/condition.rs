@@ -95,6 +95,7 @@ fn volatility(operand: &CompiledExpr, start: usize) -> Volatility {
     use Volatility::{Immutable, Stable, Volatile};
     let of_all = |args: &[E], own: Volatility| args.iter().map(|arg| volatility(arg, start)).fold(own, Ord::max);
     match operand {
+        E::Once { is_stable: true, .. } => Stable,
         E::Literal(_) | E::Parameter(_) | E::Outer { .. } | E::Once { .. } => Immutable,
         E::Column(index) if *index < start => Immutable,
         // The answer is kept for the whole execution.

@@ -23,6 +23,8 @@ use crate::table::version_of;
 /// The compiled scan.
 pub(crate) struct KeyScanCode {
     pub(crate) output: RowOutput,
+    /// The output without the recheck of a text search, for the queries that the index decides.
+    pub(crate) exact_output: Option<Box<RowOutput>>,
     pub(crate) search: RowSearchCode,
     /// The consumer may stop early.
     pub(crate) is_limited: bool,
@@ -33,7 +35,11 @@ enum Search {
     Table(VecDeque<KeyRange>, Option<LeafScan>),
     /// The row keys that the search returns. A search by `ctid` alone also has its values in ascending order, because
     /// no filter checks the row versions.
-    Index(RowKeys, Option<Vec<Bytes>>),
+    Index {
+        keys: RowKeys,
+        tids: Option<Vec<Bytes>>,
+        is_exact: bool,
+    },
     Ended,
 }
 
@@ -41,10 +47,11 @@ impl Search {
     fn start(code: &KeyScanCode, cx: &Context) -> Result<Self> {
         if let RowSearchCode::Tids(tids) = &code.search {
             let tids = sorted_tids(tids, cx)?;
-            return Ok(Self::Index(keys_of_tids(&tids, code.output.access.table(), cx)?, Some(tids)));
+            let keys = keys_of_tids(&tids, code.output.access.table(), cx)?;
+            return Ok(Self::Index { keys, tids: Some(tids), is_exact: false });
         }
-        if let Some(keys) = code.search.open(&code.output, usize::MAX, cx)? {
-            return Ok(Self::Index(keys, None));
+        if let Some((keys, is_exact)) = code.search.open_whole(&code.output, cx)? {
+            return Ok(Self::Index { keys, tids: None, is_exact });
         }
         let ranges = code.output.begin_scan(cx, || code.search.table_ranges(code.output.access.table(), cx))?;
         Ok(Self::Table(ranges.into(), None))
@@ -121,7 +128,13 @@ impl Operator for KeyScan {
                     break;
                 }
             },
-            Search::Index(keys, tids) => loop {
+            Search::Index { keys, tids, is_exact } => loop {
+                let output = self.code.exact_output.as_deref().filter(|_| *is_exact).unwrap_or(output);
+                if *is_exact && output.ignores_row(need) && self.ahead.is_empty() {
+                    cx.poll()?;
+                    let Some(key) = keys.next_key(cx.statement())? else { break };
+                    return output.put(key, &[], need, cx, out);
+                }
                 let loaded = self.window.advance(&*cx.exec().store);
                 let sought = self.pace.advance(!self.ahead.is_empty(), self.code.is_limited, cx);
                 if let Some(rows) = loaded.or(sought.map(|rows| rows.min(cx.exec().store.batch_pages()))) {

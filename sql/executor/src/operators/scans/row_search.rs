@@ -5,6 +5,7 @@ use alluvium_base::store::KeyRange;
 use alluvium_base::usage::{AccessPath, Meter};
 use alluvium_catalog::Table;
 use alluvium_catalog::access_method::{IndexCondition, IndexReader, RowKeys};
+use alluvium_catalog::terms::{TermClass, is_exact_query};
 use alluvium_planner::plan::{IndexRange, KeyLimit, KeyMatch, Sample};
 use alluvium_types::{Datum, require_resolved_tid};
 use bytes::Bytes;
@@ -42,10 +43,7 @@ impl RowSearchCode {
     pub(super) fn open(&self, output: &RowOutput, limit: usize, cx: &Context) -> Result<Option<RowKeys>> {
         match self {
             Self::Range(searched) => keys_in_ranges(searched, output, limit, cx),
-            Self::Conditions(index, conditions) => {
-                let known = conditions.iter().map(|condition| condition.try_map(|value| value.eval(&[], cx)));
-                search(index, &known.collect::<Result<Vec<_>>>()?, output, cx)
-            }
+            Self::Conditions(index, conditions) => search(index, &evaluated(conditions, cx)?, output, cx),
             Self::Listed(index, condition) => keys_of_list(index, condition, output, limit, cx),
             Self::Tids(tids) => keys_of_tids(&sorted_tids(tids, cx)?, output.access.table(), cx).map(Some),
             Self::TidRange(_) | Self::Sample(_) => Ok(None),
@@ -61,6 +59,18 @@ impl RowSearchCode {
                 Ok(RowKeys::at_least(1, parts.iter().map(|part| part.open(output, limit, cx)).collect::<Result<_>>()?))
             }
         }
+    }
+
+    /// Starts the search of a scan like [`Self::open`]. Also returns whether it is one text search that finds only matching rows.
+    pub(super) fn open_whole(&self, output: &RowOutput, cx: &Context) -> Result<Option<(RowKeys, bool)>> {
+        let Self::Conditions(index, conditions) = self else {
+            return Ok(self.open(output, usize::MAX, cx)?.map(|keys| (keys, false)));
+        };
+        let conditions = evaluated(conditions, cx)?;
+        let has_lexemes =
+            |column: usize| index.columns()[column].class.is_some_and(|class| class.terms == TermClass::Lexemes);
+        let is_exact = matches!(&conditions[..], [only] if has_lexemes(only.column) && is_exact_query(&only.value));
+        Ok(search(index, &conditions, output, cx)?.map(|keys| (keys, is_exact)))
     }
 
     /// The ascending ranges of the table that are read if [`Self::open`] gives no keys.
@@ -101,6 +111,10 @@ impl RowSearchCode {
             other => matches!(other, Self::Tids(_)),
         }
     }
+}
+
+fn evaluated(conditions: &[IndexCondition<CompiledExpr>], cx: &Context) -> Result<Vec<IndexCondition<Datum>>> {
+    conditions.iter().map(|condition| condition.try_map(|value| value.eval(&[], cx))).collect()
 }
 
 /// Counts a scan, and returns the meter for its keys.

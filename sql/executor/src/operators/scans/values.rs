@@ -79,6 +79,8 @@ impl Operator for Constant {
 /// A system view.
 pub(crate) struct SystemScanCode {
     pub(crate) view: &'static SystemView,
+    /// The positions in the view of the scan's columns.
+    pub(crate) columns: Vec<usize>,
     /// Only rows that have one of these keys can pass the filter. Empty: any row can.
     pub(crate) keys: Vec<(KeyKind, ValueTest, CompiledExpr)>,
     /// The keys run no routine and no subquery, so an error in one leaves nothing to roll back.
@@ -86,7 +88,7 @@ pub(crate) struct SystemScanCode {
     /// The terms of the filter.
     pub(crate) conditions: Vec<CompiledExpr>,
     pub(crate) tests: Vec<ColumnTest>,
-    /// For each column of the view, whether one of `tests` reads it.
+    /// For each column of the scan, whether one of `tests` reads it.
     pub(crate) is_tested: Vec<bool>,
 }
 
@@ -125,7 +127,8 @@ impl SystemScanCode {
         let store = &*exec.store;
         let wanted = wanted.as_ref();
         if let Some(rows) = self.view.stream(catalog, &exec.statement, wanted) {
-            return Ok(rows);
+            let columns = self.columns.clone();
+            return Ok(Box::new(rows.map(move |row| Ok(SystemView::narrowed(row?, &columns)))));
         }
         let statement = Some(&exec.statement);
         let statement_plans = &|| exec.runner.as_ref().map_or_else(Vec::new, |runner| runner.statement_plans());
@@ -144,7 +147,7 @@ impl SystemScanCode {
             Ok(*verdicts[column].insert(self.admits(column, row, cx)?))
         };
         let filter = (!self.tests.is_empty()).then_some(ColumnFilter { is_tested: &self.is_tested, admits });
-        let rows = self.view.filtered_rows(&context, filter)?;
+        let rows = self.view.filtered_rows(&context, &self.columns, filter)?;
         if self.view.is_table() {
             let scan = Counters::of([(Counter::Scans, 1), (Counter::Returned, rows.len() as u64)]);
             cx.tally.update(AccessPath::of_table(self.view.oid), |counters| *counters += scan);

@@ -23,6 +23,7 @@ static BERNOULLI: ScalarFunction = ScalarFunction {
     strict: false,
     volatility: Volatility::Stable,
     body: Body::Plain(is_sampled),
+    prepare: None,
 };
 
 /// Returns whether a condition implements TABLESAMPLE. The recheck of a concurrently updated row skips this condition,

@@ -32,7 +32,10 @@ impl Planner<'_> {
                 Node::IndexScan { table, index: index.clone(), range, backward: *backward, covered, output, filter }
             }
             Method::Keys(search) => {
-                Node::KeyScan { table, search: search.try_map(&mut |_, value| self.lower(value, &[]))?, output, filter }
+                let terms = || self.conjunction_order(&tested).into_iter();
+                let text_recheck = path.text_search.and_then(|at| terms().position(|term| term.same(&predicates[at])));
+                let search = search.try_map(&mut |_, value| self.lower(value, &[]))?;
+                Node::KeyScan { table, search, output, filter, text_recheck }
             }
             Method::Nearest { index, ordering, distance } => {
                 let ordering = Box::new(ordering.try_map(|value| self.lower(value, &[]))?);

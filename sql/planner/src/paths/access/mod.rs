@@ -76,6 +76,8 @@ pub(crate) struct AccessPath {
     method: Method,
     /// Positions of the predicates that need no test on the rows.
     decided: Vec<usize>,
+    /// The position of the predicate that the path searches for, if that is one text search.
+    text_search: Option<usize>,
 }
 
 #[derive(Clone, Debug)]
@@ -134,7 +136,17 @@ impl Request<'_> {
         let rows = self.rows;
         let sorted_keys = self.order.constant_keys();
         let decided = Vec::new();
-        AccessPath { rows, startup_cost, total_cost, sorted_keys, searched_by, is_search: false, method, decided }
+        AccessPath {
+            rows,
+            startup_cost,
+            total_cost,
+            sorted_keys,
+            searched_by,
+            is_search: false,
+            method,
+            decided,
+            text_search: None,
+        }
     }
 
     /// Returns the cost of processing one row, including the predicates that the index search does not enforce.
@@ -263,9 +275,10 @@ impl Planner<'_> {
     fn key_set_path(&self, request: &Request<'_>, set: KeySet, table_order: usize) -> AccessPath {
         let table = &request.matcher.scan.table;
         let total = set.total_cost + set.found * (self.fetch_cost(table, set.found) + request.row_cost(&set.decided));
+        let text_search = set.text_search();
         let path = request.path(Method::Keys(set.search), set.startup_cost, total);
         let sorted_keys = if table.may_have_long_keys() { path.sorted_keys } else { table_order };
-        AccessPath { sorted_keys, is_search: true, decided: set.decided, ..path }
+        AccessPath { sorted_keys, is_search: true, decided: set.decided, text_search, ..path }
     }
 
     fn nearest_scan_path(&self, request: &Request<'_>, index: &IndexInfo) -> Option<AccessPath> {

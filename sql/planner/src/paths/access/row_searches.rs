@@ -43,6 +43,14 @@ pub(super) struct KeySet {
 }
 
 impl KeySet {
+    /// Returns the position of the set's predicate, if the set is one search of an index of lexemes.
+    pub(super) fn text_search(&self) -> Option<usize> {
+        let RowSearch::Conditions { conditions, .. } = &self.search else { return None };
+        let ([condition], [predicate]) = (&conditions[..], &self.used[..]) else { return None };
+        let is_query = condition.value_type.base == alluvium_types::BaseType::Tsquery && !condition.value_type.array;
+        (condition.operator == Intrinsic::Matches && is_query).then_some(*predicate)
+    }
+
     pub fn of_range(index: &IndexInfo, search: &RangeSearch) -> Self {
         let range = search.range.clone();
         // Entries with the same values are in the order of their rows.

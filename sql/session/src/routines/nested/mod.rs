@@ -142,7 +142,7 @@ pub(crate) struct Nested<'s> {
     /// The value of [`CallHistory::changes`] at the last refresh.
     seen_row_type_changes: u64,
     /// Counts the changes of `eval`.
-    generation: u64,
+    pub generation: u64,
     /// The plan environment, if it has been requested since `eval` last changed.
     environment: Option<Arc<PlanEnvironment>>,
 }

@@ -147,7 +147,13 @@ impl Nested<'_> {
 
     /// Runs a function or procedure in PL/pgSQL.
     pub fn call_plpgsql(&mut self, invocation: &Invocation<'_>, emit: Emit<'_>) -> Result<Datum> {
-        let Invocation { function, call, args, .. } = *invocation;
+        let call = Call { arguments: invocation.args, row_type: invocation.call.row_type.as_ref(), ..Call::default() };
+        self.instance_for(invocation)?.call(self, call, emit)
+    }
+
+    /// Returns the instance that serves a call of a function or procedure in PL/pgSQL.
+    pub fn instance_for(&self, invocation: &Invocation<'_>) -> Result<Arc<Instance>> {
+        let Invocation { function, call, .. } = *invocation;
         if is_trigger(function) {
             return Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
@@ -155,8 +161,7 @@ impl Nested<'_> {
             )
             .add_context(format!("compilation of PL/pgSQL function \"{}\" near line 1", function.name)));
         }
-        let instance = self.instance(function, &call.parameters, call.result, call.collation)?;
-        instance.call(self, Call { arguments: args, row_type: call.row_type.as_ref(), ..Call::default() }, emit)
+        self.instance(function, &call.parameters, call.result, call.collation)
     }
 
     /// Checks the syntax of a PL/pgSQL body and the types of its variables.

@@ -4,6 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::Polled;
 
 use crate::functions::framework::define::{array, int4, scalar, string, typed};
+use crate::functions::strings::text_parts::Needle;
 use crate::functions::{
     FunctionRef, FunctionRows, ScalarFunction, TableBody, TableFunction, ValueContext, concatenate_arrays, with_element,
 };
@@ -298,12 +299,8 @@ fn cut(args: &[Datum]) -> Result<Datum> {
     };
     let part = |part: &str| if null == Some(part) { Datum::Null } else { Datum::text(part) };
     let parts = match &args[1] {
-        _ if from.is_empty() => Parts::default(),
         Datum::Null => Parts::collect(from.split_inclusive(|_| true).map(part).map(Ok))?,
-        separator => match string(separator)? {
-            "" => Parts::of(vec![part(from)])?,
-            separator => Parts::collect(from.split(separator).map(part).map(Ok))?,
-        },
+        separator => Parts::collect(Needle::new(string(separator)?).fields(from).map(part).map(Ok))?,
     };
     Ok(parts.into_list(T::TEXT))
 }

@@ -7,13 +7,13 @@ use crate::datetime::{
     julian_day, local_from_utc, offset_at, zone_abbreviation,
 };
 use crate::functions::framework::define::{interval, scalar, string};
-use crate::functions::{ScalarFunction, ValueContext};
+use crate::functions::{PreparedFunction, ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum};
 
 /// The signatures of `to_char` for timestamps and intervals.
 pub static FUNCTIONS: &[ScalarFunction] = &[
-    scalar("to_char", &[T::TIMESTAMP, T::TEXT], T::TEXT, to_char_timestamp),
-    scalar("to_char", &[T::TIMESTAMPTZ, T::TEXT], T::TEXT, to_char_timestamp).stable(),
+    scalar("to_char", &[T::TIMESTAMP, T::TEXT], T::TEXT, to_char_timestamp).prepared(prepare),
+    scalar("to_char", &[T::TIMESTAMPTZ, T::TEXT], T::TEXT, to_char_timestamp).stable().prepared(prepare),
     scalar("to_char", &[T::INTERVAL, T::TEXT], T::TEXT, to_char_interval),
     scalar("timeofday", &[], T::TEXT, |context, _| {
         let args = [Datum::Timestamptz((context.clock)()), Datum::text("Dy Mon DD HH24:MI:SS.US YYYY TZ")];
@@ -86,15 +86,18 @@ pub(crate) fn pieces(template: &str) -> Result<Vec<Piece>> {
         let mut is_translated = false;
         let mut body = rest;
         loop {
-            let prefix = body.get(..2).map(str::to_ascii_uppercase);
-            match prefix.as_deref() {
-                Some("FM") => (fill, body) = (false, &body[2..]),
-                Some("TM") => (is_translated, body) = (true, &body[2..]),
-                Some("FX") => body = &body[2..],
+            let prefix = body.as_bytes().first_chunk::<2>().map(|prefix| prefix.map(|byte| byte.to_ascii_uppercase()));
+            match prefix.as_ref() {
+                Some(b"FM") => (fill, body) = (false, &body[2..]),
+                Some(b"TM") => (is_translated, body) = (true, &body[2..]),
+                Some(b"FX") => body = &body[2..],
                 _ => break,
             }
         }
-        let fits = |name: &&&str| body.get(..name.len()).is_some_and(|head| is_written(name, head));
+        let initial = body.bytes().next().map(|byte| byte.to_ascii_uppercase());
+        let fits = |name: &&&str| {
+            name.bytes().next() == initial && body.get(..name.len()).is_some_and(|head| is_written(name, head))
+        };
         let Some(name) = PATTERNS.iter().find(fits) else {
             let skipped = if body.len() < rest.len() { 0 } else { first.len_utf8() };
             literal(&mut pieces, &rest[..skipped], false);
@@ -158,14 +161,28 @@ impl Parts {
 }
 
 pub(crate) fn to_char_timestamp(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
-    let (us, zoned) = match &args[0] {
+    format_timestamp(context, &args[0], &pieces(string(&args[1])?)?, string(&args[1])?.is_empty())
+}
+
+fn prepare(constants: &[Datum]) -> Result<PreparedFunction> {
+    let template = string(&constants[0])?;
+    let is_empty = template.is_empty();
+    let template = pieces(template)?;
+    PreparedFunction::value(move |context, value| format_timestamp(context, value, &template, is_empty))
+}
+
+/// `is_empty` says whether the template has no characters. One that consists of modifiers may have no pieces either.
+fn format_timestamp(context: &ValueContext, value: &Datum, template: &[Piece], is_empty: bool) -> Result<Datum> {
+    let (us, zoned) = match value {
         Datum::Timestamptz(us) => (*us, true),
         other => (super::moment(other)?, false),
     };
-    if us == i64::MIN || us == i64::MAX {
+    if us == i64::MIN || us == i64::MAX || is_empty {
         return Ok(Datum::Null);
     }
-    let zone = zoned.then(|| (offset_at(&context.time_zone(), us), zone_abbreviation(&context.time_zone(), us)));
+    let has_zone = template.iter().any(|piece| matches!(piece, Piece::Field { name: "TZ" | "TZH" | "TZM" | "OF", .. }));
+    let zone =
+        (zoned && has_zone).then(|| (offset_at(&context.time_zone(), us), zone_abbreviation(&context.time_zone(), us)));
     let local = if zoned { local_from_utc(&context.time_zone(), us) } else { us };
     let (date, time_us) = civil_from_timestamp(local);
     let parts = Parts {
@@ -179,12 +196,13 @@ pub(crate) fn to_char_timestamp(context: &ValueContext, args: &[Datum]) -> Resul
         days: Some(local.div_euclid(DAY_US)),
         zone,
     };
-    print(&parts, string(&args[1])?)
+    print(&parts, template)
 }
 
 fn to_char_interval(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
     let value = interval(&args[0])?;
-    if !value.is_finite() {
+    let template = string(&args[1])?;
+    if !value.is_finite() || template.is_empty() {
         return Ok(Datum::Null);
     }
     let us = value.microseconds;
@@ -199,7 +217,7 @@ fn to_char_interval(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
         days: None,
         zone: None,
     };
-    print(&parts, string(&args[1])?)
+    print(&parts, &pieces(template)?)
 }
 
 /// Template patterns that require a date.
@@ -209,21 +227,18 @@ const CALENDAR: [&str; 14] =
 /// Template patterns for which PostgreSQL takes the fields of an interval for a date, with results that have no meaning.
 const DAY_COUNTS: [&str; 7] = ["IYYY", "IYY", "IY", "I", "IW", "IDDD", "J"];
 
-fn print(parts: &Parts, template: &str) -> Result<Datum> {
-    if template.is_empty() {
-        return Ok(Datum::Null);
-    }
-    let mut out = String::new();
-    for piece in pieces(template)? {
+fn print(parts: &Parts, template: &[Piece]) -> Result<Datum> {
+    let mut out = String::with_capacity(32);
+    for piece in template {
         alluvium_base::supervision::poll()?;
         match piece {
-            Piece::Literal { text, .. } => out.push_str(&text),
-            Piece::Field { name, .. } if parts.days.is_none() && CALENDAR.contains(&name) => {
+            Piece::Literal { text, .. } => out.push_str(text),
+            Piece::Field { name, .. } if parts.days.is_none() && CALENDAR.contains(name) => {
                 let message = "invalid format specification for an interval value";
                 let error = SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message);
                 return Err(error.with_hint("Intervals are not tied to specific calendar dates."));
             }
-            Piece::Field { name, .. } if parts.days.is_none() && DAY_COUNTS.contains(&name) => {
+            Piece::Field { name, .. } if parts.days.is_none() && DAY_COUNTS.contains(name) => {
                 let error = SqlError::unsupported(format!("the pattern {name} for an interval value"));
                 return Err(
                     error.with_hint("Intervals have no ISO week or Julian day. Put literal text in double quotes.")
@@ -231,8 +246,8 @@ fn print(parts: &Parts, template: &str) -> Result<Datum> {
             }
             Piece::Field { name, written, fill, ordinal } => {
                 let start = out.len();
-                field(parts, name, &written, fill, &mut out);
-                if let Some(upper) = ordinal {
+                field(parts, name, written, *fill, &mut out);
+                if let Some(upper) = *ordinal {
                     let ending = ordinal_ending(&out[start..]);
                     out.push_str(&if upper { ending.to_ascii_uppercase() } else { ending.to_owned() });
                 }

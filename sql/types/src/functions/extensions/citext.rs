@@ -5,7 +5,8 @@ use alluvium_base::error::Result;
 use super::{AvailableExtension, ClassDefinition, ClassEntries, Oids};
 use crate::functions::framework::define::{int4, scalar, string};
 use crate::functions::strings::regexp;
-use crate::functions::strings::string::{lower, position, translate, upper};
+use crate::functions::strings::string::{lower, translate, upper};
+use crate::functions::strings::text_parts::position;
 use crate::functions::{FunctionRows, ScalarFunction, TableBody, TableFunction, ValueContext};
 use crate::{BaseType, DataType as T, Datum};
 

@@ -169,21 +169,24 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|char: char| !characters::is_alphanumeric(char)).filter(|word| !word.is_empty())
 }
 
-/// The trigrams of a text.
-pub fn trigrams(text: &str) -> Result<BTreeSet<Trigram>> {
-    let mut found = BTreeSet::new();
-    for word in words(text) {
-        for_each_trigram(word, |trigram| _ = found.insert(trigram))?;
-    }
-    Ok(found)
+/// The number of bits that a character has at most.
+const CHAR_BITS: u32 = 21;
+
+/// Returns the trigrams of a text in ascending order, each once.
+pub fn trigrams(text: &str) -> Result<Vec<Trigram>> {
+    let mut packed: Vec<u64> = packed_trigrams(text)?.into_iter().collect();
+    packed.sort_unstable();
+    let char_at = |packed: u64, place: u32| char::from_u32((packed >> (place * CHAR_BITS)) as u32 % (1 << CHAR_BITS));
+    Ok(packed
+        .into_iter()
+        .map(|packed| [2, 1, 0].map(|place| char_at(packed, place).expect("a character was packed")))
+        .collect())
 }
 
-/// Returns the trigrams of a text, each as one number. This set is cheaper to build than the ordered one of [`trigrams`].
+/// Returns the trigrams of a text, each as one number. The numbers are ordered like the trigrams.
 fn packed_trigrams(text: &str) -> Result<hashbrown::HashSet<u64>> {
-    /// A character has at most so many bits.
-    const CHAR_BITS: u32 = 21;
     /// A longer text repeats many of its trigrams, so its set grows only as needed.
-    const RESERVED_TRIGRAMS: usize = 256;
+    const RESERVED_TRIGRAMS: usize = 448;
     let mut found = hashbrown::HashSet::with_capacity(RESERVED_TRIGRAMS.min(text.len() + 1));
     let pack = |trigram: Trigram| trigram.iter().fold(0, |packed, char| (packed << CHAR_BITS) | u64::from(*char));
     for word in words(text) {
@@ -279,7 +282,7 @@ fn word_similarity(word: &str, text: &str, whole_words: bool, context: &ValueCon
         starts.push(sequence.len());
         for_each_trigram(word, |trigram| sequence.push(trigram))?;
     }
-    let is_wanted: Vec<bool> = sequence.iter().map(|trigram| wanted.contains(trigram)).collect();
+    let is_wanted: Vec<bool> = sequence.iter().map(|trigram| wanted.binary_search(trigram).is_ok()).collect();
     let Some(first) = (0..sequence.len()).find(|at| whole_words || is_wanted[*at]) else { return Ok(0.0) };
     // The last occurrences of the trigrams so far. Only these change the similarity, so that repetitions cost nothing.
     let mut lasts = BTreeSet::<usize>::new();

@@ -4,7 +4,7 @@
 use alluvium_base::error::{Result, SqlError};
 
 use crate::functions::{
-    Body, CatalogFunction, ScalarFunction, SessionFunction, SnapshotFunction, ValueContext, Volatility,
+    Body, CatalogFunction, Prepare, ScalarFunction, SessionFunction, SnapshotFunction, ValueContext, Volatility,
 };
 use crate::{Array, BaseType, DataType, Datum, Interval, Numeric};
 
@@ -22,6 +22,7 @@ pub const fn scalar(name: &'static str, args: &'static [DataType], result: DataT
         strict: true,
         volatility: Volatility::Immutable,
         body: Body::Plain(eval),
+        prepare: None,
     }
 }
 
@@ -63,7 +64,17 @@ pub(crate) const fn stable_with(
     body: Body,
 ) -> ScalarFunction {
     let volatility = Volatility::Stable;
-    ScalarFunction { name, operator: false, args, variadic: false, result, strict: true, volatility, body }
+    ScalarFunction {
+        name,
+        operator: false,
+        args,
+        variadic: false,
+        result,
+        strict: true,
+        volatility,
+        body,
+        prepare: None,
+    }
 }
 
 impl ScalarFunction {
@@ -98,6 +109,12 @@ impl ScalarFunction {
     /// Marks the function as variadic: its last argument may be repeated any number of times.
     pub const fn variadic(self) -> Self {
         Self { variadic: true, ..self }
+    }
+
+    /// Gives a strict function its form for calls in which only the first argument varies.
+    pub(crate) const fn prepared(self, prepare: Prepare) -> Self {
+        assert!(self.strict, "a prepared function gets no NULL");
+        Self { prepare: Some(prepare), ..self }
     }
 
     /// Marks the function as an operator.

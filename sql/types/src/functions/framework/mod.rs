@@ -8,6 +8,7 @@ pub mod oids;
 pub mod operand;
 pub(crate) mod overloads;
 pub(crate) mod polymorphic;
+pub(crate) mod prepared;
 pub(crate) mod reach;
 pub(crate) mod reference;
 pub mod registry;

@@ -7,7 +7,8 @@ use alluvium_base::{memory, supervision};
 
 use super::intrinsic::{QUICK_FUNCTIONS, QUICK_OPERATORS, builtin_cost};
 use super::oids;
-use super::routine::UserAggregate;
+use super::prepared::{MAX_CONSTANT_BYTES, PreparedFunction};
+use super::routine::{RoutineSite, UserAggregate};
 use crate::functions::extensions::vector::Metric;
 use crate::functions::system::advisory;
 use crate::functions::{
@@ -291,6 +292,29 @@ impl FunctionRef {
         call_builtin(function, context, args, types, || call_above(function, context, args))
     }
 
+    /// Calls a routine like [`FunctionRef::call`], from a place that calls it for many rows.
+    pub fn call_at(&self, site: &mut RoutineSite, context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+        match &self.0 {
+            Target::Routine(routine) if matches!(routine.body, RoutineBody::Scalar) => {
+                context.dispatcher_of(&routine.name, routine.reach())?.call_routine(routine, args, context, Some(site))
+            }
+            _ => self.call(context, args, &[]),
+        }
+    }
+
+    /// Returns whether the function has a form for calls in which only the first argument varies.
+    pub fn can_be_prepared(&self) -> bool {
+        matches!(self.0, Target::Builtin { function: ScalarFunction { prepare: Some(_), .. }, .. })
+    }
+
+    /// Prepares the function for its arguments after the first. Returns `None` if it has to be called in the ordinary way.
+    pub fn prepare(&self, constants: &[Datum]) -> Option<PreparedFunction> {
+        let Target::Builtin { function, .. } = self.0 else { return None };
+        let is_plain = |constant: &Datum| !constant.is_null() && constant.shallow_bytes() <= MAX_CONSTANT_BYTES;
+        // An ordinary call raises the error again, once a row reaches it.
+        function.prepare.filter(|_| constants.iter().all(is_plain))?(constants).ok()
+    }
+
     /// Calls it from the body of another function. Fails with XX000 if it reaches more than values.
     pub(crate) fn call_with_values(&self, context: &ValueContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
         let refuse = || Err(SqlError::internal(format!("{} needs more than values", self.name())));
@@ -450,7 +474,7 @@ fn call_above(function: &ScalarFunction, context: &EvalContext, args: &[Datum]) 
 fn call_routine(routine: &Routine, context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     match &routine.body {
         RoutineBody::Scalar => {
-            context.dispatcher_of(&routine.name, routine.reach())?.call_routine(routine, args, context)
+            context.dispatcher_of(&routine.name, routine.reach())?.call_routine(routine, args, context, None)
         }
         RoutineBody::Builtin(function) => function.call(context, args, &routine.args),
         RoutineBody::EachElement(function) => super::routine::each_element(function, routine.result, context, args),

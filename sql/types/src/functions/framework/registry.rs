@@ -72,6 +72,8 @@ static TOPICS: &[&[ScalarFunction]] = &[
     crate::functions::system::large_object::FUNCTIONS,
     crate::functions::extensions::cron::FUNCTIONS,
     crate::functions::strings::string::FUNCTIONS,
+    crate::functions::strings::text_parts::PARTS,
+    crate::functions::strings::text_parts::SEARCHES,
 ];
 
 /// All scalar functions: [`TOPICS`], followed by the functions of extensions, those of extension types, and the input and

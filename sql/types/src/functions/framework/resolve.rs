@@ -189,11 +189,19 @@ fn exact<F: Overload>(functions: &[F], given: &[DataType], names: Option<&ValueC
     // A polymorphic built-in function may stand for several of PostgreSQL's signatures. A user's is never an exact match.
     let may_be_exact =
         |function: &&F| function.is_builtin() || !function.signature().args.iter().any(|arg| arg.base.is_polymorphic());
-    functions.iter().filter(may_be_exact).find_map(|function| {
+    let has_types =
+        |function: &&F| fixed_pairs(function.signature().args, given).all(|(want, given)| want.same_type(given));
+    functions.iter().filter(has_types).filter(may_be_exact).find_map(|function| {
         let candidate = candidate(function, given, names, &[])?;
         let same = candidate.wants.iter().zip(given).all(|(want, given)| want.same_type(*given));
         same.then(|| candidate.resolved(given))
     })
+}
+
+/// Returns the declared types that no call changes, each with the given type. Most candidates fail on these, without any allocation.
+fn fixed_pairs<'t>(declared: &'t [DataType], given: &'t [DataType]) -> impl Iterator<Item = (DataType, DataType)> + 't {
+    let pairs = declared.iter().copied().zip(given.iter().copied());
+    pairs.filter(|(want, _)| !want.base.is_polymorphic() && want.base != BaseType::Any)
 }
 
 /// The argument types of the candidate for `given`, polymorphic types resolved; `None` if it does not match.
@@ -216,6 +224,14 @@ fn candidate<'f, F: Overload>(
     {
         return None;
     }
+    let fits = |want: DataType, given: DataType| {
+        accepts(want, given)
+            || casts.contains(&(given.bare(), want.bare()))
+            || names.is_some_and(|context| context.is_inherited_row(given, want))
+    };
+    if !fixed_pairs(args, given).all(|(want, given)| fits(want, given)) {
+        return None;
+    }
     let declared = |position: usize| args.get(position).or(args.last()).copied();
     let positions: Option<Vec<DataType>> = (0..given.len()).map(declared).collect();
     let declared = positions?;
@@ -230,11 +246,7 @@ fn candidate<'f, F: Overload>(
         return None;
     }
     let wants: Vec<DataType> = declared.iter().zip(given).map(|(want, given)| bindings.fill(*want, *given)).collect();
-    let fits = wants.iter().zip(given).all(|(want, given)| {
-        accepts(*want, *given)
-            || casts.contains(&(given.bare(), want.bare()))
-            || names.is_some_and(|context| context.is_inherited_row(*given, *want))
-    });
+    let fits = wants.iter().zip(given).all(|(want, given)| fits(*want, *given));
     let result = bindings.fill(result, DataType::TEXT);
     fits.then_some(Candidate { function, wants, result })
 }

@@ -212,3 +212,7 @@ impl AggregateState for UserAggregate {
         64 + self.state.heap_bytes()
     }
 }
+
+/// The state that the session keeps from one call of a routine to the next, for one place in one execution of a plan.
+#[derive(Default)]
+pub struct RoutineSite(pub Option<Box<dyn std::any::Any + Send>>);

@@ -2,11 +2,13 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::super::framework::define::bytea;
+use super::super::framework::define::{bytea, string};
 use super::super::strings::pattern::{Options, Pattern};
 use super::super::strings::string::lower;
-use super::super::{ScalarFunction, ValueContext};
+use super::super::strings::text_parts::Needle;
+use super::super::{PreparedFunction, ScalarFunction, ValueContext};
 use super::{mistyped, operator};
+use crate::value::string::stored_str;
 use crate::{DataType, Datum};
 
 fn texts<'a>(name: &str, args: &'a [Datum]) -> Result<(&'a str, &'a str)> {
@@ -125,6 +127,75 @@ fn matches_pattern(text: &str, pattern: &str, ignore_case: bool) -> Result<bool>
     Pattern::new(pattern, Options { ignore_case, ..Options::default() })?.is_match(text)
 }
 
+/// A LIKE pattern for many texts.
+enum LikePattern {
+    /// A pattern whose only wildcard is `%`, of which it has at least one.
+    Literals {
+        prefix: String,
+        infixes: Vec<Needle<'static>>,
+        suffix: String,
+    },
+    Other(String),
+}
+
+impl LikePattern {
+    fn new(pattern: String) -> Self {
+        let literals: Vec<&str> = pattern.split('%').collect();
+        match literals[..] {
+            [prefix, ref infixes @ .., suffix] if !pattern.contains(['_', '\\']) => Self::Literals {
+                prefix: prefix.to_owned(),
+                infixes: infixes.iter().map(|infix| Needle::kept(infix)).collect(),
+                suffix: suffix.to_owned(),
+            },
+            _ => Self::Other(pattern),
+        }
+    }
+
+    fn matches(&self, text: &str) -> Result<bool> {
+        match self {
+            Self::Literals { prefix, infixes, suffix } => {
+                let middle = text.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
+                let rest = middle
+                    .and_then(|middle| infixes.iter().try_fold(middle, |rest, infix| Some(infix.split_once(rest)?.1)));
+                Ok(rest.is_some())
+            }
+            Self::Other(pattern) => like(text, pattern),
+        }
+    }
+}
+
+fn prepare_like(constants: &[Datum], is_negated: bool) -> Result<PreparedFunction> {
+    let pattern = LikePattern::new(string(&constants[0])?.to_owned());
+    PreparedFunction::test(move |text| Ok(pattern.matches(text)? != is_negated))
+}
+
+/// Prepares ILIKE under a case mapping, which must agree with that of ASCII on ASCII texts.
+pub(crate) fn prepare_ilike(
+    constants: &[Datum],
+    is_negated: bool,
+    lower: fn(&str) -> String,
+) -> Result<PreparedFunction> {
+    /// The length up to which a text is mapped on the stack.
+    const SHORT_BYTES: usize = 256;
+    let pattern = LikePattern::new(lower(string(&constants[0])?));
+    PreparedFunction::test(move |text| {
+        let mut buffer = [0; SHORT_BYTES];
+        let found = match buffer.get_mut(..text.len()).filter(|_| text.is_ascii()) {
+            Some(lowered) => {
+                lowered.iter_mut().zip(text.as_bytes()).for_each(|(to, from)| *to = from.to_ascii_lowercase());
+                pattern.matches(stored_str(lowered).expect("ASCII is UTF-8"))
+            }
+            None => pattern.matches(&lower(text)),
+        };
+        Ok(found? != is_negated)
+    })
+}
+
+fn prepare_match(constants: &[Datum], is_negated: bool, ignore_case: bool) -> Result<PreparedFunction> {
+    let pattern = Pattern::new(string(&constants[0])?, Options { ignore_case, ..Options::default() })?;
+    PreparedFunction::test(move |text| Ok(pattern.is_match(text)? != is_negated))
+}
+
 macro_rules! matchers {
     ($($name:ident($symbol:literal) = |$text:ident, $pattern:ident| $body:expr;)*) => {
         $(fn $name(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
@@ -153,14 +224,14 @@ fn starts_with(_: &ValueContext, args: &[Datum]) -> Result<Datum> {
 }
 
 macro_rules! text_operators {
-    ($($symbol:literal $function:ident;)* citext $($of_citext:literal $ignoring_case:ident;)*) => {
+    ($($symbol:literal $function:ident $(, $prepare:expr)?;)* citext $($of_citext:literal $ignoring_case:ident;)*) => {
         /// Text operators. `anything || text` is resolved by the binder's cast to text.
         pub const OPERATORS: &[ScalarFunction] = &[
             operator("||", &[DataType::TEXT, DataType::TEXT], DataType::TEXT, concatenate),
             operator("||", &[DataType::BYTEA, DataType::BYTEA], DataType::BYTEA, concatenate_bytes),
-            $(operator($symbol, &[DataType::TEXT, DataType::TEXT], DataType::BOOL, $function),)*
+            $(operator($symbol, &[DataType::TEXT, DataType::TEXT], DataType::BOOL, $function)$(.prepared($prepare))?,)*
             $(operator($symbol, &[DataType::BPCHAR, DataType::TEXT], DataType::BOOL, $function),)*
-            $(operator($symbol, &[DataType::NAME, DataType::TEXT], DataType::BOOL, $function),)*
+            $(operator($symbol, &[DataType::NAME, DataType::TEXT], DataType::BOOL, $function)$(.prepared($prepare))?,)*
             operator("~~", &[DataType::BYTEA; 2], DataType::BOOL, |_, args| Ok(Datum::Bool(bytea_like(args)?))),
             operator("!~~", &[DataType::BYTEA; 2], DataType::BOOL, |_, args| Ok(Datum::Bool(!bytea_like(args)?))),
             $(operator($of_citext, &[DataType::CITEXT, DataType::CITEXT], DataType::BOOL, $ignoring_case),)*
@@ -170,14 +241,14 @@ macro_rules! text_operators {
 }
 
 text_operators! {
-    "~~" is_like;
-    "!~~" is_not_like;
-    "~~*" is_ilike;
-    "!~~*" is_not_ilike;
-    "~" matches;
-    "!~" matches_not;
-    "~*" matches_ignoring_case;
-    "!~*" matches_not_ignoring_case;
+    "~~" is_like, |constants| prepare_like(constants, false);
+    "!~~" is_not_like, |constants| prepare_like(constants, true);
+    "~~*" is_ilike, |constants| prepare_ilike(constants, false, lower);
+    "!~~*" is_not_ilike, |constants| prepare_ilike(constants, true, lower);
+    "~" matches, |constants| prepare_match(constants, false, false);
+    "!~" matches_not, |constants| prepare_match(constants, true, false);
+    "~*" matches_ignoring_case, |constants| prepare_match(constants, false, true);
+    "!~*" matches_not_ignoring_case, |constants| prepare_match(constants, true, true);
     "^@" starts_with;
     citext
     "~~" is_ilike;

@@ -4,14 +4,21 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::memory::{pieces, reserve_value};
 use sha2::Digest;
 
-use crate::functions::ScalarFunction;
 use crate::functions::framework::define::{bytea, int4, int8, scalar, string};
+use crate::functions::{PreparedFunction, ScalarFunction};
 use crate::text::encoding::Encoding;
 use crate::{DataType as T, Datum};
 
 /// The signatures of the `bytea` and hash functions, such as `encode` and `md5`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
-    scalar("md5", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(hex(&md5::Md5::digest(string(&args[0])?))))),
+    scalar("md5", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(hex(&md5::Md5::digest(string(&args[0])?))))).prepared(
+        |_| {
+            PreparedFunction::rewrite(|text, out| {
+                crate::text::put_hex(&md5::Md5::digest(text), out);
+                Ok(())
+            })
+        },
+    ),
     scalar("md5", &[T::BYTEA], T::TEXT, |_, args| Ok(Datum::text(hex(&md5::Md5::digest(bytea(&args[0])?))))),
     scalar("sha224", &[T::BYTEA], T::BYTEA, |_, args| Ok(bytes(&sha2::Sha224::digest(bytea(&args[0])?)))),
     scalar("sha256", &[T::BYTEA], T::BYTEA, |_, args| Ok(bytes(&sha2::Sha256::digest(bytea(&args[0])?)))),

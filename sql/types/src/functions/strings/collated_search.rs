@@ -9,7 +9,8 @@ use std::ops::Range;
 use alluvium_base::error::Result;
 use alluvium_base::supervision::poll;
 
-use super::string::{append, field_index};
+use super::string::append;
+use super::text_parts::field_index;
 use crate::collation::{Collator, Rule};
 use crate::functions::framework::define::{array, int4, scalar, string, unexpected};
 use crate::functions::{ScalarFunction, TableBody, TableFunction, ValueContext};

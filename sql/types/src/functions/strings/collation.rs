@@ -6,8 +6,10 @@ use super::pattern::Classes;
 use crate::collation::{Rule, case, like, map_elements, plain};
 use crate::functions::extensions::EXTENSIONS;
 use crate::functions::framework::define::{scalar, string, typed, unexpected};
+use crate::functions::operators::text::prepare_ilike;
 use crate::functions::{
-    AggregateRef, AggregateState, Builtin, Comparison, FunctionRef, Intrinsic, ScalarFunction, ValueContext,
+    AggregateRef, AggregateState, Builtin, Comparison, FunctionRef, Intrinsic, PreparedFunction, ScalarFunction,
+    ValueContext,
 };
 use crate::{BaseType, DataType as T, Datum};
 
@@ -65,8 +67,10 @@ pub fn unmarked(pattern: &Datum) -> Datum {
 }
 
 /// The functions that map case. The second argument names the rules.
-pub static LOWER: ScalarFunction = scalar("lower", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::lower));
-static UPPER: ScalarFunction = scalar("upper", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::upper));
+pub static LOWER: ScalarFunction = scalar("lower", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::lower))
+    .prepared(|constants| prepare_case(constants, case::lower));
+static UPPER: ScalarFunction = scalar("upper", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::upper))
+    .prepared(|constants| prepare_case(constants, case::upper));
 static CASEFOLD: ScalarFunction = scalar("casefold", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::fold));
 static INITCAP: ScalarFunction = scalar("initcap", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::initcap));
 
@@ -74,15 +78,24 @@ fn map_case(args: &[Datum], map: fn(&str, &str) -> String) -> Result<Datum> {
     Ok(Datum::text(map(string(&args[0])?, string(&args[1])?)))
 }
 
+fn prepare_case(constants: &[Datum], map: fn(&str, &str) -> String) -> Result<PreparedFunction> {
+    let rules = string(&constants[0])?.to_owned();
+    PreparedFunction::rewrite(move |text, out| super::string::append(out, &map(text, &rules)))
+}
+
 /// ILIKE and NOT ILIKE under the full case mapping of Unicode, and under that of ASCII. The planner knows them by their symbols.
 static CASELESS_MATCHES: [[ScalarFunction; 2]; 2] = [
     [
-        caseless("~~*", |_, args| is_caseless_match(args, case::ROOT).map(Datum::Bool)),
-        caseless("!~~*", |_, args| is_caseless_match(args, case::ROOT).map(|found| Datum::Bool(!found))),
+        caseless("~~*", |_, args| is_caseless_match(args, case::ROOT).map(Datum::Bool))
+            .prepared(|constants| prepare_ilike(constants, false, |text| case::lower(text, case::ROOT))),
+        caseless("!~~*", |_, args| is_caseless_match(args, case::ROOT).map(|found| Datum::Bool(!found)))
+            .prepared(|constants| prepare_ilike(constants, true, |text| case::lower(text, case::ROOT))),
     ],
     [
-        caseless("~~*", |_, args| is_caseless_match(args, case::ASCII).map(Datum::Bool)),
-        caseless("!~~*", |_, args| is_caseless_match(args, case::ASCII).map(|found| Datum::Bool(!found))),
+        caseless("~~*", |_, args| is_caseless_match(args, case::ASCII).map(Datum::Bool))
+            .prepared(|constants| prepare_ilike(constants, false, |text| case::lower(text, case::ASCII))),
+        caseless("!~~*", |_, args| is_caseless_match(args, case::ASCII).map(|found| Datum::Bool(!found)))
+            .prepared(|constants| prepare_ilike(constants, true, |text| case::lower(text, case::ASCII))),
     ],
 ];
 

@@ -9,4 +9,5 @@ pub mod pattern;
 pub(crate) mod regexp;
 pub(crate) mod string;
 pub(crate) mod string_format;
+pub mod text_parts;
 pub(crate) mod unicode;

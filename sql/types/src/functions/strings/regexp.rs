@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::pattern::{Classes, Found, Options, Pattern};
+use super::pattern::{Classes, Found, Matches, Options, Pattern};
 use crate::functions::framework::define::{bytea, int4, scalar, string};
-use crate::functions::{FunctionRows, ScalarFunction, TableBody, TableFunction, ValueContext};
+use crate::functions::{FunctionRows, PreparedFunction, ScalarFunction, TableBody, TableFunction, ValueContext};
 use crate::{BaseType, DataType as T, Datum, Parts};
 
 const TEXTS: T = T::array_of(BaseType::Text);
@@ -16,15 +16,16 @@ const I: T = T::INT4;
 /// The signatures of the regular expression functions.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("substring", &[S, S], S, |_, args| {
-        let text = string(&args[0])?;
-        let found = Pattern::new(string(&args[1])?, Options::default())?.find(text, 0)?;
-        Ok(found.map_or(Datum::Null, |found| group(text, &found, usize::from(found.len() > 1))))
+        let pattern = Pattern::new(string(&args[1])?, Options::default())?;
+        Ok(first_capture(&pattern, string(&args[0])?)?.map_or(Datum::Null, Datum::text))
+    })
+    .prepared(|constants| {
+        let pattern = Pattern::new(string(&constants[0])?, Options::default())?;
+        PreparedFunction::part(move |text| first_capture(&pattern, text))
     }),
     scalar("substring", &[S, S, S], S, |_, args| {
-        let text = string(&args[0])?;
-        let pattern = similar(string(&args[1])?, escape(&args[2])?)?;
-        let found = Pattern::new(&pattern, Options::default())?.find(text, 0)?;
-        Ok(found.map_or(Datum::Null, |found| group(text, &found, usize::from(found.len() > 1))))
+        let pattern = Pattern::new(&similar(string(&args[1])?, escape(&args[2])?)?, Options::default())?;
+        Ok(first_capture(&pattern, string(&args[0])?)?.map_or(Datum::Null, Datum::text))
     }),
     scalar("similar_to_escape", &[S], S, |_, args| similar(string(&args[0])?, Some('\\')).map(Datum::text)),
     scalar("similar_to_escape", &[S, S], S, |_, args| similar(string(&args[0])?, escape(&args[1])?).map(Datum::text)),
@@ -35,21 +36,27 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         let pattern = like_escape(&characters(&args[0])?, escape(&Datum::text(characters(&args[1])?))?);
         Ok(Datum::Bytea(pattern.chars().map(|character| character as u8).collect()))
     }),
-    scalar("regexp_replace", &[S, S, S], S, |_, args| replace(args, "", 1, None)),
-    scalar("regexp_replace", &[S, S, S, S], S, |_, args| replace(args, flags_not_number(&args[3])?, 1, None)),
+    scalar("regexp_replace", &[S, S, S], S, |_, args| replace(args, "", 1, None)).prepared(prepare_replace),
+    scalar("regexp_replace", &[S, S, S, S], S, |_, args| replace(args, flags_not_number(&args[3])?, 1, None))
+        .prepared(prepare_replace),
     scalar("regexp_replace", &[S, S, S, I], S, |_, args| replace(args, "", int4(&args[3])?, None)),
     scalar("regexp_replace", &[S, S, S, I, I], S, |_, args| replace(args, "", int4(&args[3])?, Some(int4(&args[4])?))),
     scalar("regexp_replace", &[S, S, S, I, I, S], S, |_, args| {
         replace(args, string(&args[5])?, int4(&args[3])?, Some(int4(&args[4])?))
     }),
-    scalar("regexp_match", &[S, S], TEXTS, |_, args| single_match(args, "")),
+    scalar("regexp_match", &[S, S], TEXTS, |_, args| single_match(args, "")).prepared(|constants| {
+        let pattern = compile("regexp_match", &constants[0], "")?;
+        PreparedFunction::value(move |_, text| first_groups(&pattern, string(text)?))
+    }),
     scalar("regexp_match", &[S, S, S], TEXTS, |_, args| single_match(args, string(&args[2])?)),
     scalar("regexp_like", &[S, S], T::BOOL, |_, args| {
         Ok(Datum::Bool(compile("regexp_like", &args[1], "")?.is_match(string(&args[0])?)?))
-    }),
+    })
+    .prepared(prepare_like),
     scalar("regexp_like", &[S, S, S], T::BOOL, |_, args| {
         Ok(Datum::Bool(compile("regexp_like", &args[1], string(&args[2])?)?.is_match(string(&args[0])?)?))
-    }),
+    })
+    .prepared(prepare_like),
     scalar("regexp_count", &[S, S], I, count),
     scalar("regexp_count", &[S, S, I], I, count),
     scalar("regexp_count", &[S, S, I, S], I, count),
@@ -260,9 +267,31 @@ fn start_at(text: &str, start: i32) -> Result<usize> {
 }
 
 pub(crate) fn single_match(args: &[Datum], flags: &str) -> Result<Datum> {
-    let text = string(&args[0])?;
-    let found = compile("regexp_match", &args[1], flags)?.find(text, 0)?;
-    found.map_or(Ok(Datum::Null), |found| groups(text, &found))
+    first_groups(&*compile("regexp_match", &args[1], flags)?, string(&args[0])?)
+}
+
+fn first_groups(pattern: &Pattern, text: &str) -> Result<Datum> {
+    pattern.find(text, 0)?.map_or(Ok(Datum::Null), |found| groups(text, &found))
+}
+
+/// Returns the first group of the first match, or the whole match if the pattern has no groups.
+fn first_capture<'t>(pattern: &Pattern, text: &'t str) -> Result<Option<&'t str>> {
+    let span = pattern.find(text, 0)?.and_then(|found| found[usize::from(found.len() > 1)]);
+    Ok(span.map(|(from, to)| &text[from..to]))
+}
+
+fn prepare_like(constants: &[Datum]) -> Result<PreparedFunction> {
+    let pattern = compile("regexp_like", &constants[0], constants.get(1).map_or(Ok(""), string)?)?;
+    PreparedFunction::test(move |text| pattern.is_match(text))
+}
+
+fn prepare_replace(constants: &[Datum]) -> Result<PreparedFunction> {
+    let (options, all) = options(constants.get(2).map_or(Ok(""), flags_not_number)?)?;
+    let pattern = Pattern::new(string(&constants[0])?, options)?;
+    let replacement = string(&constants[1])?.to_owned();
+    PreparedFunction::rewrite(move |text, out| {
+        put_replaced(text, pattern.matches(text, 0), usize::from(!all), &replacement, out)
+    })
 }
 
 /// Returns the flags argument. Fails with a hint if it begins with a digit, because it was probably meant as a start
@@ -288,15 +317,20 @@ pub(crate) fn replace(args: &[Datum], flags: &str, start: i32, wanted: Option<i3
     };
     let pattern = Pattern::new(string(&args[1])?, options)?;
     let text = string(&args[0])?;
-    let replacement = string(&args[2])?;
     let mut out = String::new();
+    put_replaced(text, pattern.matches(text, start_at(text, start)?), wanted, string(&args[2])?, &mut out)?;
+    Ok(Datum::text(out))
+}
+
+/// Appends a text in which the `wanted`th of its matches is replaced, or each if `wanted` is 0.
+fn put_replaced(text: &str, matches: Matches<'_>, wanted: usize, replacement: &str, out: &mut String) -> Result<()> {
     let mut copied = 0;
-    for (number, found) in (1..).zip(pattern.matches(text, start_at(text, start)?)) {
+    for (number, found) in (1..).zip(matches) {
         let found = found?;
         let Some((from, to)) = found[0] else { break };
         if wanted == 0 || number == wanted {
             out.push_str(&text[copied..from]);
-            fill(text, &found, replacement, &mut out)?;
+            fill(text, &found, replacement, out)?;
             copied = to;
         }
         if number == wanted {
@@ -304,7 +338,7 @@ pub(crate) fn replace(args: &[Datum], flags: &str, start: i32, wanted: Option<i3
         }
     }
     out.push_str(&text[copied..]);
-    Ok(Datum::text(out))
+    Ok(())
 }
 
 /// Appends the replacement text for a match. `\1` to `\9` stand for groups, `\&` for the whole match, and `\\` for a

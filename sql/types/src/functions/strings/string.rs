@@ -1,12 +1,15 @@
 //! String functions.
 
+use std::collections::BTreeMap;
+
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::memory::reserve_value;
 use alluvium_base::supervision::{Polled, poll};
 
+use super::text_parts::{character_at, range};
 use crate::cast::cast;
-use crate::functions::ScalarFunction;
 use crate::functions::framework::define::{bytea, int4, int8, scalar, string, typed};
+use crate::functions::{PreparedFunction, ScalarFunction};
 use crate::text::characters;
 use crate::text::quote_identifier;
 use crate::{BaseType, DataType as T, Datum, text};
@@ -28,18 +31,15 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("octet_length", &[T::BYTEA], T::INT4, |_, args| Ok(Datum::Int4(bytea(&args[0])?.len() as i32))),
     scalar("bit_length", &[T::TEXT], T::INT4, |_, args| Ok(Datum::Int4(string(&args[0])?.len() as i32 * 8))),
     scalar("bit_length", &[T::BYTEA], T::INT4, |_, args| Ok(Datum::Int4(bytea(&args[0])?.len() as i32 * 8))),
-    scalar("lower", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(lower(string(&args[0])?)))),
-    scalar("upper", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(upper(string(&args[0])?)))),
+    scalar("lower", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(lower(string(&args[0])?))))
+        .prepared(|_| prepare_case(str::make_ascii_lowercase, lower)),
+    scalar("upper", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(upper(string(&args[0])?))))
+        .prepared(|_| prepare_case(str::make_ascii_uppercase, upper)),
     scalar("initcap", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(initcap(string(&args[0])?)))),
-    scalar("substr", &[T::TEXT, T::INT4], T::TEXT, |_, args| substring(args)),
-    scalar("substr", &[T::TEXT, T::INT4, T::INT4], T::TEXT, |_, args| substring(args)),
-    scalar("substring", &[T::TEXT, T::INT4], T::TEXT, |_, args| substring(args)),
-    scalar("substring", &[T::TEXT, T::INT4, T::INT4], T::TEXT, |_, args| substring(args)),
     scalar("substr", &[T::BYTEA, T::INT4], T::BYTEA, |_, args| substring_bytes(args)),
     scalar("substr", &[T::BYTEA, T::INT4, T::INT4], T::BYTEA, |_, args| substring_bytes(args)),
     scalar("substring", &[T::BYTEA, T::INT4], T::BYTEA, |_, args| substring_bytes(args)),
     scalar("substring", &[T::BYTEA, T::INT4, T::INT4], T::BYTEA, |_, args| substring_bytes(args)),
-    scalar("position", &[T::TEXT, T::TEXT], T::INT4, |_, args| position(string(&args[0])?, string(&args[1])?)),
     scalar("position", &[T::BYTEA, T::BYTEA], T::INT4, |_, args| {
         let bytes = bytea(&args[0])?;
         let wanted = bytea(&args[1])?;
@@ -52,38 +52,6 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
             Ok(window == wanted.as_ref())
         })?;
         Ok(Datum::Int4(if is_found { place } else { 0 }))
-    }),
-    scalar("strpos", &[T::TEXT, T::TEXT], T::INT4, |_, args| position(string(&args[0])?, string(&args[1])?)),
-    scalar("btrim", &[T::TEXT], T::TEXT, |_, args| trim(args, true, true)),
-    scalar("btrim", &[T::TEXT, T::TEXT], T::TEXT, |_, args| trim(args, true, true)),
-    scalar("ltrim", &[T::TEXT], T::TEXT, |_, args| trim(args, true, false)),
-    scalar("ltrim", &[T::TEXT, T::TEXT], T::TEXT, |_, args| trim(args, true, false)),
-    scalar("rtrim", &[T::TEXT], T::TEXT, |_, args| trim(args, false, true)),
-    scalar("rtrim", &[T::TEXT, T::TEXT], T::TEXT, |_, args| trim(args, false, true)),
-    scalar("replace", &[T::TEXT, T::TEXT, T::TEXT], T::TEXT, |_, args| {
-        let from = string(&args[0])?;
-        let old = string(&args[1])?;
-        match old.is_empty() {
-            true => Ok(args[0].clone()),
-            false => replace(from, old, string(&args[2])?),
-        }
-    }),
-    scalar("split_part", &[T::TEXT, T::TEXT, T::INT4], T::TEXT, |_, args| split_part(args)),
-    scalar("left", &[T::TEXT, T::INT4], T::TEXT, |_, args| {
-        let from = string(&args[0])?;
-        let wanted = int4(&args[1])?;
-        Ok(Datum::text(&from[..place(from, wanted)]))
-    }),
-    scalar("right", &[T::TEXT, T::INT4], T::TEXT, |_, args| {
-        let from = string(&args[0])?;
-        let wanted = int4(&args[1])?;
-        // The last n characters, or all but the first -n.
-        let cut = if wanted >= 0 {
-            from.chars().count().saturating_sub(wanted as usize)
-        } else {
-            wanted.unsigned_abs() as usize
-        };
-        Ok(Datum::text(&from[character_at(from, cut)..]))
     }),
     scalar("lpad", &[T::TEXT, T::INT4], T::TEXT, |_, args| pad(args, true)),
     scalar("lpad", &[T::TEXT, T::INT4, T::TEXT], T::TEXT, |_, args| pad(args, true)),
@@ -133,12 +101,13 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("to_hex", &[T::INT8], T::TEXT, |_, args| Ok(Datum::text(format!("{:x}", int8(&args[0])?)))),
     scalar("translate", &[T::TEXT, T::TEXT, T::TEXT], T::TEXT, |_, args| {
         Ok(Datum::text(translate(string(&args[0])?, string(&args[1])?, string(&args[2])?)?))
+    })
+    .prepared(|constants| {
+        let pairs = translations(string(&constants[0])?, string(&constants[1])?);
+        PreparedFunction::rewrite(move |text, out| translate_by(&pairs, text, out))
     }),
     scalar("overlay", &[T::TEXT, T::TEXT, T::INT4], T::TEXT, |_, args| overlay(args)),
     scalar("overlay", &[T::TEXT, T::TEXT, T::INT4, T::INT4], T::TEXT, |_, args| overlay(args)),
-    scalar("starts_with", &[T::TEXT, T::TEXT], T::BOOL, |_, args| {
-        Ok(Datum::Bool(string(&args[0])?.starts_with(string(&args[1])?)))
-    }),
     scalar("quote_ident", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(quote_identifier(string(&args[0])?)))),
     scalar("quote_literal", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(quote_literal(string(&args[0])?)))),
     typed("quote_literal", &[ELEMENT], T::TEXT, quote_nullable),
@@ -151,6 +120,20 @@ fn count(text: &str) -> Datum {
     Datum::Int4(if text.is_ascii() { text.len() } else { text.chars().count() } as i32)
 }
 
+/// Prepares a case mapping, which changes ASCII texts in place.
+fn prepare_case(of_ascii: fn(&mut str), of_any: fn(&str) -> String) -> Result<PreparedFunction> {
+    PreparedFunction::rewrite(move |text, out| {
+        let start = out.len();
+        if text.is_ascii() {
+            out.push_str(text);
+            of_ascii(&mut out[start..]);
+        } else {
+            out.push_str(&of_any(text));
+        }
+        Ok(())
+    })
+}
+
 /// Converts a text to lower case, mapping each character to exactly one character.
 pub(crate) fn lower(text: &str) -> String {
     if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(lower_character).collect() }
@@ -158,6 +141,9 @@ pub(crate) fn lower(text: &str) -> String {
 
 /// The simple lower-case mapping. It differs from the full one only for `İ`, to which that adds a combining dot.
 pub(crate) fn lower_character(character: char) -> char {
+    if character.is_ascii() {
+        return character.to_ascii_lowercase();
+    }
     characters::lowercase(character).next().unwrap_or(character)
 }
 
@@ -190,46 +176,9 @@ pub(crate) fn initcap(text: &str) -> String {
     text.chars().map(change).collect()
 }
 
-/// Byte position of a character, or the end.
-fn character_at(text: &str, index: usize) -> usize {
-    if text.is_ascii() {
-        return index.min(text.len());
-    }
-    text.char_indices().nth(index).map_or(text.len(), |(at, _)| at)
-}
-
-/// Returns the byte offset after the first `count` characters or, if `count` is negative, before the last `-count`
-/// characters.
-fn place(text: &str, count: i32) -> usize {
-    match count {
-        0.. => character_at(text, count as usize),
-        _ => character_at(text, text.chars().count().saturating_sub(count.unsigned_abs() as usize)),
-    }
-}
-
-/// Converts a 1-based start and a length to a 0-based start and an exclusive end. Fails with 22011 for a negative
-/// length.
-fn range(args: &[Datum]) -> Result<(usize, Option<usize>)> {
-    let start = i64::from(int4(&args[1])?);
-    let Some(length) = args.get(2) else { return Ok(((start - 1).max(0) as usize, None)) };
-    let length = i64::from(int4(length)?);
-    if length < 0 {
-        return Err(SqlError::new(SqlState::SUBSTRING_ERROR, "negative substring length not allowed"));
-    }
-    Ok(((start - 1).max(0) as usize, Some((start - 1 + length).max(0) as usize)))
-}
-
-fn substring(args: &[Datum]) -> Result<Datum> {
-    let from = string(&args[0])?;
-    let (start, end) = range(args)?;
-    let start_at = character_at(from, start);
-    let end_at = end.map_or(from.len(), |end| character_at(from, end));
-    Ok(Datum::text(from.get(start_at..end_at).unwrap_or("")))
-}
-
 fn substring_bytes(args: &[Datum]) -> Result<Datum> {
     let from = bytea(&args[0])?;
-    let (start, end) = range(args)?;
+    let (start, end) = range(&args[1..])?;
     let end = end.unwrap_or(from.len()).min(from.len());
     Ok(Datum::Bytea(if start < end { from.slice(start..end) } else { bytes::Bytes::new() }))
 }
@@ -237,14 +186,25 @@ fn substring_bytes(args: &[Datum]) -> Result<Datum> {
 /// Replaces each character of `from` by that of `to` in the same place, or removes it.
 pub(crate) fn translate(text: &str, from: &str, to: &str) -> Result<String> {
     let mut out = String::with_capacity(text.len());
+    translate_by(&translations(from, to), text, &mut out).map(|()| out)
+}
+
+/// Returns the replacement of each character of `from`, in ascending order. The first occurrence of a character counts.
+fn translations(from: &str, to: &str) -> BTreeMap<char, Option<char>> {
+    let mut pairs = BTreeMap::new();
+    let mut replacements = to.chars();
+    from.chars().for_each(|character| _ = pairs.entry(character).or_insert(replacements.next()));
+    pairs
+}
+
+fn translate_by(pairs: &BTreeMap<char, Option<char>>, text: &str, out: &mut String) -> Result<()> {
     for character in text.chars() {
         poll()?;
-        out.extend(match from.chars().position(|known| known == character) {
-            Some(at) => to.chars().nth(at),
-            None => Some(character),
-        });
+        if let Some(translated) = pairs.get(&character).copied().unwrap_or(Some(character)) {
+            out.push(translated);
+        }
     }
-    Ok(out)
+    Ok(())
 }
 
 /// Appends to a text that is being built in a loop. Errors as for [`reserve_value`] and [`poll`].
@@ -253,58 +213,6 @@ pub(crate) fn append(out: &mut String, piece: &str) -> Result<()> {
     poll()?;
     out.push_str(piece);
     Ok(())
-}
-
-fn replace(text: &str, old: &str, new: &str) -> Result<Datum> {
-    let mut out = String::new();
-    let mut copied = 0;
-    for (at, _) in text.match_indices(old) {
-        out.push_str(&text[copied..at]);
-        append(&mut out, new)?;
-        copied = at + old.len();
-    }
-    out.push_str(&text[copied..]);
-    let _reserved = alluvium_base::memory::reserve(out.len())?;
-    Ok(Datum::text(out))
-}
-
-pub(crate) fn position(text: &str, wanted: &str) -> Result<Datum> {
-    Ok(Datum::Int4(text.find(wanted).map_or(0, |at| text[..at].chars().count() as i32 + 1)))
-}
-
-fn trim(args: &[Datum], left: bool, right: bool) -> Result<Datum> {
-    let mut rest = string(&args[0])?;
-    let set = args.get(1).map_or(Ok(" "), string)?;
-    let is_trimmed = |character: char| set.contains(character) && poll().is_ok();
-    if left {
-        rest = rest.trim_start_matches(is_trimmed);
-    }
-    if right {
-        rest = rest.trim_end_matches(is_trimmed);
-    }
-    poll().map(|()| Datum::text(rest))
-}
-
-/// Converts the field number of `split_part` to an index from the end that its sign selects. Fails with 22023 for 0.
-pub(super) fn field_index(field: i32) -> Result<usize> {
-    let zero = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "field position must not be zero");
-    (field.unsigned_abs() as usize).checked_sub(1).ok_or_else(zero)
-}
-
-fn split_part(args: &[Datum]) -> Result<Datum> {
-    let from = string(&args[0])?;
-    let separator = string(&args[1])?;
-    let field = int4(&args[2])?;
-    let index = field_index(field)?;
-    let part = match (separator.is_empty() || from.is_empty(), field > 0) {
-        (true, _) => (index == 0).then_some(from),
-        (false, true) => from.split(separator).nth(index),
-        // Occurrences are found from the left, then counted from the right.
-        (false, false) => {
-            from.split(separator).count().checked_sub(index + 1).and_then(|at| from.split(separator).nth(at))
-        }
-    };
-    Ok(Datum::text(part.unwrap_or("")))
 }
 
 fn pad(args: &[Datum], left: bool) -> Result<Datum> {
