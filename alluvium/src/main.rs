@@ -31,7 +31,7 @@ fn keep_buffers(memory_bytes: u64) -> Result<(), CommandError> {
     KEPT_BUFFERS.start(memory_bytes / 16).context("cannot start a thread")
 }
 
-/// What `--version` prints.
+/// The output of `--version`, which also names the kind of build.
 const LONG_VERSION: &str = if alluvium_wire::IS_PROFILE_GUIDED {
     concat!(env!("CARGO_PKG_VERSION"), " (profile-guided release build)")
 } else if cfg!(debug_assertions) {

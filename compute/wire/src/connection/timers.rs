@@ -2,7 +2,8 @@
 //!
 //! Nearly every timer is dropped long before its deadline. Its start and its drop therefore change only the session's own list, and
 //! neither the runtime's tasks nor its timer wheel, which all sessions share. One task looks at the list at the earliest deadline
-//! that it was given, whether or not that timer still runs. A busy session thus needs one task for each length of its timeout.
+//! that it was given, whether or not that timer still runs. So a busy session starts a task only each time that its timeout has passed,
+//! and not for each statement.
 
 use std::sync::Arc;
 use std::time::Duration;
