@@ -69,6 +69,8 @@ pub trait Host {
     fn row_versions(&self) -> Result<Option<RowVersions<'_>>>;
     /// Starts a statement. A CALL or DO may end the transaction only if `may_commit`.
     fn run(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>>;
+    /// Starts a statement of EXECUTE, which names no variable and may not end the transaction.
+    fn run_dynamic(&mut self, statement: &Handle, values: Arc<[Datum]>) -> Result<Box<dyn Rows>>;
     /// Starts the query of a FOR loop. If `may_commit` is set, its rows remain available after the transaction ends.
     fn run_for_loop(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>>;
     /// For each output parameter of a CALL, its quoted name or its number, and the position of the argument that is written for it.

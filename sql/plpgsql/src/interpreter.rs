@@ -117,7 +117,13 @@ impl Instance {
 
     /// Runs the body like [`Instance::call`], without validating again what earlier calls have. These must have had the same host, whose
     /// generation must still be 0.
-    pub fn call_with(self: &Arc<Self>, validated: &mut Validated, host: &mut dyn Host, call: Call<'_>, emit: Emit<'_>) -> Result<Datum> {
+    pub fn call_with(
+        self: &Arc<Self>,
+        validated: &mut Validated,
+        host: &mut dyn Host,
+        call: Call<'_>,
+        emit: Emit<'_>,
+    ) -> Result<Datum> {
         self.interpret(validated, host, call, emit, |interpreter| {
             let result = interpreter.statement(&self.program.tree.body).and_then(|_| interpreter.result());
             result.map_err(|error| interpreter.in_context(error))

@@ -11,6 +11,7 @@ use crate::RoutineKind;
 use crate::convert::{check_structure, convert, fields_of, fit_row};
 use crate::frame::Phase;
 use crate::interpreter::{Flow, Interpreter, Typed};
+use crate::sql::Origin;
 
 const WRONG_RECORD: &str = "returned record type does not match expected record type";
 
@@ -131,7 +132,10 @@ impl Interpreter<'_> {
     pub(crate) fn return_query(&mut self, rows: &PlRows) -> Result<()> {
         const MESSAGE: &str = "structure of query does not match function result type";
         let (statement, values, origin) = self.bound_rows(rows)?;
-        let mut rows = self.guard(&origin, |host| host.run(&statement, values, false))?;
+        let mut rows = self.guard(&origin, |host| match origin {
+            Origin::Static(_) => host.run(&statement, values, false),
+            Origin::Dynamic(_) => host.run_dynamic(&statement, values),
+        })?;
         let result = self.instance.types.result;
         let eval = self.host.eval().clone();
         let columns = self.guard(&origin, |_| {

@@ -249,7 +249,7 @@ impl Interpreter<'_> {
         self.row_count = 0;
         while let Some(parsed) = statements.next() {
             let (statement, values) = dynamic.bound(parsed, self.host)?;
-            let mut rows = self.guard(&dynamic.origin, |host| host.run(&statement, values, false))?;
+            let mut rows = self.guard(&dynamic.origin, |host| host.run_dynamic(&statement, values))?;
             match into.filter(|_| statements.peek().is_none()) {
                 Some(into) => self.select_into(&mut *rows, into, None, &dynamic.origin, &dynamic.using)?,
                 None => self.row_count = self.drain(&mut *rows, &dynamic.origin)?,

@@ -236,7 +236,7 @@ fn keys_that_depend_on_other_keys_are_computed_for_each_group() {
     run(session, TABLES);
     // The table's batches are too small to be memoized.
     run(session, "CREATE TABLE s AS SELECT kind, round(1, id % 3) AS n FROM t WHERE id <= 40");
-    let explained = check_whole(session, "SELECT md5(kind), kind, count(*) FROM s GROUP BY 1, 2");
+    let explained = check_whole(session, "SELECT quote_ident(kind), kind, count(*) FROM s GROUP BY 1, 2");
     assert!(explained.contains(" 7 values computed row by row"), "{explained}");
     run(session, "INSERT INTO t VALUES (0, NULL, 'NaN', 'infinity')");
     for query in [
@@ -378,12 +378,20 @@ fn text_functions_and_sets_need_no_single_values() {
         "strpos(#, 'c') + greatest(id % 7, nullif(id % 5, 0)) + least(amount, 4)",
         "unnest(string_to_array(#, ' '))",
     ];
-    for (expression, column) in expressions.into_iter().flat_map(|expression| [(expression, "few"), (expression, "many")]) {
-        let query = format!("SELECT v, count(*), sum(id) FROM (SELECT id, {} AS v FROM w) s GROUP BY 1", expression.replace('#', column));
+    for (expression, column) in
+        expressions.into_iter().flat_map(|expression| [(expression, "few"), (expression, "many")])
+    {
+        let query = format!(
+            "SELECT v, count(*), sum(id) FROM (SELECT id, {} AS v FROM w) s GROUP BY 1",
+            expression.replace('#', column)
+        );
         let explained = check_whole(session, &query);
         assert!(!explained.contains("row by row"), "{explained}");
     }
-    check_whole(session, "SELECT tag, sum(id) FROM w, unnest(tags) tag WHERE tag IS DISTINCT FROM 't' || id % 8 GROUP BY 1");
+    check_whole(
+        session,
+        "SELECT tag, sum(id) FROM w, unnest(tags) tag WHERE tag IS DISTINCT FROM 't' || id % 8 GROUP BY 1",
+    );
     check_whole(session, "SELECT n, min(many) FROM (SELECT many, generate_series(1, id % 4) n FROM w) s GROUP BY 1");
     check(session, "SELECT count(*) FROM w WHERE id < 0 AND many ~ '('");
     check(session, "SELECT count(split_part(few, ' ', 0)) FROM w");

@@ -10,7 +10,9 @@ use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::data_type::custom::Elements;
 use alluvium_types::functions::system::information::TransitionTable;
-use alluvium_types::functions::{EvalContext, FunctionRows, Lookups, Routine, RoutineSite, SessionFunction, SessionTable};
+use alluvium_types::functions::{
+    EvalContext, FunctionRows, Lookups, Routine, RoutineSite, SessionFunction, SessionTable,
+};
 use alluvium_types::{Datum, RowType};
 
 use super::SystemInformation;
@@ -57,7 +59,13 @@ pub trait SnapshotAccess: CatalogAccess {
     /// Returns `work_mem` in bytes, and the space for temporary files beyond it.
     fn sort_space(&self) -> Result<(usize, Arc<SpillSpace>)>;
     /// Runs a user-defined function that returns one value.
-    fn call_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], eval: &EvalContext, site: Option<&mut RoutineSite>) -> Result<Datum>;
+    fn call_routine(
+        self: Arc<Self>,
+        routine: &Routine,
+        args: &[Datum],
+        eval: &EvalContext,
+        site: Option<&mut RoutineSite>,
+    ) -> Result<Datum>;
     /// Runs a user-defined function, and returns its rows.
     fn open_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], eval: &EvalContext) -> Result<FunctionRows>;
     /// Checks a value against the constraints of a domain, or of an array type's element domain. A violation raises

@@ -7,8 +7,8 @@ use alluvium_base::error::Result;
 use alluvium_types::Datum;
 use alluvium_types::data_type::custom::Elements;
 use alluvium_types::functions::{
-    RoutineSite,    CatalogFunction, Dispatcher, EvalContext, FunctionRows, Lookups, Reach, Routine, SessionFunction, SessionTable,
-    SnapshotFunction, SnapshotTable,
+    CatalogFunction, Dispatcher, EvalContext, FunctionRows, Lookups, Reach, Routine, RoutineSite, SessionFunction,
+    SessionTable, SnapshotFunction, SnapshotTable,
 };
 
 use super::{CatalogContext, SessionAccess, SnapshotContext};
@@ -54,7 +54,13 @@ impl Dispatcher for Dispatch {
         self.0.clone().open(function, args, eval)
     }
 
-    fn call_routine(&self, routine: &Routine, args: &[Datum], eval: &EvalContext, site: Option<&mut RoutineSite>) -> Result<Datum> {
+    fn call_routine(
+        &self,
+        routine: &Routine,
+        args: &[Datum],
+        eval: &EvalContext,
+        site: Option<&mut RoutineSite>,
+    ) -> Result<Datum> {
         self.0.clone().call_routine(routine, args, eval, site)
     }
 

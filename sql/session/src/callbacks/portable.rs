@@ -89,7 +89,13 @@ impl SnapshotAccess for SessionContext {
         Ok(self.work_space())
     }
 
-    fn call_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext, site: Option<&mut RoutineSite>) -> Result<Datum> {
+    fn call_routine(
+        self: Arc<Self>,
+        routine: &Routine,
+        args: &[Datum],
+        context: &EvalContext,
+        site: Option<&mut RoutineSite>,
+    ) -> Result<Datum> {
         self.with_formats_followed(context, || call_function(&self, routine, args, context, site))
     }
 

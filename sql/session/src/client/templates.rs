@@ -3,41 +3,20 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_monitoring::statement_statistics::Shaped;
-use alluvium_settings::PlanCacheMode;
-use alluvium_syntax::Shape;
 
 use super::Session;
 use crate::features::portal::BoundStatement;
-use crate::plans::cache::{KeyRef, MAX_TEXT_BYTES};
+use crate::plans::cache::KeyRef;
 use crate::plans::prepared::{HeldStatement, Prepared};
-use crate::plans::templates::{Instance, MAX_SHAPED_BYTES};
+use crate::plans::templates::Instance;
 use crate::runner::planning::{have_same_description, keep_known};
 use crate::runner::templates::Written;
 
 impl Session {
-    /// Returns the shape of a query string, if the session may use a template for it.
-    fn shape_of<'t>(&self, source: &'t str) -> Option<Shape<'t>> {
-        let is_forbidden = matches!(self.context.settings().typed().plan_cache_mode, PlanCacheMode::ForceCustom);
-        if is_forbidden || source.len() > MAX_SHAPED_BYTES {
-            return None;
-        }
-        if source.len() > MAX_TEXT_BYTES {
-            // The search for a template begins as point work, but so many literals take longer to read.
-            self.context.interrupt.announce_long_work();
-        }
-        alluvium_syntax::shape(source).filter(|shape| shape.key().len() <= MAX_SHAPED_BYTES)
-    }
-
-    /// Returns whether templates may serve statements with parameters. The plans of a template depend on their values.
-    fn may_classify_parameters(&self) -> bool {
-        matches!(self.context.settings().typed().plan_cache_mode, PlanCacheMode::Auto)
-    }
-
     /// Finds a template for a query string. Nothing is parsed or planned. The instance has a plan unless the statement has
     /// parameters. `hints` are the types that the client has given for them.
     pub(super) fn find_instance(&mut self, source: &str, hints: &[u32]) -> Result<Option<Arc<Instance>>> {
-        let Some(shape) = self.shape_of(source) else { return Ok(None) };
+        let Some(shape) = self.context.shape_of(source) else { return Ok(None) };
         let environment = self.context.environment();
         let Some(known) = self.context.server.plans.templates(KeyRef::of_shape(&shape, hints, &environment)) else {
             return Ok(None);
@@ -46,24 +25,9 @@ impl Session {
             self.check_not_failed()?;
             // As in planning, the catalog and the literals are read in a transaction.
             self.transaction()?;
-            if !template.holds(&environment, &*self.context.held_catalog()?) {
-                continue;
-            }
             let eval = self.spare_eval.renew(&self.context);
-            let Some(values) = self.context.unless_notifying(|| template.parameters.values(&shape, eval)) else {
-                continue;
-            };
-            let awaits_values = !template.prepared.parameters.is_empty();
-            let plan = if awaits_values { None } else { template.plan_for(&values, eval).ready() };
-            if plan.is_some() || awaits_values && self.may_classify_parameters() {
-                return Ok(Some(Arc::new(Instance {
-                    template: template.clone(),
-                    plan,
-                    values: values.into(),
-                    source: source.into(),
-                    range: shape.range(),
-                    own_shaped: (!shape.long_lists().is_empty()).then(|| Shaped::new(&source[shape.range()])),
-                })));
+            if let Some(instance) = self.context.instance_of(template, &shape, source, &environment, eval)? {
+                return Ok(Some(Arc::new(instance)));
             }
         }
         Ok(None)
@@ -72,7 +36,7 @@ impl Session {
     /// Offers a statement without parameters, which has just been prepared, as the example for a template.
     pub(super) fn keep_template(&mut self, prepared: &Prepared) -> Result<()> {
         let Some(plan) = prepared.plans.lock().first().cloned() else { return Ok(()) };
-        let Some(shape) = self.shape_of(prepared.text()) else { return Ok(()) };
+        let Some(shape) = self.context.shape_of(prepared.text()) else { return Ok(()) };
         self.runner()?.keep_template(&Written { prepared, shape: &shape, plan: &plan, hints: &[], values: &[] })
     }
 
@@ -80,15 +44,7 @@ impl Session {
     pub(super) fn lock_example(&mut self, statement: &mut BoundStatement, hints: &[u32]) -> Result<()> {
         let (prepared, values) = statement.planned();
         let plan = self.runner()?.locked_plan(prepared, values)?;
-        // A plan that is neither custom nor generic was made for an old snapshot, and says nothing about other statements.
-        let is_usual = plan.custom || prepared.plans.lock().iter().any(|generic| Arc::ptr_eq(generic, &plan));
-        if is_usual
-            && self.may_classify_parameters()
-            && let Some(shape) = self.shape_of(prepared.text())
-        {
-            let written = Written { prepared, shape: &shape, plan: &plan, hints, values };
-            self.runner()?.keep_template(&written)?;
-        }
+        self.runner()?.offer_example(prepared, &plan, hints, values)?;
         statement.plan = Some(plan);
         Ok(())
     }

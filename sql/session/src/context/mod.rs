@@ -30,6 +30,7 @@ mod roster;
 pub(crate) mod server;
 pub(crate) mod service;
 mod statement;
+mod templates;
 mod timeouts;
 mod transaction;
 mod transaction_reports;

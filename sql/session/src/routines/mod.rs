@@ -170,7 +170,9 @@ pub(crate) fn call_function(
     let function = callable(context, call)?;
     let runner = Runner::for_routine(Arc::clone(context))?;
     let invocation = Invocation { function: &function, call, args, eval };
-    let Some(state) = state.filter(|_| KeptCall::suits(&function, call)) else { return runner.invoke(&invocation, &mut no_set) };
+    let Some(state) = state.filter(|_| KeptCall::suits(&function, call)) else {
+        return runner.invoke(&invocation, &mut no_set);
+    };
     let (kept, result) = KeptCall::begin(&runner, &invocation)?;
     *state = kept.has_seen_no_change().then(|| Box::new(kept) as _);
     Ok(result)

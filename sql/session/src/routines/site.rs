@@ -43,7 +43,12 @@ impl KeptCall {
             let instance = host.instance_for(invocation)?;
             let validated = instance.nothing_validated(&host);
             let mut kept = Self { function: Arc::clone(invocation.function), host, instance, validated };
-            let result = kept.instance.call_with(&mut kept.validated, &mut kept.host, arguments(invocation.call, invocation.args), &mut no_set)?;
+            let result = kept.instance.call_with(
+                &mut kept.validated,
+                &mut kept.host,
+                arguments(invocation.call, invocation.args),
+                &mut no_set,
+            )?;
             Ok((kept, result))
         })
     }

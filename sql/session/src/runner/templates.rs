@@ -82,6 +82,25 @@ fn is_worth_sharing(plan: &CachedPlan) -> bool {
 }
 
 impl Runner {
+    /// Offers a statement with the plan that has been chosen for its values as the example for a template.
+    pub(crate) fn offer_example(
+        &self,
+        prepared: &Prepared,
+        plan: &Arc<CachedPlan>,
+        hints: &[u32],
+        values: &[Datum],
+    ) -> Result<()> {
+        // A plan that is neither custom nor generic was made for an old snapshot, and says nothing about other statements.
+        let is_usual = plan.custom || prepared.plans.lock().iter().any(|generic| Arc::ptr_eq(generic, plan));
+        if is_usual
+            && self.context.may_classify_parameters()
+            && let Some(shape) = self.context.shape_of(prepared.text())
+        {
+            self.keep_template(&Written { prepared, shape: &shape, plan, hints, values })?;
+        }
+        Ok(())
+    }
+
     /// Lets later statements share the plan of a statement that has just been prepared, if its shape has been seen before.
     pub(crate) fn keep_template(&self, written: &Written<'_>) -> Result<()> {
         let Written { prepared, shape, plan, hints, .. } = *written;

@@ -77,6 +77,36 @@ fn plans_made(session: &Session) -> usize {
 }
 
 #[test]
+fn dynamic_sql_shares_the_plans_of_its_shape() {
+    let mut session = session();
+    let create = "CREATE FUNCTION total(n int, condition text) RETURNS bigint LANGUAGE plpgsql AS $$
+        DECLARE s bigint := 0; v int;
+        BEGIN
+            FOR i IN 1..n LOOP
+                EXECUTE format('SELECT a + %s FROM t WHERE ', i) || format(condition, i) INTO v USING i;
+                s := s + v;
+            END LOOP;
+            RETURN s;
+        END $$";
+    query(&mut session, create);
+    for condition in ["id = $1", "id = %s"] {
+        let before = plans_made(&session);
+        assert_eq!(query(&mut session, &format!("SELECT total(99, '{condition}')")), "9900 SELECT 1");
+        assert!(plans_made(&session) - before < 40, "{condition}");
+    }
+    // A client's template with a second parameter must not serve a statement that lacks its value.
+    for id in 1..5 {
+        session.prepare("", &format!("SELECT a + {id} FROM t WHERE id = $2"), &[23]).unwrap();
+        session.bind("", "", &[], &[Some(b"1"), Some(b"1")], &[]).unwrap();
+        finish(&mut session).unwrap();
+    }
+    assert!(answer(&mut session, Protocol::Simple, "SELECT total(1, 'id = $2')").contains("there is no parameter $2"));
+    session.end_statement_group().unwrap();
+    query(&mut session, "CREATE TEMP TABLE t AS SELECT 1 AS id, 70 AS a");
+    assert_eq!(query(&mut session, "SELECT total(1, 'id = $1')"), "71 SELECT 1");
+}
+
+#[test]
 fn a_repeated_shape_is_neither_parsed_nor_planned() {
     let mut session = session();
     for (form, is_point) in [

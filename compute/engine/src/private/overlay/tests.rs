@@ -74,7 +74,8 @@ fn writes_that_wait_for_their_sort_are_read_like_sorted_ones() {
         let mut changed = model.clone();
         for number in 0..writes {
             let key = std::iter::repeat_n(7, number as usize % 3 * 14);
-            let key: Vec<u8> = key.chain(((number * writes).wrapping_mul(2_654_435_761) % 2003).to_be_bytes()).collect();
+            let key: Vec<u8> =
+                key.chain(((number * writes).wrapping_mul(2_654_435_761) % 2003).to_be_bytes()).collect();
             assert_eq!(overlay.latest(TREE, &key).expect("read").as_ref(), changed.get(&key));
             let write = if number % 5 == 0 { Write::Delete } else { Write::Put(number.to_string().into()) };
             overlay.write(TREE, &key, write.clone()).expect("write");

@@ -23,7 +23,11 @@ pub(super) struct Pin {
 
 impl Drop for Pin {
     fn drop(&mut self) {
-        self.context.connection.portals.retain_cursors(|open| !std::ptr::eq(open, &*self.cursor));
+        let portals = &self.context.connection.portals;
+        // After a rollback, the name may belong to another cursor.
+        if portals.cursor(&self.cursor.name).is_some_and(|open| Arc::ptr_eq(&open, &self.cursor)) {
+            portals.remove(&self.cursor.name);
+        }
     }
 }
 

@@ -145,6 +145,13 @@ impl Host for Nested<'_> {
         Ok(Box::new(rows?))
     }
 
+    fn run_dynamic(&mut self, statement: &Handle, values: Arc<[Datum]>) -> Result<Box<dyn Rows>> {
+        let outer = std::mem::replace(&mut self.forbids_commit, true);
+        let rows = self.run_once(statement_of(statement), values);
+        self.forbids_commit = outer;
+        Ok(Box::new(rows?))
+    }
+
     fn run_for_loop(&mut self, statement: &Handle, values: Arc<[Datum]>, may_commit: bool) -> Result<Box<dyn Rows>> {
         Ok(Box::new(self.loop_rows(statement_of(statement), values, may_commit)?))
     }

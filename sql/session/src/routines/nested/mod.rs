@@ -7,6 +7,7 @@ pub(crate) mod call;
 mod check;
 pub(crate) mod client_session;
 mod cursor;
+mod dynamic;
 mod host;
 pub(crate) mod procedural;
 mod transaction;

@@ -11,8 +11,8 @@ use super::values::{Purpose, Source};
 use super::{HeldTypes, Lookups, ValueContext};
 use crate::data_type::custom::Elements;
 use crate::functions::{
-    RoutineSite,    CatalogFunction, Formats, FunctionRows, Reach, Routine, SessionFunction, SessionTable, SnapshotFunction,
-    SnapshotTable,
+    CatalogFunction, Formats, FunctionRows, Reach, Routine, RoutineSite, SessionFunction, SessionTable,
+    SnapshotFunction, SnapshotTable,
 };
 use crate::text::encoding::Encoding;
 use crate::{DataType, Datum, TypeLookup};
@@ -33,7 +33,13 @@ pub trait Dispatcher: Any + Send + Sync {
     /// Starts a set-returning function that reaches the session.
     fn open_with_session(&self, function: SessionTable, args: &[Datum], eval: &EvalContext) -> Result<FunctionRows>;
     /// Runs a user-defined function that returns one value.
-    fn call_routine(&self, routine: &Routine, args: &[Datum], eval: &EvalContext, site: Option<&mut RoutineSite>) -> Result<Datum>;
+    fn call_routine(
+        &self,
+        routine: &Routine,
+        args: &[Datum],
+        eval: &EvalContext,
+        site: Option<&mut RoutineSite>,
+    ) -> Result<Datum>;
     /// Runs a user-defined function, and returns its rows.
     fn open_routine(&self, routine: &Routine, args: &[Datum], eval: &EvalContext) -> Result<FunctionRows>;
     /// Checks a value against the constraints of a domain, or of an array type's element domain.
