@@ -13,3 +13,4 @@ CREATE TABLE events (
     id bigint PRIMARY KEY, user_id int, session_id uuid NOT NULL, happened_at timestamptz NOT NULL, name text NOT NULL, page text, referrer text,
     agent text, search text, duration int, score float8, properties jsonb
 );
+CREATE INDEX ON orders (user_id);

@@ -7,3 +7,4 @@ pub(crate) mod keys;
 pub(crate) mod numeric_bytes;
 pub(crate) mod packed;
 pub(crate) mod values;
+pub(crate) mod word;

@@ -15,7 +15,7 @@ use arrow::datatypes::DataType as Form;
 const INLINE_BYTES: u32 = 12;
 /// The largest scale that the first byte holds directly. Greater values of that byte mark long scales, NaN and the
 /// infinities.
-const MAX_SHORT_SCALE: u8 = 250;
+pub(super) const MAX_SHORT_SCALE: u8 = 250;
 /// The size at which a buffer for non-inline values is closed.
 const BUFFER_BYTES: usize = 1 << 20;
 

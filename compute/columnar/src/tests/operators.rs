@@ -377,6 +377,9 @@ fn text_functions_and_sets_need_no_single_values() {
         "# ILIKE '%ä%PATH _' OR # NOT ILIKE '%B%' OR # ~* 'äB' OR starts_with(#, ' ä/1')",
         "strpos(#, 'c') + greatest(id % 7, nullif(id % 5, 0)) + least(amount, 4)",
         "unnest(string_to_array(#, ' '))",
+        "round(ln(id::float8) + power(sqrt(length(#)), 3))",
+        "(id * (1 - coalesce(amount, 0)) + (id / 8.0)::numeric(6, 2))",
+        "floor((1.8e9 + id * 900.000001) / 86400) + round((-1.8e9 - id * 21600.000000) / 86400)",
     ];
     for (expression, column) in
         expressions.into_iter().flat_map(|expression| [(expression, "few"), (expression, "many")])

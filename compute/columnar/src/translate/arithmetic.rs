@@ -157,6 +157,26 @@ impl Translator<'_> {
         )))
     }
 
+    /// Translates a quotient that is cast to a `numeric` with a scale, and rounds it at once. Returns `None` for other casts.
+    pub(super) fn cast_quotient(
+        &self,
+        expr: &Expr,
+        to: alluvium_types::DataType,
+        outputs: &[Output],
+        schema: &SchemaRef,
+    ) -> Result<Option<Operand>> {
+        let Expr::Call { function, args, data_type } = expr else { return Ok(None) };
+        let is_numeric = to.base == BaseType::Numeric && *data_type == alluvium_types::DataType::NUMERIC;
+        let Some((_, scale)) = Numeric::precision_and_scale(to.modifier) else { return Ok(None) };
+        if !is_numeric || function.intrinsic() != Some(Intrinsic::Divide) {
+            return Ok(None);
+        }
+        let operands = self.operands(args, outputs, schema)?;
+        let quotient = rounded_quotient(Intrinsic::Round, scale, &operands)
+            .or_else(|| self.arithmetic(Intrinsic::Divide, &operands, args, *data_type));
+        quotient.map(|quotient| Operand::new(quotient, *data_type, schema)).transpose()
+    }
+
     pub(super) fn cast(&self, value: Operand, to: alluvium_types::DataType) -> Result<Physical> {
         // Domains check the value, and lengths and precisions other than those of numerics are not applied here.
         let is_plain = to.custom == 0 && !to.array && (to.modifier == -1 || to.base == BaseType::Numeric);
@@ -176,6 +196,12 @@ impl Translator<'_> {
         match (to.base, Numeric::precision_and_scale(to.modifier)) {
             (BaseType::Numeric, None) if value.is_numeric() => Some(value.expr),
             (BaseType::Numeric, None) if value.is_integer() => Some(value.as_decimal()?.expr),
+            (BaseType::Numeric, Some((precision @ ..=38, scale)))
+                if matches!(value.form, DataType::Decimal128(_, own) if i32::from(own) == scale)
+                    && scale <= precision =>
+            {
+                Some(number::within(value.expr, decimal(precision - scale, scale)))
+            }
             (BaseType::Numeric, Some((_, scale))) if value.is_numeric() || value.is_integer() => {
                 let name = format!("numeric of {}", to.modifier);
                 let form = rounded_form(&value.form, scale);

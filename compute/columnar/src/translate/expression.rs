@@ -7,7 +7,7 @@ use alluvium_base::error::Result;
 use alluvium_executor::keyed_text;
 use alluvium_planner::plan::Expr;
 use alluvium_types::datetime::DAY_US;
-use alluvium_types::functions::{Comparison, FunctionRef, Intrinsic};
+use alluvium_types::functions::{Comparison, FunctionRef, Intrinsic, PreparedFunction};
 use alluvium_types::{BaseType, Category, Datum};
 use arrow::datatypes::{DataType, SchemaRef};
 use datafusion_expr::Operator;
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::columns::values::{BYTES, null, scalar};
 use crate::copies::layout::refused;
-use crate::expressions::function::{coalesce, collated, number, text};
+use crate::expressions::function::{coalesce, collated, float, number, text};
 use crate::expressions::stoppable::stoppable;
 use crate::operators::scan::is_by_rows;
 
@@ -161,6 +161,9 @@ impl Translator<'_> {
                 }
                 self.over_arrays(&Expr::InList { expr: expr.clone(), list, negated: *all }, outputs, schema)?
             }
+            Expr::Cast { expr, to, .. } if let Some(quotient) = self.cast_quotient(expr, *to, outputs, schema)? => {
+                self.cast(quotient, *to)?
+            }
             Expr::Cast { expr, to, .. } => self.cast(self.operand(expr, outputs, schema)?, *to)?,
             // If the cast overflows, the row engine takes over.
             Expr::Call { function, args, data_type } if function.is_widening() => {
@@ -267,8 +270,11 @@ impl Translator<'_> {
         use Intrinsic as I;
         let unsupported = || refused(format!("function {} requires the row engine", function.name()));
         let operands = || self.operands(args, outputs, schema);
-        // Arrow has a kernel for LIKE.
-        if !matches!(function.intrinsic(), Some(I::Like | I::NotLike)) && function.can_be_prepared() {
+        let has_kernel = matches!(
+            function.intrinsic(),
+            Some(I::Like | I::NotLike | I::Absolute | I::Ceiling | I::Floor | I::Round | I::Truncate)
+        );
+        if !has_kernel && function.can_be_prepared() {
             return self.prepared(function, args, outputs, schema)?.ok_or_else(unsupported);
         }
         let found = match function.intrinsic().ok_or_else(unsupported)? {
@@ -290,7 +296,7 @@ impl Translator<'_> {
         found.ok_or_else(unsupported)
     }
 
-    /// Translates a call of a text with constants, if the function borrows its argument once it is prepared.
+    /// Translates a call of a text or a float with constants, if the function needs no single values once it is prepared.
     fn prepared(
         &self,
         function: &FunctionRef,
@@ -298,11 +304,17 @@ impl Translator<'_> {
         outputs: &[Output],
         schema: &SchemaRef,
     ) -> Result<Option<Physical>> {
-        let constants = args[1..].iter().map(|arg| self.known(arg)).collect::<Option<Vec<_>>>();
-        let Some(prepared) =
-            constants.filter(|_| is_text(args[0].data_type())).and_then(|constants| function.prepare(&constants))
-        else {
+        let Some(constants) = args[1..].iter().map(|arg| self.known(arg)).collect::<Option<Vec<_>>>() else {
             return Ok(None);
+        };
+        let prepared = match function.prepare(&constants) {
+            Some(PreparedFunction::Float(map)) => {
+                let name = format!("float {} {constants:?}", function.name());
+                let value = self.operand(&args[0], outputs, schema)?.as_float();
+                return Ok(value.map(|value| float::mapped(name, value, move |value| map(value).ok())));
+            }
+            Some(prepared) if is_text(args[0].data_type()) => prepared,
+            _ => return Ok(None),
         };
         let value = self.operand(&args[0], outputs, schema)?;
         let is_costly = matches_regex(function);

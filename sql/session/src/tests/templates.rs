@@ -94,6 +94,13 @@ fn dynamic_sql_shares_the_plans_of_its_shape() {
         assert_eq!(query(&mut session, &format!("SELECT total(99, '{condition}')")), "9900 SELECT 1");
         assert!(plans_made(&session) - before < 40, "{condition}");
     }
+    let before = plans_made(&session);
+    query(
+        &mut session,
+        "DO $$ BEGIN FOR i IN 1..99 LOOP EXECUTE 'INSERT INTO w (id) VALUES ($1)' USING i; END LOOP; END $$",
+    );
+    assert!(plans_made(&session) - before < 20);
+    assert_eq!(query(&mut session, "SELECT sum(id) FROM w"), "4950 SELECT 1");
     // A client's template with a second parameter must not serve a statement that lacks its value.
     for id in 1..5 {
         session.prepare("", &format!("SELECT a + {id} FROM t WHERE id = $2"), &[23]).unwrap();

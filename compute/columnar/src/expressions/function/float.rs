@@ -58,6 +58,18 @@ pub(crate) fn rounded(function: Intrinsic, value: Physical) -> Option<Physical> 
     }))
 }
 
+/// Applies a prepared function of floats.
+pub(crate) fn mapped(
+    name: String,
+    value: Physical,
+    map: impl Fn(f64) -> Option<f64> + Send + Sync + 'static,
+) -> Physical {
+    Function::total(name, vec![value], DataType::Float64, move |arrays| {
+        let values = arrays[0].as_primitive::<Float64Type>();
+        Ok(Arc::new(values.try_unary::<_, Float64Type, _>(|value| map(value).ok_or_else(no_result))?))
+    })
+}
+
 /// The cast to `bigint`.
 pub(crate) fn to_integer(value: Physical) -> Physical {
     const LIMIT: f64 = -(i64::MIN as f64);

@@ -14,10 +14,14 @@ use datafusion_common::{Result, internal_err};
 use super::{Function, Physical, no_result};
 use crate::columns::numeric_bytes::{ViewBuilder, number_at};
 use crate::columns::values::BYTES;
+use crate::columns::word::Word;
 
 /// The dividend, in units of the divisor's last digit, below which a quotient's own rounding cannot move it to an integer or to the
 /// middle between two. A quotient has at least 16 significant digits.
 const EXACT_DIVIDEND: u64 = 10u64.pow(15);
+/// The bounds on a larger dividend, such as a time in microseconds, and on its quotient, within which 64 bits suffice.
+const LARGEST_DIVIDEND: u64 = 1 << 62;
+const SMALL_QUOTIENT: i64 = 10i64.pow(9);
 
 /// An array of numerics in any form.
 pub(crate) enum Numbers<'a> {
@@ -53,6 +57,18 @@ impl<'a> Numbers<'a> {
             Numbers::Bytes(array) => number_at(array, row),
         }
     }
+
+    /// The value in a row, if it is a [`Word`]. The result for NULL is arbitrary.
+    #[inline(always)]
+    fn word_at(&self, row: usize) -> Option<Word> {
+        match self {
+            Numbers::Int16(values) => Some(Word { mantissa: values[row].into(), scale: 0 }),
+            Numbers::Int32(values) => Some(Word { mantissa: values[row].into(), scale: 0 }),
+            Numbers::Int64(values) => Some(Word { mantissa: values[row], scale: 0 }),
+            Numbers::Decimal(values, scale) => Some(Word { mantissa: values[row].try_into().ok()?, scale: *scale }),
+            Numbers::Bytes(array) => Word::of_view(array.views()[row]),
+        }
+    }
 }
 
 fn nulls_of(arrays: &[ArrayRef]) -> Option<NullBuffer> {
@@ -71,6 +87,23 @@ fn each_number(arrays: &[ArrayRef], result: impl Fn(usize) -> Option<Numeric>) -
         }
     }
     Ok(results.finish())
+}
+
+/// Builds a `numeric` array like [`each_number`]. `result` is called only if `quickly` has no result for some row.
+fn each_word(
+    arrays: &[ArrayRef],
+    quickly: impl Fn(usize) -> Option<Word>,
+    result: impl Fn(usize) -> Option<Numeric>,
+) -> Result<ArrayRef> {
+    let nulls = nulls_of(arrays);
+    let mut views = vec![0; arrays[0].len()];
+    for (row, view) in views.iter_mut().enumerate() {
+        if nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row)) {
+            let Some(found) = quickly(row).and_then(Word::view) else { return each_number(arrays, result) };
+            *view = found;
+        }
+    }
+    Ok(Arc::new(BinaryViewArray::new(views.into(), Vec::new(), nulls)))
 }
 
 /// Builds an array of a primitive type by calling `result` for each row in which no operand is NULL.
@@ -111,7 +144,20 @@ pub(crate) fn unary(
 
 /// Returns an expression that converts numbers to [`BYTES`].
 pub(crate) fn to_bytes(value: Physical) -> Physical {
-    unary("numeric to bytes".to_owned(), value, BYTES, Some)
+    Function::total("numeric to bytes", vec![value], BYTES, |arrays| {
+        let numbers = Numbers::of(&arrays[0])?;
+        each_word(arrays, |row| numbers.word_at(row), |row| Some(numbers.at(row)))
+    })
+}
+
+/// The cast of decimals to the type `to`, which has their scale.
+pub(crate) fn within(value: Physical, to: DataType) -> Physical {
+    let DataType::Decimal128(precision, _) = to else { unreachable!("{to} is no decimal type") };
+    let limit = 10u128.pow(precision.into());
+    Function::total("numeric within a precision", vec![value], to.clone(), move |arrays| {
+        let values = arrays[0].as_primitive::<Decimal128Type>().values();
+        each::<Decimal128Type>(arrays, &to, |row| Some(values[row]).filter(|value| value.unsigned_abs() < limit))
+    })
 }
 
 /// The cast to `double precision`.
@@ -147,7 +193,13 @@ pub(crate) fn arithmetic(operator: Intrinsic, operands: Vec<Physical>) -> Option
     Some(Function::total(format!("numeric {operator:?}"), operands, BYTES, move |arrays| {
         let left = Numbers::of(&arrays[0])?;
         let right = Numbers::of(&arrays[1])?;
-        each_number(arrays, |row| operation(&left.at(row), &right.at(row)).ok())
+        let result = |row| operation(&left.at(row), &right.at(row)).ok();
+        match operator {
+            Intrinsic::Add => each_word(arrays, |row| left.word_at(row)?.plus(right.word_at(row)?), result),
+            Intrinsic::Subtract => each_word(arrays, |row| left.word_at(row)?.minus(right.word_at(row)?), result),
+            Intrinsic::Multiply => each_word(arrays, |row| left.word_at(row)?.times(right.word_at(row)?), result),
+            _ => each_number(arrays, result),
+        }
     }))
 }
 
@@ -194,12 +246,23 @@ pub(crate) fn rounded_quotient(
         let quickly = |row: usize| {
             let dividend = i64::try_from(dividends[row]).ok()?.checked_mul(of_dividend?)?;
             let divisor = i64::try_from(divisors[row]).ok()?.checked_mul(of_divisor?)?;
-            (divisor > 0 && dividend.unsigned_abs() < EXACT_DIVIDEND).then(|| match function {
+            let divided = |dividend: i64| match function {
                 Intrinsic::Floor => dividend.div_euclid(divisor),
                 Intrinsic::Ceiling => -(-dividend).div_euclid(divisor),
                 Intrinsic::Round => (dividend + dividend.signum() * (divisor / 2)) / divisor,
                 _ => dividend / divisor,
-            })
+            };
+            match dividend.unsigned_abs() {
+                _ if !(1..=i64::MAX / 4).contains(&divisor) => None,
+                ..EXACT_DIVIDEND => Some(divided(dividend)),
+                // A small quotient has six more digits, so its own rounding moves it by less than this margin.
+                EXACT_DIVIDEND..LARGEST_DIVIDEND => {
+                    let margin = divisor / 65536 + 1;
+                    let lowest = divided(dividend - margin);
+                    (lowest.abs() < SMALL_QUOTIENT && lowest == divided(dividend + margin)).then_some(lowest)
+                }
+                _ => None,
+            }
         };
         let exactly = |row: usize| {
             let (mantissa, scale) =

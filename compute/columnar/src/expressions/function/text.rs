@@ -20,7 +20,7 @@ pub(crate) fn prepared(function: PreparedFunction, text: Physical, is_costly: bo
         PreparedFunction::Part(_) | PreparedFunction::Rewrite(_) => DataType::Utf8View,
         PreparedFunction::Test(_) => DataType::Boolean,
         PreparedFunction::Position(_) => DataType::Int32,
-        PreparedFunction::Value(_) => return None,
+        PreparedFunction::Float(_) | PreparedFunction::Value(_) => return None,
     };
     let function = Box::new(function);
     // Two functions may have the same name and constants, and differ in their collation.
@@ -62,7 +62,9 @@ fn apply(function: &PreparedFunction, texts: &StringViewArray) -> Result<ArrayRe
                 built.append_option(text.map(|()| &out));
             }
         }
-        PreparedFunction::Value(_) => return internal_err!("a function of values is applied to texts"),
+        PreparedFunction::Float(_) | PreparedFunction::Value(_) => {
+            return internal_err!("a function of values is applied to texts");
+        }
     }
     Ok(Arc::new(built.finish()))
 }

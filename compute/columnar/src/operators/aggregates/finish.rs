@@ -7,7 +7,7 @@ use alluvium_types::functions::{AggregateRef, EvalContext, divide_interval};
 use alluvium_types::{Datum, compare_floats};
 use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int64Array, ListArray, UInt32Array, make_comparator};
 use arrow::buffer::OffsetBuffer;
-use arrow::compute::{SortOptions, take};
+use arrow::compute::{SortOptions, sort_to_indices, take};
 use arrow::datatypes::{DataType, Float64Type, Int64Type};
 use datafusion_common::Result;
 
@@ -17,6 +17,9 @@ use crate::columns::keys::number_keys;
 use crate::columns::values::{BYTES, Builder, datum};
 use crate::execution::supervised::poll;
 use crate::expressions::function::{Function, Physical, no_result};
+
+/// The length from which Arrow's sort of a list is faster than one that calls a comparator.
+const LONG_LIST: usize = 256;
 
 /// Returns, for each list in a list array, its range in the flat array of elements.
 fn lists(array: &ArrayRef) -> impl Iterator<Item = std::ops::Range<usize>> {
@@ -115,8 +118,18 @@ pub(crate) fn statistic(function: AggregateRef, sums: Vec<Physical>, result: Dat
         use alluvium_types::DataType as Sql;
         let eval = EvalContext::detached();
         let mut results = Builder::new(&result);
+        let mut last = Datum::Null;
         for row in 0..arrays[0].len() {
             poll()?;
+            // The rows of a window's partition often have one frame.
+            if let Some(sums) = arrays[0].as_fixed_size_binary_opt()
+                && row > 0
+                && sums.null_count() == 0
+                && sums.value(row) == sums.value(row - 1)
+            {
+                results.push(&last).map_err(|_| no_result())?;
+                continue;
+            }
             let mut state = function.state();
             if arrays.iter().all(|array| array.is_valid(row)) {
                 let sums = match arrays[0].as_fixed_size_binary_opt() {
@@ -128,7 +141,8 @@ pub(crate) fn statistic(function: AggregateRef, sums: Vec<Physical>, result: Dat
                 };
                 state.restore(&sums.ok_or_else(no_result)?).map_err(|_| no_result())?;
             }
-            results.push(&state.finish(&eval).map_err(|_| no_result())?).map_err(|_| no_result())?;
+            last = state.finish(&eval).map_err(|_| no_result())?;
+            results.push(&last).map_err(|_| no_result())?;
         }
         Ok(results.finish())
     })
@@ -172,8 +186,14 @@ impl Replay {
         for list in lists(&arrays[0]) {
             poll()?;
             rows.clear();
-            rows.extend(list.start - start..list.end - start);
-            rows.sort_by(order);
+            let first = list.start - start;
+            if let ([keys], [options], true) = (keys, &self.order[..], list.len() >= LONG_LIST) {
+                let sorted = sort_to_indices(&keys.slice(first, list.len()), Some(*options), None)?;
+                rows.extend(sorted.values().iter().map(|row| first + *row as usize));
+            } else {
+                rows.extend(first..list.end - start);
+                rows.sort_by(order);
+            }
             if self.is_distinct {
                 rows.dedup_by(|a, b| order(a, b).is_eq());
             }

@@ -6,13 +6,23 @@ use alluvium_base::error::Result;
 use alluvium_types::Datum;
 
 use super::{Nested, NestedRows, Snapshot};
-use crate::plans::cache::KeyRef;
+use crate::plans::cache::{KeyRef, MAX_TEXT_BYTES};
 use crate::plans::kinds::is_plannable;
 use crate::plans::nested_statement::NestedStatement;
+use crate::plans::prepared::Prepared;
 use crate::plans::templates::Instance;
+use crate::runner::planning::keep_known;
+
+/// Returns the text under which the plan cache keeps a statement, unless it is one of several. No client can send this text, and
+/// so get a statement that was bound with variables.
+fn text_key(statement: &NestedStatement) -> Option<String> {
+    let source = &statement.parsed.source;
+    let is_alone = alluvium_syntax::without_semicolon(source).trim() == statement.parsed.text;
+    (is_alone && source.len() < MAX_TEXT_BYTES / 2).then(|| format!("\0EXECUTE {source}"))
+}
 
 impl Nested<'_> {
-    /// Starts a statement that runs only once, by the plan of a template if there is one.
+    /// Starts a statement that runs only once, by a plan from the cache if there is one.
     pub(super) fn run_once(&mut self, statement: &NestedStatement, mut values: Arc<[Datum]>) -> Result<NestedRows> {
         // A template knows neither the fields of a row nor the snapshot of a caller.
         if !is_plannable(&statement.parsed.ast)
@@ -25,15 +35,34 @@ impl Nested<'_> {
             alluvium_base::stack::check()?;
             nested.note_started()?;
             let hints: Vec<u32> = statement.types.iter().map(|data_type| data_type.oid()).collect();
+            let key = text_key(statement);
+            if let Some(known) = key.as_ref().map(|key| nested.known(key, &hints, statement)).transpose()?.flatten() {
+                *statement.prepared.lock() = Some(known);
+                let (prepared, plan) = nested.locked_plan(statement, &mut values)?;
+                return Ok(NestedRows::new(prepared.columns.clone(), nested.start(&plan, values)?));
+            }
             if let Some(Instance { template, plan: Some(plan), values, .. }) =
                 nested.locked_instance(statement, &hints, &values)?
             {
                 return Ok(NestedRows::new(template.prepared.columns.clone(), nested.start(&plan, values)?));
             }
             let (prepared, plan) = nested.locked_plan(statement, &mut values)?;
-            nested.runner.offer_example(&prepared, &plan, &hints, &values)?;
+            if !key.is_some_and(|key| keep_known(&nested.runner.context, &key, &hints, false, &prepared)) {
+                nested.runner.offer_example(&prepared, &plan, &hints, &values)?;
+            }
             Ok(NestedRows::new(prepared.columns.clone(), nested.start(&plan, values)?))
         })
+    }
+
+    /// Returns a statement from the plan cache, if preparing it again would give the same result.
+    fn known(&self, text: &str, types: &[u32], statement: &NestedStatement) -> Result<Option<Arc<Prepared>>> {
+        let context = &self.runner.context;
+        let environment = context.environment();
+        let key = KeyRef { text, types, internal: false, environment: &environment };
+        let Some(prepared) = context.server.plans.get(key) else { return Ok(None) };
+        let is_same =
+            prepared.parameters == statement.types && prepared.still_means(&environment, &*context.held_catalog()?);
+        Ok(is_same.then_some(prepared))
     }
 
     /// Finds a template with a plan for a statement and its values, and locks its tables.

@@ -3,13 +3,13 @@
 //! Preparing parses a template, finds a compiled pattern or builds a searcher. It never fails a statement: if an argument is invalid,
 //! the function is called in the ordinary way, and raises its error only for a row that reaches it.
 //!
-//! The forms for texts borrow their argument, so the columnar engine runs them on its arrays. The ordinary body and the prepared one
+//! The forms for texts and floats need no `Datum`, so the columnar engine runs them on its arrays. The ordinary body and the prepared one
 //! must call the same code, which states the function's meaning once.
 
 use alluvium_base::error::Result;
 use alluvium_base::{memory, supervision};
 
-use super::define::string;
+use super::define::{float8, string};
 use crate::Datum;
 use crate::functions::ValueContext;
 
@@ -34,6 +34,8 @@ pub enum PreparedFunction {
     Test(Box<OfText<bool>>),
     /// Returns a position in a text.
     Position(Box<OfText<i32>>),
+    /// Maps a `double precision` to another.
+    Float(Box<dyn Fn(f64) -> Result<f64> + Send + Sync>),
     /// A function of any other kind.
     Value(Box<OfValue>),
 }
@@ -51,6 +53,10 @@ impl PreparedFunction {
 
     pub(crate) fn test(test: impl Fn(&str) -> Result<bool> + Send + Sync + 'static) -> Result<Self> {
         Ok(Self::Test(Box::new(test)))
+    }
+
+    pub(crate) fn float(map: impl Fn(f64) -> Result<f64> + Send + Sync + 'static) -> Result<Self> {
+        Ok(Self::Float(Box::new(map)))
     }
 
     pub(crate) fn value(call: impl Fn(&ValueContext, &Datum) -> Result<Datum> + Send + Sync + 'static) -> Result<Self> {
@@ -71,6 +77,7 @@ impl PreparedFunction {
             })?),
             Self::Test(test) => Datum::Bool(test(string(value)?)?),
             Self::Position(position) => Datum::Int4(position(string(value)?)?),
+            Self::Float(map) => Datum::Float8(map(float8(value)?)?),
             Self::Value(call) => call(context, value)?,
         };
         supervision::poll()?;

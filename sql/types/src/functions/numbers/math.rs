@@ -2,8 +2,8 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use crate::functions::ScalarFunction;
 use crate::functions::framework::define::{float8, int4, int8, numeric, scalar};
+use crate::functions::{PreparedFunction, ScalarFunction};
 use crate::{DataType as T, Datum, Numeric};
 
 macro_rules! float_functions {
@@ -11,6 +11,9 @@ macro_rules! float_functions {
         &[$(scalar($name, &[T::FLOAT8], T::FLOAT8, |_, args| {
             let eval: fn(f64) -> Result<f64> = $eval;
             eval(float8(&args[0])?).map(Datum::Float8)
+        }).prepared(|_| {
+            let eval: fn(f64) -> Result<f64> = $eval;
+            PreparedFunction::float(eval)
         })),*]
     };
 }
@@ -121,8 +124,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("div", &[T::NUMERIC, T::NUMERIC], T::NUMERIC, |_, args| {
         numeric(&args[0])?.div_trunc(numeric(&args[1])?).map(Datum::Numeric)
     }),
-    scalar("power", &[T::FLOAT8, T::FLOAT8], T::FLOAT8, |_, args| power(args)),
-    scalar("pow", &[T::FLOAT8, T::FLOAT8], T::FLOAT8, |_, args| power(args)),
+    scalar("power", &[T::FLOAT8, T::FLOAT8], T::FLOAT8, |_, args| power(args)).prepared(prepare_power),
+    scalar("pow", &[T::FLOAT8, T::FLOAT8], T::FLOAT8, |_, args| power(args)).prepared(prepare_power),
     scalar("power", &[T::NUMERIC, T::NUMERIC], T::NUMERIC, |_, args| power_numeric(args)),
     scalar("pow", &[T::NUMERIC, T::NUMERIC], T::NUMERIC, |_, args| power_numeric(args)),
     scalar("sqrt", &[T::NUMERIC], T::NUMERIC, |_, args| numeric(&args[0])?.sqrt().map(Datum::Numeric)),
@@ -296,8 +299,15 @@ fn remainder(a: i64, b: i64) -> Result<i64> {
 }
 
 fn power(args: &[Datum]) -> Result<Datum> {
-    let base = float8(&args[0])?;
-    let exponent = float8(&args[1])?;
+    float_power(float8(&args[0])?, float8(&args[1])?).map(Datum::Float8)
+}
+
+fn prepare_power(constants: &[Datum]) -> Result<PreparedFunction> {
+    let exponent = float8(&constants[0])?;
+    PreparedFunction::float(move |base| float_power(base, exponent))
+}
+
+fn float_power(base: f64, exponent: f64) -> Result<f64> {
     let invalid = |message| Err(SqlError::new(SqlState::INVALID_ARGUMENT_FOR_POWER_FUNCTION, message));
     if base == 0.0 && exponent < 0.0 {
         return invalid("zero raised to a negative power is undefined");
@@ -306,7 +316,7 @@ fn power(args: &[Datum]) -> Result<Datum> {
         return invalid("a negative number raised to a non-integer power yields a complex result");
     }
     let finite = base.is_finite() && exponent.is_finite();
-    in_range(base.powf(exponent), finite, base == 0.0 || !finite).map(Datum::Float8)
+    in_range(base.powf(exponent), finite, base == 0.0 || !finite)
 }
 
 fn power_numeric(args: &[Datum]) -> Result<Datum> {

@@ -11,22 +11,34 @@ use crate::datetime::{
     Abbreviation, SECOND_US, check_date, check_timestamp, round_to_digits, timestamp_from_parts, utc_from_local,
 };
 use crate::functions::framework::define::{scalar, string};
-use crate::functions::{ScalarFunction, ValueContext};
+use crate::functions::{PreparedFunction, ScalarFunction, ValueContext};
 use crate::{DataType as T, Datum};
 
 /// The signatures of `to_date` and `to_timestamp`.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("to_date", &[T::TEXT, T::TEXT], T::DATE, |context, args| {
-        let text = string(&args[0])?;
-        check_date(read(text, string(&args[1])?, &context.time_zone())?.moment(text)?.0).map(Datum::Date)
+        to_date(context, string(&args[0])?, &pieces(string(&args[1])?)?)
     })
-    .stable(),
-    scalar("to_timestamp", &[T::TEXT, T::TEXT], T::TIMESTAMPTZ, to_timestamp).stable(),
+    .stable()
+    .prepared(|constants| prepare(constants, to_date)),
+    scalar("to_timestamp", &[T::TEXT, T::TEXT], T::TIMESTAMPTZ, |context, args| {
+        to_timestamp(context, string(&args[0])?, &pieces(string(&args[1])?)?)
+    })
+    .stable()
+    .prepared(|constants| prepare(constants, to_timestamp)),
 ];
 
-fn to_timestamp(context: &ValueContext, args: &[Datum]) -> Result<Datum> {
-    let text = string(&args[0])?;
-    let fields = read(text, string(&args[1])?, &context.time_zone())?;
+fn prepare(constants: &[Datum], parse: fn(&ValueContext, &str, &[Piece]) -> Result<Datum>) -> Result<PreparedFunction> {
+    let template = pieces(string(&constants[0])?)?;
+    PreparedFunction::value(move |context, text| parse(context, string(text)?, &template))
+}
+
+fn to_date(context: &ValueContext, text: &str, template: &[Piece]) -> Result<Datum> {
+    check_date(read(text, template, &context.time_zone())?.moment(text)?.0).map(Datum::Date)
+}
+
+fn to_timestamp(context: &ValueContext, text: &str, template: &[Piece]) -> Result<Datum> {
+    let fields = read(text, template, &context.time_zone())?;
     let (days, time_us) = fields.moment(text)?;
     let local = timestamp_from_parts(days, time_us).ok_or_else(|| out_of_range(text))?;
     let utc = match fields.offset(text)? {
@@ -55,9 +67,8 @@ struct Reader<'a> {
     zone: &'a TimeZone,
 }
 
-fn read(text: &str, template: &str, zone: &TimeZone) -> Result<Fields> {
+fn read(text: &str, template: &[Piece], zone: &TimeZone) -> Result<Fields> {
     let mut fields = Fields::default();
-    let template = pieces(template)?;
     let mut reader = Reader { text, at: 0, skipped: 0, zone };
     for (position, piece) in template.iter().enumerate() {
         if reader.rest().is_empty() {

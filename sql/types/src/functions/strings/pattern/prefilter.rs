@@ -23,7 +23,7 @@ use regex_syntax::hir::{Capture, Class, Hir, HirKind, Look, Repetition};
 use smallvec::SmallVec;
 
 use super::Found;
-use super::tree::{Anchor, Kind, Node};
+use super::tree::{Anchor, Bounds, Kind, Node};
 
 /// The largest product of text bytes and states that is searched without checking for interrupts: about 100 ms at
 /// worst.
@@ -123,32 +123,41 @@ impl Translation {
     }
 }
 
-/// Returns whether a pattern repeats a fixed-length group just before its first capture, in a way that PostgreSQL and
-/// `regex-automata` match identically. An example is `^https?://(?:www\.)?(.*)$`. The repetition can begin at only one
-/// position, and the match must reach the end of the text. Both engines therefore take the most repetitions that let
-/// the rest match.
+/// Returns whether a pattern repeats a fixed-length group just before its first capture, or has an optional one as that capture, in a
+/// way that PostgreSQL and `regex-automata` match identically. Examples are `^https?://(?:www\.)?(.*)$` and `^(www\.)?(.*)$`. The
+/// repetition can begin at only one position, and the match must reach the end of the text. Both engines therefore take the most
+/// repetitions that let the rest match.
 fn skips_prefix(tree: &Node) -> bool {
     let Kind::Sequence(nodes) = &tree.kind else { return false };
     let Some(capture) = nodes.iter().position(|node| node.traits.captures) else { return false };
-    let [before @ .., Node { kind: Kind::Repetition(_, repeated), .. }] = &nodes[..capture] else { return false };
+    let (before, repeated) = match (&nodes[..capture], &nodes[capture].kind) {
+        (before, Kind::Repetition(Bounds { least: 0, most: Some(1) }, optional)) => match &optional.kind {
+            Kind::Group(Some(_), inner) => (before, &**inner),
+            _ => return false,
+        },
+        ([before @ .., Node { kind: Kind::Repetition(_, repeated), .. }], Kind::Group(Some(_), _))
+            if matches!(repeated.kind, Kind::Group(..)) =>
+        {
+            (before, &**repeated)
+        }
+        _ => return false,
+    };
     let has_one_end = |at: usize| match (&nodes[at].kind, &nodes[at + 1].kind) {
         (Kind::Anchor(_), _) => true,
         (Kind::Repetition(_, inner), Kind::Char(next)) => matches!(&inner.kind, Kind::Char(own) if own != next),
         _ => has_fixed_length(&nodes[at]),
     };
     tree.traits.greedy == Some(true)
-        && matches!(nodes[capture].kind, Kind::Group(Some(_), _))
         && matches!(nodes[nodes.len() - 1].kind, Kind::Anchor(Anchor::TextEnd))
-        && matches!(repeated.kind, Kind::Group(..))
         && has_fixed_length(repeated)
         && (0..before.len()).all(has_one_end)
 }
 
-/// Whether a node is a series of single characters.
+/// Whether a node is a series of at least one single character.
 fn has_fixed_length(node: &Node) -> bool {
     match &node.kind {
         Kind::Group(None, inner) => has_fixed_length(inner),
-        Kind::Sequence(nodes) => nodes.iter().all(has_fixed_length),
+        Kind::Sequence(nodes) => !nodes.is_empty() && nodes.iter().all(has_fixed_length),
         other => matches!(other, Kind::Char(_) | Kind::Set(_)),
     }
 }

@@ -59,6 +59,11 @@ fn the_library_divides_a_match_after_an_optional_prefix() {
     for (source, is_complete) in [
         ("^c?a(?:ba)?([^c]+)c.*$", true),
         ("(?:ab)*(.+)$", true),
+        ("^c?a(ba)?([^c]+)c.*$", true),
+        ("(ab)?a?(b?.+)$", true),
+        ("(ab)?(a?)b?c$", true),
+        ("()?(.*)$", false),
+        ("a?(ab)?(.*)$", false),
         ("a?(?:ab)?(.*)$", false),
         ("(?:ab)?(a?b?a?c?)", false),
         ("(?:a|ab)?(.*)$", false),
@@ -66,7 +71,7 @@ fn the_library_divides_a_match_after_an_optional_prefix() {
         let mut pattern = compiled(source);
         let texts = ["", "ab", "abac", "ababc", "cabaéc\nc", "abab"];
         let fast = texts.map(|text| all(&pattern, text));
-        let outcome = pattern.prefilter.take().unwrap().find("ababc", 0, &mut Found::from([None; 2])).unwrap();
+        let outcome = pattern.prefilter.take().unwrap().find("ababc", 0, &mut Found::from([None; 3])).unwrap();
         assert_eq!(matches!(outcome, Outcome::Complete), is_complete, "{source}");
         assert_eq!(texts.map(|text| all(&pattern, text)), fast, "{source}");
     }
