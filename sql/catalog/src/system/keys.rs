@@ -159,8 +159,8 @@ fn profile(view: &str) -> Option<Profile> {
         "referential_constraints" => {
             of(TABLES, 1.0, &[("constraint_name", Unique), ("unique_constraint_name", Referenced)])
         }
-        "table_privileges" | "role_table_grants" => of(TABLES, 7.0, &[("table_name", Owner)]),
-        "column_privileges" | "role_column_grants" => of(TABLES, 40.0, &[("table_name", Owner)]),
+        "table_privileges" | "role_table_grants" => of(TABLES_AND_VIEWS, 7.0, &[("table_name", Owner)]),
+        "column_privileges" | "role_column_grants" => of(TABLES_AND_VIEWS, 40.0, &[("table_name", Owner)]),
         "triggers" => of(TABLES, 0.5, &[("event_object_table", Owner), ("trigger_name", Owner)]),
         _ => None,
     }

@@ -208,8 +208,8 @@ macro_rules! row {
 /// reports a producer as unused if its relation is not in the description, or is described as empty.
 macro_rules! system_views {
     (@producer $name:ident) => { $name };
-    (@producer $name:ident $producer:ident) => { $producer };
-    ($($name:ident $(= $producer:ident)?),* $(,)?) => {
+    (@producer $name:ident $producer:expr) => { $producer };
+    ($($name:ident $(= $producer:expr)?),* $(,)?) => {
         impl crate::system::rows::Producers {
             $(pub(in crate::system) fn $name(
                 context: &crate::system::SystemContext<'_>,

@@ -4,6 +4,7 @@ pub(crate) mod composites;
 pub(crate) mod domains;
 mod implementation;
 mod object_usage;
+mod privileges;
 pub(crate) mod routine_usage;
 pub(crate) mod standard_functions;
 pub(crate) mod standard_objects;
@@ -17,7 +18,6 @@ use alluvium_types::{BaseType, DataType, Numeric};
 use super::SystemContext;
 use super::relations::indexes_of;
 use super::rows::{Rows, row, system_views};
-use crate::security::acl::{Acl, Securable};
 use crate::{Catalog, Deferral, Oid, Privilege, Relation, Table, View};
 
 system_views! {
@@ -31,8 +31,8 @@ system_views! {
     constraint_column_usage,
     check_constraints,
     sequences,
-    table_privileges,
-    role_table_grants = table_privileges,
+    table_privileges = privileges::of_tables::<true>,
+    role_table_grants = privileges::of_tables::<false>,
     enabled_roles,
     referential_constraints,
     view_table_usage,
@@ -59,6 +59,38 @@ fn may_see(catalog: &Catalog, reader: Oid, relation: Oid) -> bool {
     [Select, Insert, Update, Delete, Truncate, References, Trigger]
         .into_iter()
         .any(|privilege| catalog.has_any_column_privilege(reader, relation, privilege))
+}
+
+/// Returns the tables whose owner's rights the current role has.
+fn owned_tables<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = &'a Arc<Table>> + use<'a> {
+    let (catalog, reader): (&'a Catalog, _) = (context.catalog, context.information().current_role());
+    context.tables().filter(move |table| table.materialized.is_none() && catalog.acts_as(reader, table.owner))
+}
+
+/// Returns the tables that the current role owns, or on which it has a privilege other than SELECT.
+fn changeable_tables<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = &'a Arc<Table>> + use<'a> {
+    use Privilege::*;
+    let (catalog, reader): (&'a Catalog, _) = (context.catalog, context.information().current_role());
+    context.tables().filter(move |table| {
+        let is_held = |privilege| catalog.has_any_column_privilege(reader, table.oid, privilege);
+        table.materialized.is_none()
+            && (catalog.acts_as(reader, table.owner)
+                || [Insert, Update, Delete, Truncate, References, Trigger].into_iter().any(is_held))
+    })
+}
+
+/// Returns whether the current role owns a relation, or has a privilege on one of its columns.
+fn may_see_column(context: &SystemContext<'_>, relation: Oid, owner: Oid, column: usize) -> bool {
+    use Privilege::*;
+    let reader = context.information().current_role();
+    let is_held = |privilege| context.catalog.has_column_privilege(reader, relation, column, privilege);
+    context.catalog.acts_as(reader, owner) || [Select, Insert, Update, References].into_iter().any(is_held)
+}
+
+/// Returns whether a type is a domain that is itself declared NOT NULL.
+fn is_not_null_domain(context: &SystemContext<'_>, data_type: DataType) -> bool {
+    let custom = context.catalog.custom_type(data_type.custom).filter(|_| data_type.is_domain());
+    custom.and_then(|custom| custom.domain()).is_some_and(|domain| domain.not_null.is_some())
 }
 
 fn catalog_name(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
@@ -221,7 +253,7 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
             continue;
         }
         for (at, column) in table.live_columns() {
-            if !rows.admits("column_name", &column.name) {
+            if !rows.admits("column_name", &column.name) || !may_see_column(context, table.oid, table.owner, at) {
                 continue;
             }
             let sizes = sizes(column.data_type);
@@ -234,7 +266,8 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
             row!(rows,
                 table_catalog: database, table_schema: schema(context, table.schema), table_name: &table.name,
                 column_name: &column.name, ordinal_position: at as i32 + 1, column_default: default,
-                is_nullable: yes_or_no(column.not_null.is_none()), data_type: type_name(column.data_type),
+                is_nullable: yes_or_no(column.not_null.is_none() && !is_not_null_domain(context, column.data_type)),
+                data_type: type_name(column.data_type),
                 character_maximum_length: sizes.characters, character_octet_length: sizes.octets,
                 numeric_precision: sizes.precision, numeric_precision_radix: sizes.radix,
                 numeric_scale: sizes.scale, datetime_precision: sizes.digits,
@@ -262,18 +295,21 @@ fn columns(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     }
     let own = visible_views(context).flat_map(|view| {
         let updatable = updatable_columns(context, view);
-        view.columns.iter().enumerate().map(move |(at, (name, data_type))| {
-            let is_updatable = updatable.get(at) == Some(&true);
-            let default = view.defaults.iter().find(|(known, _)| *known == at).map(|(_, default)| default);
-            (
-                schema(context, view.schema),
-                view.name.as_str(),
-                (at, (name.as_str(), *data_type)),
-                is_updatable,
-                default,
-                false,
-            )
-        })
+        let columns = view.columns.iter().enumerate();
+        columns.filter(|(at, _)| may_see_column(context, view.oid, view.owner, *at)).map(
+            move |(at, (name, data_type))| {
+                let is_updatable = updatable.get(at) == Some(&true);
+                let default = view.defaults.iter().find(|(known, _)| *known == at).map(|(_, default)| default);
+                (
+                    schema(context, view.schema),
+                    view.name.as_str(),
+                    (at, (name.as_str(), *data_type)),
+                    is_updatable,
+                    default,
+                    is_not_null_domain(context, *data_type),
+                )
+            },
+        )
     });
     let built_in = context.system_views().flat_map(|view| {
         view.columns
@@ -320,8 +356,10 @@ fn views(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
 }
 
 fn view_table_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
-    for view in visible_views(context) {
-        for relation in view.query.relations().filter_map(|oid| context.catalog.relation_by_oid(oid)) {
+    let reader = context.information().current_role();
+    for view in context.views() {
+        let used = view.query.relations().filter_map(|oid| context.catalog.relation_by_oid(oid));
+        for relation in used.filter(|relation| context.catalog.acts_as(reader, relation.owner())) {
             row!(rows,
                 view_catalog: context.database_name(), view_schema: schema(context, view.schema),
                 view_name: &view.name, table_catalog: context.database_name(),
@@ -332,7 +370,7 @@ fn view_table_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<
 }
 
 fn table_constraints(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
-    for table in visible_tables(context) {
+    for table in changeable_tables(context) {
         let keys = indexes_of(table).filter(|index| index.is_key_constraint());
         let keys =
             keys.map(|index| (index.name().to_owned(), if index.is_primary() { "PRIMARY KEY" } else { "UNIQUE" }));
@@ -364,8 +402,9 @@ fn table_constraints(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result
 
 fn key_column_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
     for table in visible_tables(context) {
+        let is_shown = |column: usize| may_see_column(context, table.oid, table.owner, column);
         for index in indexes_of(table).filter(|index| index.is_key_constraint()) {
-            for (at, column) in index.columns().iter().enumerate() {
+            for (at, column) in index.columns().iter().enumerate().filter(|(_, column)| is_shown(column.column)) {
                 row!(rows,
                     constraint_catalog: context.database_name(), constraint_schema: schema(context, table.schema),
                     constraint_name: index.name(), table_catalog: context.database_name(),
@@ -375,7 +414,7 @@ fn key_column_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<
         }
         for key in &table.foreign_keys {
             let unique = context.catalog.index_by_oid(key.parent_index).map(|index| index.columns());
-            for (at, column) in key.columns.iter().enumerate() {
+            for (at, column) in key.columns.iter().enumerate().filter(|(_, column)| is_shown(**column)) {
                 let place = unique.iter().flatten().position(|unique| unique.column == key.parent_columns[at]);
                 row!(rows,
                     constraint_catalog: context.database_name(), constraint_schema: schema(context, table.schema),
@@ -390,7 +429,7 @@ fn key_column_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<
 }
 
 fn constraint_column_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
-    for table in visible_tables(context) {
+    for table in owned_tables(context) {
         let mut add = |constraint: &str, column: &str| {
             row!(rows,
                 table_catalog: context.database_name(), table_schema: schema(context, table.schema),
@@ -413,7 +452,7 @@ fn constraint_column_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> 
 }
 
 fn referential_constraints(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
-    for table in visible_tables(context) {
+    for table in changeable_tables(context) {
         for key in &table.foreign_keys {
             let Some(index) = context.catalog.index_by_oid(key.parent_index) else { continue };
             // A unique index without a constraint has no name in the standard's sense.
@@ -435,7 +474,7 @@ fn check_constraints(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result
             constraint_catalog: context.database_name(), constraint_schema: schema(context, namespace),
             constraint_name: name, check_clause: clause);
     };
-    for table in visible_tables(context) {
+    for table in owned_tables(context) {
         for check in &table.checks {
             add(
                 table.schema,
@@ -473,24 +512,6 @@ fn sequences(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
             start_value: sequence.start.to_string(), minimum_value: sequence.min.to_string(),
             maximum_value: sequence.max.to_string(), increment: sequence.increment.to_string(),
             cycle_option: yes_or_no(sequence.cycle));
-    }
-    Ok(())
-}
-
-fn table_privileges(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
-    for table in context.tables() {
-        let acl = Acl::of(Securable::Relation, table.owner, &table.privileges, None);
-        for entry in acl.entries() {
-            let grantee = if entry.grantee == 0 { "PUBLIC".to_owned() } else { context.role_name(entry.grantee) };
-            // MAINTAIN is not a privilege of the SQL standard.
-            for privilege in entry.held.iter().filter(|privilege| *privilege != Privilege::Maintain) {
-                row!(rows,
-                    grantor: context.role_name(entry.grantor), grantee: &grantee,
-                    table_catalog: context.database_name(), table_schema: schema(context, table.schema),
-                    table_name: &table.name, privilege_type: privilege.word(),
-                    is_grantable: yes_or_no(entry.may_grant(privilege, table.owner)), with_hierarchy: yes_or_no(privilege == Privilege::Select));
-            }
-        }
     }
     Ok(())
 }

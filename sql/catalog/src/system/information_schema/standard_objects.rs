@@ -2,9 +2,7 @@
 
 use alluvium_base::error::Result;
 
-use super::{schema, type_name, type_schema, visible_tables, yes_or_no};
-use crate::Privilege;
-use crate::security::acl::{Acl, Privileges, Securable};
+use super::{owned_tables, privileges, schema, type_name, type_schema, visible_tables, yes_or_no};
 use crate::system::SystemContext;
 use crate::system::relations::indexes_of;
 use crate::system::rows::{Rows, row, system_views};
@@ -14,13 +12,13 @@ system_views! {
     applicable_roles,
     character_sets,
     collations,
-    column_privileges,
+    column_privileges = privileges::of_columns::<true>,
     constraint_table_usage,
     data_type_privileges,
     element_types,
-    role_column_grants = column_privileges,
-    role_usage_grants = usage_privileges,
-    usage_privileges,
+    role_column_grants = privileges::of_columns::<false>,
+    role_usage_grants = privileges::of_usage::<false>,
+    usage_privileges = privileges::of_usage::<true>,
     collation_character_set_applicability,
 }
 
@@ -54,7 +52,7 @@ fn data_type_privileges(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Res
 }
 
 fn constraint_table_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
-    for table in visible_tables(context) {
+    for table in owned_tables(context) {
         let keys = indexes_of(table).filter(|index| index.constraint_oid().is_some() && !index.is_exclusion());
         let keys = keys.map(|index| (index.name().to_owned(), table.schema));
         // A foreign key uses the table that it refers to.
@@ -65,42 +63,6 @@ fn constraint_table_usage(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> R
                 table_catalog: context.database_name(), table_schema: schema(context, table.schema),
                 table_name: &table.name, constraint_catalog: context.database_name(),
                 constraint_schema: schema(context, constraint_schema), constraint_name: name);
-        }
-    }
-    Ok(())
-}
-
-fn column_privileges(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
-    for table in visible_tables(context) {
-        let whole = Acl::of(Securable::Relation, table.owner, &table.privileges, None);
-        for (position, column) in table.live_columns() {
-            let own = Acl::of(Securable::Column, table.owner, &table.privileges, Some(position));
-            for entry in whole.entries().chain(own.entries()) {
-                let grantee = if entry.grantee == 0 { "PUBLIC".to_owned() } else { context.role_name(entry.grantee) };
-                for privilege in entry.held.intersection(Securable::Column.all()).iter() {
-                    row!(rows,
-                        grantor: context.role_name(entry.grantor), grantee: &grantee,
-                        table_catalog: context.database_name(), table_schema: schema(context, table.schema),
-                        table_name: &table.name, column_name: &column.name, privilege_type: privilege.word(),
-                        is_grantable: yes_or_no(entry.may_grant(privilege, table.owner)));
-                }
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Adds a row for each grant of USAGE on a sequence.
-fn usage_privileges(context: &SystemContext<'_>, rows: &mut Rows<'_>) -> Result<()> {
-    for sequence in context.catalog.sequences() {
-        let acl = Acl::of(Securable::Sequence, sequence.owner, &sequence.privileges, None);
-        for entry in acl.entries().filter(|entry| entry.held.contains(Privileges::of(&[Privilege::Usage]))) {
-            let grantee = if entry.grantee == 0 { "PUBLIC".to_owned() } else { context.role_name(entry.grantee) };
-            row!(rows,
-                grantor: context.role_name(entry.grantor), grantee: &grantee,
-                object_catalog: context.database_name(), object_schema: schema(context, sequence.schema),
-                object_name: &sequence.name, object_type: "SEQUENCE", privilege_type: "USAGE",
-                is_grantable: yes_or_no(entry.may_grant(Privilege::Usage, sequence.owner)));
         }
     }
     Ok(())
