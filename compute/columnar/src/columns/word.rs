@@ -13,7 +13,8 @@ impl Word {
     /// Reads a view of [`super::numeric_bytes`].
     #[inline(always)]
     pub(crate) fn of_view(view: u128) -> Option<Self> {
-        let (bytes, scale) = ((view as u32).wrapping_sub(1), (view >> 32) as u8);
+        let bytes = (view as u32).wrapping_sub(1);
+        let scale = (view >> 32) as u8;
         (bytes <= 8 && scale <= MAX_SHORT_SCALE).then(|| {
             // The shifts extend the sign. Zero has no bytes.
             let spare_bits = 64 - 8 * bytes.max(1);
@@ -79,7 +80,8 @@ mod tests {
         for &a in &words {
             assert_eq!(Word::of_view(view_of(&number(a))).and_then(Word::view), Some(view_of(&number(a))), "{a:?}");
             for &b in &words {
-                let (x, y) = (number(a), number(b));
+                let x = number(a);
+                let y = number(b);
                 for (quick, exact) in [(a.plus(b), x.add(&y)), (a.minus(b), x.sub(&y)), (a.times(b), x.mul(&y))] {
                     let exact = view_of(&exact.unwrap());
                     assert!(quick.and_then(Word::view).is_none_or(|view| view == exact), "{a:?} {b:?}");

@@ -63,14 +63,16 @@ fn may_see(catalog: &Catalog, reader: Oid, relation: Oid) -> bool {
 
 /// Returns the tables whose owner's rights the current role has.
 fn owned_tables<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = &'a Arc<Table>> + use<'a> {
-    let (catalog, reader): (&'a Catalog, _) = (context.catalog, context.information().current_role());
+    let reader = context.information().current_role();
+    let catalog: &'a Catalog = context.catalog;
     context.tables().filter(move |table| table.materialized.is_none() && catalog.acts_as(reader, table.owner))
 }
 
 /// Returns the tables that the current role owns, or on which it has a privilege other than SELECT.
 fn changeable_tables<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = &'a Arc<Table>> + use<'a> {
     use Privilege::*;
-    let (catalog, reader): (&'a Catalog, _) = (context.catalog, context.information().current_role());
+    let reader = context.information().current_role();
+    let catalog: &'a Catalog = context.catalog;
     context.tables().filter(move |table| {
         let is_held = |privilege| catalog.has_any_column_privilege(reader, table.oid, privilege);
         table.materialized.is_none()

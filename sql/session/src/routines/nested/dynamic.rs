@@ -72,7 +72,8 @@ impl Nested<'_> {
         hints: &[u32],
         values: &[Datum],
     ) -> Result<Option<Instance>> {
-        let (context, text) = (self.runner.context.clone(), &statement.parsed.text);
+        let context = self.runner.context.clone();
+        let text = &statement.parsed.text;
         let Some(shape) = context.shape_of(text) else { return Ok(None) };
         let environment = context.environment();
         let Some(known) = context.server.plans.templates(KeyRef::of_shape(&shape, hints, &environment)) else {

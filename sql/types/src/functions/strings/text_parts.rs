@@ -160,7 +160,8 @@ pub(super) fn range(bounds: &[Datum]) -> Result<(usize, Option<usize>)> {
     Ok(((start - 1).max(0) as usize, Some((start - 1 + length).max(0) as usize)))
 }
 
-fn substring<'t>(text: &'t str, (start, end): &(usize, Option<usize>)) -> Result<&'t str> {
+fn substring<'t>(text: &'t str, bounds: &(usize, Option<usize>)) -> Result<&'t str> {
+    let (start, end) = bounds;
     let rest = &text[character_at(text, *start)..];
     Ok(end.map_or(rest, |end| &rest[..character_at(rest, end.saturating_sub(*start))]))
 }
