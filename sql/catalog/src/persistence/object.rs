@@ -36,6 +36,8 @@ const NEWER_INDEXES_VERSION: u8 = 11;
 /// That version refuses the row. The layout is that of [`FORMAT_VERSION`].
 const NEWER_TEXT_VERSION: u8 = 12;
 
+/// The size of the format version and the length that precede the body of a row.
+pub(super) const HEADER_BYTES: usize = 5;
 /// The maximum length of the body of a catalog row. A longer body is refused both when written and when read.
 const MAX_BODY_BYTES: usize = 64 << 20;
 
@@ -287,7 +289,7 @@ impl Object {
             let message = format!("catalog entry of {} bytes exceeds the limit of {MAX_BODY_BYTES}", body.len());
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        let mut bytes = Vec::with_capacity(body.len() + 5);
+        let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
         bytes.push(self.format_version());
         bytes.extend((body.len() as u32).to_be_bytes());
         bytes.extend(body);

@@ -8,14 +8,18 @@ use std::collections::HashMap;
 use alluvium_storage::page::common_prefix_len;
 use bytes::Bytes;
 
+use super::object::HEADER_BYTES;
+
 /// The size from which the versions of a row are reduced.
 const LONG_ROW_BYTES: usize = 2 << 10;
 
 /// One change of a row.
 pub(crate) enum RowChange {
     Put(Bytes),
-    /// The new value consists of the first `prefix` bytes of the version before, of `middle`, and of that version's last `suffix` bytes.
+    /// The new body consists of the first `prefix` bytes of the body before, of `middle`, and of that body's last `suffix` bytes.
     Edit {
+        /// It holds the length of the body, so versions seldom share it.
+        header: [u8; HEADER_BYTES],
         prefix: usize,
         middle: Box<[u8]>,
         suffix: usize,
@@ -36,15 +40,17 @@ impl AppliedRows {
             (RowChange::Put(value), None) => value.clone(),
             (RowChange::Put(value), Some(before)) => {
                 let value = value.clone();
-                let prefix = common_prefix_len(&before, &value);
-                let ends = before[prefix..].iter().rev().zip(value[prefix..].iter().rev());
+                let (&header, body) = value.split_first_chunk().expect("a row has a header");
+                let before = &before[HEADER_BYTES..];
+                let prefix = common_prefix_len(before, body);
+                let ends = before[prefix..].iter().rev().zip(body[prefix..].iter().rev());
                 let suffix = ends.take_while(|(old, new)| old == new).count();
-                *change = RowChange::Edit { prefix, middle: value[prefix..value.len() - suffix].into(), suffix };
+                *change = RowChange::Edit { header, prefix, middle: body[prefix..body.len() - suffix].into(), suffix };
                 value
             }
-            (RowChange::Edit { prefix, middle, suffix }, before) => {
-                let before = before.expect("the version before an edit has been applied");
-                [&before[..*prefix], middle, &before[before.len() - suffix..]].concat().into()
+            (RowChange::Edit { header, prefix, middle, suffix }, before) => {
+                let before = &before.expect("the version before an edit has been applied")[HEADER_BYTES..];
+                [&header[..], &before[..*prefix], middle, &before[before.len() - suffix..]].concat().into()
             }
         };
         if value.len() >= LONG_ROW_BYTES {
@@ -60,9 +66,13 @@ mod tests {
 
     #[test]
     fn reduced_changes_give_the_same_values_again() {
-        let long = |middle: &str| Some(Bytes::from(format!("{0}{middle}{0}", "a".repeat(LONG_ROW_BYTES))));
+        let row = |text: String| {
+            let body = serde_json::to_vec(&text).unwrap();
+            Some(Bytes::from([&[1][..], &(body.len() as u32).to_be_bytes(), &body].concat()))
+        };
+        let long = |middle: &str| row(format!("{0}{middle}{0}", "a".repeat(LONG_ROW_BYTES)));
         let values =
-            [long("b"), long("bb"), long(""), long("a"), long("a"), Some("c".into()), long("d"), None, long("e")];
+            [long("b"), long("bb"), long(""), long("a"), long("a"), row("c".into()), long("d"), None, long("e")];
         let mut changes = values.clone().map(|value| value.map_or(RowChange::Delete, RowChange::Put));
         for _ in 0..2 {
             let mut applied = AppliedRows::default();
