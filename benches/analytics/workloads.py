@@ -3,8 +3,9 @@
 import os
 import re
 import string
+from typing import Any
 
-import psycopg
+import psycopg  # type: ignore[import-not-found]
 
 # The tables of each workload in the order of loading, and those that an analytical query should read by columns.
 TABLES = {
@@ -27,7 +28,7 @@ def read(workload: str, name: str) -> str:
         return file.read()
 
 
-def rewritten(sql, rules):
+def rewritten(sql: str, rules: list[tuple[str, str]]) -> str:
     for pattern, replacement in rules:
         sql = re.sub(pattern, replacement, sql)
     return sql
@@ -38,10 +39,19 @@ def queries(workload: str) -> dict[str, str]:
     return dict(re.findall(r"(?ms)^-- (\w+)\n(.*?)(?=^--|\Z)", read(workload, "queries.sql")))
 
 
-def load(workload, alluvium, postgres, duckdb, directory, rows):
+def load(workload: str, alluvium: Any, postgres: Any, duckdb: Any, directory: str, rows: int) -> None:
     """Generates the data in PostgreSQL, and copies it to the others."""
-    sizes = {"rows": rows, "usage_records": rows, "invoices": rows // 2, "subscriptions": max(rows // 25, 10), "customers": max(rows // 40, 10)}
-    with psycopg.connect(postgres.url, autocommit=True, options="-c timezone=UTC") as source, psycopg.connect(alluvium.url, autocommit=True) as target:
+    sizes = {
+        "rows": rows,
+        "usage_records": rows,
+        "invoices": rows // 2,
+        "subscriptions": max(rows // 25, 10),
+        "customers": max(rows // 40, 10),
+    }
+    with (
+        psycopg.connect(postgres.url, autocommit=True, options="-c timezone=UTC") as source,
+        psycopg.connect(alluvium.url, autocommit=True) as target,
+    ):
         source.execute(read(workload, "schema.sql") + string.Template(read(workload, "data.sql").split("\n", 1)[1]).substitute(sizes))
         target.execute(read(workload, "schema.sql"))
         if duckdb:
@@ -56,7 +66,9 @@ def load(workload, alluvium, postgres, duckdb, directory, rows):
             if duckdb:
                 columns = enumerate(duckdb.execute(f"DESCRIBE {table}").fetchall(), 1)
                 values = ", ".join(f"translate(#{n}, '{{}}', '[]')" if column[1].endswith("[]") else f"#{n}" for n, column in columns)
-                duckdb.execute(f"INSERT INTO {table} SELECT {values} FROM read_csv('{path}', header = false, all_varchar = true, escape = '\"')")
+                duckdb.execute(
+                    f"INSERT INTO {table} SELECT {values} FROM read_csv('{path}', header = false, all_varchar = true, escape = '\"')"
+                )
         os.remove(path)
         for connection in (source, target):
             connection.execute("VACUUM ANALYZE")
